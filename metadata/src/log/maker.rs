@@ -2,7 +2,17 @@
 //! takes as long as many batches.
 
 use super::commit::Shared;
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
+
+/// A new segment takes one part in so many of the free space at most: the tables share the device, and stop when it is full.
+const FREE_PART: u64 = 8;
+/// Shorter segments would have to be made for every few batches.
+const SHORTENED_MIN: u64 = 1 << 20;
+
+fn fitting(wanted: &RangeInclusive<u64>, available: Option<u64>) -> u64 {
+    let share = available.map_or(u64::MAX, |bytes| (bytes / FREE_PART).max(SHORTENED_MIN));
+    share.clamp(*wanted.start(), *wanted.end())
+}
 
 /// Runs until the commit thread has ended or failed: while the log is being closed, what waits may need a segment yet.
 pub(super) async fn run(shared: &Shared) {
@@ -24,7 +34,8 @@ pub(super) async fn run(shared: &Shared) {
                 tracing::warn!(segment = %id, %error, "a segment of the log could not be deleted");
             }
         }
-        if let Some((id, len)) = order {
+        if let Some((id, wanted)) = order {
+            let len = fitting(&wanted, shared.files.available());
             let made = shared.files.create(id, shared.salt, len);
             let mut state = shared.lock();
             match made {
@@ -37,5 +48,20 @@ pub(super) async fn run(shared: &Shared) {
             drop(state);
             shared.made.notify_waiters();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_leaves_room_for_the_tables() {
+        const MIB: u64 = 1 << 20;
+        assert_eq!(fitting(&(0..=64 * MIB), Some(1 << 40)), 64 * MIB);
+        assert_eq!(fitting(&(0..=64 * MIB), None), 64 * MIB);
+        assert_eq!(fitting(&(0..=64 * MIB), Some(32 * MIB)), 4 * MIB);
+        assert_eq!(fitting(&(0..=64 * MIB), Some(0)), MIB);
+        assert_eq!(fitting(&(5 * MIB..=64 * MIB), Some(32 * MIB)), 5 * MIB, "the batch that waits must fit");
     }
 }

@@ -78,6 +78,11 @@ impl Files {
         self.dir.parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))
     }
 
+    /// Free bytes of the device; `None`: it does not say.
+    pub(super) fn available(&self) -> Option<u64> {
+        self.disk.usage(&self.dir).ok().map(|usage| usage.available_bytes)
+    }
+
     pub(super) fn sync_dir(&self) -> io::Result<()> {
         self.disk.sync_dir(&self.dir)
     }

@@ -15,7 +15,7 @@ use super::{
     segment::SegmentFile,
     slots::{Place, UseNumber},
 };
-use std::{collections::VecDeque, io, sync::Arc};
+use std::{collections::VecDeque, io, ops::RangeInclusive, sync::Arc};
 
 /// Spare segments kept; more are deleted.
 const SPARES: usize = 2;
@@ -208,10 +208,10 @@ impl Space {
         self.wanted.is_some() || !self.surplus.is_empty()
     }
 
-    /// Id and length of the segment to be made.
-    pub(super) fn order(&mut self) -> Option<(SegmentId, u64)> {
+    /// Id of the segment to be made, and its length from the least that will do to the best.
+    pub(super) fn order(&mut self) -> Option<(SegmentId, RangeInclusive<u64>)> {
         let needed = self.wanted?;
-        let (id, len) = (self.next_id, needed.max(self.sizes.next));
+        let (id, len) = (self.next_id, needed..=needed.max(self.sizes.next));
         self.next_id.0 += 1;
         Some((id, len))
     }

@@ -5,7 +5,7 @@
 //! the deletes; and replicas that stopped all the same are opened anew once there is room.
 //!
 //! ```text
-//! plenty -(less than `keep` is free)-> short -(less than a quarter of it)-> the ballast is given up
+//! plenty -(less than `keep` is free)-> short -(cramped at two looks on end)-> the ballast is given up
 //!   '---(twice `keep` is free)-----------'--------------------------------------'
 //! ```
 
@@ -46,12 +46,19 @@ impl Marks {
     fn is_short(self, was: bool, available: u64) -> bool {
         available < if was { 2 * self.keep } else { self.keep }
     }
+
+    /// Too little to open a replica that stopped. The ballast goes by the same mark: between two marks a node would keep it and
+    /// stay closed. The mark is below the ballast, of which groups that go on take a little.
+    fn is_cramped(self, available: u64) -> bool {
+        available < self.ballast / 4 * 3
+    }
 }
 
-/// Makes the ballast or gives it up, as the device has room. Blocks.
-fn trim(disk: &dyn Disk, dir: &Path, marks: Marks, available: u64) -> io::Result<()> {
+/// Makes the ballast or gives it up, as the device has room now and had at the look `before`. Blocks.
+fn trim(disk: &dyn Disk, dir: &Path, marks: Marks, [before, available]: [u64; 2]) -> io::Result<()> {
     let path = dir.join(BALLAST);
-    if available < marks.keep / 4 {
+    // Not at the first look: the program that fills the device would take the ballast's room too, before it is refused.
+    if marks.is_cramped(before) && marks.is_cramped(available) {
         return match disk.unlink(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             unlinked => unlinked,
@@ -71,9 +78,10 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
     else {
         return;
     };
+    let mut available = u64::MAX;
     loop {
         let Some(node) = node.upgrade() else { return };
-        if look(&node).await {
+        if look(&node, &mut available).await {
             node.reopen_starved().await;
         }
         drop(node);
@@ -84,24 +92,28 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
     }
 }
 
-/// Whether there is room to open what stopped.
-async fn look(node: &MetadataNode) -> bool {
+/// Whether there is room to open what stopped. `seen`: the free bytes at the last look.
+async fn look(node: &MetadataNode, seen: &mut u64) -> bool {
     let (disk, dir): (_, PathBuf) = (Arc::clone(&node.shared.env.disk), node.config.dir.clone());
-    let has_ballast = node.config.ballast;
+    let (has_ballast, before) = (node.config.ballast, *seen);
     let looking = node.shared.apply_pool.run(move || {
         let DiskUsage { total_bytes, available_bytes, device: _ } = disk.usage(&dir)?;
         let marks = Marks::of(total_bytes);
-        if has_ballast && let Err(error) = trim(&*disk, &dir, marks, available_bytes) {
+        if has_ballast && let Err(error) = trim(&*disk, &dir, marks, [before, available_bytes]) {
             tracing::debug!(%error, "the ballast is as it was");
         }
-        Ok::<_, io::Error>((marks, available_bytes))
+        let may_have_grown = marks.is_cramped(available_bytes);
+        Ok::<_, io::Error>((
+            marks,
+            if may_have_grown { disk.usage(&dir)?.available_bytes } else { available_bytes },
+        ))
     });
     // A device that cannot be asked says nothing of its space.
     let Ok(Ok((marks, available))) = looking.await else { return false };
     let room = &node.shared.room;
     room.set(marks.is_short(room.is_short(), available), node.shared.env.clock.monotonic());
-    // What the ballast left, of which groups that go on take a little.
-    available >= marks.ballast / 4 * 3
+    *seen = available;
+    !marks.is_cramped(available)
 }
 
 #[cfg(test)]
@@ -124,14 +136,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let marks = Marks { keep: 64 << 10, ballast: 32 << 10 };
         let bytes = || std::fs::metadata(dir.path().join(BALLAST)).map_or(0, |file| file.len());
-        trim(&RealDisk, dir.path(), marks, marks.keep).unwrap();
+        trim(&RealDisk, dir.path(), marks, [marks.keep; 2]).unwrap();
         assert_eq!(bytes(), 0, "not on a device that has just enough");
-        trim(&RealDisk, dir.path(), marks, 1 << 30).unwrap();
+        trim(&RealDisk, dir.path(), marks, [1 << 30; 2]).unwrap();
         assert_eq!(bytes(), marks.ballast);
-        trim(&RealDisk, dir.path(), marks, marks.keep / 2).unwrap();
+        trim(&RealDisk, dir.path(), marks, [marks.keep / 2; 2]).unwrap();
         assert_eq!(bytes(), marks.ballast);
-        trim(&RealDisk, dir.path(), marks, 0).unwrap();
-        trim(&RealDisk, dir.path(), marks, 0).unwrap();
-        assert_eq!(bytes(), 0);
+        trim(&RealDisk, dir.path(), marks, [1 << 30, 0]).unwrap();
+        assert_eq!(bytes(), marks.ballast, "the device may still be filling");
+        let most = (0..marks.keep).rfind(|available| marks.is_cramped(*available)).unwrap();
+        trim(&RealDisk, dir.path(), marks, [most; 2]).unwrap();
+        assert_eq!(bytes(), 0, "it is kept although replicas stay closed");
+        trim(&RealDisk, dir.path(), marks, [0; 2]).unwrap();
     }
 }
