@@ -1,8 +1,16 @@
 //! What S3 keeps about a version besides its bytes.
 
 use crate::{
-    acl::Acl, checksum::ObjectChecksum, etag::ETag, ids::VersionUid, key::ObjectKey, lock::Lock, seal::Seal,
-    time::Timestamp, version::VersionId,
+    acl::Acl,
+    checksum::ObjectChecksum,
+    class::{Archived, StorageClass},
+    etag::ETag,
+    ids::VersionUid,
+    key::ObjectKey,
+    lock::Lock,
+    seal::Seal,
+    time::Timestamp,
+    version::VersionId,
 };
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -39,12 +47,15 @@ pub struct ObjectMetadata {
     pub lock: Lock,
     /// `None`: the bytes are kept as they are.
     pub seal: Option<Seal>,
+    /// `None`: it lies in no archive, whatever its class is called.
+    pub archived: Option<Archived>,
 }
 
 /// Begins the names of entries that are not the writer's.
 pub const LATER: char = '\0';
 const LOCK: &str = "\0lock";
 const SEAL: &str = "\0seal";
+const ARCHIVED: &str = "\0archived";
 
 /// [`ObjectMetadata`] as it was read.
 #[derive(Deserialize)]
@@ -77,30 +88,33 @@ impl TryFrom<Kept> for ObjectMetadata {
 
     fn try_from(kept: Kept) -> Result<Self, LaterRelease> {
         let Kept { headers, mut user, tags, storage_class, owner, acl } = kept;
-        let (mut lock, mut seal) = (Lock::default(), None);
+        let (mut lock, mut seal, mut archived) = (Lock::default(), None, None);
         let later = user.iter().take_while(|(name, _)| name.starts_with(LATER)).count();
         for (name, value) in user.drain(..later) {
             let later = || LaterRelease(name.clone());
             match name.as_str() {
                 LOCK => lock = Lock::parse(&value).ok_or_else(later)?,
                 SEAL => seal = Some(Seal::parse(&value).ok_or_else(later)?),
+                ARCHIVED => archived = Some(Archived::parse(&value).ok_or_else(later)?),
                 _ => return Err(later()),
             }
         }
-        Ok(Self { headers, user, tags, storage_class, owner, acl, lock, seal })
+        Ok(Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived })
     }
 }
 
 impl Serialize for ObjectMetadata {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { headers, user, tags, storage_class, owner, acl, lock, seal } = self;
+        let Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived } = self;
         let whole;
-        let user = if lock.is_unset() && seal.is_none() {
+        let user = if lock.is_unset() && seal.is_none() && archived.is_none() {
             user
         } else {
             let lock = (!lock.is_unset()).then(|| (LOCK.to_owned(), lock.to_text()));
             let seal = seal.as_ref().map(|seal| (SEAL.to_owned(), seal.to_text()));
-            whole = lock.into_iter().chain(seal).chain(user.iter().cloned()).collect::<Vec<_>>();
+            let archived = archived.map(|state| (ARCHIVED.to_owned(), state.to_text()));
+            whole =
+                lock.into_iter().chain(seal).chain(archived).chain(user.iter().cloned()).collect::<Vec<_>>();
             &whole
         };
         Keeping { headers, user, tags, storage_class, owner, acl }.serialize(serializer)
@@ -112,7 +126,11 @@ impl ObjectMetadata {
     #[must_use]
     pub fn of_copy(mut self, owner: String, acl: Acl, lock: Lock) -> Self {
         self.headers.website_redirect = None;
-        Self { storage_class: None, owner, acl, lock, seal: None, ..self }
+        Self { storage_class: None, owner, acl, lock, seal: None, archived: None, ..self }
+    }
+
+    pub fn class(&self) -> StorageClass {
+        StorageClass::of(self.storage_class.as_deref())
     }
 }
 

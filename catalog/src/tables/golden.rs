@@ -106,6 +106,7 @@ fn metadata() -> ObjectMetadata {
         acl: Acl::default(),
         lock: ashlar_types::Lock::default(),
         seal: None,
+        archived: None,
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     content_encoding::content_encoding, encoded_word, list, plain, single, stored_text, tagging, text,
 };
 use crate::error::{ErrorCode, S3Error, S3Result};
-use ashlar_types::{Acl, Lock, ObjectHeaders, ObjectMetadata, limits::USER_METADATA_MAX_LEN};
+use ashlar_types::{Acl, Lock, ObjectHeaders, ObjectMetadata, StorageClass, limits::USER_METADATA_MAX_LEN};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 const USER_PREFIX: &str = "x-amz-meta-";
@@ -16,20 +16,6 @@ const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
 
 /// Sum of the bytes of the system headers of one object; S3 bounds a request's headers to 8 KiB.
 const SYSTEM_METADATA_MAX_LEN: usize = 8 << 10;
-
-/// The names of S3 and of the compatible stores. All are kept as they were given.
-pub(crate) const STORAGE_CLASSES: &[&str] = &[
-    "STANDARD",
-    "REDUCED_REDUNDANCY",
-    "STANDARD_IA",
-    "IA",
-    "ONEZONE_IA",
-    "INTELLIGENT_TIERING",
-    "GLACIER_IR",
-    "GLACIER",
-    "ARCHIVE",
-    "DEEP_ARCHIVE",
-];
 
 /// The two spellings of text beyond ASCII in user metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +36,7 @@ pub(crate) fn parse(headers: &HeaderMap, written: Text, owner: &str) -> S3Result
         owner: owner.to_owned(),
         lock: Lock::default(),
         seal: None,
+        archived: None,
         acl: Acl::default(),
     })
 }
@@ -130,7 +117,7 @@ pub(crate) fn tags(headers: &HeaderMap) -> S3Result<Vec<(String, String)>> {
 pub(crate) fn storage_class(headers: &HeaderMap) -> S3Result<Option<String>> {
     match text(headers, "x-amz-storage-class")? {
         None | Some("STANDARD") => Ok(None),
-        Some(class) if STORAGE_CLASSES.contains(&class) => Ok(Some(class.to_owned())),
+        Some(class) if StorageClass::parse(class).is_some() => Ok(Some(class.to_owned())),
         Some(class) => {
             Err(S3Error::new(ErrorCode::InvalidStorageClass).element("StorageClassRequested", class))
         }

@@ -10,14 +10,11 @@ mod json;
 use super::{Document, word};
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
-    headers::{
-        metadata,
-        tagging::{self, Tagged},
-    },
+    headers::tagging::{self, Tagged},
     http_date,
     xml::{Element, XmlWriter},
 };
-use ashlar_types::{ObjectKey, Timestamp, VersionInfo};
+use ashlar_types::{ObjectKey, StorageClass, Timestamp, VersionInfo};
 use calendar::Calendar;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -371,7 +368,7 @@ impl Rule {
         }
         let of_latest = self.transitions.iter().map(|to| &to.class);
         let mut classes = of_latest.chain(self.noncurrent_transitions.iter().map(|to| &to.class));
-        if classes.any(|class| !metadata::STORAGE_CLASSES.contains(&class.as_str())) {
+        if classes.any(|class| StorageClass::parse(class).is_none()) {
             return Err(ErrorCode::MalformedXML.into());
         }
         Ok(())

@@ -4,7 +4,7 @@
 
 use super::{Expiring, Lifecycle, Parts, Rule, When, json};
 use crate::{documents, settings::Document, table::Operation};
-use ashlar_types::{ObjectKey, Timestamp};
+use ashlar_types::{ObjectKey, StorageClass, Timestamp};
 
 pub use super::calendar::Calendar;
 
@@ -68,27 +68,6 @@ const IN_FORCE: [(Smallest, &str); 3] = [
     (Smallest::None, "<!--in force, no smallest-->"),
 ];
 const SMALLEST: u64 = 128 << 10;
-/// From warm to cold: none goes back.
-const CLASSES: [&str; 8] = [
-    "STANDARD",
-    "REDUCED_REDUNDANCY",
-    "STANDARD_IA",
-    "INTELLIGENT_TIERING",
-    "ONEZONE_IA",
-    "GLACIER_IR",
-    "GLACIER",
-    "DEEP_ARCHIVE",
-];
-const ARCHIVES: [&str; 3] = ["GLACIER", "ARCHIVE", "DEEP_ARCHIVE"];
-
-fn coldness(class: &str) -> usize {
-    let class = match class {
-        "IA" => "STANDARD_IA",
-        "ARCHIVE" => "GLACIER",
-        other => other,
-    };
-    CLASSES.iter().position(|known| *known == class).unwrap_or(0)
-}
 
 /// The rules as their owner put them, and whether they are carried out.
 pub(crate) fn parted(document: &str) -> (&str, Option<Smallest>) {
@@ -280,16 +259,15 @@ impl ExpiryRules {
             let takes = |class: &str| match self.in_force.unwrap_or_default() {
                 _ if rule.filter.names_sizes() => true,
                 Smallest::None => true,
-                Smallest::Varies if ARCHIVES.contains(&class) => true,
+                Smallest::Varies if StorageClass::of(Some(class)).can_archive() => true,
                 Smallest::Varies | Smallest::Below128K => version.size >= SMALLEST,
             };
             let due = of_latest.chain(of_others).filter(|(at, class)| *at <= now && takes(class));
             due.map(|(at, class)| Due { index: 0, at, rule: &rule.id, class: Some(class) })
                 .collect::<Vec<_>>()
         });
-        let coldest = steps.max_by_key(|due| coldness(due.class.unwrap_or_default()))?;
-        let is_colder = coldness(coldest.class.unwrap_or_default())
-            > coldness(version.storage_class.unwrap_or("STANDARD"));
+        let coldest = steps.max_by_key(|due| StorageClass::of(due.class))?;
+        let is_colder = StorageClass::of(coldest.class) > StorageClass::of(version.storage_class);
         is_colder.then_some(coldest)
     }
 
