@@ -468,6 +468,7 @@ fn no_cluster() -> ClusterMap {
         groups: BTreeMap::new(),
         feature_level: 1,
         read_grace_ms: READ_GRACE_MS,
+        classes: ashlar_placement::Classes::default(),
     }
 }
 

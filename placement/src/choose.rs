@@ -42,7 +42,7 @@ pub fn choose_pg(
     let (usable_slots, id) = best?;
     let pg = map.pgs.get(&id)?;
     let can_stand_in =
-        || map.placeable().filter(|(drive, _)| usable(*drive) && !targets(pg).any(|t| t == *drive));
+        || map.drives_of(profile).filter(|drive| usable(*drive) && !targets(pg).any(|t| t == *drive));
     (usable_slots >= quorum || usable_slots + can_stand_in().take(quorum).count() >= quorum).then_some(id)
 }
 
@@ -86,8 +86,7 @@ pub fn handoff(
     let holding: BTreeSet<DriveId> =
         own.iter().copied().filter(|drive| usable(*drive)).chain(taken.iter().copied()).collect();
     let used = Used::by(map, profile, &holding);
-    map.placeable()
-        .map(|(id, _)| id)
+    map.drives_of(pg.profile)
         .filter(|id| !own.contains(id) && !taken.contains(id) && usable(*id))
         .min_by_key(|id| (used.crowding(map, *id), mix(random, u64::from(id.0))))
 }

@@ -3,7 +3,7 @@
 //! Owns nothing that changes while a plan is made; loads are kept in [`crate::load`].
 
 use crate::map::{ClusterMap, Domain, DriveState, NodeState};
-use ashlar_types::{DriveId, FailureDomain, Profile};
+use ashlar_types::{DriveId, FailureDomain, Profile, ProfileId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Position of a drive in a [`Layout`], in the order of drive ids.
@@ -56,7 +56,8 @@ impl SpreadRule {
 }
 
 impl Layout {
-    pub(crate) fn new(map: &ClusterMap) -> Self {
+    /// The drives as one profile sees them: it leaves those with another label as it leaves a draining one.
+    pub(crate) fn new(map: &ClusterMap, profile: ProfileId) -> Self {
         let mut layout = Self {
             drives: Vec::new(),
             index: BTreeMap::new(),
@@ -71,9 +72,11 @@ impl Layout {
         for (id, drive) in &map.drives {
             let Some((_, node)) = map.drive_node(*id) else { continue };
             let standing = match (drive.state, node.state) {
-                (DriveState::In, NodeState::Member) => Standing::Placeable,
+                (DriveState::In, NodeState::Member) if map.suits(*id, profile) => Standing::Placeable,
                 (DriveState::Out | DriveState::Lost, _) | (_, NodeState::Out) => Standing::Out,
-                (DriveState::Draining, _) | (_, NodeState::Draining) => Standing::Draining,
+                (DriveState::In | DriveState::Draining, NodeState::Member | NodeState::Draining) => {
+                    Standing::Draining
+                }
             };
             let at = DriveIndex(layout.drives.len());
             layout.drives.push(*id);

@@ -19,7 +19,8 @@ pub use choose::{choose_pg, handoff};
 pub use crowding::{crowded_slots, margin};
 pub use default_profile::{default_pg_count, default_profile};
 pub use map::{
-    ClusterMap, Domain, Drive, DriveState, Group, Labels, Node, NodeState, Phase, PlacementGroup, Slot,
+    Classes, ClusterMap, Domain, Drive, DriveState, Group, Labels, Node, NodeState, Phase, PlacementGroup,
+    Slot,
 };
 pub use moving::{begin_moves, count_lost, displaced_slots, end_moves, is_placed_on, stranded_slots};
 pub use plan::{GAP_PERCENT, GAP_SLOTS, Move, Plan, Warning, plan, plan_initial, plan_moves};

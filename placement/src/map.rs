@@ -2,15 +2,17 @@
 //!
 //! A value, not a service: whoever changes it makes the next one and proposes it with the epoch it was made from.
 
+mod kept;
+
 use ashlar_types::{
     ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Incarnation, Interval, MapEpoch, NodeId, PgId,
-    Profile, ProfileId, ReplicaId,
+    Profile, ProfileId, ReplicaId, StorageClass,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// One version of the map.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One version of the map. `kept` has its encoding.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterMap {
     pub cluster: ClusterId,
     pub epoch: MapEpoch,
@@ -26,6 +28,19 @@ pub struct ClusterMap {
     pub feature_level: u32,
     /// How long garbage stays readable, in milliseconds.
     pub read_grace_ms: u64,
+    /// Empty below feature level 4.
+    pub classes: Classes,
+}
+
+/// Storage classes with profiles of their own, and the drives that are set apart for profiles.
+///
+/// A profile lies on the drives that have its label; one without a label, on those that have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Classes {
+    /// `None`: the class has had a profile, so that versions may still lie there. STANDARD has `default_profile`.
+    pub profiles: BTreeMap<StorageClass, Option<ProfileId>>,
+    pub profile_labels: BTreeMap<ProfileId, String>,
+    pub drive_labels: BTreeMap<DriveId, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +138,7 @@ impl ClusterMap {
             )]),
             feature_level: 1,
             read_grace_ms: READ_GRACE_MS,
+            classes: Classes::default(),
         }
     }
 
@@ -137,6 +153,29 @@ impl ClusterMap {
             let node = self.nodes.get(&drive.node)?;
             (drive.state == DriveState::In && node.state == NodeState::Member).then_some((*id, drive))
         })
+    }
+
+    /// Whether a drive has the label that a profile asks for.
+    pub fn suits(&self, drive: DriveId, profile: ProfileId) -> bool {
+        self.classes.drive_labels.get(&drive) == self.classes.profile_labels.get(&profile)
+    }
+
+    /// Drives that may be given shards of a profile.
+    pub fn drives_of(&self, profile: ProfileId) -> impl Iterator<Item = DriveId> {
+        self.placeable().map(|(id, _)| id).filter(move |id| self.suits(*id, profile))
+    }
+
+    /// The profile that a class was given; `None`: the class is a name, and stored like STANDARD.
+    pub fn class_profile(&self, class: StorageClass) -> Option<ProfileId> {
+        if class == StorageClass::Standard {
+            return self.default_profile;
+        }
+        self.classes.profiles.get(&class).copied().flatten()
+    }
+
+    /// Whether versions that get this class now have to be restored before they are read.
+    pub fn is_archive(&self, class: StorageClass) -> bool {
+        class.can_archive() && self.class_profile(class).is_some()
     }
 
     /// What a drive shares its fate with at a level; nodes that carry no label of that level stand alone.

@@ -9,6 +9,8 @@
 //!  - as few slots of a PG as possible share a node, then a domain of the profile's level;
 //!  - drives carry slots by weight, within [`GAP_PERCENT`] or [`GAP_SLOTS`] of each other.
 //!
+//! Each profile is planned by itself, on the drives with its label: a slot of one profile may hold far more than a slot of another.
+//!
 //! Invariants: the drives of a PG are distinct; a slot that is already moving is never moved again.
 
 mod rebalance;
@@ -58,8 +60,8 @@ pub struct Plan {
 /// there are fewer drives than slots. Empty when the map does not know the profile.
 pub fn plan_initial(map: &ClusterMap, profile: ProfileId, pg_count: u32) -> Vec<PlacementGroup> {
     let Some(known) = map.profiles.get(&profile) else { return Vec::new() };
-    let layout = Layout::new(map);
-    let mut state = State::new(map, &layout);
+    let layout = Layout::new(map, profile);
+    let mut state = State::new(map, &layout, profile);
     state.add_empty(profile, known, pg_count);
     state.settle();
     let acting_set = |(ordinal, mut drives): (u32, Vec<DriveId>)| {
@@ -87,8 +89,14 @@ pub fn plan_moves(map: &ClusterMap) -> Vec<Move> {
 
 /// The smallest list of moves that mends and balances the map, and what it cannot mend.
 pub fn plan(map: &ClusterMap) -> Plan {
-    let layout = Layout::new(map);
-    let mut state = State::new(map, &layout);
-    state.settle();
-    Plan { moves: state.moves(), warnings: state.warnings() }
+    let (mut moves, mut warnings) = (Vec::new(), Vec::new());
+    for profile in map.profiles.keys() {
+        let layout = Layout::new(map, *profile);
+        let mut state = State::new(map, &layout, *profile);
+        state.settle();
+        moves.extend(state.moves());
+        warnings.extend(state.warnings());
+    }
+    moves.sort_unstable();
+    Plan { moves: moves.into_iter().map(|(_, _, step)| step).collect(), warnings }
 }

@@ -129,7 +129,7 @@ fn readable_slots(map: &ClusterMap, pg: &PlacementGroup, down: &BTreeSet<DriveId
 /// draining drive does not count, because the answer has to hold when it is empty.
 fn writable_drives(map: &ClusterMap, pg: &PlacementGroup, down: &BTreeSet<DriveId>) -> usize {
     let enough = quorum(map, pg);
-    map.placeable().filter(|(id, _)| !down.contains(id)).take(enough).count()
+    map.drives_of(pg.profile).filter(|id| !down.contains(id)).take(enough).count()
 }
 
 #[cfg(test)]

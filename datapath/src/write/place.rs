@@ -21,7 +21,7 @@ pub(crate) fn shortage(core: &Core, profile: ProfileId, refused: &Refused) -> Ob
     let sound = |drive: &DriveId| {
         core.shards.answers(*drive) && matches!(refused.get(drive), None | Some(ShardError::Full))
     };
-    let sound = map.placeable().filter(|(drive, _)| sound(drive)).count();
+    let sound = map.drives_of(profile).filter(sound).count();
     if sound >= quorum { ObjectError::StoreFull } else { ObjectError::TooFewDrives }
 }
 

@@ -57,20 +57,21 @@ pub(super) struct SlotAt {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
+pub(super) enum Urgency {
     Lost,
     Draining,
     Better,
 }
 
 impl<'a> State<'a> {
-    pub(super) fn new(map: &'a ClusterMap, layout: &'a Layout) -> Self {
+    /// The PGs of one profile.
+    pub(super) fn new(map: &'a ClusterMap, layout: &'a Layout, profile: ProfileId) -> Self {
         let mut load = Load::new(layout);
         let held = |drive: Option<DriveId>| {
             layout.find(drive?).filter(|drive| layout.standing(*drive) != Standing::Out)
         };
         let mut pgs = Vec::with_capacity(map.pgs.len());
-        for (id, pg) in &map.pgs {
+        for (id, pg) in map.pgs.iter().filter(|(_, pg)| pg.profile == profile) {
             let Some(profile) = map.profiles.get(&pg.profile) else { continue };
             let slots: Vec<SlotState> = pg
                 .slots
@@ -167,9 +168,9 @@ impl<'a> State<'a> {
         self.load.add(drive);
     }
 
-    /// The difference to the map.
-    pub(super) fn moves(&self) -> Vec<Move> {
-        let mut moves: Vec<(Urgency, Reverse<usize>, Move)> = Vec::new();
+    /// The difference to the map. Sorting puts the most urgent first.
+    pub(super) fn moves(&self) -> Vec<(Urgency, Reverse<usize>, Move)> {
+        let mut moves = Vec::new();
         for pg in &self.pgs {
             let urgency = |slot: &SlotState| match slot.current.and_then(|drive| self.layout.find(drive)) {
                 None => Urgency::Lost,
@@ -189,8 +190,7 @@ impl<'a> State<'a> {
                 moves.push((urgency(slot), Reverse(lost), step));
             }
         }
-        moves.sort_unstable();
-        moves.into_iter().map(|(_, _, step)| step).collect()
+        moves
     }
 
     pub(super) fn warnings(&self) -> Vec<Warning> {
