@@ -69,7 +69,11 @@ fn survives_a_domain(domains: &[usize], k: u8, m: u8) -> bool {
 
 /// How many PGs a profile gets on the drives that are there: about 100 slots a drive.
 pub fn default_pg_count(map: &ClusterMap, profile: &Profile) -> u32 {
-    let slots = map.placeable().count() * SLOTS_PER_DRIVE;
+    pg_count(map.placeable().count(), profile)
+}
+
+pub(crate) fn pg_count(drives: usize, profile: &Profile) -> u32 {
+    let slots = drives * SLOTS_PER_DRIVE;
     u32::try_from(slots.div_ceil(usize::from(profile.slots()))).unwrap_or(u32::MAX)
 }
 

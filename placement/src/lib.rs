@@ -3,6 +3,7 @@
 //! Knows no I/O, no clock and no randomness: the same map always gives the same answer.
 
 mod choose;
+mod classes;
 mod crowding;
 mod default_profile;
 mod layout;
@@ -16,6 +17,7 @@ mod voters;
 mod what_if;
 
 pub use choose::{choose_pg, handoff};
+pub use classes::{TooFewDrives, assign_class, label_drives, release_class, survives_a_domain};
 pub use crowding::{crowded_slots, margin};
 pub use default_profile::{default_pg_count, default_profile};
 pub use map::{
