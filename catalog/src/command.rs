@@ -7,9 +7,11 @@ use crate::event::{EventRecording, OutboxLimits};
 mod ages;
 #[cfg(test)]
 mod golden;
+mod transfers;
 mod upkeep;
 
 pub use ages::{AgeStep, Expired, Expiry, Looked};
+pub use transfers::{Transfer, TransferBlob, TransferKind};
 pub use upkeep::{
     ContentWrite, CrowdedChunk, CrowdedWrite, FencePg, FillSlot, GarbageId, HOLD_MAX, SupersededSlot, Walk,
     WalkReverse, WrittenSlot,
@@ -19,8 +21,8 @@ use ashlar_placement::{ClusterMap, Labels};
 use ashlar_types::{
     BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content, DriveId,
     DriveUuid, ETag, ETagPolicy, GroupId, MapEpoch, MissingSlot, NodeId, ObjectChecksum, ObjectKey,
-    ObjectMetadata, PartInfo, PieceTag, RequestId, ShardId, ShardOwner, Timestamp, UploadId, UploadInfo,
-    VersionId, VersionUid, Versioning, WriteCondition, WriteEpoch,
+    ObjectMetadata, PartInfo, PieceTag, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId,
+    UploadInfo, VersionId, VersionUid, Versioning, WriteCondition, WriteEpoch,
     service::{BucketInfo, DeleteKey, Deleted, ObjectChange, Quota, User},
 };
 use serde::{Deserialize, Serialize};
@@ -68,7 +70,7 @@ pub const FEATURE_LEVEL_OWNERS: u32 = 3;
 /// Adds settings of the cluster that are not in its map, and slots that are filled many at a time. And a conditional Complete is
 /// refused with `Conflict` where the key was written or deleted since the upload was begun, and one of a COMPOSITE upload that does
 /// not name the parts' checksums with `InvalidChecksum`; objects may have checksums of the algorithms from SHA-512 on, and locks, and
-/// expire.
+/// expire; storage classes have profiles.
 pub const FEATURE_LEVEL_SETTINGS: u32 = 4;
 /// The highest level that this release understands.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_SETTINGS;
@@ -87,13 +89,16 @@ impl Command {
             | Self::Partition(
                 PartitionCommand::FillSlots(_)
                 | PartitionCommand::DeleteBypassing { .. }
-                | PartitionCommand::Age { .. },
+                | PartitionCommand::Age { .. }
+                | PartitionCommand::TransferBlob(_)
+                | PartitionCommand::EndTransfer { .. },
             ) => FEATURE_LEVEL_SETTINGS,
             Self::Partition(PartitionCommand::ChangeVersion(change)) => match change.change {
                 ObjectChange::Acl(_) | ObjectChange::Tags(_) => 1,
-                ObjectChange::Retention { .. } | ObjectChange::LegalHold(_) | ObjectChange::Seal(_) => {
-                    FEATURE_LEVEL_SETTINGS
-                }
+                ObjectChange::Retention { .. }
+                | ObjectChange::LegalHold(_)
+                | ObjectChange::Seal(_)
+                | ObjectChange::Restore(_) => FEATURE_LEVEL_SETTINGS,
             },
             // A write with crowded slots and the begin of an upload too: see there.
             Self::System(_) | Self::Partition(_) | Self::DigestMark { .. } => 1,
@@ -115,6 +120,7 @@ impl Command {
                         | PartitionCommand::AppendVersion(_)
                         | PartitionCommand::CompleteUpload(_)
                         | PartitionCommand::CrowdedWrite(_)
+                        | PartitionCommand::TransferBlob(_)
                 )
         )
     }
@@ -135,6 +141,7 @@ impl PartitionCommand {
             Self::PutVersion(put) => ContentWrite::PutVersion(put),
             Self::PutPart(part) => ContentWrite::PutPart(part),
             Self::AppendVersion(append) => ContentWrite::AppendVersion(append),
+            Self::TransferBlob(blob) => ContentWrite::TransferBlob(blob),
             other => return other,
         };
         Self::CrowdedWrite(Box::new(CrowdedWrite { write, slots }))
@@ -147,6 +154,7 @@ impl ContentWrite {
             Self::PutVersion(put) => &put.content,
             Self::PutPart(part) => &part.content,
             Self::AppendVersion(append) => &append.content,
+            Self::TransferBlob(blob) => &blob.content,
         }
     }
 }
@@ -376,6 +384,14 @@ pub enum PartitionCommand {
         bucket: BucketId,
         step: AgeStep,
     },
+    /// Refused with `Conflict` if the version does not need these bytes any more.
+    TransferBlob(Box<TransferBlob>),
+    /// Removes the row of a transfer; a restored copy becomes readable, or goes. Refused with `Conflict` while something is left to do.
+    EndTransfer {
+        transfer: Transfer,
+        /// The class that the version had when it was looked at.
+        class: StorageClass,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -575,4 +591,6 @@ pub enum Refusal {
     /// A retention or a legal hold protects the version. This and what follows from [`FEATURE_LEVEL_SETTINGS`] on.
     Locked,
     RetentionInPast,
+    NotArchived,
+    RestoreInProgress,
 }

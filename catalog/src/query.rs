@@ -4,16 +4,17 @@
 mod golden;
 
 use crate::{
-    command::{GarbageId, Looked, Walk},
+    command::{GarbageId, Looked, Transfer, TransferKind, Walk},
     encoding::Extensions,
     event::Event,
     tables::record::{FenceRecord, VersionRecord},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
-    Blob, BucketId, BucketName, Chunk, ChunkId, Content, Interval, ListPage, ListQuery, MissingSlot,
-    ObjectKey, PartInfo, PgId, ProfileId, Sequence, ShardOwner, SlotIndex, Timestamp, UploadId, UploadInfo,
-    UploadPage, UploadQuery, VersionId, VersionInfo, VersionPage, VersionQuery, Versioning, WriteEpoch,
+    Blob, BucketId, BucketName, Chunk, ChunkId, Content, Interval, ListPage, ListQuery, ManifestEntry,
+    MissingSlot, ObjectKey, PartInfo, PgId, ProfileId, Sequence, ShardOwner, SlotIndex, StorageClass,
+    Timestamp, UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionInfo, VersionPage,
+    VersionQuery, Versioning, WriteEpoch,
     service::{AccessKey, BucketInfo, BucketSettings, PolicyDocument, Quota, User},
 };
 use serde::{Deserialize, Serialize};
@@ -174,6 +175,15 @@ pub enum Query {
         keys: Vec<ObjectKey>,
         before: Option<Sequence>,
     },
+    /// Rows of a queue that are due by `until` or by the group's clock, in order, after one.
+    Transfers {
+        kind: TransferKind,
+        until: Timestamp,
+        after: Option<Transfer>,
+        limit: u32,
+    },
+    /// The blobs that a transfer is about.
+    Transferred(Transfer),
 }
 
 impl Query {
@@ -196,6 +206,7 @@ impl Query {
             | Self::Walk
             | Self::Settings
             | Self::Ages { .. }
+            | Self::Transferred(_)
             | Self::GroupState => false,
             Self::Buckets { .. }
             | Self::BucketRows
@@ -214,6 +225,7 @@ impl Query {
             | Self::GarbageAfter { .. }
             | Self::RepairsByReason { .. }
             | Self::Aged { .. }
+            | Self::Transfers { .. }
             | Self::KeyVersions { .. }
             | Self::Repairs { .. } => true,
         }
@@ -268,6 +280,17 @@ pub enum Answer {
     Aged(AgedKeys),
     /// For each key in its order.
     KeyVersions(Vec<KeyVersions>),
+    Transfers(Vec<Transfer>),
+    Transferred(Transferred),
+}
+
+/// A version as its transfer sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transferred {
+    pub class: StorageClass,
+    /// Entries in blobs, by their index in the manifest: all for a transition, those that lack their copy for a restore. None if the
+    /// version is gone.
+    pub entries: Vec<(u32, ShardOwner, ManifestEntry)>,
 }
 
 /// Rows by age, in order of time.

@@ -46,6 +46,7 @@ mod recent;
 mod remembered;
 mod repair;
 mod system;
+mod transfers;
 mod upkeep;
 mod upload;
 mod work;

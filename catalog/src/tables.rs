@@ -15,7 +15,7 @@ use ashlar_types::{
     ShardOwner, SlotIndex, Timestamp, UploadId, VersionUid, WriteEpoch,
 };
 
-use crate::command::GarbageId;
+use crate::command::{GarbageId, Transfer, TransferKind};
 
 /// Rows of [`Table::Meta`](ashlar_kv::Table::Meta).
 pub const POSITION: &[u8] = b"position";
@@ -239,6 +239,22 @@ pub fn awaited(bucket: BucketId, from: Timestamp, key: &ObjectKey) -> Vec<u8> {
     row
 }
 
+/// `Due`: versions whose bytes are to be moved or copied, by time.
+pub fn transfer(transfer: &Transfer) -> Vec<u8> {
+    let mut row = transfers_from(transfer.kind, transfer.due);
+    row.extend_from_slice(&version(transfer.bucket, &transfer.key, transfer.sequence));
+    row
+}
+
+/// The first possible row of a queue of transfers at this time.
+pub fn transfers_from(kind: TransferKind, due: Timestamp) -> Vec<u8> {
+    let kind = match kind {
+        TransferKind::Transition => DUE_TRANSITION,
+        TransferKind::Restore => DUE_RESTORE,
+    };
+    [&[kind][..], &due.0.to_be_bytes()].concat()
+}
+
 /// Where the rows of a bucket begin that are of this time.
 pub fn timed(kind: u8, bucket: BucketId, time: Timestamp) -> Vec<u8> {
     let mut row = timed_of(kind, bucket);
@@ -286,6 +302,8 @@ pub const DUE_COMPLETED: u8 = 1;
 pub const DUE_PURGED: u8 = 2;
 pub const DUE_AGED: u8 = 3;
 pub const DUE_AWAITED: u8 = 4;
+pub const DUE_TRANSITION: u8 = 5;
+pub const DUE_RESTORE: u8 = 6;
 pub const HOLD_READERS: u8 = 0;
 pub const HOLD_BLOBS: u8 = 1;
 pub const HOLD_HOLDERS: u8 = 2;
@@ -389,6 +407,19 @@ pub fn parse_timed(row: &[u8]) -> Option<(Timestamp, ObjectKey)> {
     let (key, _) = parse_escaped(rest)?;
     let time = u64::from_be_bytes(*rest.first_chunk()?);
     matches!(*kind, DUE_AGED | DUE_AWAITED).then_some((Timestamp(time), key))
+}
+
+pub fn parse_transfer(kind: TransferKind, row: &[u8]) -> Option<Transfer> {
+    let (due, version) = row.get(1..)?.split_first_chunk()?;
+    let (key, sequence) = parse_escaped(version)?;
+    let sequence = Sequence(!u64::from_be_bytes(sequence.try_into().ok()?));
+    Some(Transfer {
+        kind,
+        due: Timestamp(u64::from_be_bytes(*due)),
+        bucket: parse_bucket(version)?,
+        key,
+        sequence,
+    })
 }
 
 pub fn parse_left(row: &[u8]) -> Option<(ShardId, DriveId)> {

@@ -37,6 +37,8 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         Refusal::NoSuchUser => ObjectError::NoSuchUser,
         Refusal::Locked => ObjectError::Locked,
         Refusal::RetentionInPast => ObjectError::RetentionInPast,
+        Refusal::NotArchived => ObjectError::NotArchived,
+        Refusal::RestoreInProgress => ObjectError::RestoreInProgress,
         Refusal::MapChanged { .. }
         | Refusal::BadToken
         | Refusal::DriveKnownElsewhere { .. }

@@ -1,6 +1,6 @@
 //! How the object service refuses. One variant for each thing that a caller does differently.
 
-use crate::{checksum::ChecksumAlgorithm, time::Timestamp, version::VersionId};
+use crate::{checksum::ChecksumAlgorithm, class::StorageClass, time::Timestamp, version::VersionId};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ObjectError {
@@ -84,6 +84,12 @@ pub enum ObjectError {
     Locked,
     #[error("the retention would be over already")]
     RetentionInPast,
+    #[error("the version lies in the archive {} and is not restored", .0.name())]
+    Archived(StorageClass),
+    #[error("the version lies in no archive")]
+    NotArchived,
+    #[error("the version is being restored")]
+    RestoreInProgress,
     /// Nodes of the release before could not read what this would write.
     #[error("{0} are there once the upgrade of the cluster is finalized")]
     NotBeforeFinalized(&'static str),

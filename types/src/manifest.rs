@@ -82,10 +82,17 @@ impl Manifest {
     }
 
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
-        self.entries.iter().filter_map(|entry| match &entry.source {
+        self.entries.iter().filter_map(ManifestEntry::blob)
+    }
+}
+
+impl ManifestEntry {
+    /// `None`: its bytes are inline.
+    pub fn blob(&self) -> Option<&Blob> {
+        match &self.source {
             ExtentSource::Blob { blob, .. } => Some(blob),
             ExtentSource::Inline { .. } => None,
-        })
+        }
     }
 }
 

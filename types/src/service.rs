@@ -9,6 +9,7 @@ use crate::{
     body::{BodyStream, ReadStream},
     bucket::{BucketName, Versioning},
     checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, ObjectChecksum},
+    class::RestoreTime,
     condition::{ReadCondition, WriteCondition},
     etag::{ETag, ETagPolicy},
     ids::{BucketId, GroupId, Revision, VersionUid},
@@ -250,6 +251,8 @@ pub enum ObjectChange {
     LegalHold(bool),
     /// The key of its bytes is encrypted with another key of the store.
     Seal(Seal),
+    /// An archived version gets a copy that can be read, or the copy another end.
+    Restore(RestoreTime),
 }
 
 pub struct CreateUpload {

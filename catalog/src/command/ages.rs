@@ -48,4 +48,6 @@ pub enum Expired {
     Version,
     /// It stays, and has another storage class.
     Class(String),
+    /// The same for a class with a profile, to which its bytes are then moved. A class that can be an archive is one.
+    Transition(String),
 }

@@ -324,7 +324,35 @@ fn settings() -> Vec<(PartitionCommand, &'static str)> {
     let age = |step| PartitionCommand::Age { bucket: BUCKET, step };
     let expiry = Expiry { key: key(), sequence: Sequence(2), due: Timestamp(300), what: Expired::Version };
     let looked = vec![(Timestamp(300), key())];
+    let transfer = Transfer {
+        kind: TransferKind::Restore,
+        due: Timestamp(5),
+        bucket: BUCKET,
+        key: key(),
+        sequence: Sequence(2),
+    };
+    let blob = TransferBlob {
+        transfer: transfer.clone(),
+        entry: 3,
+        from: BlobId(4),
+        owner: fill.owner,
+        content: Content::default(),
+    };
+    let cold = Expiry { what: Expired::Transition("C".into()), ..expiry.clone() };
     vec![
+        (PartitionCommand::TransferBlob(Box::new(blob)), "03011d 0105ac02016b02 0304 0001 0000"),
+        (
+            PartitionCommand::EndTransfer { transfer, class: StorageClass::Glacier },
+            "03011e 0105ac02016b02 06",
+        ),
+        (
+            change(ObjectChange::Restore(ashlar_types::RestoreTime { lasts_ms: 300, step_ms: 2 })),
+            "030114ac02016b0000 05ac0202",
+        ),
+        (
+            age(AgeStep::Expire { versions: vec![cold], looked: vec![], salt: 4 }),
+            "03011cac020301016b02ac02 030143 0004",
+        ),
         (
             PartitionCommand::FillSlots(vec![WrittenSlot { fill, written: WriteEpoch(300), stays: true }]),
             "03011a01ac02016b00018be20203020406ac0201",
@@ -443,7 +471,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 18), (1, 28)] {
+    for (kind, last) in [(0, 18), (1, 30)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

@@ -1,6 +1,6 @@
 //! Commands of the work that nobody asks for: slots that are filled, moved and fenced, garbage, and what holds it.
 
-use super::{AppendVersion, PutPart, PutVersion};
+use super::{AppendVersion, PutPart, PutVersion, TransferBlob};
 use crate::query::ReversePosition;
 use ashlar_types::{
     BucketId, ChunkId, DriveId, Interval, ObjectKey, PgId, ShardId, ShardOwner, SlotIndex, Timestamp,
@@ -25,6 +25,7 @@ pub enum ContentWrite {
     PutVersion(Box<PutVersion>),
     PutPart(Box<PutPart>),
     AppendVersion(Box<AppendVersion>),
+    TransferBlob(Box<TransferBlob>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -96,6 +96,11 @@ fn questions() -> Vec<(Query, &'static str)> {
             Query::KeyVersions { bucket: BUCKET, keys: vec![key()], before: Some(Sequence(5)) },
             "0323ac0201016b0105",
         ),
+        (
+            Query::Transfers { kind: TransferKind::Restore, until: Timestamp(300), after: None, limit: 2 },
+            "032401ac020002",
+        ),
+        (Query::Transferred(transfer()), "0325 000507016b02"),
     ]
 }
 
@@ -170,6 +175,8 @@ fn answers() -> Vec<(Answer, &'static str)> {
         (Answer::Walk(WalkState { walk: Walk::Ended, counted: true }), "031e0201"),
         (Answer::Counters(counters), "030c010203040506"),
         (Answer::GroupState(state), "030f0102ac0204"),
+        (Answer::Transfers(vec![transfer()]), "032401 000507016b02"),
+        (Answer::Transferred(Transferred { class: StorageClass::Glacier, entries: vec![] }), "03250600"),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
@@ -179,6 +186,16 @@ fn answers() -> Vec<(Answer, &'static str)> {
             "03170001ac0203",
         ),
     ]
+}
+
+fn transfer() -> Transfer {
+    Transfer {
+        kind: TransferKind::Transition,
+        due: Timestamp(5),
+        bucket: BucketId(7),
+        key: key(),
+        sequence: Sequence(2),
+    }
 }
 
 fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug>(rows: Vec<(T, &str)>) {
@@ -197,8 +214,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=35).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 36]);
+    assert_eq!(tags, (0..=37).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 38]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

@@ -15,20 +15,21 @@ use super::{
     decode, for_each,
     put::Place,
     query::{Reader, rows_max},
+    transfers::Located,
 };
 use crate::{
-    command::{AgeStep, Done, Expired, Expiry, Looked, Refusal},
+    command::{AgeStep, Done, Expired, Expiry, Looked, Refusal, Transfer, TransferKind},
     encoding::{decode as decode_field, encode},
     event::EventKind,
     query::{AgedKeys, Ages, AgesState, Aging, KeyVersions},
     tables::{
         self,
-        record::{BucketRecord, VersionBody, VersionRecord},
+        record::{BucketRecord, VersionRecord},
     },
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_types::{
-    BucketId, Bypass, ObjectKey, Sequence, Timestamp, Versioning, WriteCondition, service::Deleted,
+    Archived, BucketId, Bypass, ObjectKey, Sequence, Timestamp, Versioning, WriteCondition, service::Deleted,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -253,14 +254,18 @@ impl Apply<'_> {
             Expired::Version => {
                 self.record(Table::Versions, &tables::version(place.bucket, key, *sequence))?
             }
-            Expired::Class(class) => return self.set_class(place, expiry, class),
+            Expired::Class(class) | Expired::Transition(class) => {
+                return self.set_class(place, expiry, class);
+            }
         };
         let Some(found) = found.filter(|_| *due <= self.now()) else {
             return Err(Refusal::NoSuchVersion.into());
         };
         let done = match what {
             Expired::Latest => self.delete_latest(place, &WriteCondition::default(), owner, salt),
-            Expired::Version | Expired::Class(_) => self.expire_noncurrent(place, &found),
+            Expired::Version | Expired::Class(_) | Expired::Transition(_) => {
+                self.expire_noncurrent(place, &found)
+            }
         };
         if let Err(Halt::Refused(Refusal::Locked)) = &done
             && place.keeps_ages
@@ -274,26 +279,27 @@ impl Apply<'_> {
     }
 
     fn set_class(&mut self, place: &Place<'_>, expiry: &Expiry, class: &str) -> Applied<Deleted> {
-        let Expiry { key, sequence, due, .. } = expiry;
-        let current = (Table::Current, tables::object(place.bucket, key));
-        let other = (Table::Versions, tables::version(place.bucket, key, *sequence));
-        for (table, row) in [current, other] {
-            let found: Option<VersionRecord> = self.record(table, &row)?;
-            let Some(mut record) = found.filter(|record| record.sequence == *sequence && *due <= self.now())
-            else {
-                continue;
-            };
-            if let VersionBody::Object(object) = &mut record.body {
-                object.metadata.storage_class = Some(class.to_owned());
-                self.put(table, row, &record);
-                return Ok(Deleted {
-                    key: key.clone(),
-                    version_id: Some(record.version_id),
-                    delete_marker: None,
-                });
+        let (bucket, key, sequence) = (place.bucket, expiry.key.clone(), expiry.sequence);
+        let found = Located::find(&self.tables, bucket, &key, sequence)?;
+        let mut found = found.filter(|_| expiry.due <= self.now()).ok_or(Refusal::NoSuchVersion)?;
+        let deleted =
+            Deleted { key: key.clone(), version_id: Some(found.record.version_id), delete_marker: None };
+        let metadata = &mut found.object.metadata;
+        metadata.storage_class = Some(class.to_owned());
+        if matches!(expiry.what, Expired::Transition(_)) {
+            if metadata.class().can_archive() {
+                metadata.archived.get_or_insert(Archived::Stored);
             }
+            self.queue_transfer(&Transfer {
+                kind: TransferKind::Transition,
+                due: self.now(),
+                bucket,
+                key,
+                sequence,
+            });
         }
-        Err(Refusal::NoSuchVersion.into())
+        found.write(&mut self.tables);
+        Ok(deleted)
     }
 
     fn expire_noncurrent(&mut self, place: &mut Place<'_>, found: &VersionRecord) -> Applied<Deleted> {

@@ -44,6 +44,7 @@ impl Apply<'_> {
         if place.versioning != Versioning::Unversioned
             || object.uid != append.seen
             || object.size != append.offset
+            || object.metadata.archived.is_some()
         {
             return Err(Refusal::Conflict.into());
         }

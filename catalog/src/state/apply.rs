@@ -256,6 +256,8 @@ impl<'a> Apply<'a> {
                 self.delete_versions(*bucket, keys, owner, *salt, Bypass::Governance)
             }
             PartitionCommand::Age { bucket, step } => self.age(*bucket, step),
+            PartitionCommand::TransferBlob(blob) => self.transfer_blob(blob),
+            PartitionCommand::EndTransfer { transfer, class } => self.end_transfer(transfer, *class),
             PartitionCommand::CreateUpload(create) => self.create_upload(create, None),
             PartitionCommand::BeginUpload(begin) => self.begin_upload(begin),
             PartitionCommand::PutPart(part) => self.put_part(part),
@@ -425,6 +427,7 @@ fn blobs_of(command: &Command) -> impl Iterator<Item = &Blob> {
         Command::Partition(PartitionCommand::PutVersion(put)) => Some(&put.content),
         Command::Partition(PartitionCommand::PutPart(part)) => Some(&part.content),
         Command::Partition(PartitionCommand::AppendVersion(append)) => Some(&append.content),
+        Command::Partition(PartitionCommand::TransferBlob(blob)) => Some(&blob.content),
         Command::Partition(PartitionCommand::CrowdedWrite(write)) => Some(write.write.content()),
         Command::Partition(_)
         | Command::System(_)

@@ -5,11 +5,11 @@ use super::{
     query,
 };
 use crate::{
-    command::{ChangeVersion, Done, Refusal},
+    command::{ChangeVersion, Done, Refusal, Transfer, TransferKind},
     tables::{self, record::VersionBody},
 };
 use ashlar_kv::Table;
-use ashlar_types::{Versioning, service::ObjectChange};
+use ashlar_types::{Archived, Versioning, service::ObjectChange};
 
 impl Apply<'_> {
     pub(super) fn change_version(&mut self, change: &ChangeVersion) -> Applied {
@@ -50,6 +50,13 @@ impl Apply<'_> {
             // What is not encrypted cannot be made so by a key.
             ObjectChange::Seal(_) if object.metadata.seal.is_none() => return Err(Refusal::Conflict.into()),
             ObjectChange::Seal(seal) => object.metadata.seal = Some(seal.clone()),
+            ObjectChange::Restore(time) => {
+                let state = object.metadata.archived.as_mut().ok_or(Refusal::NotArchived)?;
+                *state = state.restored(*time, now).ok_or(Refusal::RestoreInProgress)?;
+                let due = if let Archived::Restored { until } = *state { until } else { now };
+                let (bucket, key, sequence) = (*bucket, key.clone(), record.sequence);
+                self.queue_transfer(&Transfer { kind: TransferKind::Restore, due, bucket, key, sequence });
+            }
             ObjectChange::Retention { retention, bypass } => {
                 let lock = &mut object.metadata.lock;
                 if retention.is_some_and(|retention| retention.until <= now) {

@@ -41,6 +41,9 @@ impl Apply<'_> {
                 let owner = ShardOwner::Part { upload: part.upload, part_number: part.part_number };
                 (self.put_part(part)?, part.bucket, &part.key, owner)
             }
+            ContentWrite::TransferBlob(blob) => {
+                (self.transfer_blob(blob)?, blob.transfer.bucket, &blob.transfer.key, blob.owner)
+            }
             ContentWrite::AppendVersion(append) => {
                 (self.append_version(append)?, append.bucket, &append.key, ShardOwner::Version(append.seen))
             }

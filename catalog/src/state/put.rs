@@ -312,6 +312,7 @@ impl Apply<'_> {
             Stored::Inline => self.remove(Table::Inline, row),
             Stored::Manifest => {
                 let content: ManifestRecord = self.promised(Table::Manifest, &row)?;
+                let copies = content.copies()?;
                 self.remove(Table::Manifest, row.clone());
                 if content.has_inline() {
                     self.remove(Table::Inline, row);
@@ -319,7 +320,7 @@ impl Apply<'_> {
                 for owner in object.owners(&content.manifest) {
                     self.remove(Table::Owners, tables::owner(place.bucket, place.key, owner));
                 }
-                for entry in content.manifest.entries {
+                for entry in content.manifest.entries.into_iter().chain(copies.into_values()) {
                     let owner = object.owner(entry.part_number);
                     if let ExtentSource::Blob { blob, offset: _ } = entry.source {
                         self.discard_blob(owner, blob)?;

@@ -16,7 +16,9 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
-use ashlar_types::{BucketId, Content, GroupId, ObjectKey, PartInfo, Sequence, UploadId, VersionId};
+use ashlar_types::{
+    Archived, BucketId, Content, GroupId, ObjectKey, PartInfo, Sequence, UploadId, VersionId,
+};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -113,6 +115,10 @@ impl<'a> Reader<'a> {
                 let found = keys.iter().map(|key| self.key_versions(*bucket, key, *before));
                 Answer::KeyVersions(found.collect::<Result<_, _>>()?)
             }
+            Query::Transfers { kind, until, after, limit } => {
+                Answer::Transfers(self.transfers(*kind, *until, after.as_ref(), *limit)?)
+            }
+            Query::Transferred(transfer) => Answer::Transferred(self.transferred(transfer)?),
             Query::User { id } => Answer::User(self.user(id)?.map(|record| record.user)),
             Query::Policies => Answer::Policies(self.policies()?),
             Query::BucketSettings { bucket } => {
@@ -210,9 +216,12 @@ impl<'a> Reader<'a> {
             Stored::Nothing => (Content::default(), Vec::new()),
             Stored::Inline => (Content { manifest: object.inline_manifest(), inline: inline()? }, Vec::new()),
             Stored::Manifest => {
-                let record: ManifestRecord = self
+                let mut record: ManifestRecord = self
                     .record(Table::Manifest, &row)?
                     .ok_or(StateError::MissingRow { table: Table::Manifest })?;
+                if object.metadata.archived.is_some_and(Archived::is_readable) {
+                    record.use_copies()?;
+                }
                 let inline = if record.has_inline() { inline()? } else { Bytes::new() };
                 (Content { manifest: record.manifest, inline }, record.parts)
             }

@@ -9,6 +9,7 @@ use super::{
     apply::{Applied, Apply, Halt},
     overlay::Overlay,
     record,
+    transfers::Copies,
 };
 use crate::{
     command::{Done, FillSlot, Refusal, WrittenSlot},
@@ -20,26 +21,27 @@ use crate::{
 };
 use ashlar_kv::{KvRead, Table};
 use ashlar_types::{
-    Blob, BlobId, BucketId, Chunk, ChunkId, ExtentSource, Manifest, MissingSlot, ObjectKey, Sequence,
+    Blob, BlobId, BucketId, Chunk, ChunkId, ExtentSource, ManifestEntry, MissingSlot, ObjectKey, Sequence,
     ShardId, ShardOwner,
 };
 
 /// Where the chunk of a shard is named now.
 pub(super) enum Named {
     Part { row: Vec<u8>, part: Box<PartRecord> },
-    Version { row: Vec<u8>, content: ManifestRecord },
+    Version { row: Vec<u8>, content: ManifestRecord, copies: Copies },
 }
 
 impl Named {
-    fn manifest(&mut self) -> &mut Manifest {
-        match self {
-            Self::Part { part, .. } => &mut part.content.manifest,
-            Self::Version { content, .. } => &mut content.manifest,
-        }
+    fn entries(&mut self) -> impl Iterator<Item = &mut ManifestEntry> {
+        let (manifest, copies) = match self {
+            Self::Part { part, .. } => (&mut part.content.manifest, None),
+            Self::Version { content, copies, .. } => (&mut content.manifest, Some(copies)),
+        };
+        manifest.entries.iter_mut().chain(copies.into_iter().flat_map(Copies::values_mut))
     }
 
     pub(super) fn blob(&mut self, id: BlobId) -> Option<&mut Blob> {
-        self.manifest().entries.iter_mut().find_map(|entry| match &mut entry.source {
+        self.entries().find_map(|entry| match &mut entry.source {
             ExtentSource::Blob { blob, .. } if blob.id == id => Some(blob),
             ExtentSource::Blob { .. } | ExtentSource::Inline { .. } => None,
         })
@@ -52,7 +54,10 @@ impl Named {
     fn write(self, tables: &mut Overlay<'_>) {
         match self {
             Self::Part { row, part } => tables.put_record(Table::Parts, row, &*part),
-            Self::Version { row, content } => tables.put_record(Table::Manifest, row, &content),
+            Self::Version { row, mut content, copies } => {
+                content.set_copies(&copies);
+                tables.put_record(Table::Manifest, row, &content);
+            }
         }
     }
 }
@@ -174,6 +179,6 @@ pub(super) fn named(
     };
     let row = tables::version(bucket, key, sequence);
     let content = record(kv, Table::Manifest, &row)?;
-    let content = content.ok_or(StateError::MissingRow { table: Table::Manifest })?;
-    Ok(Some(Named::Version { row, content }))
+    let content: ManifestRecord = content.ok_or(StateError::MissingRow { table: Table::Manifest })?;
+    Ok(Some(Named::Version { row, copies: content.copies()?, content }))
 }

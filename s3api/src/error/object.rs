@@ -54,6 +54,12 @@ impl From<ObjectError> for S3Error {
             ),
             ObjectError::Locked => Self::new(ErrorCode::AccessDenied)
                 .message("Access Denied because object protected by object lock."),
+            ObjectError::Archived(class) => Self::new(ErrorCode::InvalidObjectState)
+                .message("The operation is not valid for the object's storage class. Restore the object first.")
+                .element("StorageClass", class.name()),
+            ObjectError::NotArchived => Self::new(ErrorCode::InvalidObjectState)
+                .message("Restore is not allowed for the object's current storage class. It can be read as it is."),
+            ObjectError::RestoreInProgress => ErrorCode::RestoreAlreadyInProgress.into(),
             ObjectError::RetentionInPast => {
                 Self::new(ErrorCode::InvalidArgument).message("The retain until date must be in the future!")
             }

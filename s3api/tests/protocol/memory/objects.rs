@@ -280,6 +280,10 @@ impl Objects for Memory {
             ObjectChange::Acl(acl) => stored.info.metadata.acl = acl,
             ObjectChange::Tags(tags) => stored.info.metadata.tags = tags,
             ObjectChange::Seal(seal) => stored.info.metadata.seal = Some(seal),
+            ObjectChange::Restore(time) => {
+                let state = stored.info.metadata.archived.as_mut().ok_or(ObjectError::NotArchived)?;
+                *state = state.restored(time, now).ok_or(ObjectError::RestoreInProgress)?;
+            }
             ObjectChange::LegalHold(on) => stored.info.metadata.lock.legal_hold = Some(on),
             ObjectChange::Retention { retention, bypass } => {
                 let lock = &mut stored.info.metadata.lock;

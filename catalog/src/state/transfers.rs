@@ -1,0 +1,242 @@
+//! Transfers: the bytes of a version move to the profile of its new storage class, or are copied out of an archive for some days.
+//!
+//! The apply that makes a transfer necessary writes its row in `Due`. A row only says where to look: the version decides what is
+//! done, so a row of a version that is gone, or of a restore that was prolonged, is removed without effect. Bytes move an entry of
+//! the manifest at a time, so that the version is whole between any two commands and a new leader goes on where the last one was.
+//!
+//! Invariants (`verify` checks them in tests):
+//!  - a version has copies only while it is being restored, or is; then it has a row, and once restored a copy of every blob;
+//!  - copies are named like other blobs, so that repair and moves take care of them.
+
+use super::{
+    StateError,
+    apply::{Applied, Apply},
+    for_each,
+    overlay::Overlay,
+    query::{Reader, rows_max},
+    record,
+};
+use crate::{
+    command::{Done, Refusal, Transfer, TransferBlob, TransferKind},
+    encoding::{decode, encode},
+    query::Transferred,
+    tables::{
+        self,
+        record::{ManifestRecord, ObjectRecord, VersionBody, VersionRecord},
+    },
+};
+use ashlar_kv::{KeyRange, KvRead, Table};
+use ashlar_types::{Archived, BucketId, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp};
+use bytes::Bytes;
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+/// Tag of the field of a [`ManifestRecord`] with its [`Copies`].
+const COPIES: u32 = 1;
+
+/// Restored copies of entries, by the index of the entry.
+pub(super) type Copies = BTreeMap<u32, ManifestEntry>;
+
+impl ManifestRecord {
+    pub(super) fn copies(&self) -> Result<Copies, StateError> {
+        let field = self.kept.get(COPIES).map(decode).transpose();
+        Ok(field.map_err(|source| StateError::Row { table: Table::Manifest, source })?.unwrap_or_default())
+    }
+
+    pub(super) fn set_copies(&mut self, copies: &Copies) {
+        if copies.is_empty() { self.kept.remove(COPIES) } else { self.kept.put(COPIES, encode(copies)) }
+    }
+
+    /// Puts the copies in the place of their entries, for a reader.
+    pub(super) fn use_copies(&mut self) -> Result<(), StateError> {
+        let mut copies = self.copies()?;
+        for (index, entry) in (0..).zip(&mut self.manifest.entries) {
+            if let Some(copy) = copies.remove(&index) {
+                *entry = copy;
+            }
+        }
+        Ok(())
+    }
+
+    /// The entries in blobs that have no copy among these.
+    fn blobs_without(&self, copies: &Copies) -> impl Iterator<Item = (u32, &ManifestEntry)> {
+        (0..)
+            .zip(&self.manifest.entries)
+            .filter(|(index, entry)| entry.blob().is_some() && !copies.contains_key(index))
+    }
+}
+
+/// A version with bytes, the latest or not, and the row that it was found in.
+pub(super) struct Located {
+    table: Table,
+    row: Vec<u8>,
+    pub(super) record: VersionRecord,
+    /// The body of `record`, to be changed.
+    pub(super) object: Box<ObjectRecord>,
+}
+
+impl Located {
+    pub(super) fn find(
+        kv: &dyn KvRead,
+        bucket: BucketId,
+        key: &ObjectKey,
+        sequence: Sequence,
+    ) -> Result<Option<Self>, StateError> {
+        let current = (Table::Current, tables::object(bucket, key));
+        for (table, row) in [current, (Table::Versions, tables::version(bucket, key, sequence))] {
+            if let Some(record) = record::<VersionRecord>(kv, table, &row)?
+                && record.sequence == sequence
+                && let VersionBody::Object(object) = record.body.clone()
+            {
+                return Ok(Some(Self { table, row, record, object }));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn write(self, tables: &mut Overlay<'_>) {
+        let record = VersionRecord { body: VersionBody::Object(self.object), ..self.record };
+        tables.put_record(self.table, self.row, &record);
+    }
+
+    fn is_restoring(&self) -> bool {
+        matches!(self.object.metadata.archived, Some(Archived::Restoring(_)))
+    }
+}
+
+fn manifest_row(transfer: &Transfer) -> Vec<u8> {
+    tables::version(transfer.bucket, &transfer.key, transfer.sequence)
+}
+
+/// The version of a transfer with its manifest, which is empty where it has no row of its own.
+fn subject(kv: &dyn KvRead, transfer: &Transfer) -> Result<Option<(Located, ManifestRecord)>, StateError> {
+    let Some(found) = Located::find(kv, transfer.bucket, &transfer.key, transfer.sequence)? else {
+        return Ok(None);
+    };
+    Ok(Some((found, record(kv, Table::Manifest, &manifest_row(transfer))?.unwrap_or_default())))
+}
+
+impl Apply<'_> {
+    pub(super) fn queue_transfer(&mut self, transfer: &Transfer) {
+        self.tables.put(Table::Due, tables::transfer(transfer), Bytes::new());
+    }
+
+    pub(super) fn transfer_blob(&mut self, command: &TransferBlob) -> Applied {
+        let TransferBlob { transfer, entry: index, from, owner, content } = command;
+        let fenced = self.fenced(content)?;
+        let (found, mut record) = subject(&self.tables, transfer)?.ok_or(Refusal::Conflict)?;
+        let place = self.place(transfer.bucket, &self.bucket(transfer.bucket)?, &transfer.key)?;
+        let mut copies = record.copies()?;
+        let entry = usize::try_from(*index).ok().and_then(|index| record.manifest.entries.get_mut(index));
+        let entry =
+            entry.filter(|entry| found.object.owner(entry.part_number) == *owner).ok_or(Refusal::Conflict)?;
+        let old = entry.blob().filter(|blob| blob.id == *from).ok_or(Refusal::Conflict)?.clone();
+        let [new] = &fenced.content.manifest.entries[..] else { return Err(Refusal::SizeMismatch.into()) };
+        if new.blob().is_none()
+            || (new.part_number, new.len, new.crc64) != (entry.part_number, entry.len, entry.crc64)
+        {
+            return Err(Refusal::SizeMismatch.into());
+        }
+        match transfer.kind {
+            TransferKind::Transition => {
+                *entry = new.clone();
+                self.discard_blob(*owner, old)?;
+            }
+            TransferKind::Restore if found.is_restoring() && !copies.contains_key(index) => {
+                copies.insert(*index, new.clone());
+                record.set_copies(&copies);
+            }
+            TransferKind::Restore => return Err(Refusal::Conflict.into()),
+        }
+        self.name_content(&place, *owner, &fenced)?;
+        self.put(Table::Manifest, manifest_row(transfer), &record);
+        Ok(Done::Nothing)
+    }
+
+    pub(super) fn end_transfer(&mut self, transfer: &Transfer, class: StorageClass) -> Applied {
+        if transfer.due > self.now() {
+            return Err(Refusal::Conflict.into());
+        }
+        let next = match (transfer.kind, subject(&self.tables, transfer)?) {
+            (TransferKind::Transition, Some((found, _))) if found.object.metadata.class() != class => {
+                return Err(Refusal::Conflict.into());
+            }
+            (TransferKind::Restore, Some((found, record))) => {
+                self.advance_restore(transfer, found, record)?
+            }
+            (TransferKind::Transition | TransferKind::Restore, _) => None,
+        };
+        self.remove(Table::Due, tables::transfer(transfer));
+        if let Some(due) = next {
+            self.queue_transfer(&Transfer { due, ..transfer.clone() });
+        }
+        Ok(Done::Nothing)
+    }
+
+    /// Makes a whole copy readable, or ends one whose time is over. Gives the time of the next look.
+    fn advance_restore(
+        &mut self,
+        transfer: &Transfer,
+        mut found: Located,
+        mut record: ManifestRecord,
+    ) -> Applied<Option<Timestamp>> {
+        let copies = record.copies()?;
+        let until = match found.object.metadata.archived {
+            Some(Archived::Restoring(_)) if record.blobs_without(&copies).next().is_some() => {
+                return Err(Refusal::Conflict.into());
+            }
+            Some(Archived::Restoring(time)) => Some(time.end(self.now())),
+            Some(Archived::Restored { until }) if until <= self.now() => None,
+            Some(Archived::Restored { .. } | Archived::Stored) | None => return Ok(None),
+        };
+        if until.is_none() && !copies.is_empty() {
+            for copy in copies.values() {
+                if let Some(blob) = copy.blob() {
+                    self.discard_blob(found.object.owner(copy.part_number), blob.clone())?;
+                }
+            }
+            record.set_copies(&Copies::new());
+            self.put(Table::Manifest, manifest_row(transfer), &record);
+        }
+        found.object.metadata.archived =
+            Some(until.map_or(Archived::Stored, |until| Archived::Restored { until }));
+        found.write(&mut self.tables);
+        Ok(until)
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn transfers(
+        &self,
+        kind: TransferKind,
+        until: Timestamp,
+        after: Option<&Transfer>,
+        limit: u32,
+    ) -> Result<Vec<Transfer>, StateError> {
+        let from = match after {
+            Some(after) => [tables::transfer(after), vec![0]].concat(),
+            None => tables::transfers_from(kind, Timestamp(0)),
+        };
+        let end = Timestamp(until.max(self.group()?.clock).0.saturating_add(1));
+        let range = KeyRange { from, to: Some(tables::transfers_from(kind, end)) };
+        let mut rows = Vec::new();
+        for_each(self.kv, Table::Due, &range, |row, _| {
+            rows.push(tables::parse_transfer(kind, row).ok_or(StateError::Key { table: Table::Due })?);
+            Ok(if rows.len() < rows_max(limit) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        Ok(rows)
+    }
+
+    pub(super) fn transferred(&self, transfer: &Transfer) -> Result<Transferred, StateError> {
+        let Some((found, record)) = subject(self.kv, transfer)? else { return Ok(Transferred::default()) };
+        let class = found.object.metadata.class();
+        let done = match transfer.kind {
+            TransferKind::Transition => Copies::new(),
+            TransferKind::Restore if found.is_restoring() => record.copies()?,
+            TransferKind::Restore => return Ok(Transferred { class, entries: Vec::new() }),
+        };
+        let entries = record.blobs_without(&done);
+        let entries =
+            entries.map(|(index, entry)| (index, found.object.owner(entry.part_number), entry.clone()));
+        Ok(Transferred { class, entries: entries.collect() })
+    }
+}
