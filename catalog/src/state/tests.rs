@@ -20,6 +20,7 @@ mod owners;
 mod replicas;
 mod steps;
 mod system;
+mod transfers;
 mod upkeep;
 mod uploads;
 mod verify;

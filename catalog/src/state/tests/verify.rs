@@ -15,7 +15,8 @@ use crate::{
 };
 use ashlar_kv::{KvRead, Table};
 use ashlar_types::{
-    Blob, BlobId, BucketId, ChunkId, ExtentSource, Manifest, ObjectKey, Sequence, ShardOwner, SlotIndex,
+    Archived, Blob, BlobId, BucketId, ChunkId, ExtentSource, Manifest, ObjectKey, Sequence, ShardOwner,
+    SlotIndex,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -209,6 +210,10 @@ fn versions(dump: &Dump, derived: &mut Derived) {
 fn content(dump: &Dump, derived: &mut Derived, bucket: BucketId, key: &ObjectKey, record: &VersionRecord) {
     let Some(object) = record.object() else { return };
     let row = tables::version(bucket, key, record.sequence);
+    if object.metadata.archived.is_some_and(|state| state != Archived::Stored) {
+        let is_its = |due: &Vec<u8>| due[0] == tables::DUE_RESTORE && due.ends_with(&row);
+        assert!(keys(dump, Table::Due).any(is_its), "a restore that never ends");
+    }
     let inline_len = dump.get(&(Table::Inline, row.clone())).map(|bytes| bytes.len() as u64);
     match object.stored {
         Stored::Nothing => assert_eq!(object.size, 0),
@@ -229,7 +234,13 @@ fn content(dump: &Dump, derived: &mut Derived, bucket: BucketId, key: &ObjectKey
             if inline_len.is_some() {
                 derived.rows.entry(Table::Inline).or_default().insert(row);
             }
-            for entry in &record.manifest.entries {
+            let copies = record.copies().unwrap();
+            match object.metadata.archived {
+                None | Some(Archived::Stored) => assert!(copies.is_empty(), "copies that nobody asked for"),
+                Some(Archived::Restoring(_)) => {}
+                Some(Archived::Restored { .. }) => assert_eq!(copies.len(), record.manifest.blobs().count()),
+            }
+            for entry in record.manifest.entries.iter().chain(copies.values()) {
                 if let ExtentSource::Blob { blob, .. } = &entry.source {
                     named(derived, bucket, key, object.owner(entry.part_number), blob);
                 }
