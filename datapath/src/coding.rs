@@ -15,14 +15,6 @@ pub(crate) struct Coding {
 }
 
 impl Coding {
-    /// Every storage class is stored with the default profile.
-    pub(crate) fn of_new_blobs(core: &Core) -> Result<Self, ObjectError> {
-        let map = core.map();
-        let profile_id =
-            map.default_profile.ok_or(ObjectError::Unavailable("the cluster has no profile yet"))?;
-        Self::of(core, profile_id)
-    }
-
     pub(crate) fn of(core: &Core, profile_id: ProfileId) -> Result<Self, ObjectError> {
         let map = core.map();
         let profile = *map

@@ -30,6 +30,7 @@ pub mod shard_io;
 mod speeds;
 mod standing;
 mod store;
+mod transfer;
 mod upload;
 mod version;
 mod write;

@@ -180,7 +180,16 @@ async fn try_to_repair(
     let stands = found.chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
     // Its write epoch is that of the new shard, so that no sweep takes it for a forgotten one.
     let request = core.begin(group).await?;
-    let target = Target { bucket: *bucket, group, key: key.clone(), owner: *owner, inline_max: 0, request };
+    let target = Target {
+        bucket: *bucket,
+        group,
+        key: key.clone(),
+        owner: *owner,
+        profile: found.profile,
+        has_client: false,
+        inline_max: 0,
+        request,
+    };
     let made = |drive, place| {
         let stays = place == Place::Unmoved;
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };

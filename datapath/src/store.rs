@@ -23,7 +23,7 @@ use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{BufPool, ByteBudget, ClockExt, Env, Pool, Reservation};
-use ashlar_types::{GroupId, ObjectError, RequestId};
+use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -126,6 +126,18 @@ impl ObjectStore {
 impl Core {
     pub(crate) fn map(&self) -> Arc<ClusterMap> {
         self.metadata.map()
+    }
+
+    /// The profile of new blobs of a class.
+    pub(crate) fn profile(&self, class: StorageClass) -> Result<ProfileId, ObjectError> {
+        let map = self.map();
+        let profile = map.class_profile(class).or(map.default_profile);
+        profile.ok_or(ObjectError::Unavailable("the cluster has no profile yet"))
+    }
+
+    /// The state that a new version of a class begins with.
+    pub(crate) fn archived(&self, class: StorageClass) -> Option<Archived> {
+        self.map().is_archive(class).then_some(Archived::Stored)
     }
 
     /// Refuses what nodes of the release before could not read, or would not heed.

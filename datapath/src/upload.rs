@@ -47,6 +47,7 @@ impl ObjectStore {
             core.check_finalized("Object locks")?;
         }
         let mut metadata = create.metadata;
+        metadata.archived = core.archived(metadata.class());
         let data_key = DataKey::new(&*core.env.rng, &core.settings.keyring, &create.seal)?;
         metadata.seal = data_key.map(|(_, seal)| seal);
         if metadata.seal.is_some() {
@@ -108,7 +109,7 @@ impl ObjectStore {
         let expected = Expected::new(payload.content_md5, payload.checksum, algorithm, bucket.etags);
         let intake = Intake::from_body(payload.body, payload.len)?;
         let key = part_key(core, &upload, part.customer_key.as_ref())?;
-        let target = part_target(core, &bucket, part.key, part.upload, part.part_number).await?;
+        let target = part_target(core, &bucket, &upload, part.part_number).await?;
         let info = put_part(core, target, intake, &expected, keep, key.as_ref()).await?;
         Ok(WrittenPart { info, sealer: upload.metadata.seal.map(|seal| seal.by) })
     }
@@ -120,7 +121,7 @@ impl ObjectStore {
         let source = open_source(core, part.source, part.range).await?;
         let expected = Expected::new(None, None, algorithm, bucket.etags);
         let key = part_key(core, &upload, part.customer_key.as_ref())?;
-        let target = part_target(core, &bucket, part.key, part.upload, part.part_number).await?;
+        let target = part_target(core, &bucket, &upload, part.part_number).await?;
         let info = put_part(core, target, source.intake, &expected, keep, key.as_ref()).await?;
         Ok(WrittenPart { info, sealer: upload.metadata.seal.map(|seal| seal.by) })
     }
@@ -226,15 +227,17 @@ fn part_key(
 async fn part_target(
     core: &Core,
     bucket: &BucketInfo,
-    key: ObjectKey,
-    upload: UploadId,
+    info: &UploadInfo,
     part_number: u16,
 ) -> Result<PartTarget, ObjectError> {
+    let (key, upload) = (info.key.clone(), info.upload);
     let target = Target {
         bucket: bucket.id,
         group: bucket.group,
         key,
         owner: ShardOwner::Part { upload, part_number },
+        profile: core.profile(info.metadata.class())?,
+        has_client: true,
         inline_max: INLINE_MAX,
         request: core.begin(bucket.group).await?,
     };

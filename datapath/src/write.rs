@@ -59,7 +59,7 @@ pub(crate) async fn write(
     mut intake: Intake,
     expected: &Expected,
 ) -> Result<Body, ObjectError> {
-    let coding = Coding::of_new_blobs(core)?;
+    let coding = Coding::of(core, target.profile)?;
     if intake.len().is_none_or(|len| len <= target.inline_max) {
         // The bytes, and the copy of them in the commit.
         let _memory = core.turn(&core.settings.memory.writes, 2 * target.inline_max).await?;

@@ -13,6 +13,8 @@ pub(crate) struct ReadPlan {
     pub(crate) range: ByteRange,
     /// CRC-64/NVME of the whole, if the whole is read.
     pub(crate) whole_crc64: Option<u64>,
+    /// A client waits for the read, so that background work gives way to it.
+    pub(crate) has_client: bool,
 }
 
 /// The bytes wanted of one entry.
@@ -70,7 +72,7 @@ impl ReadPlan {
             owner: info.parts_count.is_none().then_some(ShardOwner::Version(info.uid)),
         };
         let whole_crc64 = if range == ByteRange::whole(info.size) { info.crc64 } else { None };
-        Ok(Self { subject, content, range, whole_crc64 })
+        Ok(Self { subject, content, range, whole_crc64, has_client: true })
     }
 
     pub(crate) fn sections(&self) -> impl Iterator<Item = Section<'_>> {

@@ -227,7 +227,9 @@ async fn read_blob(
             };
             let began = core.now();
             let pieces = reader.read_stripe(stripe, experience).await?;
-            core.felt(Felt::Row, began);
+            if plan.has_client {
+                core.felt(Felt::Row, began);
+            }
             memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
             let Some(row) = output.verified(pieces, Some(memory), crc) else { continue };
             let mut sending = pin!(output.send(row));

@@ -38,6 +38,9 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
             "Appends are not possible where an object, or what comes to it, is encrypted.",
         ));
     }
+    if info.metadata.archived.is_some() {
+        return Err(ObjectError::NotAppendable("An archived object cannot be appended to."));
+    }
     if versioning != Versioning::Unversioned {
         return Err(ObjectError::NotAppendable("Objects of a bucket with versions cannot be appended to."));
     }
@@ -68,6 +71,8 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         group: put.bucket.group,
         key: put.key,
         owner: ShardOwner::Version(info.uid),
+        profile: core.profile(info.metadata.class())?,
+        has_client: true,
         inline_max: INLINE_MAX.saturating_sub(inline),
         request: core.begin(put.bucket.group).await?,
     };

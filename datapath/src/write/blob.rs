@@ -33,7 +33,7 @@ pub(crate) struct ChunkContext {
     pub(crate) profile: Profile,
     chunk: ChunkId,
     chunk_len: u64,
-    target: Target,
+    pub(crate) target: Target,
 }
 
 impl ChunkContext {

@@ -50,7 +50,9 @@ pub(crate) async fn commit(
     // Bounded by the deadline of the proposal.
     core.env.tasks.spawn("commit", task).detach();
     let result = result.await;
-    core.felt(Felt::Commit, began);
+    if target.has_client {
+        core.felt(Felt::Commit, began);
+    }
     result.unwrap_or(Err(ObjectError::Ambiguous("the commit was interrupted")))
 }
 

@@ -15,15 +15,15 @@ pub(crate) struct Expected {
     algorithm: ChecksumAlgorithm,
     value: ExpectedChecksum,
     etags: ETagPolicy,
-    /// The plain bytes were digested before.
-    is_sealed: bool,
+    /// The bytes as the client sent them are digested elsewhere.
+    is_kept: bool,
 }
 
 impl Expected {
-    /// Of encrypted bytes.
-    pub(crate) fn of_sealed() -> Self {
+    /// For bytes in the form that drives keep: encrypted, or moved from other drives. They need their CRC alone.
+    pub(crate) fn of_kept() -> Self {
         let none = Self::new(None, None, ChecksumAlgorithm::Crc64Nvme, ETagPolicy::Opaque);
-        Self { is_sealed: true, ..none }
+        Self { is_kept: true, ..none }
     }
 
     /// `otherwise` is computed and kept if the client declares no checksum.
@@ -37,7 +37,7 @@ impl Expected {
             Some(declared) => (declared.algorithm, declared.expected),
             None => (otherwise, ExpectedChecksum::Compute),
         };
-        Self { content_md5, algorithm, value, etags, is_sealed: false }
+        Self { content_md5, algorithm, value, etags, is_kept: false }
     }
 
     /// Of the checksum that is computed and kept.
@@ -47,7 +47,7 @@ impl Expected {
 
     /// Whether anybody needs the MD5: the client who sent one, or clients who expect it as the tag.
     pub(crate) fn wants_md5(&self) -> bool {
-        if self.is_sealed {
+        if self.is_kept {
             return false;
         }
         let strong = matches!(self.algorithm, ChecksumAlgorithm::Crc64Nvme | ChecksumAlgorithm::Sha256);

@@ -45,6 +45,7 @@ pub(crate) struct FanOut {
     core: Arc<Core>,
     meta: ShardMeta,
     profile_id: ProfileId,
+    has_client: bool,
     placement: Placement,
     slots: Vec<Slot>,
     quorum: usize,
@@ -127,6 +128,7 @@ impl FanOut {
             core: Arc::clone(core),
             meta,
             profile_id: context.profile_id,
+            has_client: context.target.has_client,
             placement,
             slots,
             quorum: if planted(Plant::AckAtK) {
@@ -402,7 +404,9 @@ impl FanOut {
                 }
             }
         }
-        self.core.felt(Felt::Flush, started);
+        if self.has_client {
+            self.core.felt(Felt::Flush, started);
+        }
         let now = self.core.now();
         for (slot, progress) in self.slots.iter().zip(&progress) {
             if let (Some(stream), SlotProgress::Done(after) | SlotProgress::Waiting(after)) =

@@ -33,8 +33,8 @@ impl Intake {
         Self::new(Box::pin(body.map(|bytes| bytes.map(BodyFrame::Data))), Some(len))
     }
 
-    /// Encrypted bytes, a little more than there were. Their own body was held against the limit.
-    pub(crate) fn of_sealed(frames: Frames, len: Option<u64>) -> Self {
+    /// Bytes in the form that drives keep. Encrypted ones may be a little past the limit that their plain body was held against.
+    pub(crate) fn of_kept(frames: Frames, len: Option<u64>) -> Self {
         Self { max: u64::MAX, ..Self::with(frames, len) }
     }
 

@@ -84,12 +84,15 @@ pub(crate) async fn put_version(
         core.check_finalized("Encrypted objects")?;
     }
     metadata.seal = sealed;
+    metadata.archived = core.archived(metadata.class());
     let uid = VersionUid(core.env.rng.u128());
     let target = Target {
         bucket: bucket.id,
         group: bucket.group,
         key,
         owner: ShardOwner::Version(uid),
+        profile: core.profile(metadata.class())?,
+        has_client: true,
         inline_max: INLINE_MAX,
         request: core.begin(bucket.group).await?,
     };

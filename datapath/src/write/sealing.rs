@@ -51,8 +51,8 @@ pub(crate) async fn write_sealed(
         Ok((None, _)) => None,
         Err(error) => Some((Err(error), None)),
     });
-    let sealed = Intake::of_sealed(Box::pin(segments), len);
-    let mut body = write(core, target, part_number, sealed, &Expected::of_sealed()).await?;
+    let sealed = Intake::of_kept(Box::pin(segments), len);
+    let mut body = write(core, target, part_number, sealed, &Expected::of_kept()).await?;
     let plain = plain.lock().unwrap_or_else(PoisonError::into_inner).take();
     let (digests, trailers) = plain.ok_or(ObjectError::Internal("a body ended before it was digested"))?;
     expected.verify(&digests, &trailers)?;

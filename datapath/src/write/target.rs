@@ -1,7 +1,7 @@
 //! What a write is for: all that its shards and its commit have in common.
 
 use ashlar_catalog::command::FillSlot;
-use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, RequestId, ShardOwner};
+use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, ProfileId, RequestId, ShardOwner};
 
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -9,6 +9,9 @@ pub(crate) struct Target {
     pub(crate) group: GroupId,
     pub(crate) key: ObjectKey,
     pub(crate) owner: ShardOwner,
+    pub(crate) profile: ProfileId,
+    /// A client waits for the write. Background work gives way by the latency of such writes, and not by its own.
+    pub(crate) has_client: bool,
     /// Bytes that may go into the commit, at most.
     pub(crate) inline_max: u64,
     /// Begun before the first byte was read: its write epoch is that of the blobs.

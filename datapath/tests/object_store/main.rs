@@ -4,6 +4,7 @@
 
 mod appending;
 mod books;
+mod classes;
 mod clock;
 mod cluster;
 mod contract;

@@ -49,7 +49,7 @@ async fn a_write_without_memory_waits_for_its_turn_before_its_body_is_read() {
     let bytes = world.bytes(100_000);
     let body = payload(Box::pin(stream::once(async { panic!("the body must not be read") })), Some(100_000));
     let refused = world.store.put_object(put("k", body));
-    let refused = while_time_passes(&world, ms(1000), refused).await;
+    let refused = Box::pin(while_time_passes(&world, ms(1000), refused)).await;
     assert!(matches!(refused, Err(ObjectError::SlowDown(_))), "{refused:?}");
     assert!(world.clock.monotonic() >= ms(45_000));
 

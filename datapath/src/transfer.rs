@@ -1,0 +1,85 @@
+//! Transfers: blobs are written again with the profile of their version's storage class, or copied out of an archive.
+//!
+//! A transfer is a read that feeds a write, an entry of the manifest at a time. It handles bytes as the drives keep them, so it needs
+//! no key. Every step may run twice: metadata takes a new blob only with the length and the CRC of the old one, and only once.
+
+use crate::{
+    read::{ReadPlan, open_stream},
+    report::Subject,
+    store::{Core, ObjectStore, WRONG_ANSWER},
+    write::{Body, Expected, Intake, Target, commit, write},
+};
+use ashlar_catalog::{
+    command::{PartitionCommand, Transfer, TransferBlob, TransferKind},
+    query::{Answer, Query, Transferred},
+};
+use ashlar_types::{
+    BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, StorageClass,
+};
+use futures_util::TryStreamExt;
+use std::sync::Arc;
+
+impl ObjectStore {
+    /// The rows of a queue that are due, after one.
+    pub async fn transfers(
+        &self,
+        group: GroupId,
+        kind: TransferKind,
+        after: Option<Transfer>,
+        limit: u32,
+    ) -> Result<Vec<Transfer>, ObjectError> {
+        // The group's clock stands still while nothing is written. It decides all the same, when a row is to end.
+        let query = Query::Transfers { kind, until: self.0.env.clock.wall(), after, limit };
+        let Answer::Transfers(rows) = self.0.query(group, query).await? else { return Err(WRONG_ANSWER) };
+        Ok(rows)
+    }
+
+    /// Carries a row out and ends it. Gives the bytes that were written. `ConditionalConflict`: the version has changed meanwhile,
+    /// and the row stays for another look.
+    pub async fn transfer(&self, group: GroupId, transfer: &Transfer) -> Result<u64, ObjectError> {
+        let core = &self.0;
+        let found = core.query(group, Query::Transferred(transfer.clone())).await?;
+        let Answer::Transferred(Transferred { class, entries }) = found else { return Err(WRONG_ANSWER) };
+        let is_restore = transfer.kind == TransferKind::Restore;
+        let profile = core.profile(if is_restore { StorageClass::Standard } else { class })?;
+        let mut bytes = 0;
+        for (index, owner, entry) in entries {
+            let Some(from) = entry.blob().filter(|blob| is_restore || blob.profile != profile) else {
+                continue;
+            };
+            let (from, began) = (from.id, core.now());
+            let (bucket, key, request) = (transfer.bucket, transfer.key.clone(), core.begin(group).await?);
+            let target =
+                Target { bucket, group, key, owner, profile, has_client: false, inline_max: 0, request };
+            let Body { content, digests, blob } = rewrite(core, &target, entry).await?;
+            let command = TransferBlob { transfer: transfer.clone(), entry: index, from, owner, content };
+            commit(core, &target, PartitionCommand::TransferBlob(Box::new(command)), blob).await?;
+            bytes += digests.len;
+            // A client waits for a restore, and nobody for a transition.
+            if !is_restore {
+                core.rest(core.now().saturating_sub(began)).await;
+            }
+        }
+        core.propose(group, None, PartitionCommand::EndTransfer { transfer: transfer.clone(), class })
+            .await?;
+        Ok(bytes)
+    }
+}
+
+async fn rewrite(core: &Arc<Core>, target: &Target, entry: ManifestEntry) -> Result<Body, ObjectError> {
+    let (part_number, len) = (entry.part_number, entry.len);
+    let plan = ReadPlan {
+        subject: Subject {
+            group: target.group,
+            bucket: target.bucket,
+            key: target.key.clone(),
+            owner: Some(target.owner),
+        },
+        range: ByteRange::whole(len),
+        has_client: false,
+        whole_crc64: Some(entry.crc64),
+        content: Content { manifest: Manifest { entries: vec![entry] }, ..Content::default() },
+    };
+    let frames = open_stream(core, plan).await?.map_ok(BodyFrame::Data);
+    write(core, target, part_number, Intake::of_kept(Box::pin(frames), Some(len)), &Expected::of_kept()).await
+}
