@@ -208,6 +208,7 @@ impl Node {
             host_id: format!("ashlar-{}", shared.addresses.s3),
             region: shared.config.region.clone(),
             conformance: shared.config.conformance,
+            calendar: shared.config.times.calendar(),
             customer_keys_over_http: shared.config.customer_keys_over_http,
             ownership: if shared.config.conformance { Ownership::ObjectWriter } else { Ownership::default() },
             connections: connection_limits(&shared.budgets),

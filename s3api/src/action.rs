@@ -134,6 +134,7 @@ actions! {
     GetObjectLegalHold None;
     PutObjectLegalHold None;
     BypassGovernanceRetention None;
+    RestoreObject None;
 }
 
 /// Those of operations that do not exist here, which policies written for S3 may name all the same.
@@ -153,7 +154,6 @@ const OTHERS: &[&str] = &[
     "s3:ReplicateDelete",
     "s3:ReplicateObject",
     "s3:ReplicateTags",
-    "s3:RestoreObject",
 ];
 
 impl Action {

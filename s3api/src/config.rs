@@ -1,8 +1,12 @@
 //! Settings of the S3 front end.
 
 use crate::{
-    access_log::AccessLog, administration::Administration, auth::AuthConfig, bucket_log::BucketLog,
-    server::S3Tls, settings::Ownership,
+    access_log::AccessLog,
+    administration::Administration,
+    auth::AuthConfig,
+    bucket_log::BucketLog,
+    server::S3Tls,
+    settings::{Ownership, lifecycle::expiry::Calendar},
 };
 use ashlar_runtime::ByteBudget;
 use std::{sync::Arc, time::Duration};
@@ -27,6 +31,8 @@ pub struct S3Config {
     pub documents: ByteBudget,
     /// Of buckets whose owners chose none.
     pub ownership: Ownership,
+    /// Counts the days of restored copies.
+    pub calendar: Calendar,
     /// `None`: connections are in the clear.
     pub tls: Option<S3Tls>,
     /// Where a line for each request goes, besides the log of the process.
@@ -87,6 +93,7 @@ impl Default for S3Config {
         Self {
             node: Arc::from(""),
             host_id: String::new(),
+            calendar: Calendar::REAL,
             region: "us-east-1".to_owned(),
             auth: AuthConfig::default(),
             body_idle_max: Duration::from_secs(30),

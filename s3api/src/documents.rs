@@ -32,6 +32,7 @@ static DOCUMENTS: &[(Operation, &Schema)] = &[
     (Operation::PutObjectTagging, &TAGGING),
     (Operation::PutObjectRetention, &RETENTION),
     (Operation::PutObjectLegalHold, &LEGAL_HOLD),
+    (Operation::RestoreObject, &RESTORE),
 ];
 
 const KEY: Schema = Schema::text("Key");
@@ -231,6 +232,19 @@ static RETENTION: Schema =
     Schema::elements("Retention", &[Schema::text("Mode"), Schema::text("RetainUntilDate")]);
 
 static LEGAL_HOLD: Schema = Schema::elements("LegalHold", &[Schema::text("Status")]);
+
+static RESTORE: Schema = Schema::elements(
+    "RestoreRequest",
+    &[
+        DAYS,
+        Schema::elements("GlacierJobParameters", &[Schema::text("Tier")]),
+        Schema::text("Tier"),
+        Schema::idle("Description"),
+        Schema::not_implemented("Type"),
+        Schema::not_implemented("SelectParameters"),
+        Schema::not_implemented("OutputLocation"),
+    ],
+);
 
 static ACCELERATION: Schema = Schema::elements("AccelerateConfiguration", &[Schema::text("Status")]);
 

@@ -46,6 +46,7 @@ mod put_object;
 mod put_object_acl;
 mod put_object_tagging;
 mod recreated;
+mod restore_object;
 mod upload_part;
 mod upload_part_copy;
 mod written;
@@ -164,6 +165,7 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::PutObjectRetention => object_lock::put_retention(call).await,
         Operation::GetObjectLegalHold => object_lock::get_legal_hold(call).await,
         Operation::PutObjectLegalHold => object_lock::put_legal_hold(call).await,
+        Operation::RestoreObject => restore_object::handle(call).await,
 
         // Answered before anybody is asked who he is; and from a form, which `post_object` takes.
         Operation::PreflightBucket | Operation::PreflightObject | Operation::PostObject => {

@@ -309,6 +309,7 @@ operations! {
     PutObjectRetention PUT Object [Parameter("retention")] PutObjectRetention.reads(VERSION).takes(CONFIG).needs(&[BYPASS]);
     GetObjectLegalHold GET Object [Parameter("legal-hold")] GetObjectLegalHold.reads(VERSION);
     PutObjectLegalHold PUT Object [Parameter("legal-hold")] PutObjectLegalHold.reads(VERSION).takes(CONFIG);
+    RestoreObject POST Object [Parameter("restore")] RestoreObject.reads(VERSION).takes(CONFIG);
 }
 
 const DELETE_VERSION: Action = Action::DeleteObjectVersion;

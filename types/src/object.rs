@@ -4,6 +4,7 @@ use crate::{
     acl::Acl,
     checksum::ObjectChecksum,
     class::{Archived, StorageClass},
+    error::ObjectError,
     etag::ETag,
     ids::VersionUid,
     key::ObjectKey,
@@ -127,6 +128,15 @@ impl ObjectMetadata {
     pub fn of_copy(mut self, owner: String, acl: Acl, lock: Lock) -> Self {
         self.headers.website_redirect = None;
         Self { storage_class: None, owner, acl, lock, seal: None, archived: None, ..self }
+    }
+
+    /// Refuses the bytes of a version that is archived and not restored.
+    pub fn check_readable(&self) -> Result<(), ObjectError> {
+        if self.archived.is_none_or(Archived::is_readable) {
+            Ok(())
+        } else {
+            Err(ObjectError::Archived(self.class()))
+        }
     }
 
     pub fn class(&self) -> StorageClass {

@@ -40,9 +40,7 @@ pub(crate) async fn body(
     range: ByteRange,
     key: Option<&DataKey>,
 ) -> Result<ReadStream, ObjectError> {
-    if info.metadata.archived.is_some_and(|state| !state.is_readable()) {
-        return Err(ObjectError::Archived(info.metadata.class()));
-    }
+    info.metadata.check_readable()?;
     match (&info.metadata.seal, key) {
         (None, _) => open_stream(core, ReadPlan::new(bucket, info, content, range)?).await,
         // Larger, and not for everybody: other reads need not carry it.

@@ -3,8 +3,13 @@
 use super::{
     content_encoding::content_encoding, encoded_word, list, plain, single, stored_text, tagging, text,
 };
-use crate::error::{ErrorCode, S3Error, S3Result};
-use ashlar_types::{Acl, Lock, ObjectHeaders, ObjectMetadata, StorageClass, limits::USER_METADATA_MAX_LEN};
+use crate::{
+    error::{ErrorCode, S3Error, S3Result},
+    http_date,
+};
+use ashlar_types::{
+    Acl, Archived, Lock, ObjectHeaders, ObjectMetadata, StorageClass, limits::USER_METADATA_MAX_LEN,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 const USER_PREFIX: &str = "x-amz-meta-";
@@ -156,8 +161,21 @@ pub(crate) fn show(metadata: &ObjectMetadata, written: Text, out: &mut HeaderMap
     if let Some(class) = &metadata.storage_class {
         out.insert("x-amz-storage-class", plain(class));
     }
+    if let Some(restore) = metadata.archived.and_then(restore) {
+        out.insert("x-amz-restore", plain(restore));
+    }
     if !metadata.tags.is_empty() {
         out.insert("x-amz-tagging-count", HeaderValue::from(metadata.tags.len()));
+    }
+}
+
+fn restore(state: Archived) -> Option<String> {
+    match state {
+        Archived::Stored => None,
+        Archived::Restoring(_) => Some(r#"ongoing-request="true""#.to_owned()),
+        Archived::Restored { until } => {
+            Some(format!(r#"ongoing-request="false", expiry-date="{}""#, http_date::format_http(until)))
+        }
     }
 }
 

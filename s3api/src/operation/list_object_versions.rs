@@ -68,7 +68,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         if info.delete_marker {
             xml.element("LastModified", http_date::format_iso_seconds(info.last_modified));
         } else {
-            object(&mut xml, info);
+            object(&call, &mut xml, info);
         }
         people.write(&mut xml, "Owner", &info.metadata.owner);
         xml.close();

@@ -34,7 +34,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     xml.optional("NextMarker", page.next.as_deref().map(|next| encoding.encode(next)));
     for info in versions(&page.entries) {
         xml.open("Contents").text("Key", &encoding.encode(info.key.as_str()));
-        object(&mut xml, info);
+        object(&call, &mut xml, info);
         people.write(&mut xml, "Owner", &info.metadata.owner);
         xml.close();
     }

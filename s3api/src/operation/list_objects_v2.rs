@@ -59,7 +59,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     );
     for info in versions(&page.entries) {
         xml.open("Contents").text("Key", &encoding.encode(info.key.as_str()));
-        object(&mut xml, info);
+        object(&call, &mut xml, info);
         if fetch_owner {
             people.write(&mut xml, "Owner", &info.metadata.owner);
         }

@@ -4,13 +4,13 @@ use super::people;
 use crate::{
     call::Call,
     error::{S3Error, S3Result},
-    headers::{metadata, number},
+    headers::{has, metadata, number},
     http_date,
     people::People,
     target::Query,
     xml::XmlWriter,
 };
-use ashlar_types::{ETag, ListEntry, ObjectChecksum, VersionInfo, limits::PAGE_MAX};
+use ashlar_types::{Archived, ETag, ListEntry, ObjectChecksum, VersionInfo, limits::PAGE_MAX};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::borrow::Cow;
 
@@ -91,7 +91,7 @@ pub(super) fn checksum(xml: &mut XmlWriter, checksum: Option<&ObjectChecksum>) {
 }
 
 /// The elements of an object that ListObjects and ListObjectVersions share, from `LastModified` on.
-pub(super) fn object(xml: &mut XmlWriter, info: &VersionInfo) {
+pub(super) fn object(call: &Call<'_>, xml: &mut XmlWriter, info: &VersionInfo) {
     xml.plain("LastModified", &http_date::format_iso_seconds(info.last_modified));
     etag(xml, &info.etag);
     if let Some(checksum) = &info.checksum {
@@ -100,6 +100,16 @@ pub(super) fn object(xml: &mut XmlWriter, info: &VersionInfo) {
     }
     xml.plain("Size", &info.size.to_string());
     xml.text("StorageClass", metadata::class_name(&info.metadata));
+    // RestoreStatus is the only attribute that the header can name.
+    if let Some(state) = info.metadata.archived.filter(|state| *state != Archived::Stored)
+        && has(&call.headers, "x-amz-optional-object-attributes")
+    {
+        xml.open("RestoreStatus").element("IsRestoreInProgress", !state.is_readable());
+        if let Archived::Restored { until } = state {
+            xml.element("RestoreExpiryDate", http_date::format_iso(until));
+        }
+        xml.close();
+    }
 }
 
 /// The common prefixes among entries.

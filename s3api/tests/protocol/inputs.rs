@@ -101,6 +101,9 @@ async fn outcome(row: &Row, input: Input, sent: Sent) -> Outcome {
     let (target, headers) = selecting(row);
     let mut target = target.replace("uploadId", &upload().await);
     let Input { name, is_parameter } = input;
+    if row.name == "RestoreObject" || name == "x-amz-optional-object-attributes" {
+        client.backend.archive(ashlar_types::Archived::Restored { until: crate::memory::START });
+    }
     if sent == Sent::With && is_parameter {
         target.push_str(&format!("&{name}={}", telling(name).replace('?', "%3F")));
     }

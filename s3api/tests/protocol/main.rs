@@ -30,6 +30,7 @@ mod memory;
 mod multipart;
 mod objects;
 mod recorded;
+mod restoring;
 mod rights;
 mod serving;
 mod settings;

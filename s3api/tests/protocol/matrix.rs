@@ -169,6 +169,7 @@ pub(crate) fn body(row: &Row) -> &'static str {
         "PutObjectLockConfiguration" => {
             "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
         }
+        "RestoreObject" => "<RestoreRequest><Days>1</Days></RestoreRequest>",
         "PutObjectRetention" => "<Retention/>",
         "PutObjectLegalHold" => "<LegalHold><Status>OFF</Status></LegalHold>",
         "CompleteMultipartUpload" => {
@@ -228,6 +229,9 @@ async fn every_handler_that_takes_a_body_takes_only_the_one_that_was_signed() {
             let mut ask = client.ask(row.method.clone(), target).signed_by(Signer::Nobody);
             if row.name == "DeleteObjects" {
                 ask = ask.document(body);
+            }
+            if row.name == "RestoreObject" {
+                client.backend.archive(ashlar_types::Archived::Stored);
             }
             let (head, encoded) = carrying(ask.request().1, body, &payload);
             let send =

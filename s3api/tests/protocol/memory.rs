@@ -140,6 +140,13 @@ impl Memory {
         *self.policies.lock().unwrap() = vec![policy];
     }
 
+    /// Gives all versions this state, as transitions and restores of a store do.
+    pub(crate) fn archive(&self, state: ashlar_types::Archived) {
+        for bucket in self.state().buckets.values_mut() {
+            bucket.keys.values_mut().flatten().for_each(|stored| stored.info.metadata.archived = Some(state));
+        }
+    }
+
     /// All there is, to see whether anything was changed.
     pub(crate) fn snapshot(&self) -> String {
         format!("{:?}", self.state().buckets)

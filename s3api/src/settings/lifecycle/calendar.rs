@@ -1,6 +1,6 @@
 //! When days are over. S3 rounds up to the next midnight, UTC.
 
-use ashlar_types::Timestamp;
+use ashlar_types::{RestoreTime, Timestamp};
 use std::time::Duration;
 
 /// Moments, in milliseconds.
@@ -36,6 +36,11 @@ impl Calendar {
     pub fn after(self, since: Timestamp, days: u32) -> Timestamp {
         let over = since.0.saturating_add(self.day.saturating_mul(u64::from(days)));
         Timestamp(over.div_ceil(self.step).saturating_mul(self.step))
+    }
+
+    /// The lifetime of a copy that is restored for so many days.
+    pub(crate) fn restore_time(self, days: u32) -> RestoreTime {
+        RestoreTime { lasts_ms: self.day.saturating_mul(days.into()), step_ms: self.step }
     }
 
     /// What began no later has passed so many days at that moment, which is one of [`Self::latest`].

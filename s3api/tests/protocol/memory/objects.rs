@@ -149,6 +149,7 @@ impl Memory {
                 return Err(ObjectError::PreconditionFailed);
             }
         }
+        found.info.metadata.check_readable()?;
         let shown = self.state().bucket(&source.bucket)?.shown(found.info.version_id);
         Ok((found.bytes, found.info, shown))
     }
@@ -208,6 +209,9 @@ impl Objects for Memory {
             ReadOutcome::NotModified => true,
             ReadOutcome::PreconditionFailed => return Err(ObjectError::PreconditionFailed),
         };
+        if !get.head && !not_modified {
+            found.info.metadata.check_readable()?;
+        }
         let mut part = None;
         let range = match get.selection {
             Selection::Whole | Selection::Parts => ByteRange::whole(size),
