@@ -8,7 +8,8 @@ mod moves;
 mod older_maps;
 mod scrub;
 mod times;
-pub mod unnamed;
+pub mod transfers;
+mod unnamed;
 
 pub(crate) use unnamed::Deleting;
 
@@ -17,7 +18,7 @@ pub use times::Times;
 use crate::{lifecycle, metrics, running::Running};
 use ashlar_catalog::{
     MetadataApi,
-    command::Command,
+    command::{Command, TransferKind},
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
@@ -112,6 +113,9 @@ pub fn start(running: &Arc<Running>, tasks: &TaskSet) {
     }));
 
     tasks.push(env.tasks.spawn("lifecycle", lifecycle::keep(Arc::downgrade(running))));
+    for kind in [TransferKind::Transition, TransferKind::Restore] {
+        tasks.push(env.tasks.spawn("transfers", transfers::keep(Arc::downgrade(running), kind)));
+    }
     tasks.push(env.tasks.spawn("levels", levels::keep(Arc::downgrade(running))));
     tasks.push(env.tasks.spawn("moves", moves::keep(Arc::downgrade(running))));
     tasks.push(env.tasks.spawn("scrub", scrub::keep(Arc::downgrade(running))));

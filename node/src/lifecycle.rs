@@ -19,7 +19,9 @@ use ashlar_catalog::{
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_s3api::expiry::{Aging, Before, Calendar, ExpiryRules};
-use ashlar_types::{ObjectError, ObjectKey, Sequence, Timestamp, VersionId, service::BucketInfo};
+use ashlar_types::{
+    ObjectError, ObjectKey, Sequence, StorageClass, Timestamp, VersionId, service::BucketInfo,
+};
 use std::time::Duration;
 
 /// As S3 names the document among a bucket's settings.
@@ -38,7 +40,7 @@ struct Over {
 
 impl Over {
     fn is_deleted(&self) -> bool {
-        !matches!(self.expiry.what, Expired::Class(_))
+        !matches!(self.expiry.what, Expired::Class(_) | Expired::Transition(_))
     }
 }
 
@@ -73,6 +75,7 @@ async fn over(
 ) -> Result<Vec<Over>, ObjectError> {
     let calendar = running.times.calendar();
     let found = versions(running, info, keys.clone(), None).await?;
+    let map = running.map.borrow().clone();
     let mut over = Vec::new();
     for (key, mut found) in keys.into_iter().zip(found) {
         let mut before = Before::default();
@@ -82,6 +85,9 @@ async fn over(
                 let version = &found.versions[due.index];
                 let is_latest = version.noncurrent_since.is_none() && !version.is_delete_marker;
                 let what = match due.class {
+                    Some(class) if map.class_profile(StorageClass::of(Some(class))).is_some() => {
+                        Expired::Transition(class.to_owned())
+                    }
                     Some(class) => Expired::Class(class.to_owned()),
                     None if is_latest => Expired::Latest,
                     None => Expired::Version,
