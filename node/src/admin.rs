@@ -209,12 +209,18 @@ impl AdminServiceTrait for AdminService {
         let wire::SetSettingRequest { key, value, force } = request.into_inner();
         let caution = if force { Caution::Forced } else { Caution::Careful };
         let set = settings::set(self.running()?, &key, &value, caution).await;
-        set.map(setting).map(Response::new).map_err(|error| match error {
-            SettingError::Map(error) => failed(&error),
-            SettingError::Unknown { .. } | SettingError::Duration(_) | SettingError::Refused(_) => {
-                Status::invalid_argument(error.to_string())
-            }
-        })
+        set.map(setting).map(Response::new).map_err(not_set)
+    }
+
+    async fn label_drives(
+        &self,
+        request: Request<wire::LabelDrivesRequest>,
+    ) -> Result<Response<wire::Changed>, Status> {
+        let wire::LabelDrivesRequest { drives, label, force } = request.into_inner();
+        let drives: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
+        let caution = if force { Caution::Forced } else { Caution::Careful };
+        settings::label(self.running()?, &drives, &label, caution).await.map_err(not_set)?;
+        Ok(Response::new(wire::Changed {}))
     }
 
     async fn upgrade_status(
@@ -346,7 +352,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::AddDriveRequest>,
     ) -> Result<Response<wire::AddDriveReply>, Status> {
-        let wire::AddDriveRequest { path, same_device, replaces } = request.into_inner();
+        let wire::AddDriveRequest { path, same_device, replaces, label } = request.into_inner();
         let running = self.running()?;
         let path = match running.drive_path(DriveId(replaces)).filter(|_| path.is_empty()) {
             Some(former) => former,
@@ -358,11 +364,14 @@ impl AdminServiceTrait for AdminService {
             None => PathBuf::from(path),
         };
         let drive = DriveConfig { path, capacity: None };
-        let added = running.add_drive(drive, same_device).await;
+        let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
+        let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
+        let added = running.add_drive(drive, same_device, label.as_deref()).await;
         let drive = added.map_err(|error| match error {
             AddDriveError::Map(error) => failed(&error),
             AddDriveError::Relative(_)
             | AddDriveError::Known(_)
+            | AddDriveError::Label(_)
             | AddDriveError::SameDevice { .. }
             | AddDriveError::Foreign(_)
             | AddDriveError::Unusable { .. }
@@ -587,7 +596,7 @@ impl AdminServiceTrait for AdminService {
 
 fn setting(setting: Setting) -> wire::Setting {
     let Setting { key, value, default, meaning } = setting;
-    wire::Setting { key: key.into(), value, default, meaning: meaning.into() }
+    wire::Setting { key, value, default, meaning: meaning.into() }
 }
 
 /// `0`: this node.
@@ -624,6 +633,16 @@ fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {
 
 fn bucket(text: &str) -> Result<BucketName, Status> {
     BucketName::parse(text).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn not_set(error: SettingError) -> Status {
+    match error {
+        SettingError::Map(error) => failed(&error),
+        SettingError::Unknown { .. }
+        | SettingError::Duration(_)
+        | SettingError::Class(_)
+        | SettingError::Refused(_) => Status::invalid_argument(error.to_string()),
+    }
 }
 
 fn unplanned(bucket: &BucketName, error: &PlanError) -> Status {

@@ -5,6 +5,7 @@ pub mod added_drives;
 pub mod address;
 pub(crate) mod age;
 pub mod capacity;
+pub mod classes;
 pub mod credentials;
 pub mod entry;
 pub mod forming;

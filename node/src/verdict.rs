@@ -158,7 +158,8 @@ fn sure_margin(seen: &Seen, profile: &Profile, standing: &Standing, work: Work) 
         *domains.entry(seen.map.domain_of(*drive, profile.domain)).or_default() += 1;
     }
     let most = domains.into_values().max().unwrap_or(1);
-    let spare = usize::from(profile.m()).checked_sub(missing + away)?;
+    let parity = seen.map.profiles.values().map(Profile::m).min()?;
+    let spare = usize::from(parity).checked_sub(missing + away)?;
     Some(in_place.min(spare / most))
 }
 
@@ -220,7 +221,7 @@ pub(crate) fn counted(count: usize, word: &str) -> String {
 impl Standing {
     fn of(seen: &Seen, standard: &Profile) -> Self {
         let map = &*seen.map;
-        let placeable = || map.placeable().map(|(id, _)| id);
+        let placeable = || map.default_profile.into_iter().flat_map(|id| map.drives_of(id));
         let margins = |answers: &dyn Fn(DriveId) -> bool| -> Vec<i32> {
             let margin = |pg: &PlacementGroup| {
                 let profile = map.profiles.get(&pg.profile)?;

@@ -39,6 +39,7 @@ pub const METHODS: &[&str] = &[
     "BackupMetadata",
     "Retire",
     "AddDrive",
+    "LabelDrives",
     "VerifyDrive",
     "CheckDrive",
     "Maintenance",

@@ -9,7 +9,7 @@ use crate::{
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
-use ashlar_types::{DriveId, GroupId, NodeId};
+use ashlar_types::{DriveId, GroupId, NodeId, StorageClass};
 use std::collections::BTreeMap;
 
 pub(crate) fn status(shared: &Shared) -> wire::StatusReply {
@@ -82,6 +82,12 @@ fn of(running: &Running) -> wire::StatusReply {
                 domain: format!("{:?}", profile.domain).to_lowercase(),
                 stripe_unit: profile.stripe_unit(),
                 standard: map.default_profile == Some(*id),
+                label: map.classes.profile_labels.get(id).cloned().unwrap_or_default(),
+                classes: StorageClass::ALL
+                    .into_iter()
+                    .filter(|class| map.class_profile(*class) == Some(*id))
+                    .map(|class| class.name().to_owned())
+                    .collect(),
             })
             .collect(),
         placement_groups: u32::try_from(map.pgs.len()).unwrap_or(u32::MAX),
@@ -155,6 +161,7 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         used_bytes: health.map_or(0, |h| h.used_bytes),
         shards: health.map_or(0, |h| h.shards),
         slots: slots.get(&id).copied().unwrap_or(0),
+        label: map.classes.drive_labels.get(&id).cloned().unwrap_or_default(),
     }
 }
 

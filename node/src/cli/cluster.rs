@@ -75,9 +75,9 @@ pub(super) struct Settings {
 
 #[derive(Args)]
 pub(super) struct Set {
-    /// As `ashlar cluster settings` lists it, for example read-grace.
+    /// As `ashlar cluster settings` lists it, for example read-grace or class.GLACIER.
     key: String,
-    /// With its unit, for example 30s, 90min, 2h or 1d.
+    /// With its unit, for example 30s, 90min, 2h or 1d. For a class: 8+2, or 8+2 on LABEL.
     #[arg(num_args = 1.., required = true)]
     value: Vec<String>,
     /// Take a value that does harm.

@@ -2,7 +2,7 @@
 //! from its directory alone.
 
 use super::{
-    Admin, print_json,
+    Admin, print_changed, print_json,
     retire::{self, Kind, Retire},
     status::size,
 };
@@ -44,6 +44,38 @@ pub(super) enum Drive {
     Add(Add),
     /// Take a new disk in the place of a drive: what that one had moves, or is made again.
     Replace(Replace),
+    /// Set drives apart for the storage classes that name the label. Data of other classes moves off them.
+    Label(Label),
+}
+
+#[derive(Args)]
+pub(super) struct Label {
+    /// For example hdd; `none` takes the label away.
+    label: String,
+    /// Their numbers, as `ashlar status` shows them.
+    #[arg(required = true, value_delimiter = ',')]
+    drives: Vec<u32>,
+    /// Do it although objects would not survive the loss of a node then.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+impl Label {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { label, drives, force, admin } = self;
+        admin.change(wire::LabelDrivesRequest { drives, label, force }).await?;
+        if !admin.json {
+            println!(
+                "Data that does not belong on these drives moves off them now; `ashlar status` shows how far it is."
+            );
+            println!(
+                "`ashlar cluster set class.NAME K+M on LABEL` puts a storage class on drives with a label."
+            );
+        }
+        print_changed(&admin)
+    }
 }
 
 #[derive(Args)]
@@ -94,6 +126,9 @@ impl Verify {
 pub(super) struct Add {
     /// An empty directory, best on a disk of its own, on the machine of the node that is asked.
     path: PathBuf,
+    /// Keep it for the storage classes that name this label.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    label: String,
     /// Take it though it shares its device with something else.
     #[arg(long)]
     same_device: bool,
@@ -103,11 +138,12 @@ pub(super) struct Add {
 
 impl Add {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { path, same_device, admin } = self;
+        let Self { path, label, same_device, admin } = self;
         let path =
             path.into_os_string().into_string().map_err(|_| anyhow::anyhow!("the path is no UTF-8"))?;
-        let reply =
-            admin.change(wire::AddDriveRequest { path: path.clone(), same_device, replaces: 0 }).await?;
+        let reply = admin
+            .change(wire::AddDriveRequest { path: path.clone(), same_device, replaces: 0, label })
+            .await?;
         if admin.json {
             return print_json(&reply);
         }
@@ -144,7 +180,9 @@ impl Replace {
                  come back"
             ))?;
         }
-        let added = admin.change(wire::AddDriveRequest { path, same_device, replaces: old }).await?;
+        let added = admin
+            .change(wire::AddDriveRequest { path, same_device, replaces: old, label: String::new() })
+            .await?;
         let status = admin.ask(wire::StatusRequest {}).await?;
         let works = |drive: &wire::Drive| drive.id == old && matches!(&*drive.condition, "ok" | "full");
         let step = if status.drives.iter().any(works) { "drain" } else { "remove" };
@@ -188,6 +226,7 @@ impl Drive {
             Self::Remove(retire) => retire.run(Kind::Drive, "remove").await,
             Self::Keep(retire) => retire.run(Kind::Drive, "keep").await,
             Self::Add(add) => add.run().await,
+            Self::Label(label) => label.run().await,
             Self::Replace(replace) => replace.run().await,
         }?;
         Ok(ExitCode::SUCCESS)

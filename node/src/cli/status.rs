@@ -214,19 +214,21 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
         };
         writeln!(out, "{:<5} {state:<9} {until:<19} {labels:<15} {}", node.id, node.s3)?;
     }
-    writeln!(out, "\nDRIVE NODE  STATE        USED        CAPACITY    SHARDS    PG SLOTS")?;
+    let label = if status.drives.iter().all(|drive| drive.label.is_empty()) { "" } else { "  LABEL" };
+    writeln!(out, "\nDRIVE NODE  STATE        USED        CAPACITY    SHARDS    PG SLOTS{label}")?;
     for drive in &status.drives {
-        writeln!(
-            out,
-            "{:<5} {:<5} {:<12} {:<11} {:<11} {:<9} {}",
+        let line = format!(
+            "{:<5} {:<5} {:<12} {:<11} {:<11} {:<9} {:<9} {}",
             drive.id,
             drive.node,
             drive.condition,
             size(drive.used_bytes),
             size(drive.capacity_bytes),
             drive.shards,
-            drive.slots
-        )?;
+            drive.slots,
+            drive.label
+        );
+        writeln!(out, "{}", line.trim_end())?;
     }
     writeln!(out, "\nGROUP LEADER VOTERS     LEARNERS   TERM   APPLIED    MISSING CROWDED GARBAGE")?;
     for group in &status.groups {
@@ -246,9 +248,11 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
             group.last_applied
         )?;
     }
-    for profile in &status.profiles {
-        let standard = if profile.standard { ", STANDARD" } else { "" };
-        writeln!(out, "\nprofile {} over {}s{standard}", profile.name, profile.domain)?;
+    writeln!(out)?;
+    for wire::Profile { name, domain, label, classes, .. } in &status.profiles {
+        let on = if label.is_empty() { "" } else { " on " };
+        let classes: String = classes.iter().flat_map(|class| [", ", class]).collect();
+        writeln!(out, "profile {name}{on}{label} over {domain}s{classes}")?;
     }
     writeln!(
         out,

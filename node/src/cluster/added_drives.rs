@@ -10,6 +10,7 @@ use crate::{
     admin::with_causes,
     cluster::{
         capacity,
+        classes::{self, ClassError},
         forming::FormError,
         identity::{Identity, IdentityDrive, IdentityError, write_durably},
     },
@@ -50,6 +51,8 @@ struct FileDrive {
 
 #[derive(Debug, thiserror::Error)]
 pub enum AddDriveError {
+    #[error(transparent)]
+    Label(#[from] ClassError),
     #[error("{} is no absolute path: name the directory as the node sees it", _0.display())]
     Relative(PathBuf),
     #[error("{} is a drive of this node already", _0.display())]
@@ -127,11 +130,17 @@ pub(crate) fn with_added(
 
 impl Running {
     /// Takes an empty directory as a further drive; `same_device`: also where it shares a device with something else.
-    pub async fn add_drive(&self, drive: DriveConfig, same_device: bool) -> Result<DriveId, AddDriveError> {
+    pub async fn add_drive(
+        &self,
+        drive: DriveConfig,
+        same_device: bool,
+        label: Option<&str>,
+    ) -> Result<DriveId, AddDriveError> {
         let (disk, path) = (&self.env.disk, drive.path.clone());
         if !path.is_absolute() {
             return Err(AddDriveError::Relative(path));
         }
+        let label = label.map(|label| classes::new_label(&self.map.borrow(), label)).transpose()?.flatten();
         let _one = self.adding.lock().await;
         // Where a drive is dead or away, another one may stand in its place.
         let open = self.drives.iter().filter_map(|(id, store)| Some((id, store, self.drive_path(id)?)));
@@ -158,7 +167,7 @@ impl Running {
         let capacity_bytes =
             capacity::of(&sharing, &self.env, &drive).map_err(|error| unusable(with_causes(&error)))?;
         let identity = self.formatted(&path, capacity_bytes)?;
-        let id = self.numbered(&path, identity, capacity_bytes).await?;
+        let id = self.numbered(&path, identity, capacity_bytes, label.as_deref()).await?;
 
         let mut added = load(&**disk, &self.data_dir)?;
         added.retain(|known| known.uuid != identity.drive);
@@ -207,6 +216,7 @@ impl Running {
         path: &Path,
         identity: DriveIdentity,
         capacity_bytes: u64,
+        label: Option<&str>,
     ) -> Result<DriveId, AddDriveError> {
         let node = self.identity.node;
         let number = |map: &ClusterMap| {
@@ -223,6 +233,8 @@ impl Running {
                 let id = DriveId(map.drives.last_key_value().map_or(1, |(last, _)| last.0 + 1));
                 let state = placement::DriveState::In;
                 map.drives.insert(id, Drive { uuid: identity.drive, node, capacity_bytes, state });
+                // In the same change, so that no slot of another profile sets out for the drive.
+                map.classes.drive_labels.extend(label.map(|label| (id, label.to_owned())));
                 Ok(())
             }
         });
@@ -235,7 +247,7 @@ impl Running {
 pub(crate) async fn take(node: Weak<Running>, drives: Vec<DriveConfig>) {
     for drive in drives {
         while let Some(running) = node.upgrade() {
-            match running.add_drive(drive.clone(), false).await {
+            match running.add_drive(drive.clone(), false, None).await {
                 Ok(_) => break,
                 Err(AddDriveError::Map(error)) => {
                     tracing::info!(path = %drive.path.display(), %error, "a new drive waits for the cluster");

@@ -154,16 +154,33 @@ pub fn retire(
     if placed < slots {
         return Err(RetireError::NoPlace { what: what.name(), slots: slots - placed });
     }
+    check_room(map, what, &left, &known)?;
     let bytes = left.iter().map(|id| known(*id).used_bytes).sum();
-    let free = map.placeable().map(|(id, _)| {
-        let Known { capacity_bytes, used_bytes, .. } = known(id);
-        (capacity_bytes / 100 * USABLE_PERCENT).saturating_sub(used_bytes)
-    });
-    let free = free.sum();
-    if bytes > free {
-        return Err(RetireError::NoRoom { what: what.name(), bytes, free });
-    }
     Ok(Cost { drives: left, bytes, slots })
+}
+
+/// Shards go to drives with the label of the drive that they leave.
+fn check_room(
+    map: &ClusterMap,
+    what: Retired,
+    left: &[DriveId],
+    known: &impl Fn(DriveId) -> Known,
+) -> Result<(), RetireError> {
+    let label_of = |id: &DriveId| map.classes.drive_labels.get(id);
+    // No profile names the label: what is left on such a drive is on its way to others already.
+    let is_named = |id: &&DriveId| map.profiles.keys().any(|profile| map.suits(**id, *profile));
+    for label in left.iter().filter(is_named).map(label_of).collect::<BTreeSet<_>>() {
+        let bytes = left.iter().filter(|id| label_of(id) == label).map(|id| known(*id).used_bytes).sum();
+        let free = map.placeable().filter(|(id, _)| label_of(id) == label).map(|(id, _)| {
+            let Known { capacity_bytes, used_bytes, .. } = known(id);
+            (capacity_bytes / 100 * USABLE_PERCENT).saturating_sub(used_bytes)
+        });
+        let free = free.sum();
+        if bytes > free {
+            return Err(RetireError::NoRoom { what: what.name(), bytes, free });
+        }
+    }
+    Ok(())
 }
 
 /// That nothing is lost which might come back.

@@ -7,6 +7,7 @@ pub mod duration;
 use crate::{
     audit,
     cluster::{
+        classes::{self, ClassError},
         forming::FormError,
         upkeep::{
             AES256, BACKGROUND, DEFAULT_ENCRYPTION, NEW_BUCKET_ACCESS, NewBuckets, OUT_AFTER, Pace, Upkeep,
@@ -16,7 +17,7 @@ use crate::{
     running::Running,
 };
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
-use ashlar_types::BucketName;
+use ashlar_types::{BucketName, DriveId, StorageClass};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
 
@@ -160,7 +161,7 @@ pub enum Caution {
 /// A setting as it is now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    pub key: &'static str,
+    pub key: String,
     pub value: String,
     pub default: String,
     pub meaning: &'static str,
@@ -172,6 +173,8 @@ pub enum SettingError {
     Unknown { key: String, known: String },
     #[error(transparent)]
     Duration(#[from] DurationError),
+    #[error(transparent)]
+    Class(#[from] ClassError),
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
@@ -185,13 +188,72 @@ impl Spec {
             Kept::InMap { show, .. } => show(map),
             Kept::Beside { .. } => upkeep.get(key).unwrap_or_else(default),
         };
-        Setting { key, value, default: default(), meaning }
+        Setting { key: (*key).to_owned(), value, default: default(), meaning }
     }
 }
 
-/// In the order of the table.
+/// In the order of the table, then the storage classes.
 pub fn settings(map: &ClusterMap, upkeep: &Upkeep) -> Vec<Setting> {
-    SETTINGS.iter().map(|spec| spec.of(map, upkeep)).collect()
+    SETTINGS
+        .iter()
+        .map(|spec| spec.of(map, upkeep))
+        .chain(StorageClass::ALL.map(|class| of_class(map, class)))
+        .collect()
+}
+
+fn class_key(class: StorageClass) -> String {
+    format!("class.{}", class.name())
+}
+
+fn find_class(key: &str) -> Option<StorageClass> {
+    StorageClass::parse(key.trim().to_ascii_uppercase().replace('-', "_").strip_prefix("CLASS.")?)
+}
+
+fn of_class(map: &ClusterMap, class: StorageClass) -> Setting {
+    let shown = |profile: Option<_>| {
+        profile.map_or_else(|| classes::NONE.to_owned(), |id| classes::show_profile(map, id))
+    };
+    let (default, meaning) = if class == StorageClass::Standard {
+        (map.profiles.keys().next().copied(), "profile of new objects: K+M, or K+M on LABEL")
+    } else if class.can_archive() {
+        (None, "profile of the storage class, which makes it an archive; none: stored like STANDARD")
+    } else {
+        (None, "profile of the storage class; none: stored like STANDARD")
+    };
+    Setting {
+        key: class_key(class),
+        value: shown(map.class_profile(class)),
+        default: shown(default),
+        meaning,
+    }
+}
+
+/// Gives drives a label, or takes theirs with `none`.
+pub async fn label(
+    running: &Running,
+    drives: &[DriveId],
+    label: &str,
+    caution: Caution,
+) -> Result<(), SettingError> {
+    change_classes(running, caution, |map| classes::set_label(map, drives, label)).await?;
+    tracing::info!(?drives, label, "drives are labelled");
+    Ok(())
+}
+
+async fn change_classes(
+    running: &Running,
+    caution: Caution,
+    change: impl Fn(&mut ClusterMap) -> Result<(), ClassError>,
+) -> Result<ClusterMap, SettingError> {
+    let checked = |map: &mut ClusterMap| {
+        let before = map.clone();
+        change(map)?;
+        if caution == Caution::Careful {
+            classes::check_sturdy(&before, map)?;
+        }
+        Ok(())
+    };
+    running.change_map(checked).await
 }
 
 /// Changes one and gives it as it is then. Letter case and `_` for `-` do not matter in the key.
@@ -201,6 +263,11 @@ pub async fn set(
     value: &str,
     caution: Caution,
 ) -> Result<Setting, SettingError> {
+    if let Some(class) = find_class(key) {
+        let map = change_classes(running, caution, |map| classes::set_class(map, class, value)).await?;
+        tracing::info!(class = class.name(), value, "a storage class has another profile");
+        return Ok(of_class(&map, class));
+    }
     let spec = find(key)?;
     let setting = match &spec.kept {
         Kept::InMap { set, .. } => {
@@ -228,7 +295,12 @@ fn find(key: &str) -> Result<&'static Spec, SettingError> {
     let wanted = key.trim().to_ascii_lowercase().replace('_', "-");
     SETTINGS.iter().find(|spec| spec.key == wanted).ok_or_else(|| SettingError::Unknown {
         key: key.to_owned(),
-        known: SETTINGS.iter().map(|spec| spec.key).collect::<Vec<_>>().join(", "),
+        known: SETTINGS
+            .iter()
+            .map(|spec| spec.key.to_owned())
+            .chain(StorageClass::ALL.map(class_key))
+            .collect::<Vec<_>>()
+            .join(", "),
     })
 }
 

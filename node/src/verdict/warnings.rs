@@ -15,6 +15,7 @@ pub(super) fn of(seen: &Seen, standing: &Standing) -> Vec<Warning> {
     groups(seen, &mut warnings);
     space(seen, &mut warnings);
     writes(standing, &mut warnings);
+    classes(seen, &mut warnings);
     nodes(seen, &mut warnings);
     drives(seen, standing, &mut warnings);
     work(seen, &mut warnings);
@@ -48,6 +49,20 @@ fn space(seen: &Seen, warnings: &mut Vec<Warning>) {
             format!("node {node} has no space for metadata: groups that it leads take no new objects"),
             "make room on the device of its `data_dir`; it goes on by itself",
         ));
+    }
+}
+
+fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
+    for (class, id) in seen.map.classes.profiles.iter().filter_map(|(class, id)| Some((class.name(), (*id)?)))
+    {
+        let needed = seen.map.profiles.get(&id).map_or(0, |profile| usize::from(profile.ack_quorum()));
+        let taking = seen.map.drives_of(id).filter(|drive| seen.takes_shards(*drive)).count();
+        if taking < needed {
+            warnings.push(warning(
+                format!("storage class {class} takes no objects: {taking} of its drives take shards, a write needs {needed}"),
+                "bring its drives back, make room on them, or add some; transitions wait until then",
+            ));
+        }
     }
 }
 
