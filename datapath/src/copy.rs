@@ -47,7 +47,7 @@ pub(crate) async fn open_source(
     range: Option<RangeRequest>,
 ) -> Result<OpenSource, ObjectError> {
     let found = find_version(core, &source.bucket, source.key, source.version, ContentWanted::Yes).await?;
-    let FoundVersion { info, versioning, content, parts } = found;
+    let FoundVersion { info, versioning, content, parts: _ } = found;
     let key = data_key(core, &info, &OpenWith::Request(source.customer_key))?;
     match source.condition.evaluate(&info.etag, info.last_modified) {
         ReadOutcome::Proceed => {}
@@ -63,7 +63,7 @@ pub(crate) async fn open_source(
         return Err(ObjectError::EntityTooLarge);
     }
     let content = content.ok_or(ObjectError::Internal("metadata left out the content"))?;
-    let body = body(core, &source.bucket, &info, content, &parts, range, key.as_ref()).await?;
+    let body = body(core, &source.bucket, &info, content, range, key.as_ref()).await?;
     Ok(OpenSource {
         version_id: (versioning != Versioning::Unversioned).then_some(info.version_id),
         intake: Intake::from_read(body, range.len())?,

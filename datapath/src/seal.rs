@@ -113,8 +113,14 @@ impl DataKey {
         *tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
     }
 
-    pub(crate) fn of_piece(&self, salt: &[u8], part_number: u16) -> PieceKey {
-        PieceKey(derived(&self.key, salt, &part_number.to_be_bytes()))
+    /// The key of a piece that begins at this plain byte of its version. A part is bound to its number alone, since its offset is not
+    /// known when it is written.
+    pub(crate) fn of_piece(&self, salt: &[u8], part_number: u16, offset: u64) -> PieceKey {
+        let mut place = part_number.to_be_bytes().to_vec();
+        if part_number == 0 && offset > 0 {
+            place.extend(offset.to_be_bytes());
+        }
+        PieceKey(derived(&self.key, salt, &place))
     }
 }
 
@@ -253,7 +259,7 @@ mod tests {
     /// By another implementation of HKDF and AES-GCM: Python's `cryptography`.
     #[test]
     fn a_segment_is_what_others_make_of_it() {
-        let key = DataKey { key: [7; 32], hides_md5: false }.of_piece(&[9; 32], 3);
+        let key = DataKey { key: [7; 32], hides_md5: false }.of_piece(&[9; 32], 3, 0);
         let mut segment = BytesMut::from(&b"hello"[..]);
         key.seal(1, true, &mut segment);
         let hex: String = segment.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -263,7 +269,7 @@ mod tests {
     #[test]
     fn a_segment_opens_in_its_place_alone() {
         let data = DataKey { key: [7; 32], hides_md5: false };
-        let key = data.of_piece(&[9; 32], 3);
+        let key = data.of_piece(&[9; 32], 3, 0);
         let mut sealed = BytesMut::from(&b"hello"[..]);
         key.seal(1, true, &mut sealed);
         let opened =
@@ -271,8 +277,11 @@ mod tests {
         assert_eq!(opened(&key, 1, true, &sealed), Ok(5));
         assert!(opened(&key, 0, true, &sealed).is_err(), "moved");
         assert!(opened(&key, 1, false, &sealed).is_err(), "cut off");
-        assert!(opened(&data.of_piece(&[9; 32], 4), 1, true, &sealed).is_err(), "of another part");
-        assert!(opened(&data.of_piece(&[8; 32], 3), 1, true, &sealed).is_err(), "of another write");
+        assert!(opened(&data.of_piece(&[9; 32], 4, 0), 1, true, &sealed).is_err(), "of another part");
+        assert!(opened(&data.of_piece(&[8; 32], 3, 0), 1, true, &sealed).is_err(), "of another write");
+        let mut appended = BytesMut::from(&b"hello"[..]);
+        data.of_piece(&[9; 32], 0, 7).seal(0, true, &mut appended);
+        assert!(opened(&data.of_piece(&[9; 32], 0, 8), 0, true, &appended).is_err(), "appended elsewhere");
         sealed[2] ^= 1;
         assert!(opened(&key, 1, true, &sealed).is_err(), "changed");
     }

@@ -20,6 +20,11 @@ pub fn segments_len(len: u64) -> u64 {
     len + TAG_LEN * len.div_ceil(SEGMENT_LEN)
 }
 
+/// The plain bytes in segments of this length.
+pub fn opened_len(segments_len: u64) -> u64 {
+    segments_len.saturating_sub(TAG_LEN * segments_len.div_ceil(SEGMENT_LEN + TAG_LEN))
+}
+
 /// A key that a client brings with each request, and that is kept nowhere.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CustomerKey {
@@ -202,6 +207,7 @@ mod tests {
             (5 << 30, (5 << 30) + 32 + 16 * 81_941),
         ] {
             assert_eq!(sealed_len(len), sealed, "{len}");
+            assert_eq!(opened_len(segments_len(len)), len);
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::{
     StateError,
     apply::{Applied, Apply},
-    put::stored,
+    put::{kept_len, stored},
     quota::Growth,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 use ashlar_hashing::{combine_checksum, combine_crc64nvme};
 use ashlar_kv::{KvRead, Table};
 use ashlar_types::{
-    Bypass, ChecksumKind, Content, ExtentSource, Manifest, ObjectChecksum, Versioning,
+    Bypass, ChecksumKind, Content, ExtentSource, Manifest, ObjectChecksum, ObjectMetadata, Versioning,
     limits::{OBJECT_MAX_LEN, PIECES_MAX, PUT_MAX_LEN},
 };
 use bytes::Bytes;
@@ -30,9 +30,6 @@ impl Apply<'_> {
         let bucket = self.open_bucket(append.bucket)?;
         if append.size > PUT_MAX_LEN {
             return Err(Refusal::EntityTooLarge.into());
-        }
-        if append.content.manifest.len() != append.size {
-            return Err(Refusal::SizeMismatch.into());
         }
         let mut place = self.place(append.bucket, &bucket, &append.key)?;
         let current = self.current(place.bucket, place.key)?;
@@ -51,6 +48,9 @@ impl Apply<'_> {
         if object.metadata.lock.holds(self.now(), Bypass::Nothing) {
             return Err(Refusal::Locked.into());
         }
+        if append.content.manifest.len() != kept_len(&object.metadata, append.size) {
+            return Err(Refusal::SizeMismatch.into());
+        }
         let size = object.size + append.size;
         if size > OBJECT_MAX_LEN {
             return Err(Refusal::EntityTooLarge.into());
@@ -61,8 +61,10 @@ impl Apply<'_> {
         let fenced = self.fenced(&append.content)?;
         let row = tables::version(place.bucket, place.key, record.sequence);
         let (mut content, mut inline) = self.content_of(object, &row)?;
-        add(&mut content.manifest, &mut inline, fenced.content.as_ref());
-        if content.manifest.entries.len() > PIECES_MAX {
+        add(&mut content.manifest, &mut inline, fenced.content.as_ref(), &object.metadata);
+        // An encrypted piece has an entry for its salt too.
+        let entries_max = if object.metadata.seal.is_some() { 2 * PIECES_MAX } else { PIECES_MAX };
+        if content.manifest.entries.len() > entries_max {
             return Err(Refusal::EntityTooLarge.into());
         }
 
@@ -125,8 +127,9 @@ fn extended(whole: &ObjectChecksum, append: &AppendVersion) -> Option<ObjectChec
     Some(ObjectChecksum { checksum, kind: ChecksumKind::FullObject, parts: None })
 }
 
-/// Inline bytes that follow inline bytes become one entry with them, so that a log of short lines stays short.
-fn add(manifest: &mut Manifest, inline: &mut Bytes, more: &Content) {
+/// Inline bytes that follow inline bytes become one entry with them, so that a log of short lines stays short. Encrypted pieces
+/// stay apart: each has a key of its own.
+fn add(manifest: &mut Manifest, inline: &mut Bytes, more: &Content, metadata: &ObjectMetadata) {
     let base = u32::try_from(inline.len()).expect("inline bytes are far below 4 GiB");
     for entry in &more.manifest.entries {
         let mut entry = entry.clone();
@@ -135,6 +138,7 @@ fn add(manifest: &mut Manifest, inline: &mut Bytes, more: &Content) {
             if let Some(last) = manifest.entries.last_mut()
                 && let ExtentSource::Inline { offset: start } = last.source
                 && last.part_number == 0
+                && metadata.seal.is_none()
                 && u64::from(start) + last.len == u64::from(*offset)
             {
                 last.crc64 = combine_crc64nvme(last.crc64, entry.crc64, entry.len);

@@ -9,7 +9,7 @@ use crate::{
 };
 use ashlar_catalog::query::ContentWanted;
 use ashlar_types::{
-    ByteRange, Content, ObjectError, OpenWith, PartInfo, ReadStream, VersionInfo, Versioning,
+    ByteRange, Content, ObjectError, OpenWith, ReadStream, VersionInfo, Versioning,
     condition::ReadOutcome,
     service::{BucketInfo, GetObject, ObjectRead, Selection},
 };
@@ -36,7 +36,6 @@ pub(crate) async fn body(
     bucket: &BucketInfo,
     info: &VersionInfo,
     content: Content,
-    parts: &[PartInfo],
     range: ByteRange,
     key: Option<&DataKey>,
 ) -> Result<ReadStream, ObjectError> {
@@ -44,7 +43,7 @@ pub(crate) async fn body(
     match (&info.metadata.seal, key) {
         (None, _) => open_stream(core, ReadPlan::new(bucket, info, content, range)?).await,
         // Larger, and not for everybody: other reads need not carry it.
-        (Some(_), Some(key)) => Box::pin(open(core, bucket, info, content, parts, range, key)).await,
+        (Some(_), Some(key)) => Box::pin(open(core, bucket, info, content, range, key)).await,
         (Some(_), None) => Err(ObjectError::KeyMissing),
     }
 }
@@ -85,7 +84,7 @@ impl ObjectStore {
             None
         } else {
             let content = content.ok_or(ObjectError::Internal("metadata left out the content"))?;
-            Some(body(core, &get.bucket, &info, content, &parts, range, key.as_ref()).await?)
+            Some(body(core, &get.bucket, &info, content, range, key.as_ref()).await?)
         };
         let parts = if get.selection == Selection::Parts { parts } else { Vec::new() };
         Ok(ObjectRead { info, show_version_id, range, not_modified, part, parts, body })

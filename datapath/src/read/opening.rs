@@ -7,12 +7,12 @@ use crate::{
 };
 use ashlar_types::{
     ByteRange, Content, ExtentSource, ManifestEntry, ObjectError, PartInfo, ReadStream, VersionInfo,
-    seal::{SALT_LEN, SEGMENT_LEN, TAG_LEN, sealed_len},
+    seal::{SALT_LEN, SEGMENT_LEN, TAG_LEN, opened_len, sealed_len},
     service::BucketInfo,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
-use std::{collections::VecDeque, slice::Iter, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
 /// What one request wrote of a version.
 struct Piece {
@@ -39,14 +39,13 @@ pub(crate) async fn open(
     bucket: &BucketInfo,
     info: &VersionInfo,
     content: Content,
-    parts: &[PartInfo],
     range: ByteRange,
     key: &DataKey,
 ) -> Result<ReadStream, ObjectError> {
     if range.is_empty() {
         return Ok(Box::pin(stream::empty()));
     }
-    let pieces = pieces(info, &content, parts, range, key)?;
+    let pieces = pieces(info, &content, range, key)?;
     let kept = kept(&pieces, range).ok_or(ObjectError::Internal("a range without a piece"))?;
     let kept = open_stream(core, ReadPlan::of_sealed(bucket, info, content, kept)?).await?;
     let mut opening = Opening { kept, waiting: Bytes::new(), pieces, range };
@@ -73,49 +72,32 @@ pub(crate) fn plain_part(parts: &[PartInfo], part_number: u16) -> Option<ByteRan
     None
 }
 
-/// The pieces that a range touches.
+/// The pieces that a range touches. Each has two entries in the manifest: its salt, and its segments.
 fn pieces(
     info: &VersionInfo,
     content: &Content,
-    parts: &[PartInfo],
     range: ByteRange,
     key: &DataKey,
 ) -> Result<VecDeque<Piece>, ObjectError> {
-    let parts = parts.iter().map(|part| (part.part_number, part.size));
-    let lens: Vec<(u16, u64)> =
-        if info.parts_count.is_some() { parts.collect() } else { vec![(0, info.size)] };
     let (mut start, mut kept_at, mut pieces) = (0, 0, VecDeque::new());
-    // In the order of the parts, so that all salts are found on one way.
-    let mut entries = content.manifest.entries.iter();
-    for (part_number, len) in lens {
-        let plain = ByteRange { start, end: start + len };
+    for entries in content.manifest.entries.chunks(2) {
+        let [salt @ ManifestEntry { len: SALT_LEN, source: ExtentSource::Inline { offset }, .. }, segments] =
+            entries
+        else {
+            return Err(NO_SALT);
+        };
+        let plain = ByteRange { start, end: start + opened_len(segments.len) };
         if plain.intersect(range).is_some() {
-            let salt = salt(&mut entries, &content.inline, part_number)?;
-            pieces.push_back(Piece {
-                key: key.of_piece(&salt, part_number),
-                plain,
-                kept_at: kept_at + SALT_LEN,
-            });
+            let key = key.of_piece(&entry_bytes(salt, *offset, &content.inline)?, salt.part_number, start);
+            pieces.push_back(Piece { key, plain, kept_at: kept_at + SALT_LEN });
         }
         start = plain.end;
-        kept_at += sealed_len(len);
+        kept_at += SALT_LEN + segments.len;
+    }
+    if start != info.size {
+        return Err(ObjectError::Internal("encrypted pieces do not add up to their version"));
     }
     Ok(pieces)
-}
-
-/// The salt of a piece is its first entry.
-fn salt(
-    entries: &mut Iter<'_, ManifestEntry>,
-    inline: &Bytes,
-    part_number: u16,
-) -> Result<Bytes, ObjectError> {
-    match entries.find(|entry| entry.part_number == part_number) {
-        Some(entry) if entry.len == SALT_LEN => match entry.source {
-            ExtentSource::Inline { offset } => entry_bytes(entry, offset, inline),
-            ExtentSource::Blob { .. } => Err(NO_SALT),
-        },
-        Some(_) | None => Err(NO_SALT),
-    }
 }
 
 const NO_SALT: ObjectError = ObjectError::Internal("an encrypted piece without its salt");

@@ -4,9 +4,11 @@
 use super::{
     Body, Expected, Intake, Target, commit,
     put::{put_whole, written_version},
+    sealing::write_sealed,
     write,
 };
 use crate::{
+    seal::DataKey,
     store::{Core, WRONG_ANSWER},
     version::{FoundVersion, find_version},
 };
@@ -16,8 +18,8 @@ use ashlar_catalog::{
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagPolicy, EtagCondition, ObjectError, PieceTag,
-    SealWith, ShardOwner, Versioning, WriteCondition,
+    Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagPolicy, EtagCondition, ObjectError, PieceTag, Seal,
+    SealWith, Sealer, ShardOwner, Versioning, WriteCondition,
     limits::INLINE_MAX,
     service::{PutObject, Written},
 };
@@ -33,11 +35,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         found => found?,
     };
     let FoundVersion { info, versioning, content, parts: _ } = found;
-    if info.metadata.seal.is_some() || put.seal != SealWith::Nothing {
-        return Err(ObjectError::NotAppendable(
-            "Appends are not possible where an object, or what comes to it, is encrypted.",
-        ));
-    }
+    let key = data_key(core, info.metadata.seal.as_ref(), &put.seal)?;
     if info.metadata.archived.is_some() {
         return Err(ObjectError::NotAppendable("An archived object cannot be appended to."));
     }
@@ -79,7 +77,10 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
     let intake = Intake::from_body(put.payload.body, put.payload.len)?;
     let expected =
         Expected::new(put.payload.content_md5, put.payload.checksum, algorithm, ETagPolicy::Opaque);
-    let Body { content, digests, blob } = write(core, &target, 0, intake, &expected).await?;
+    let Body { content, digests, blob } = match &key {
+        None => write(core, &target, 0, intake, &expected).await?,
+        Some(key) => Box::pin(write_sealed(core, &target, 0, offset, intake, &expected, key)).await?,
+    };
     let checksum = if algorithm == ChecksumAlgorithm::Crc64Nvme {
         Checksum::new(algorithm, &digests.crc64.to_be_bytes())
     } else {
@@ -104,6 +105,25 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
     };
     core.metrics.put_bytes.increment(digests.len);
     Ok(written_version(*written))
+}
+
+/// New bytes are encrypted like those that are there. A request that asks for anything else is refused: its answer would not be true.
+fn data_key(core: &Core, seal: Option<&Seal>, asked: &SealWith) -> Result<Option<DataKey>, ObjectError> {
+    let given = match (seal.map(|seal| &seal.by), asked) {
+        (Some(_), SealWith::Customer(key)) => Some(key),
+        (_, SealWith::Nothing) | (Some(Sealer::Store { .. }), SealWith::Store) => None,
+        (Some(Sealer::Named { chosen, .. }), SealWith::Named(asked))
+            if (&chosen.id, &chosen.context) == (&asked.id, &asked.context) =>
+        {
+            None
+        }
+        (_, SealWith::Customer(_) | SealWith::Store | SealWith::Named(_)) => {
+            return Err(ObjectError::NotAppendable(
+                "The object is not encrypted as this request, or its bucket, asks for. Copy it onto itself with that encryption first.",
+            ));
+        }
+    };
+    seal.map(|seal| DataKey::of(&core.settings.keyring, seal, given)).transpose()
 }
 
 /// The object that is appended to from here on; another writer may have made it meanwhile.

@@ -53,7 +53,7 @@ pub(crate) async fn written(
     match key {
         None => write(core, target, part_number, intake, expected).await,
         // Larger, and not for everybody: other writes need not carry it.
-        Some(key) => Box::pin(write_sealed(core, target, part_number, intake, expected, key)).await,
+        Some(key) => Box::pin(write_sealed(core, target, part_number, 0, intake, expected, key)).await,
     }
 }
 

@@ -26,11 +26,13 @@ struct Sealing {
     plain: Plain,
 }
 
-/// Writes a body encrypted. Its digests are those of the plain bytes; its content is longer than they are.
+/// Writes a body encrypted. Its digests are those of the plain bytes; its content is longer than they are. `offset`: the size of
+/// the object that it is appended to, else 0.
 pub(crate) async fn write_sealed(
     core: &Arc<Core>,
     target: &Target,
     part_number: u16,
+    offset: u64,
     intake: Intake,
     expected: &Expected,
     key: &DataKey,
@@ -42,7 +44,7 @@ pub(crate) async fn write_sealed(
     let sealing = Sealing {
         intake,
         digester: Digester::new(core, expected),
-        key: key.of_piece(&salt, part_number),
+        key: key.of_piece(&salt, part_number, offset),
         number: 0,
         plain: Arc::clone(&plain),
     };

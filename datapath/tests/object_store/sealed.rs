@@ -5,8 +5,8 @@ use ashlar_catalog::encoding::encode;
 use ashlar_datapath::{Keyring, StoreKey};
 use ashlar_hashing::checksum;
 use ashlar_types::{
-    ChecksumAlgorithm, CompletedPart, CustomerKey, ObjectError, ObjectMetadata, OpenWith, RangeRequest,
-    ReadCondition, SealWith, WriteCondition,
+    ChecksumAlgorithm, CompletedPart, CustomerKey, NamedKey, ObjectError, ObjectMetadata, OpenWith,
+    RangeRequest, ReadCondition, SealWith, WriteCondition,
     service::{
         CompleteUpload, CopyObject, CopySource, CreateUpload, DeclaredChecksum, ExpectedChecksum, GetObject,
         Payload, PutObject, Selection, UploadPart,
@@ -248,4 +248,42 @@ async fn a_copy_is_encrypted_as_it_is_asked_for() {
         assert_eq!(world.read("plain").await.unwrap(), bytes);
     }
     assert_eq!(collect(other.body.unwrap()).await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn an_encrypted_object_grows_under_its_own_key() {
+    let tune = |settings: &mut ashlar_datapath::Settings| {
+        settings.keyring =
+            Keyring::new([None, Some("a".to_owned())].map(|name| StoreKey { name, key: [1; 32] }));
+    };
+    let named = SealWith::Named(NamedKey { id: "a".into(), ..NamedKey::default() });
+    for (seal, key, other) in [
+        (SealWith::Customer(customer(1)), Some(customer(1)), SealWith::Customer(customer(2))),
+        (SealWith::Store, None, named.clone()),
+        (named, None, SealWith::Store),
+    ] {
+        let world = World::new(Choice { tune, ..Choice::of(profile(4, 2, 2, 2048)) });
+        world.metadata.raise_level();
+        let append = async |name, at: usize, len, seal| {
+            let put =
+                PutObject { append_at: Some(at as u64), seal, ..put(name, body(vec![canaries(len)], None)) };
+            world.store.put_object(put).await
+        };
+        let mut whole = Vec::new();
+        for len in [0, 100, 16, 0, SEGMENT, 50, 2 * SEGMENT + 1, 17_000] {
+            let written = append("k", whole.len(), len, seal.clone()).await.unwrap();
+            whole.extend_from_slice(&canaries(len));
+            assert_eq!(written.checksum.unwrap().checksum, checksum(ChecksumAlgorithm::Crc64Nvme, &whole));
+        }
+        let refused = append("k", whole.len(), 100, other).await;
+        assert!(matches!(refused, Err(ObjectError::OtherKey | ObjectError::NotAppendable(_))), "{refused:?}");
+        for from in [0, 99, 100, 116 + SEGMENT, whole.len() - 1] {
+            let selection = Selection::Range(RangeRequest::From(from as u64));
+            let read = world.store.get_object(opening("k", selection, key.clone())).await.unwrap();
+            assert_eq!(collect(read.body.unwrap()).await.unwrap(), whole[from..], "from {from}");
+        }
+        assert_silent(&world);
+        world.put("plain", &canaries(5)).await.unwrap();
+        assert!(matches!(append("plain", 5, 5, seal).await, Err(ObjectError::NotAppendable(_))));
+    }
 }
