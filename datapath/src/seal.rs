@@ -128,13 +128,14 @@ impl DataKey {
 pub(crate) struct PieceKey(LessSafeKey);
 
 impl PieceKey {
-    /// Encrypts a segment; the tag comes behind it.
-    pub(crate) fn seal(&self, number: u64, is_last: bool, segment: &mut bytes::BytesMut) {
+    /// Encrypts a segment in place. Its last bytes are room for the tag.
+    pub(crate) fn seal(&self, number: u64, is_last: bool, segment: &mut [u8]) {
+        let (segment, room) = segment.split_at_mut(segment.len() - TAG);
         let tag = self
             .0
             .seal_in_place_separate_tag(nonce(number, is_last), Aad::empty(), segment)
             .expect("a segment is short");
-        segment.extend_from_slice(tag.as_ref());
+        room.copy_from_slice(tag.as_ref());
     }
 
     /// Leaves the plain bytes at the front and answers how many they are.
@@ -189,7 +190,6 @@ mod tests {
     use super::*;
     use ashlar_runtime::rng::RealRng;
     use ashlar_types::NamedKey;
-    use bytes::BytesMut;
 
     #[test]
     fn only_the_right_key_opens_a_version() {
@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn a_segment_is_what_others_make_of_it() {
         let key = DataKey { key: [7; 32], hides_md5: false }.of_piece(&[9; 32], 3, 0);
-        let mut segment = BytesMut::from(&b"hello"[..]);
+        let mut segment = [&b"hello"[..], &[0; TAG]].concat();
         key.seal(1, true, &mut segment);
         let hex: String = segment.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "6820ca7f5804da4d45a9be75c47c2a2f041556a8c7");
@@ -270,7 +270,7 @@ mod tests {
     fn a_segment_opens_in_its_place_alone() {
         let data = DataKey { key: [7; 32], hides_md5: false };
         let key = data.of_piece(&[9; 32], 3, 0);
-        let mut sealed = BytesMut::from(&b"hello"[..]);
+        let mut sealed = [&b"hello"[..], &[0; TAG]].concat();
         key.seal(1, true, &mut sealed);
         let opened =
             |key: &PieceKey, number, is_last, bytes: &[u8]| key.open(number, is_last, &mut bytes.to_vec());
@@ -279,7 +279,7 @@ mod tests {
         assert!(opened(&key, 1, false, &sealed).is_err(), "cut off");
         assert!(opened(&data.of_piece(&[9; 32], 4, 0), 1, true, &sealed).is_err(), "of another part");
         assert!(opened(&data.of_piece(&[8; 32], 3, 0), 1, true, &sealed).is_err(), "of another write");
-        let mut appended = BytesMut::from(&b"hello"[..]);
+        let mut appended = [&b"hello"[..], &[0; TAG]].concat();
         data.of_piece(&[9; 32], 0, 7).seal(0, true, &mut appended);
         assert!(opened(&data.of_piece(&[9; 32], 0, 8), 0, true, &appended).is_err(), "appended elsewhere");
         sealed[2] ^= 1;

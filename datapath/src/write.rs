@@ -23,6 +23,7 @@ mod put;
 mod quorum;
 mod rebuild;
 mod sealing;
+mod segments;
 mod slot_stream;
 mod target;
 

@@ -2,7 +2,10 @@
 //!
 //! Owns its framing: length, end and trailers. Does not hash (see `rows`) and does not judge digests (see `digests`).
 
-use ashlar_types::{BodyError, BodyFrame, BodyStream, ObjectError, ReadStream, limits::PUT_MAX_LEN};
+use super::segments::Segments;
+use ashlar_types::{
+    BodyError, BodyFrame, BodyStream, ObjectError, ReadStream, limits::PUT_MAX_LEN, seal::segments_len,
+};
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt};
 use std::pin::Pin;
@@ -21,6 +24,8 @@ pub(crate) struct Intake {
     waiting: Bytes,
     ended: bool,
     trailers: Vec<(String, String)>,
+    /// With these the bytes are handed out encrypted.
+    segments: Option<Box<Segments>>,
 }
 
 impl Intake {
@@ -36,6 +41,11 @@ impl Intake {
     /// Bytes in the form that drives keep. Encrypted ones may be a little past the limit that their plain body was held against.
     pub(crate) fn of_kept(frames: Frames, len: Option<u64>) -> Self {
         Self { max: u64::MAX, ..Self::with(frames, len) }
+    }
+
+    /// Plain frames of this length, to be handed out as encrypted segments.
+    pub(crate) fn sealing(frames: Frames, len: Option<u64>, segments: Segments) -> Self {
+        Self { segments: Some(Box::new(segments)), ..Self::with(frames, len) }
     }
 
     fn new(frames: Frames, len: Option<u64>) -> Result<Self, ObjectError> {
@@ -55,12 +65,13 @@ impl Intake {
             waiting: Bytes::new(),
             ended: false,
             trailers: Vec::new(),
+            segments: None,
         }
     }
 
-    /// Declared length of the body.
+    /// Length of all that is handed out, if the client declared its own.
     pub(crate) fn len(&self) -> Option<u64> {
-        self.len
+        if self.segments.is_some() { self.len.map(segments_len) } else { self.len }
     }
 
     pub(crate) fn trailers(&self) -> &[(String, String)] {
@@ -78,8 +89,9 @@ impl Intake {
     pub(crate) async fn fill_on(&mut self, out: &mut [u8], filled: &mut usize) -> Result<(), ObjectError> {
         *filled += take(&mut self.front, &mut out[*filled..]);
         while *filled < out.len() {
-            if self.waiting.is_empty() && !self.receive().await? {
-                break;
+            if self.waiting.is_empty() {
+                let Some(len) = self.receive_into(&mut out[*filled..]).await? else { break };
+                *filled += len;
             }
             *filled += take(&mut self.waiting, &mut out[*filled..]);
         }
@@ -92,11 +104,6 @@ impl Intake {
             return Ok(Bytes::new());
         }
         Ok(self.waiting.split_to(len.min(self.waiting.len())))
-    }
-
-    /// Whether no byte is left. Waits for the next one, or the end. Cancel-safe.
-    pub(crate) async fn is_over(&mut self) -> Result<bool, ObjectError> {
-        Ok(self.front.is_empty() && self.waiting.is_empty() && !self.receive().await?)
     }
 
     /// Gives bytes back that were read from the front of the body.
@@ -115,6 +122,35 @@ impl Intake {
 
     /// Puts the next bytes into `waiting`; `false` at the end.
     async fn receive(&mut self) -> Result<bool, ObjectError> {
+        Ok(self.receive_into(&mut []).await?.is_some())
+    }
+
+    /// The same, but a segment that fits is encrypted straight into `out`: gives how many bytes went there. Cancel-safe.
+    async fn receive_into(&mut self, out: &mut [u8]) -> Result<Option<usize>, ObjectError> {
+        while self.segments.as_ref().is_none_or(|segments| segments.needs_frame()) {
+            match (self.frame().await?, &mut self.segments) {
+                (frame, Some(segments)) => segments.push(frame),
+                (None, None) => return Ok(None),
+                (Some(frame), None) => {
+                    self.waiting = frame;
+                    return Ok(Some(0));
+                }
+            }
+        }
+        let segments = self.segments.as_mut().expect("a plain body has returned above");
+        let Some(len) = segments.next_len() else { return Ok(None) };
+        if let Some(room) = out.get_mut(..len) {
+            segments.seal_into(room);
+            return Ok(Some(len));
+        }
+        let mut segment = vec![0; len];
+        segments.seal_into(&mut segment);
+        self.waiting = segment.into();
+        Ok(Some(0))
+    }
+
+    /// The next bytes of the client, never empty; `None` at the end.
+    async fn frame(&mut self) -> Result<Option<Bytes>, ObjectError> {
         while !self.ended {
             match self.frames.next().await {
                 Some(Ok(BodyFrame::Data(bytes))) => {
@@ -126,8 +162,7 @@ impl Intake {
                         return Err(ObjectError::EntityTooLarge);
                     }
                     if !bytes.is_empty() {
-                        self.waiting = bytes;
-                        return Ok(true);
+                        return Ok(Some(bytes));
                     }
                 }
                 Some(Ok(BodyFrame::Trailers(trailers))) => self.trailers = trailers,
@@ -140,7 +175,7 @@ impl Intake {
                 }
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
 

@@ -60,12 +60,20 @@ fn assert_silent(world: &World) {
 
 #[tokio::test]
 async fn encrypted_objects_come_back_and_nobody_else_sees_them() {
-    let world = finalized();
+    // Rows that are shorter than a segment, hold whole ones, and end inside one.
+    for profile in [profile(4, 2, 2, 2048), "2+1".parse().unwrap(), "11+2".parse().unwrap()] {
+        round_trips(World::new(Choice::of(profile))).await;
+    }
+}
+
+async fn round_trips(world: World) {
+    world.metadata.raise_level();
     for len in [0, 1, 50, 20_000, SEGMENT - 1, SEGMENT, SEGMENT + 1, 3 * SEGMENT, 1_000_000] {
         let bytes = canaries(len);
         // In pieces, with and without a length.
-        for declared in [Some(len), None] {
-            let pieces = bytes.chunks(40_000).map(Bytes::copy_from_slice).collect();
+        for (declared, frame) in [(Some(len), 40_000), (None, 40_000), (Some(len), SEGMENT), (None, 300_000)]
+        {
+            let pieces = bytes.chunks(frame).map(Bytes::copy_from_slice).collect();
             let written = world.store.put_object(sealed("k", body(pieces, declared))).await.unwrap();
             assert_eq!(written.size, len as u64);
             assert_eq!(written.checksum.unwrap().checksum, checksum(ChecksumAlgorithm::Crc64Nvme, &bytes));
