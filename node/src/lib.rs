@@ -8,6 +8,7 @@ pub mod cli;
 pub mod cluster;
 pub mod config;
 pub mod housekeeping;
+pub(crate) mod http_client;
 pub mod inspect;
 pub mod lifecycle;
 pub(crate) mod metrics;

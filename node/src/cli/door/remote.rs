@@ -1,22 +1,17 @@
 //! Administration from any machine: signed requests to `/-/admin/METHOD` at the S3 address of a node.
 
 use super::{Refused, keys};
-use anyhow::{Context, anyhow, bail};
+use crate::http_client::{self, Endpoint};
+use anyhow::{Context, bail};
 use ashlar_proto::admin::Call;
-use ashlar_runtime::{Clock, ClockExt, Connection, Net, RealClock, RealNet};
+use ashlar_runtime::{Clock, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use bytes::Bytes;
-use http::{Request, Response, StatusCode, Uri, header, uri::Authority};
-use http_body_util::{BodyExt, Full};
-use hyper_util::rt::TokioIo;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
-};
+use http::StatusCode;
+use http_body_util::Full;
+use rustls::ClientConfig;
 use serde::Deserialize;
-use std::{ffi::OsString, fmt, io, sync::Arc, time::Duration};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
+use std::{ffi::OsString, fmt, path::Path, time::Duration};
 
 /// Ashlar takes any region; this is the one that clients name who know none.
 const REGION: &str = "us-east-1";
@@ -25,8 +20,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
 pub(super) struct Remote {
-    host: Authority,
-    tls: Option<TlsConnector>,
+    endpoint: Endpoint,
     signer: SigV4Signer,
 }
 
@@ -39,34 +33,25 @@ struct Refusal {
 
 impl fmt::Display for Remote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.host)
+        self.endpoint.fmt(f)
     }
 }
 
 impl Remote {
     pub(super) fn new(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Self> {
-        let (host, is_secure) = parse(url)?;
+        let endpoint =
+            Endpoint::new(url, variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)?;
         let keys = keys::find(variable)?;
-        Ok(Self {
-            host,
-            tls: if is_secure { Some(TlsConnector::from(Arc::new(trust(variable)?))) } else { None },
-            signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION),
-        })
+        Ok(Self { endpoint, signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION) })
     }
 
     pub(super) async fn call<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
         let document = Bytes::from(serde_json::to_vec(&request)?);
         let payload = SignedPayload::of(&document);
-        let mut request = Request::post(format!("/-/admin/{}", C::METHOD))
-            .header(header::HOST, self.host.as_str())
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(document))?;
+        let mut request =
+            self.endpoint.post_json(&format!("/-/admin/{}", C::METHOD)).body(Full::new(document))?;
         self.signer.sign(&mut request, RealClock::new().wall(), &payload)?;
-        let sending = RealClock::new().timeout(ANSWER_LIMIT, self.send(request)).await;
-        let response = sending
-            .unwrap_or_else(|elapsed| Err(elapsed.into()))
-            .with_context(|| format!("{self} does not answer"))?;
-        let (head, body) = response.into_parts();
+        let (head, body) = self.endpoint.ask(request, ANSWER_LIMIT).await?.into_parts();
         if head.status == StatusCode::OK {
             return serde_json::from_slice(&body).context("the answer is none of an Ashlar node");
         }
@@ -80,116 +65,9 @@ impl Remote {
             ),
         }
     }
-
-    async fn send(&self, request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
-        let connection = self.connect().await?;
-        let Some(tls) = &self.tls else { return exchange(connection, request).await };
-        let name = ServerName::try_from(self.host.host().trim_matches(['[', ']']).to_owned())?;
-        let secured = tls.connect(name, connection).await.map_err(|error| {
-            let is_certificate = error.to_string().contains("certificate");
-            let hint = format!("; {BUNDLE_VARIABLE} names a file of certificates to trust");
-            anyhow!("{error}{}", if is_certificate { &hint } else { "" })
-        })?;
-        exchange(secured, request).await
-    }
-
-    async fn connect(&self) -> anyhow::Result<Box<dyn Connection>> {
-        let port = self.host.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let host = self.host.host().trim_matches(['[', ']']);
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for address in tokio::net::lookup_host((host, port)).await? {
-            match RealNet.connect(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => last = error,
-            }
-        }
-        Err(last.into())
-    }
-}
-
-/// Host and port, and whether it is reached over TLS.
-fn parse(url: &str) -> anyhow::Result<(Authority, bool)> {
-    let wrong = || anyhow!("`{url}` is no address of a node: write it as https://HOST:PORT");
-    let uri: Uri = url.trim().parse().map_err(|_| wrong())?;
-    let host = uri.authority().cloned().ok_or_else(wrong)?;
-    if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-        return Err(wrong());
-    }
-    let is_secure = match uri.scheme_str() {
-        Some("https") => true,
-        Some("http") => false,
-        _ => return Err(wrong()),
-    };
-    let name = host.host().trim_matches(['[', ']']);
-    let is_here = name == "localhost" || name.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    if !is_secure && !is_here {
-        bail!("administration deals with secrets, so it needs TLS to reach another machine: https://{host}");
-    }
-    Ok((host, is_secure))
 }
 
 /// The certificates of the bundle that other S3 tools are given, else those of the system.
 pub(in crate::cli) fn trust(variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    match variable(BUNDLE_VARIABLE) {
-        Some(file) => {
-            let cannot = || format!("cannot read the certificates of {BUNDLE_VARIABLE}, {}", file.display());
-            for certificate in CertificateDer::pem_file_iter(&file).with_context(cannot)? {
-                roots.add(certificate.with_context(cannot)?).with_context(cannot)?;
-            }
-        }
-        None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Full<Bytes>>,
-) -> anyhow::Result<Response<Bytes>> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
-    };
-    let (mut connection, mut answer) = (std::pin::pin!(connection), std::pin::pin!(answer));
-    tokio::select! {
-        answer = &mut answer => answer,
-        // It may end with the answer's last byte.
-        ended = &mut connection => match ended {
-            Ok(()) => answer.await,
-            Err(error) => Err(error.into()),
-        },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_do_not_leave_the_machine_in_the_clear() {
-        for (url, host, is_secure) in [
-            ("https://n1:9000", "n1:9000", true),
-            ("https://n1.example.net/", "n1.example.net", true),
-            ("http://localhost:9000", "localhost:9000", false),
-            (" http://127.0.0.1:9000 ", "127.0.0.1:9000", false),
-            ("http://[::1]:9000", "[::1]:9000", false),
-        ] {
-            let (parsed, secure) = parse(url).unwrap();
-            assert_eq!((parsed.as_str(), secure), (host, is_secure), "{url}");
-        }
-        for (url, told) in [
-            ("http://n1:9000", "https://n1:9000"),
-            ("n1:9000", "https://HOST:PORT"),
-            ("s3://n1", "https://HOST:PORT"),
-            ("https://n1:9000/bucket", "https://HOST:PORT"),
-            ("", "https://HOST:PORT"),
-        ] {
-            let refused = parse(url).unwrap_err().to_string();
-            assert!(refused.contains(told), "{url}: {refused}");
-        }
-    }
+    http_client::trust(variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)
 }
