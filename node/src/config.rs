@@ -52,6 +52,7 @@ pub struct Config {
     pub labels: Labels,
     /// With which the store encrypts objects; `None`: it cannot.
     pub key_file: Option<PathBuf>,
+    pub vault: VaultConfig,
     /// Bytes of buffers of this process, all roles together.
     pub memory_limit: u64,
     /// Length of the drives' segments at most, which counts when they are formatted.
@@ -83,6 +84,16 @@ pub struct DriveConfig {
     pub capacity: Option<u64>,
 }
 
+/// Access to the Vault that `key_file` names, if it names one.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VaultConfig {
+    /// Default: no token is sent, for an agent that adds its own.
+    pub token_file: Option<PathBuf>,
+    /// Default: the certificates of the system.
+    pub ca_file: Option<PathBuf>,
+}
+
 /// Why a configuration is not usable; the text says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -110,6 +121,8 @@ struct File {
     #[serde(default)]
     labels: FileLabels,
     key_file: Option<PathBuf>,
+    #[serde(default)]
+    vault: VaultConfig,
     memory_limit: Option<Size>,
     #[serde(default)]
     s3: FileS3,
@@ -357,6 +370,7 @@ impl Config {
             metrics_listen: file.metrics_listen.map(|listen| listen.0),
             labels: Labels { rack: file.labels.rack, zone: file.labels.zone },
             key_file: file.key_file,
+            vault: file.vault,
             memory_limit,
             segment_bytes_max: SEGMENT_BYTES_MAX,
             region: file.s3.region.unwrap_or_else(|| "us-east-1".into()),

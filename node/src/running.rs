@@ -51,6 +51,8 @@ pub struct Running {
     pub data_dir: PathBuf,
     /// Of the keys of the store.
     pub(crate) key_file: Option<PathBuf>,
+    /// The reason why Vault has not opened the keys, once it was asked.
+    pub(crate) vault_trouble: watch::Sender<Option<String>>,
     pub env: Env,
     pub metadata: Arc<Audited>,
     pub metadata_node: Arc<MetadataNode>,
@@ -100,11 +102,6 @@ impl Running {
     ) -> Result<Arc<Self>, StartError> {
         let keyring =
             config.key_file.as_deref().map(crate::store_keys::read).transpose()?.unwrap_or_default();
-        if keyring.is_locked() {
-            tracing::warn!(
-                "the store's keys are locked: no encrypted object is served before `ashlar key unlock`"
-            );
-        }
         let joined_with: Vec<DriveUuid> = identity.drives.iter().map(|drive| drive.uuid).collect();
         let config = &added_drives::with_added(&*env.disk, config, &mut identity)?;
         let Secured { identity: rpc_identity, renewal, start, newest_map } = secured;
@@ -215,6 +212,7 @@ impl Running {
             identity,
             data_dir: config.data_dir.clone(),
             key_file: config.key_file.clone(),
+            vault_trouble: watch::Sender::new(None),
             env: env.clone(),
             metadata,
             metadata_node,
@@ -245,6 +243,12 @@ impl Running {
         running.tasks.push(env.tasks.spawn("metadata-copies", on_drives::keep(Arc::downgrade(&running))));
         running.begin("new-drives", added_drives::take(Arc::downgrade(&running), new_drives));
         running.begin("upkeep", upkeep::follow(Arc::downgrade(&running)));
+        if running.store.keyring().is_locked() {
+            running.begin(
+                "vault",
+                crate::admin::keys::unlock_by_vault(Arc::downgrade(&running), config.vault.clone()),
+            );
+        }
         housekeeping::start(&running, &running.tasks);
         let watching = EarlierPolicies::watch(Arc::downgrade(&running));
         running.tasks.push(env.tasks.spawn("policies", watching));

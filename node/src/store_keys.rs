@@ -1,9 +1,14 @@
 //! `key_file`: the keys with which the store encrypts objects, a line each in Base64, after a name if clients choose it by one. The
-//! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase.
+//! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase, which a person or Vault keeps.
 
+mod keeper;
 mod sealed;
+mod vault;
 
-use crate::{cluster::identity::write_durably, text_file};
+pub(crate) use keeper::{Keeper, Secret};
+pub(crate) use vault::{TransitKey, Vault};
+
+use crate::{cluster::identity::write_durably, config::VaultConfig, text_file};
 use ashlar_datapath::{Keyring, StoreKey};
 use ashlar_runtime::{Disk, Rng};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -31,6 +36,8 @@ pub enum KeyFileError {
     Name { name: String },
     #[error("cannot open {}", path.display())]
     Sealed { path: PathBuf, source: SealError },
+    #[error("cannot read the token for Vault, {}", path.display())]
+    Token { path: PathBuf, source: io::Error },
     #[error("no passphrase was taken")]
     Passphrase(#[source] io::Error),
     #[error("cannot write {}", path.display())]
@@ -52,29 +59,31 @@ fn located(path: &Path) -> Result<PathBuf, KeyFileError> {
 /// As long as the longest that S3 takes.
 const NAME_MAX_LEN: usize = 2048;
 
-/// Has a person say the passphrase of a file that lies encrypted.
-pub(crate) type Ask<'a> = &'a dyn Fn() -> io::Result<String>;
-
 /// What a key file says, and with which passphrase it is encrypted.
 #[derive(Default)]
 struct Opened {
     text: String,
-    passphrase: Option<String>,
+    secret: Option<Secret>,
 }
 
 fn text_of(path: &Path) -> Result<String, KeyFileError> {
     text_file::read(path).map_err(|source| KeyFileError::Read { path: path.to_owned(), source })
 }
 
-fn opened(path: &Path, ask: Ask<'_>) -> Result<Opened, KeyFileError> {
+async fn opened(path: &Path, keeper: &dyn Keeper) -> Result<Opened, KeyFileError> {
     let text = text_of(path)?;
     if !sealed::is_sealed(&text) {
-        return Ok(Opened { text, passphrase: None });
+        return Ok(Opened { text, secret: None });
     }
-    let passphrase = ask().map_err(KeyFileError::Passphrase)?;
-    let text = sealed::open(&passphrase, &text)
-        .map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })?;
-    Ok(Opened { text, passphrase: Some(passphrase) })
+    let secret = keeper.recall(&text).await.map_err(KeyFileError::Passphrase)?;
+    Ok(Opened { text: decrypted(path, text, &secret.passphrase)?, secret: Some(secret) })
+}
+
+fn decrypted(path: &Path, text: String, passphrase: &str) -> Result<String, KeyFileError> {
+    if !sealed::is_sealed(&text) {
+        return Ok(text);
+    }
+    sealed::open(passphrase, &text).map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })
 }
 
 /// Durable on return.
@@ -85,16 +94,31 @@ fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), KeyFileError> {
         .map_err(|source| KeyFileError::Write { path: path.to_owned(), source })
 }
 
-fn write_sealed(
-    disk: &dyn Disk,
-    rng: &dyn Rng,
-    path: &Path,
-    text: &str,
-    passphrase: &str,
-) -> Result<(), KeyFileError> {
-    let text = sealed::seal(rng, passphrase, text)
-        .map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })?;
-    write(disk, path, &text)
+impl Opened {
+    /// Encrypted if it has a secret. Durable on return.
+    fn save(&self, disk: &dyn Disk, rng: &dyn Rng, path: &Path) -> Result<(), KeyFileError> {
+        let Some(Secret { passphrase, receipt }) = &self.secret else { return write(disk, path, &self.text) };
+        let mut text = sealed::seal(rng, passphrase, &self.text)
+            .map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })?;
+        text.extend(receipt.iter().flat_map(|line| [line, "\n"]));
+        write(disk, path, &text)
+    }
+}
+
+/// The key of Vault that keeps the passphrase of a file. `None` also for a file that cannot be read: opening it says why.
+pub(crate) fn transit_key(path: &Path) -> Option<TransitKey> {
+    Some(vault::receipt(&text_of(&located(path).ok()?).ok()?)?.0)
+}
+
+/// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since agents replace it.
+pub(crate) async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<String>, KeyFileError> {
+    let text = text_of(&located(path)?)?;
+    let Some((key, _)) = vault::receipt(&text) else { return Ok(None) };
+    let token = config.token_file.as_deref().map(located).transpose()?;
+    let token =
+        token.map(|path| text_file::read(&path).map_err(|source| KeyFileError::Token { path, source }));
+    let vault = Vault { key, token: token.transpose()?, ca_file: config.ca_file.clone() };
+    Ok(Some(vault.recall(&text).await.map_err(KeyFileError::Passphrase)?.passphrase))
 }
 
 /// The keys of a file; locked if it lies encrypted.
@@ -106,35 +130,36 @@ pub(crate) fn read(path: &Path) -> Result<Keyring, KeyFileError> {
 
 pub(crate) fn read_sealed(path: &Path, passphrase: &str) -> Result<Vec<StoreKey>, KeyFileError> {
     let path = &located(path)?;
-    some_keys(path, &opened(path, &|| Ok(passphrase.to_owned()))?.text)
+    some_keys(path, &decrypted(path, text_of(path)?, passphrase)?)
 }
 
 /// Encrypts the file with a passphrase, or with another one than before. Gives how many keys it has.
-pub(crate) fn seal(
+pub(crate) async fn seal(
     disk: &dyn Disk,
     rng: &dyn Rng,
     path: &Path,
-    old: Ask<'_>,
-    new: Ask<'_>,
+    old: &dyn Keeper,
+    new: &dyn Keeper,
 ) -> Result<usize, KeyFileError> {
-    let Opened { text, .. } = opened(path, old)?;
+    let Opened { text, .. } = opened(path, old).await?;
     let keys = some_keys(path, &text)?.len();
-    write_sealed(disk, rng, path, &text, &new().map_err(KeyFileError::Passphrase)?)?;
+    Opened { text, secret: Some(new.choose().await.map_err(KeyFileError::Passphrase)?) }
+        .save(disk, rng, path)?;
     Ok(keys)
 }
 
 /// Adds a key behind the others, or makes the file. Gives how many of its name, or without one, there are then. Durable on return.
-pub(crate) fn add(
+pub(crate) async fn add(
     disk: &dyn Disk,
     rng: &dyn Rng,
     path: &Path,
     name: Option<&str>,
-    ask: Ask<'_>,
+    keeper: &dyn Keeper,
 ) -> Result<usize, KeyFileError> {
     if let Some(name) = name.filter(|name| !is_name(name)) {
         return Err(KeyFileError::Name { name: name.to_owned() });
     }
-    let Opened { mut text, passphrase } = match opened(path, ask) {
+    let Opened { mut text, secret } = match opened(path, keeper).await {
         Err(KeyFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             Opened::default()
         }
@@ -152,17 +177,19 @@ pub(crate) fn add(
     }
     text += &STANDARD.encode(key);
     text.push('\n');
-    match passphrase {
-        Some(passphrase) => write_sealed(disk, rng, path, &text, &passphrase)?,
-        None => write(disk, path, &text)?,
-    }
+    Opened { text, secret }.save(disk, rng, path)?;
     Ok(known + 1)
 }
 
 /// Copies the keys to a file that is not there yet, encrypted if they are, and tells the mark of what the copy has. Durable on return.
-pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path, ask: Ask<'_>) -> Result<String, KeyFileError> {
+pub(crate) async fn copy(
+    disk: &dyn Disk,
+    from: &Path,
+    to: &Path,
+    keeper: &dyn Keeper,
+) -> Result<String, KeyFileError> {
     let from = &located(from)?;
-    let Opened { text, passphrase } = opened(from, ask)?;
+    let Opened { text, secret } = opened(from, keeper).await?;
     some_keys(from, &text)?;
     let not_written = |source| KeyFileError::Write { path: to.to_owned(), source };
     if to.exists() {
@@ -170,7 +197,7 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path, ask: Ask<'_>) -> Res
     }
     let to = std::path::absolute(to).map_err(not_written)?;
     write(disk, &to, &text_of(from)?)?;
-    let keys = some_keys(&to, &opened(&to, &|| Ok(passphrase.clone().unwrap_or_default()))?.text)?;
+    let keys = read_sealed(&to, &secret.map(|secret| secret.passphrase).unwrap_or_default())?;
     Keyring::new(keys).mark().ok_or(KeyFileError::Empty { path: to })
 }
 
@@ -207,43 +234,53 @@ mod tests {
     use super::*;
     use ashlar_runtime::{RealDisk, rng::RealRng};
 
-    fn nobody() -> io::Result<String> {
-        Err(io::ErrorKind::Unsupported.into())
+    /// Says one passphrase, or none.
+    struct Says(Option<&'static str>);
+
+    #[async_trait::async_trait]
+    impl Keeper for Says {
+        async fn recall(&self, _: &str) -> io::Result<Secret> {
+            self.choose().await
+        }
+
+        async fn choose(&self) -> io::Result<Secret> {
+            Ok(Secret { passphrase: self.0.ok_or(io::ErrorKind::Unsupported)?.into(), receipt: None })
+        }
     }
 
-    #[test]
-    fn a_file_that_lies_encrypted_stays_so() {
+    #[tokio::test]
+    async fn a_file_that_lies_encrypted_stays_so() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
-        let (first, second): (Ask<'_>, Ask<'_>) = (&|| Ok("first one".into()), &|| Ok("second one".into()));
-        add(&RealDisk, &RealRng, &path, None, &nobody).unwrap();
+        let (first, second) = (&Says(Some("first one")), &Says(Some("second one")));
+        add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap();
         let open = read(&path).unwrap();
-        assert_eq!(seal(&RealDisk, &RealRng, &path, &nobody, first).unwrap(), 1);
+        assert_eq!(seal(&RealDisk, &RealRng, &path, &Says(None), first).await.unwrap(), 1);
         assert!(read(&path).unwrap().is_locked());
         assert_eq!(Keyring::new(read_sealed(&path, "first one").unwrap()).mark(), open.mark());
         assert!(read_sealed(&path, "second one").is_err());
-        assert!(add(&RealDisk, &RealRng, &path, Some("photos"), &nobody).is_err());
-        add(&RealDisk, &RealRng, &path, Some("photos"), first).unwrap();
-        seal(&RealDisk, &RealRng, &path, first, second).unwrap();
+        assert!(add(&RealDisk, &RealRng, &path, Some("photos"), &Says(None)).await.is_err());
+        add(&RealDisk, &RealRng, &path, Some("photos"), first).await.unwrap();
+        seal(&RealDisk, &RealRng, &path, first, second).await.unwrap();
         let keys = Keyring::new(read_sealed(&path, "second one").unwrap());
         let copy_of = dir.path().join("copy");
-        assert_eq!(copy(&RealDisk, &path, &copy_of, second).ok(), keys.mark());
+        assert_eq!(copy(&RealDisk, &path, &copy_of, second).await.ok(), keys.mark());
         assert!(read(&copy_of).unwrap().is_locked());
     }
 
-    #[test]
-    fn keys_are_added_behind_those_that_are_there() {
+    #[tokio::test]
+    async fn keys_are_added_behind_those_that_are_there() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         assert!(matches!(read(&path), Err(KeyFileError::Read { .. })));
-        assert_eq!(add(&RealDisk, &RealRng, &path, None, &nobody).unwrap(), 1);
+        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 1);
         let first = std::fs::read_to_string(&path).unwrap();
         // As people save it.
         std::fs::write(&path, format!("\u{feff}# of 2026\r\n{}", first.trim())).unwrap();
-        assert_eq!(add(&RealDisk, &RealRng, &path, None, &nobody).unwrap(), 2);
-        assert_eq!(add(&RealDisk, &RealRng, &path, Some("photos"), &nobody).unwrap(), 1);
+        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 2);
+        assert_eq!(add(&RealDisk, &RealRng, &path, Some("photos"), &Says(None)).await.unwrap(), 1);
         for name in ["", "two words", "#photos"] {
-            assert!(add(&RealDisk, &RealRng, &path, Some(name), &nobody).is_err(), "{name}");
+            assert!(add(&RealDisk, &RealRng, &path, Some(name), &Says(None)).await.is_err(), "{name}");
         }
         let both = std::fs::read_to_string(&path).unwrap();
         let (keys, old) = (parse(&path, &both).unwrap(), parse(&path, &first).unwrap());
@@ -251,11 +288,11 @@ mod tests {
         assert_eq!(keys[2].name.as_deref(), Some("photos"));
         read(&path).unwrap();
         let copy_of = dir.path().join("copy");
-        assert_eq!(copy(&RealDisk, &path, &copy_of, &nobody).ok(), read(&path).unwrap().mark());
-        assert!(copy(&RealDisk, &path, &copy_of, &nobody).is_err(), "it is there already");
+        assert_eq!(copy(&RealDisk, &path, &copy_of, &Says(None)).await.ok(), read(&path).unwrap().mark());
+        assert!(copy(&RealDisk, &path, &copy_of, &Says(None)).await.is_err(), "it is there already");
         std::fs::write(&path, format!("{both}c2hvcnQ=\n")).unwrap();
         assert!(read(&path).unwrap_err().to_string().contains("line 5"));
-        assert!(add(&RealDisk, &RealRng, &path, None, &nobody).is_err());
+        assert!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.is_err());
         std::fs::write(&path, "# none\n").unwrap();
         assert!(matches!(read(&path), Err(KeyFileError::Empty { .. })));
     }

@@ -113,6 +113,7 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         metrics_listen: None,
         labels: Labels::default(),
         key_file: None,
+        vault: Default::default(),
         memory_limit: default_memory_limit(),
         segment_bytes_max: 64 << 20,
         region: "us-east-1".into(),

@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::forming::FormError,
+    config::VaultConfig,
     housekeeping::raise_level,
     running::Running,
     store_keys::{self, KeyFileError},
@@ -9,7 +10,10 @@ use crate::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, VersionQuery};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::sync::oneshot;
 
 /// Name of the setting with the mark of the keys of which there is a copy.
@@ -17,6 +21,8 @@ const COPIED: &str = "copied-keys";
 /// Of one call, so that its caller can say how far it is.
 const CALL: Duration = Duration::from_secs(1);
 const AT_ONCE: u32 = 1000;
+/// Between two tries: after a power cut Vault may come up, or be unsealed, long after the nodes.
+const VAULT_PAUSE: Duration = Duration::from_secs(3);
 
 pub(crate) fn keys(running: &Running) -> wire::StoreKeysReply {
     let mark = running.store.keyring().mark();
@@ -47,6 +53,36 @@ pub(crate) async fn unlock(running: &Running, passphrase: String) -> Result<(), 
     Ok(())
 }
 
+/// Asks the Vault that the key file names until the keys are unlocked.
+pub(crate) async fn unlock_by_vault(node: Weak<Running>, config: VaultConfig) {
+    while let Some(running) = node.upgrade() {
+        let Some(path) = running.key_file.as_ref().filter(|_| running.store.keyring().is_locked()) else {
+            return;
+        };
+        let unlocked = match store_keys::ask_vault(path, &config).await {
+            Ok(Some(passphrase)) => unlock(&running, passphrase).await,
+            Ok(None) => {
+                tracing::warn!(
+                    "the store's keys are locked: no encrypted object is served before `ashlar key unlock`"
+                );
+                return;
+            }
+            Err(error) => Err(error),
+        };
+        let Err(error) = unlocked else { return };
+        let error = super::with_causes(&error);
+        if running.vault_trouble.send_replace(Some(error.clone())).as_ref() != Some(&error) {
+            tracing::error!(
+                error,
+                "the store's keys are locked: no encrypted object is served until Vault opens them"
+            );
+        }
+        let clock = Arc::clone(&running.env.clock);
+        drop(running);
+        clock.sleep(VAULT_PAUSE).await;
+    }
+}
+
 /// Nodes wait for a passphrase.
 pub(crate) fn locked(running: &Running) -> Option<Warning> {
     let mut nodes = running.health.locked();
@@ -56,7 +92,10 @@ pub(crate) fn locked(running: &Running) -> Option<Warning> {
     let named = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     (!nodes.is_empty()).then(|| Warning {
         what: format!("the store's keys are locked on node {named}, which serves no encrypted objects"),
-        to_do: "run `ashlar key unlock` there".into(),
+        to_do: match &*running.vault_trouble.borrow() {
+            Some(trouble) if running.store.keyring().is_locked() => format!("see to Vault, which is asked again and again: {trouble}"),
+            _ => "run `ashlar key unlock` there; where Vault keeps the keys, `ashlar status` there says why it does not open them".into(),
+        },
     })
 }
 

@@ -158,7 +158,7 @@ impl Dev {
 
         let store_keys = dir.join(STORE_KEYS);
         if !store_keys.exists() {
-            store_keys::add(&*env.disk, &*env.rng, &store_keys, None, &passphrase::known)?;
+            store_keys::add(&*env.disk, &*env.rng, &store_keys, None, &*passphrase::keeper(None)).await?;
         }
 
         let nodes = self.start(&env, &dir, &made, certificate.as_ref()).await?;
@@ -317,6 +317,7 @@ impl Dev {
             metrics_listen: Some(self.address(above + PORT_STEP, node.number)?),
             labels: Labels::default(),
             key_file: Some(dir.join(STORE_KEYS)),
+            vault: Default::default(),
             memory_limit: default_memory_limit(),
             segment_bytes_max: SEGMENT_BYTES_MAX,
             region: "us-east-1".into(),

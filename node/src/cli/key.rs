@@ -1,7 +1,7 @@
 //! `ashlar key`: keys with which the store encrypts objects.
 
 use super::{Admin, passphrase, print_changed, print_json};
-use crate::store_keys;
+use crate::store_keys::{self, TransitKey};
 use anyhow::{Context, bail, ensure};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{RealDisk, rng::RealRng};
@@ -18,7 +18,7 @@ pub(super) enum Key {
     New(New),
     /// Copy the keys of a running node to a file, to be kept apart from the cluster.
     Backup(Backup),
-    /// Encrypt the key file with a passphrase, or with another one than before.
+    /// Encrypt the key file with a passphrase or by Vault, or otherwise than before.
     Seal(Seal),
     /// Give a node that has started the keys of its file, which lies encrypted. Until then it serves no encrypted objects.
     Unlock(Unlock),
@@ -42,6 +42,10 @@ pub(super) struct New {
 pub(super) struct Seal {
     #[arg(default_value = "/etc/ashlar/keys")]
     file: PathBuf,
+    /// Have this key of Vault's transit engine keep the passphrase, for example transit/ashlar. Reads VAULT_ADDR, VAULT_TOKEN and
+    /// VAULT_CACERT.
+    #[arg(long, value_name = "MOUNT/KEY")]
+    vault: Option<String>,
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
@@ -78,9 +82,9 @@ struct Added {
 impl Key {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::New(new) => new.run(),
+            Self::New(new) => new.run().await,
             Self::Backup(backup) => backup.run().await,
-            Self::Seal(seal) => seal.run(),
+            Self::Seal(seal) => seal.run().await,
             Self::Unlock(unlock) => unlock.run().await,
             Self::Rewrap(rewrap) => rewrap.run().await,
         }
@@ -88,10 +92,12 @@ impl Key {
 }
 
 impl New {
-    fn run(self) -> anyhow::Result<()> {
+    async fn run(self) -> anyhow::Result<()> {
         let Self { file, name, json } = self;
         let file = std::path::absolute(file)?;
-        let keys = store_keys::add(&RealDisk, &RealRng, &file, name.as_deref(), &passphrase::known)?;
+        let keys =
+            store_keys::add(&RealDisk, &RealRng, &file, name.as_deref(), &*passphrase::keeper_of(&file))
+                .await?;
         if json {
             return print_json(&Added { file, name, keys });
         }
@@ -114,17 +120,29 @@ impl New {
 }
 
 impl Seal {
-    fn run(self) -> anyhow::Result<()> {
-        let Self { file, json } = self;
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { file, vault, json } = self;
+        let vault = vault.map(|path| std::env::var("VAULT_ADDR").map(|url| TransitKey { url, path }));
+        let vault = vault.transpose().context("set VAULT_ADDR to the address of Vault, https://HOST:8200")?;
+        let next = if vault.is_some() {
+            "Nodes ask Vault when they start: give them `vault = { token_file = \"...\" }` in their configuration."
+        } else {
+            "After each start of a node run `ashlar key unlock` there: it serves no encrypted objects before."
+        };
         let file = std::path::absolute(file)?;
-        let keys = store_keys::seal(&RealDisk, &RealRng, &file, &passphrase::known, &passphrase::new)?;
+        let keys = store_keys::seal(
+            &RealDisk,
+            &RealRng,
+            &file,
+            &*passphrase::keeper_of(&file),
+            &*passphrase::keeper(vault),
+        )
+        .await?;
         if json {
             return print_json(&Added { file, name: None, keys });
         }
         println!("{} lies encrypted now. Copy it to all nodes.", file.display());
-        println!(
-            "After each start of a node run `ashlar key unlock` there: it serves no encrypted objects before."
-        );
+        println!("{next}");
         Ok(())
     }
 }
@@ -148,7 +166,13 @@ impl Backup {
             bail!("the node has no keys; `ashlar key new` makes one");
         }
         ensure!(!keys.mark.is_empty(), "the node's keys are locked: run `ashlar key unlock` first");
-        let mark = store_keys::copy(&RealDisk, keys.file.as_ref(), &file, &passphrase::known)?;
+        let mark = store_keys::copy(
+            &RealDisk,
+            keys.file.as_ref(),
+            &file,
+            &*passphrase::keeper_of(keys.file.as_ref()),
+        )
+        .await?;
         ensure!(
             mark == keys.mark,
             "{} has other keys than the node has read; the copy has those of the file. Restart the node, then remove {} and try \
@@ -167,6 +191,12 @@ impl Backup {
             "{} has the keys. Keep it apart from these machines, where only you can read it.",
             file.display()
         );
+        if store_keys::transit_key(&file).is_some() {
+            println!(
+                "It is lost with Vault's key: `ashlar key seal {}` gives it a passphrase instead.",
+                file.display()
+            );
+        }
         Ok(())
     }
 }

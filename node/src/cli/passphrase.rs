@@ -1,9 +1,43 @@
-//! Passphrases: typed by a person and not shown, or a line of standard input, as programs give them.
+//! Passphrases: typed by a person and not shown, or a line of standard input, as programs give them, or kept by Vault.
 
-use std::io::{self, IsTerminal, stdin};
+use crate::store_keys::{self, Keeper, Secret, TransitKey, Vault};
+use async_trait::async_trait;
+use std::{
+    env,
+    io::{self, IsTerminal, stdin},
+    path::{Path, PathBuf},
+};
 
 /// Shorter ones are found by trying.
 const LEN_MIN: usize = 12;
+
+struct Person;
+
+#[async_trait]
+impl Keeper for Person {
+    async fn recall(&self, _: &str) -> io::Result<Secret> {
+        Ok(Secret { passphrase: known()?, receipt: None })
+    }
+
+    async fn choose(&self) -> io::Result<Secret> {
+        Ok(Secret { passphrase: new()?, receipt: None })
+    }
+}
+
+/// The keeper that a key file names.
+pub(super) fn keeper_of(file: &Path) -> Box<dyn Keeper> {
+    keeper(store_keys::transit_key(file))
+}
+
+/// Vault, with the variables of its own command line; without a key of it, the person who runs this.
+pub(super) fn keeper(key: Option<TransitKey>) -> Box<dyn Keeper> {
+    let Some(key) = key else { return Box::new(Person) };
+    Box::new(Vault {
+        key,
+        token: env::var("VAULT_TOKEN").ok(),
+        ca_file: env::var_os("VAULT_CACERT").map(PathBuf::from),
+    })
+}
 
 /// That with which keys lie encrypted.
 pub(super) fn known() -> io::Result<String> {
@@ -11,7 +45,7 @@ pub(super) fn known() -> io::Result<String> {
 }
 
 /// One for keys that are to lie encrypted, typed twice by people.
-pub(super) fn new() -> io::Result<String> {
+fn new() -> io::Result<String> {
     let passphrase = said("New passphrase: ")?;
     if passphrase.chars().count() < LEN_MIN {
         return Err(io::Error::other(format!("it needs {LEN_MIN} characters: take a few words")));

@@ -1,13 +1,13 @@
 //! Key files that lie encrypted: Argon2id makes a key of a passphrase, and AES-256-GCM uses it once.
 //!
-//! The file is text. Its only line that is no comment has seven words: `passphrase argon2id MEMORY_KIB PASSES LANES SALT BYTES`.
+//! The file is text. Its first line that is no comment has seven words: `passphrase argon2id MEMORY_KIB PASSES LANES SALT BYTES`.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ashlar_runtime::Rng;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-const COMMENT: &str = "# Keys of an Ashlar store, encrypted with a passphrase. `ashlar key unlock` opens them for a node that runs.";
+const COMMENT: &str = "# Keys of an Ashlar store, encrypted. `ashlar key unlock` opens them for a node that runs, unless Vault is named below.";
 const KIND: [&str; 2] = ["passphrase", "argon2id"];
 /// KiB, passes and lanes: the second choice of RFC 9106, for machines that have other work.
 const COST: [u32; 3] = [64 << 10, 3, 4];

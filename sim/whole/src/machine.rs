@@ -315,6 +315,7 @@ impl Machine {
             metrics_listen: None,
             labels: Labels::default(),
             key_file: None,
+            vault: Default::default(),
             memory_limit: MEMORY,
             segment_bytes_max: 4 << 20,
             region: String::new(),

@@ -1,0 +1,20 @@
+//! The keeper of a key file's passphrase: a person, or Vault.
+
+use async_trait::async_trait;
+use std::io;
+
+/// The passphrase of a key file.
+pub(crate) struct Secret {
+    pub(crate) passphrase: String,
+    /// A line that stands in the file in the open, for which the keeper gives the passphrase again. A person needs none.
+    pub(crate) receipt: Option<String>,
+}
+
+#[async_trait]
+pub(crate) trait Keeper: Send + Sync {
+    /// The passphrase of a file with this text.
+    async fn recall(&self, file: &str) -> io::Result<Secret>;
+
+    /// A passphrase for a file that is to be encrypted.
+    async fn choose(&self) -> io::Result<Secret>;
+}
