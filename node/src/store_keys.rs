@@ -34,6 +34,10 @@ pub enum KeyFileError {
         "{name:?} cannot be the name of a key: names have 1 to {NAME_MAX_LEN} letters, digits and `/_:.-`"
     )]
     Name { name: String },
+    #[error("{} has no key {}", path.display(), name.as_ref().map_or_else(|| "without a name".into(), |name| format!("named {name}")))]
+    NoSuchKey { path: PathBuf, name: Option<String> },
+    #[error("these are the last keys of {}: remove the file, and `key_file` from the configuration", path.display())]
+    LastKeys { path: PathBuf },
     #[error("cannot open {}", path.display())]
     Sealed { path: PathBuf, source: SealError },
     #[error("cannot read the token for Vault, {}", path.display())]
@@ -181,6 +185,44 @@ pub(crate) async fn add(
     Ok(known + 1)
 }
 
+/// A change of the keys that have one name, or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Edit {
+    /// The last becomes the first, and so encrypts.
+    Promote,
+    /// All but the first go.
+    EraseOld,
+    EraseAll,
+}
+
+/// Changes a file, which an editor cannot where it lies encrypted. Gives how many keys of the name are left. Durable on return.
+pub(crate) async fn edit(
+    disk: &dyn Disk,
+    rng: &dyn Rng,
+    path: &Path,
+    name: Option<&str>,
+    edit: Edit,
+    keeper: &dyn Keeper,
+) -> Result<usize, KeyFileError> {
+    let Opened { text, secret } = opened(path, keeper).await?;
+    let is_meant = |line: &&str| key_of(line.trim()).is_some_and(|key| key.name.as_deref() == name);
+    let (mut meant, others): (Vec<&str>, Vec<&str>) = text.lines().partition(is_meant);
+    match edit {
+        _ if meant.is_empty() => {
+            return Err(KeyFileError::NoSuchKey { path: path.to_owned(), name: name.map(str::to_owned) });
+        }
+        Edit::Promote => meant.rotate_right(1),
+        Edit::EraseOld => meant.truncate(1),
+        Edit::EraseAll => meant.clear(),
+    }
+    let text: String = others.iter().chain(&meant).flat_map(|line| [line, "\n"]).collect();
+    if parse(path, &text)?.is_empty() {
+        return Err(KeyFileError::LastKeys { path: path.to_owned() });
+    }
+    Opened { text, secret }.save(disk, rng, path)?;
+    Ok(meant.len())
+}
+
 /// Copies the keys to a file that is not there yet, encrypted if they are, and tells the mark of what the copy has. Durable on return.
 pub(crate) async fn copy(
     disk: &dyn Disk,
@@ -266,6 +308,27 @@ mod tests {
         let copy_of = dir.path().join("copy");
         assert_eq!(copy(&RealDisk, &path, &copy_of, second).await.ok(), keys.mark());
         assert!(read(&copy_of).unwrap().is_locked());
+    }
+
+    #[tokio::test]
+    async fn keys_of_one_name_are_promoted_and_erased() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("keys");
+        let [one, two, three] = [1, 2, 3].map(|byte| STANDARD.encode([byte; 32]));
+        std::fs::write(&path, format!("{one}\r\nphotos {two}\r\n{three}")).unwrap();
+        for (name, change, is_done, left) in [
+            (None, Edit::Promote, true, &[2, 3, 1][..]),
+            (Some("fotos"), Edit::EraseAll, false, &[2, 3, 1]),
+            (None, Edit::EraseOld, true, &[2, 3]),
+            (Some("photos"), Edit::EraseAll, true, &[3]),
+            (None, Edit::EraseAll, false, &[3]),
+        ] {
+            assert_eq!(edit(&RealDisk, &RealRng, &path, name, change, &Says(None)).await.is_ok(), is_done);
+            assert_eq!(
+                read_sealed(&path, "").unwrap().iter().map(|known| known.key[0]).collect::<Vec<_>>(),
+                left
+            );
+        }
     }
 
     #[tokio::test]

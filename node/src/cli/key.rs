@@ -1,7 +1,7 @@
 //! `ashlar key`: keys with which the store encrypts objects.
 
-use super::{Admin, passphrase, print_changed, print_json};
-use crate::store_keys::{self, TransitKey};
+use super::{Admin, passphrase, print_changed, print_json, retire};
+use crate::store_keys::{self, Edit, TransitKey};
 use anyhow::{Context, bail, ensure};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{RealDisk, rng::RealRng};
@@ -24,6 +24,34 @@ pub(super) enum Key {
     Unlock(Unlock),
     /// Encrypt the keys of all objects with the newest keys of the store, so that older ones are needed no more. Objects stay as they are.
     Rewrap(Rewrap),
+    /// Make the last key of the file, which `key new` has added, the one that encrypts.
+    Promote(Chosen),
+    /// Take the keys that encrypt no more out of the file. Objects that still need one are lost.
+    Erase(Erase),
+}
+
+#[derive(Args)]
+pub(super) struct Chosen {
+    #[arg(default_value = "/etc/ashlar/keys")]
+    file: PathBuf,
+    /// The keys of this name. Default: those without one.
+    #[arg(long)]
+    name: Option<String>,
+    /// Print one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Erase {
+    #[command(flatten)]
+    keys: Chosen,
+    /// The key that encrypts too, and with it all objects of the name.
+    #[arg(long, requires = "name")]
+    all: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Args)]
@@ -86,6 +114,8 @@ impl Key {
             Self::Backup(backup) => backup.run().await,
             Self::Seal(seal) => seal.run().await,
             Self::Unlock(unlock) => unlock.run().await,
+            Self::Promote(keys) => keys.edit(Edit::Promote, "run `ashlar key rewrap`").await,
+            Self::Erase(erase) => erase.run().await,
             Self::Rewrap(rewrap) => rewrap.run().await,
         }
     }
@@ -111,11 +141,42 @@ impl New {
         } else {
             println!("{path} has {keys} keys{named}. The first encrypts, all decrypt.");
             println!(
-                "Copy the file to all nodes and restart them, before another of them becomes the first."
+                "Copy the file to all nodes and restart them, before `ashlar key promote` makes the new one the first."
             );
         }
         println!("Then run `ashlar key backup`: without the keys, encrypted objects are lost.");
         Ok(())
+    }
+}
+
+impl Chosen {
+    async fn edit(self, edit: Edit, next: &str) -> anyhow::Result<()> {
+        let Self { file, name, json } = self;
+        let file = std::path::absolute(file)?;
+        let keeper = passphrase::keeper_of(&file);
+        let keys = store_keys::edit(&RealDisk, &RealRng, &file, name.as_deref(), edit, &*keeper).await?;
+        if json {
+            return print_json(&Added { file, name, keys });
+        }
+        println!("Copy {} to all nodes and restart them, then {next}.", file.display());
+        Ok(())
+    }
+}
+
+impl Erase {
+    async fn run(self) -> anyhow::Result<()> {
+        let (edit, harm) = if self.all {
+            (
+                Edit::EraseAll,
+                "all objects that are encrypted with a key of this name become unreadable, locked ones too",
+            )
+        } else {
+            (Edit::EraseOld, "objects that `ashlar key rewrap` has not given the first key become unreadable")
+        };
+        if !self.yes {
+            retire::ask(harm)?;
+        }
+        self.keys.edit(edit, "run `ashlar key backup`. Earlier backups still have the erased keys").await
     }
 }
 
