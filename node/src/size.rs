@@ -50,6 +50,20 @@ fn factor(unit: &str) -> Option<u128> {
     }
 }
 
+/// Three significant digits with a binary unit.
+pub(crate) fn show_size(bytes: u64) -> String {
+    let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let (mut whole, mut rest, mut unit) = (bytes, 0, 0);
+    while whole >= 1024 && unit + 1 < units.len() {
+        (rest, whole, unit) = (whole % 1024, whole / 1024, unit + 1);
+    }
+    if unit == 0 || whole >= 100 {
+        format!("{whole} {}", units[unit])
+    } else {
+        format!("{whole}.{} {}", rest * 10 / 1024, units[unit])
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,7 @@
 //! `ashlar status`.
 
+pub(super) use crate::size::show_size as size;
+
 use super::{Admin, print_json};
 use crate::{cluster::settings::duration::show_duration, tls::Outlook, verdict::Level};
 use ashlar_proto::admin as wire;
@@ -269,20 +271,6 @@ fn list(nodes: &[u32]) -> String {
         return "-".into();
     }
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
-}
-
-/// Three significant digits with a binary unit.
-pub(super) fn size(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let (mut whole, mut rest, mut unit) = (bytes, 0, 0);
-    while whole >= 1024 && unit + 1 < units.len() {
-        (rest, whole, unit) = (whole % 1024, whole / 1024, unit + 1);
-    }
-    if unit == 0 || whole >= 100 {
-        format!("{whole} {}", units[unit])
-    } else {
-        format!("{whole}.{} {}", rest * 10 / 1024, units[unit])
-    }
 }
 
 #[cfg(test)]

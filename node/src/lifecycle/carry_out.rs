@@ -3,7 +3,10 @@
 //! At each moment at which something can become due, which is midnight, only versions of an age that a rule names are read. Between
 //! such moments only keys are that the metadata ask to look at again.
 
-use super::{ANOTHER_ANSWER, DEADLINE, DOCUMENT, Over, now, over, query};
+use super::{
+    ANOTHER_ANSWER, DEADLINE, DOCUMENT, Over, now, over, plan, query,
+    waiting::{NAMED_MAX, Waiting},
+};
 use crate::{housekeeping::give_way, running::Running};
 use ashlar_catalog::{
     MetadataApi,
@@ -35,6 +38,8 @@ struct Known {
     bare: BTreeSet<BucketId>,
     /// When uploads were looked at last, and by which rules.
     uploads: BTreeMap<BucketId, Looked>,
+    /// Counts of what waiting rules would delete, with the day on which each was begun.
+    counts: BTreeMap<BucketId, (Timestamp, Waiting)>,
 }
 
 /// Runs until the node is gone.
@@ -61,11 +66,13 @@ impl Known {
             rows.into_iter().filter(|row| row.phase == BucketPhase::Active).map(|row| row.info).collect();
         let ids: BTreeSet<BucketId> = buckets.iter().map(|info| info.id).collect();
         self.rules.retain(|bucket, _| ids.contains(bucket));
+        self.counts.retain(|bucket, _| ids.contains(bucket));
         let mut waiting = Vec::new();
         for info in &buckets {
             let rules = self.rules(running, info).await?;
             if rules.as_ref().is_some_and(|rules| !rules.are_in_force()) {
-                waiting.push(info.name.to_string());
+                let is_named = waiting.len() < NAMED_MAX;
+                waiting.push(if is_named { self.count(running, info).await } else { Waiting::default() });
             }
             if !leads(running, info) {
                 self.bare.remove(&info.id);
@@ -79,6 +86,24 @@ impl Known {
         }
         running.waiting_rules.set(waiting);
         Ok(())
+    }
+
+    /// Goes on counting for a second at most. A whole count holds until more can be due.
+    async fn count(&mut self, running: &Running, info: &BucketInfo) -> Waiting {
+        let today = running.times.calendar().latest(running.env.clock.wall());
+        let known = self.counts.remove(&info.id).filter(|(day, count)| *day == today || count.next.is_some());
+        let begun =
+            || Waiting { bucket: info.name.to_string(), next: Some(String::new()), ..Waiting::default() };
+        let (day, mut count) = known.unwrap_or_else(|| (today, begun()));
+        if let Some(after) = count.next.clone()
+            && let Ok(page) = plan(running, &info.name, after, "").await
+        {
+            count.versions += page.versions;
+            count.bytes += page.bytes;
+            count.next = Some(page.next).filter(|next| !next.is_empty());
+        }
+        self.counts.insert(info.id, (day, count.clone()));
+        count
     }
 
     async fn rules(

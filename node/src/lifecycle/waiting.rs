@@ -1,24 +1,42 @@
 //! Buckets whose rules are not carried out, because an earlier build kept them.
 
-use crate::verdict::Warning;
+use crate::{size::show_size, verdict::Warning};
 use std::sync::{Mutex, PoisonError};
 
 /// Buckets that a warning names.
-const NAMED_MAX: usize = 3;
+pub(super) const NAMED_MAX: usize = 3;
 
 /// As this node saw them last.
 #[derive(Debug, Default)]
-pub struct WaitingRules(Mutex<Vec<String>>);
+pub struct WaitingRules(Mutex<Vec<Waiting>>);
+
+/// A bucket, and what its rules would delete as far as that is counted.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Waiting {
+    pub(super) bucket: String,
+    pub(super) versions: u64,
+    pub(super) bytes: u64,
+    /// The key after which the count goes on; `None`: it is whole.
+    pub(super) next: Option<String>,
+}
+
+impl Waiting {
+    fn shown(&self) -> String {
+        let Self { bucket, versions, bytes, next } = self;
+        let so_far = if next.is_some() { " so far, still counting" } else { "" };
+        format!("{bucket} (would delete {versions} versions, {}{so_far})", show_size(*bytes))
+    }
+}
 
 impl WaitingRules {
-    pub(super) fn set(&self, buckets: Vec<String>) {
+    pub(super) fn set(&self, buckets: Vec<Waiting>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = buckets;
     }
 
     pub fn warning(&self) -> Option<Warning> {
         let buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = buckets.first()?;
-        let mut named = buckets.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
+        let first = &buckets.first()?.bucket;
+        let mut named = buckets.iter().take(NAMED_MAX).map(Waiting::shown).collect::<Vec<_>>().join(", ");
         if let more @ 1.. = buckets.len().saturating_sub(NAMED_MAX) {
             named = format!("{named} and {more} more");
         }
@@ -36,12 +54,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_buckets_are_named() {
+    fn a_few_buckets_are_named_with_what_they_would_lose() {
         let waiting = WaitingRules::default();
         assert_eq!(waiting.warning(), None);
-        waiting.set(vec!["a".into(), "b".into()]);
-        assert!(waiting.warning().unwrap().what.ends_with("of a, b"));
-        waiting.set(["a", "b", "c", "d", "e"].map(str::to_owned).to_vec());
-        assert!(waiting.warning().unwrap().what.ends_with("of a, b, c and 2 more"));
+        let bucket = |name: &str| Waiting { bucket: name.into(), versions: 7, bytes: 2048, next: None };
+        waiting.set(vec![bucket("a"), Waiting { next: Some("k".into()), ..bucket("b") }]);
+        let named = "of a (would delete 7 versions, 2.0 KiB), b (would delete 7 versions, 2.0 KiB so far, still counting)";
+        assert!(waiting.warning().unwrap().what.ends_with(named));
+        waiting.set(["a", "b", "c", "d", "e"].map(bucket).to_vec());
+        assert!(waiting.warning().unwrap().what.ends_with("c (would delete 7 versions, 2.0 KiB) and 2 more"));
     }
 }
