@@ -5,6 +5,7 @@
 use crate::cluster::Cluster;
 use ashlar_catalog::{
     MetadataApi,
+    command::TransferKind,
     query::{Answer, ChunkAnswer, Query},
 };
 use ashlar_node::running::Running;
@@ -35,6 +36,7 @@ struct Found {
     /// Shards whose bytes are not theirs, or cannot be read.
     damaged: BTreeSet<(DriveId, ShardId)>,
     wrong: Vec<String>,
+    moved: usize,
 }
 
 /// How far the cluster is from being whole.
@@ -44,6 +46,8 @@ pub struct Verdict {
     /// Shards on drives that nothing names.
     pub unnamed: Vec<(DriveId, ShardId)>,
     pub chunks: usize,
+    /// Chunks that a rule has moved to another profile.
+    pub moved: usize,
 }
 
 impl Books {
@@ -122,6 +126,10 @@ impl Books {
         if work.repair_chunks > 0 || work.garbage_rows > 0 || !work.walked {
             self.found().wrong.push(format!("group {group} has work left: {work:?}"));
         }
+        let waiting = running.store.transfers(group, TransferKind::Transition, None, 1).await;
+        if !waiting.as_ref().is_ok_and(Vec::is_empty) {
+            self.found().wrong.push(format!("group {group} has transitions left: {waiting:?}"));
+        }
         for (id, pg) in &map.pgs {
             if pg.slots.iter().any(|slot| slot.next.is_some() || slot.current.is_none()) {
                 self.found().wrong.push(format!("placement group {id} has a slot that moves, or none"));
@@ -169,6 +177,7 @@ impl Books {
                 Some(_) => {}
             }
         }
+        found.moved += usize::from(map.default_profile != Some(answer.profile));
         let profile = map.profiles.get(&answer.profile);
         let crowded = profile.map(|profile| ashlar_placement::crowded_slots(map, profile, &answer.chunk));
         if crowded.as_ref().is_none_or(|slots| !slots.is_empty()) {
@@ -193,6 +202,6 @@ impl Books {
             .filter(|place| !found.named.contains(place) && !found.looked_for.contains(place))
             .collect();
         let chunks: BTreeSet<_> = found.named.iter().map(|(_, shard)| shard.chunk).collect();
-        Verdict { wrong, unnamed, chunks: chunks.len() }
+        Verdict { wrong, unnamed, chunks: chunks.len(), moved: found.moved }
     }
 }

@@ -12,6 +12,7 @@ use ashlar_node::{
         entry::Entry,
         forming::Choices,
         identity::{Identity, IdentityDrive},
+        settings::{self, Caution},
     },
     config::Config,
     running::Running,
@@ -135,6 +136,8 @@ impl Operator {
         running.bootstrap(&choices).await?;
         running.env.clock.timeout(Duration::from_secs(60), running.wait_until_ready()).await?;
         running.raise_feature_level().await?;
+        // As much parity as the others have, so that it bears the same losses.
+        settings::set(running, "class.STANDARD_IA", "1+2", Caution::Careful).await?;
         let user = User { id: OWNER.to_owned(), display_name: String::new(), email: String::new() };
         running.system(SystemCommand::PutUser { user }).await?;
         for name in BUCKETS {

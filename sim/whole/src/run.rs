@@ -109,7 +109,7 @@ pub fn run(seed: u64, settings: Settings, echo: Echo) -> Report {
         violations: Vec::new(),
         trace: String::new(),
     };
-    let mut trials = Trials::new(random.fork());
+    let mut trials = Trials::new(random.fork(), random.fork());
     if let Err(panicked) = steps(&mut cluster, &mut trials, &mut report) {
         report.violations.push(panicked.to_string());
     }
@@ -117,7 +117,7 @@ pub fn run(seed: u64, settings: Settings, echo: Echo) -> Report {
     let history = shared.clients.recorder().history();
     let judged = check::judge(&history);
     report.violations.extend(judged.violations.iter().map(ToString::to_string));
-    report.trials = trials.counts();
+    report.trials.extend(trials.counts());
     report.calls = history.calls.len();
     report.done = shared.clients.done();
     (report.histories, report.undecided) = (judged.histories, judged.undecided.len());
@@ -144,6 +144,9 @@ fn steps(cluster: &mut Cluster, trials: &mut Trials, report: &mut Report) -> Res
         let began = cluster.millis();
         let verdict = until_whole(cluster, trials)?;
         report.chunks = verdict.chunks;
+        if verdict.moved > 0 {
+            report.trials.insert("transition".to_owned(), verdict.moved as u64);
+        }
         if !verdict.wrong.is_empty() || !verdict.unnamed.is_empty() {
             let wrong = verdict.wrong.len();
             report.violations.push(format!("the cluster does not get whole: {wrong} things are wrong"));

@@ -9,6 +9,8 @@ pub struct Trials {
     counts: BTreeMap<&'static str, u64>,
     active: Vec<(u64, Undo)>,
     loss: Option<Loss>,
+    /// Draws the jumps of clocks, apart from the other troubles.
+    jumps: Seed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +43,12 @@ const PASSING: [(Passing, &str); 6] = [
 /// How long clients call in a round.
 const ROUND: Duration = Duration::from_secs(25);
 const AT_ONCE: usize = 2;
+/// A wrong clock is so far off: many days of a lifecycle rule.
+const JUMP_MS: i64 = 3_600_000;
 
 impl Trials {
-    pub fn new(seed: Seed) -> Self {
-        Self { seed, counts: BTreeMap::new(), active: Vec::new(), loss: None }
+    pub fn new(seed: Seed, jumps: Seed) -> Self {
+        Self { seed, counts: BTreeMap::new(), active: Vec::new(), loss: None, jumps }
     }
 
     /// How often each kind happened.
@@ -60,10 +64,19 @@ impl Trials {
         // The cluster is whole now, so that it can bear one.
         let mut loss = Loss::choose(&mut self.seed, cluster);
         *self.counts.entry(loss.name()).or_default() += 1;
+        // One machine alone, so that the median of any group's voters stays right.
+        let wrong = self.jumps.index(cluster.machines.len());
+        let mut jump_at = Some(self.jumps.between(cluster.millis(), end));
         while cluster.millis() < end {
             cluster.step()?;
             loss.step(&mut self.seed, cluster);
             let now = cluster.millis();
+            if jump_at.take_if(|at| *at <= now).is_some() {
+                let by = if self.jumps.chance(70) { JUMP_MS } else { -JUMP_MS };
+                cluster.shared.trace.event(format_args!("clock_jump: machine {wrong} by {by} ms"));
+                cluster.machines[wrong].skew.set(by);
+                *self.counts.entry("clock_jump").or_default() += 1;
+            }
             if now >= next && self.active.len() < AT_ONCE {
                 next = now + self.seed.between(1_500, 8_000);
                 self.strike(cluster);
@@ -77,6 +90,7 @@ impl Trials {
         for (_, undo) in std::mem::take(&mut self.active) {
             undo_one(cluster, undo);
         }
+        cluster.machines[wrong].skew.set(0);
         loss.end(cluster);
         self.loss = Some(loss);
         self.mend(cluster);

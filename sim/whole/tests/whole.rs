@@ -16,6 +16,7 @@ fn clusters_are_whole_after_every_time_of_trouble_and_no_answer_was_wrong() {
     for what in [
         "power_cut_all",
         "kill",
+        "clock_jump",
         "cut_off",
         "long_outage",
         "drive_dies",
@@ -24,6 +25,7 @@ fn clusters_are_whole_after_every_time_of_trouble_and_no_answer_was_wrong() {
         "rot",
         "drain",
         "add",
+        "transition",
     ] {
         assert!(sums.trials.contains_key(what), "no run met {what}: {sums:?}");
     }

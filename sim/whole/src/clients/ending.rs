@@ -1,5 +1,5 @@
 //! Versions that have an end, in a bucket of their own: its rule deletes them when their time is over, no sooner, and keeps those that
-//! are locked. Every other one is encrypted with its writer's key.
+//! are locked. Every other one is encrypted with its writer's key. Meanwhile the rule moves them to the profile of another storage class.
 
 use super::{
     aside::LIMIT,
@@ -17,9 +17,13 @@ use std::{sync::Arc, time::Duration};
 /// As long as rules take it to be.
 pub(crate) const DAY: Duration = Duration::from_secs(20);
 /// A day until a marker hides a version, and one until it is deleted.
-pub(crate) const RULES: &str = "<LifecycleConfiguration><Rule><ID>over</ID><Filter><Prefix></Prefix></Filter><Status>Enabled</Status>\
+pub(crate) const RULES: &str = "<LifecycleConfiguration><Rule><ID>over</ID><Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter><Status>Enabled</Status>\
     <Expiration><Days>1</Days></Expiration>\
-    <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+    <Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>\
+    <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>STANDARD_IA</StorageClass></NoncurrentVersionTransition>\
+    <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>\
+    <Rule><ID>markers</ID><Filter></Filter><Status>Enabled</Status>\
+    <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration></Rule></LifecycleConfiguration>";
 const LIFE: Duration = DAY.saturating_mul(2);
 /// Clocks of machines differ by less.
 const SKEW: Duration = Duration::from_secs(1);
