@@ -10,6 +10,7 @@ use ashlar_cluster_tests::story::tell;
 
 mod stories {
     pub(crate) mod anywhere;
+    pub(crate) mod archived;
     pub(crate) mod busy;
     pub(crate) mod configuration;
     pub(crate) mod copied;
@@ -83,6 +84,7 @@ stories! {
     dev_survives_a_restart: dev,
     dev_starts_what_is_there: dev_again,
     rules_delete_what_is_over: expired,
+    cold_objects_move_to_their_drives_and_are_restored: archived,
     a_store_changes_its_keys: keys,
     released_stores_open: released,
     metadata_from_a_backup_is_not_used: old_metadata,
