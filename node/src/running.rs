@@ -277,6 +277,7 @@ impl Running {
                 self.env.clock.sleep(READY_PAUSE).await;
             }
         }
+        self.refresh_upkeep().await;
     }
 
     /// Where a drive of this node is.

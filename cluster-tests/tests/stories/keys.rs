@@ -36,6 +36,8 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     for bucket in [PHOTOS, LOGS] {
         client::create_bucket(&client, bucket).await?;
     }
+    let plain = judge(client.put_object().bucket(PHOTOS).key("plain").send().await)?.acked()?;
+    ensure!(plain.server_side_encryption().is_none(), "a new store encrypts what nobody asked it to");
     log_requests(&client).await?;
     for (number, content) in contents.iter().enumerate() {
         let put = client.put_object().bucket(PHOTOS).key(number.to_string());

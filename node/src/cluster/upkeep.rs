@@ -17,6 +17,7 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_datapath::Background;
+use ashlar_runtime::ClockExt;
 use ashlar_types::{GroupId, NodeId};
 use std::{
     collections::BTreeMap,
@@ -25,6 +26,8 @@ use std::{
 };
 
 const REFRESH: Duration = Duration::from_secs(3);
+/// Until the settings were read once, objects are encrypted that nobody asked to be.
+const FIRST_READ_AGAIN: Duration = Duration::from_millis(100);
 const DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) const OUT_AFTER: &str = "out-after";
 pub(crate) const BACKGROUND: &str = "background";
@@ -172,7 +175,7 @@ impl Running {
         self.upkeep.encrypts_by_default().unwrap_or_else(can)
     }
 
-    async fn refresh_upkeep(&self) {
+    pub(crate) async fn refresh_upkeep(&self) {
         if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
             return;
         }
@@ -200,10 +203,16 @@ impl Running {
 /// Runs until the node is gone.
 pub(crate) async fn follow(node: Weak<Running>) {
     while let Some(running) = node.upgrade() {
+        let mut map = running.map.clone();
+        let level = map.borrow().feature_level;
         running.refresh_upkeep().await;
+        let is_missed = level >= FEATURE_LEVEL_SETTINGS && running.upkeep.encrypts_by_default().is_none();
         let clock = Arc::clone(&running.env.clock);
         drop(running);
-        clock.sleep(REFRESH).await;
+        let raised = async { map.wait_for(|map| map.feature_level != level).await.is_ok() };
+        if let Ok(false) = clock.timeout(if is_missed { FIRST_READ_AGAIN } else { REFRESH }, raised).await {
+            return;
+        }
     }
 }
 
