@@ -150,6 +150,7 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         program(operator, ashlar, "key", "new", keys)
         program(operator, ashlar, "key", "promote", keys)
         with Store(ashlar, folder, server) as store:
+            until("status to ask for a backup of the new key", READY_SECONDS, lambda: "key backup" in str(store.say("status")["warnings"]))
             rewrapped = rewrap_under_load(store, written)
         program(operator, ashlar, "key", "erase", keys, "--yes")
         with Store(ashlar, folder, server) as store:

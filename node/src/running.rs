@@ -1,7 +1,7 @@
 //! A node that belongs to a cluster: its drives, its metadata replicas, its data path, and the tasks that keep them.
 
 use crate::{
-    admin::earlier_policies::EarlierPolicies,
+    admin::{earlier_policies::EarlierPolicies, keys},
     audit::{AuditLog, Audited},
     backup::on_drives::{self, DriveCopies},
     budgets::Budgets,
@@ -244,10 +244,10 @@ impl Running {
         running.begin("new-drives", added_drives::take(Arc::downgrade(&running), new_drives));
         running.begin("upkeep", upkeep::follow(Arc::downgrade(&running)));
         if running.store.keyring().is_locked() {
-            running.begin(
-                "vault",
-                crate::admin::keys::unlock_by_vault(Arc::downgrade(&running), config.vault.clone()),
-            );
+            running.begin("vault", keys::unlock_by_vault(Arc::downgrade(&running), config.vault.clone()));
+        }
+        if running.key_file.is_some() {
+            running.begin("key-use", keys::note_use(Arc::downgrade(&running)));
         }
         housekeeping::start(&running, &running.tasks);
         let watching = EarlierPolicies::watch(Arc::downgrade(&running));

@@ -18,6 +18,9 @@ use tokio::sync::oneshot;
 
 /// Name of the setting with the mark of the keys of which there is a copy.
 const COPIED: &str = "copied-keys";
+/// Name of the setting that says that objects were encrypted with keys of the store.
+const USED: &str = "used-keys";
+const USE_INTERVAL: Duration = Duration::from_secs(1);
 /// Of one call, so that its caller can say how far it is.
 const CALL: Duration = Duration::from_secs(1);
 const AT_ONCE: u32 = 1000;
@@ -99,10 +102,25 @@ pub(crate) fn locked(running: &Running) -> Option<Warning> {
     })
 }
 
+/// Notes the first use of the keys in the cluster, so that every node warns, and does so after a restart too.
+pub(crate) async fn note_use(node: Weak<Running>) {
+    while let Some(running) = node.upgrade().filter(|running| running.upkeep.get(USED).is_none()) {
+        if running.store.keyring().is_needed()
+            && let Err(error) = running.put_setting(USED.to_owned(), Some("yes".to_owned())).await
+        {
+            tracing::debug!(%error, "the use of the store's keys is noted later");
+        }
+        let clock = Arc::clone(&running.env.clock);
+        drop(running);
+        clock.sleep(USE_INTERVAL).await;
+    }
+}
+
 /// Objects need keys that may be on these machines alone.
 pub(crate) fn warning(running: &Running) -> Option<Warning> {
     let (keyring, keys) = (running.store.keyring(), keys(running));
-    (keyring.is_needed() && !keyring.is_locked() && !keys.copied).then(|| Warning {
+    let is_needed = keyring.is_needed() || (!keys.mark.is_empty() && running.upkeep.get(USED).is_some());
+    (is_needed && !keyring.is_locked() && !keys.copied).then(|| Warning {
         what: "encrypted objects are lost without the store's keys, of which there is no copy elsewhere"
             .into(),
         to_do: "run `ashlar key backup FILE`, and keep the file apart from these machines".into(),
