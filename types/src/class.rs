@@ -3,7 +3,7 @@
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// From warm to cold: lifecycle rules move versions in this direction alone.
+/// The storage classes, from warm to cold: lifecycle rules move versions in this direction alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum StorageClass {
     #[default]
