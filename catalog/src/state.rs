@@ -25,6 +25,7 @@ mod bucket;
 mod change;
 mod checksum;
 mod complete;
+mod copies;
 mod crowding;
 mod delete;
 mod digest;

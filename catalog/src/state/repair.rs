@@ -7,9 +7,9 @@
 use super::{
     StateError,
     apply::{Applied, Apply, Halt},
+    copies::Copies,
     overlay::Overlay,
     record,
-    transfers::Copies,
 };
 use crate::{
     command::{Done, FillSlot, Refusal, WrittenSlot},
