@@ -251,6 +251,7 @@ pub fn transfers_from(kind: TransferKind, due: Timestamp) -> Vec<u8> {
     let kind = match kind {
         TransferKind::Transition => DUE_TRANSITION,
         TransferKind::Restore => DUE_RESTORE,
+        TransferKind::Release => DUE_RELEASE,
     };
     [&[kind][..], &due.0.to_be_bytes()].concat()
 }
@@ -304,6 +305,7 @@ pub const DUE_AGED: u8 = 3;
 pub const DUE_AWAITED: u8 = 4;
 pub const DUE_TRANSITION: u8 = 5;
 pub const DUE_RESTORE: u8 = 6;
+pub const DUE_RELEASE: u8 = 7;
 pub const HOLD_READERS: u8 = 0;
 pub const HOLD_BLOBS: u8 = 1;
 pub const HOLD_HOLDERS: u8 = 2;

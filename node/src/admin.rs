@@ -13,6 +13,7 @@ pub(crate) mod users;
 
 use crate::{
     admin::{explain::explain, status::status},
+    backup::grace::note_backup,
     cluster::{
         added_drives::AddDriveError,
         credentials::root_user,
@@ -471,6 +472,7 @@ impl AdminServiceTrait for AdminService {
         }
         let made = self.running()?.back_up(&dir).await;
         let made = made.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
+        note_backup(self.running()?, made.at).await;
         Ok(Response::new(wire::BackupMetadataReply {
             made_ms: made.at.0,
             groups: u32::try_from(made.groups).unwrap_or(u32::MAX),

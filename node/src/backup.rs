@@ -8,6 +8,7 @@
 //! The same directory takes the next backup, for which only groups are copied that have changed. What is in it opens the cluster
 //! to whoever reads it, so that its files are for their owner alone.
 
+pub(crate) mod grace;
 pub(crate) mod on_drives;
 pub mod restore;
 

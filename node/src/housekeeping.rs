@@ -113,7 +113,7 @@ pub fn start(running: &Arc<Running>, tasks: &TaskSet) {
     }));
 
     tasks.push(env.tasks.spawn("lifecycle", lifecycle::keep(Arc::downgrade(running))));
-    for kind in [TransferKind::Transition, TransferKind::Restore] {
+    for kind in [TransferKind::Transition, TransferKind::Restore, TransferKind::Release] {
         tasks.push(env.tasks.spawn("transfers", transfers::keep(Arc::downgrade(running), kind)));
     }
     tasks.push(env.tasks.spawn("levels", levels::keep(Arc::downgrade(running))));

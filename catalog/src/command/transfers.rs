@@ -9,6 +9,8 @@ pub enum TransferKind {
     Transition,
     /// The making of a restored copy, and its end.
     Restore,
+    /// The end of the blobs that a transition has replaced. The row has the time of the transition, and waits for backups.
+    Release,
 }
 
 /// A row of a queue: a version that is to be looked at from a time on.

@@ -320,7 +320,7 @@ impl Apply<'_> {
                 for owner in object.owners(&content.manifest) {
                     self.remove(Table::Owners, tables::owner(place.bucket, place.key, owner));
                 }
-                for entry in content.manifest.entries.into_iter().chain(copies.into_values()) {
+                for entry in content.manifest.entries.into_iter().chain(copies.into_entries()) {
                     let owner = object.owner(entry.part_number);
                     if let ExtentSource::Blob { blob, offset: _ } = entry.source {
                         self.discard_blob(owner, blob)?;

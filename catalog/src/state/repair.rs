@@ -37,7 +37,7 @@ impl Named {
             Self::Part { part, .. } => (&mut part.content.manifest, None),
             Self::Version { content, copies, .. } => (&mut content.manifest, Some(copies)),
         };
-        manifest.entries.iter_mut().chain(copies.into_iter().flat_map(Copies::values_mut))
+        manifest.entries.iter_mut().chain(copies.into_iter().flat_map(Copies::entries_mut))
     }
 
     pub(super) fn blob(&mut self, id: BlobId) -> Option<&mut Blob> {

@@ -5,7 +5,8 @@
 //! the manifest at a time, so that the version is whole between any two commands and a new leader goes on where the last one was.
 //!
 //! Invariants (`verify` checks them in tests):
-//!  - a version has copies only while it is being restored, or is; then it has a row, and once restored a copy of every blob;
+//!  - a version has restored copies only while it is being restored, or is; then it has a row, and once restored a copy of every blob;
+//!  - a blob that a transition replaces stays as a former copy, with a row of the transition or of its release;
 //!  - copies are named like other blobs, so that repair and moves take care of them.
 
 use super::{
@@ -26,7 +27,7 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
-use ashlar_types::{Archived, BucketId, ObjectKey, Sequence, StorageClass, Timestamp};
+use ashlar_types::{Archived, BucketId, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -94,7 +95,9 @@ impl Apply<'_> {
         let entry = usize::try_from(*index).ok().and_then(|index| record.manifest.entries.get_mut(index));
         let entry =
             entry.filter(|entry| found.object.owner(entry.part_number) == *owner).ok_or(Refusal::Conflict)?;
-        let old = entry.blob().filter(|blob| blob.id == *from).ok_or(Refusal::Conflict)?.clone();
+        if entry.blob().is_none_or(|blob| blob.id != *from) {
+            return Err(Refusal::Conflict.into());
+        }
         let [new] = &fenced.content.manifest.entries[..] else { return Err(Refusal::SizeMismatch.into()) };
         if new.blob().is_none()
             || (new.part_number, new.len, new.crc64) != (entry.part_number, entry.len, entry.crc64)
@@ -102,16 +105,24 @@ impl Apply<'_> {
             return Err(Refusal::SizeMismatch.into());
         }
         match transfer.kind {
-            TransferKind::Transition => {
-                *entry = new.clone();
-                self.discard_blob(*owner, old)?;
+            // Only the end of a transition's row queues the release.
+            TransferKind::Transition
+                if self
+                    .tables
+                    .get(Table::Due, &tables::transfer(transfer))
+                    .map_err(StateError::from)?
+                    .is_some() =>
+            {
+                copies.former.push((self.now(), std::mem::replace(entry, new.clone())));
             }
-            TransferKind::Restore if found.is_restoring() && !copies.contains_key(index) => {
-                copies.insert(*index, new.clone());
-                record.set_copies(&copies);
+            TransferKind::Restore if found.is_restoring() && !copies.restored.contains_key(index) => {
+                copies.restored.insert(*index, new.clone());
             }
-            TransferKind::Restore => return Err(Refusal::Conflict.into()),
+            TransferKind::Transition | TransferKind::Restore | TransferKind::Release => {
+                return Err(Refusal::Conflict.into());
+            }
         }
+        record.set_copies(&copies);
         self.name_content(&place, *owner, &fenced)?;
         self.put(Table::Manifest, manifest_row(transfer), &record);
         Ok(Done::Nothing)
@@ -125,16 +136,48 @@ impl Apply<'_> {
             (TransferKind::Transition, Some((found, _))) if found.object.metadata.class() != class => {
                 return Err(Refusal::Conflict.into());
             }
-            (TransferKind::Restore, Some((found, record))) => {
-                self.advance_restore(transfer, found, record)?
+            (TransferKind::Transition, Some((_, record))) => {
+                record.copies()?.former.last().map(|(replaced, _)| (TransferKind::Release, *replaced))
             }
-            (TransferKind::Transition | TransferKind::Restore, _) => None,
+            (TransferKind::Restore, Some((found, record))) => {
+                self.advance_restore(transfer, found, record)?.map(|due| (TransferKind::Restore, due))
+            }
+            (TransferKind::Release, Some((found, record))) => {
+                self.release(transfer, &found, record)?;
+                None
+            }
+            (_, None) => None,
         };
         self.remove(Table::Due, tables::transfer(transfer));
-        if let Some(due) = next {
-            self.queue_transfer(&Transfer { due, ..transfer.clone() });
+        if let Some((kind, due)) = next {
+            self.queue_transfer(&Transfer { kind, due, ..transfer.clone() });
         }
         Ok(Done::Nothing)
+    }
+
+    /// Ends the former copies up to the time of the row. Those of a later transition have a row of their own.
+    fn release(&mut self, transfer: &Transfer, found: &Located, mut record: ManifestRecord) -> Applied<()> {
+        let mut copies = record.copies()?;
+        let over = copies.former.partition_point(|(replaced, _)| *replaced <= transfer.due);
+        if over > 0 {
+            self.discard_copies(found, copies.former.drain(..over).map(|(_, entry)| entry))?;
+            record.set_copies(&copies);
+            self.put(Table::Manifest, manifest_row(transfer), &record);
+        }
+        Ok(())
+    }
+
+    fn discard_copies(
+        &mut self,
+        found: &Located,
+        copies: impl Iterator<Item = ManifestEntry>,
+    ) -> Applied<()> {
+        for copy in copies {
+            if let Some(blob) = copy.blob() {
+                self.discard_blob(found.object.owner(copy.part_number), blob.clone())?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes a whole copy readable, or ends one whose time is over. Gives the time of the next look.
@@ -144,7 +187,7 @@ impl Apply<'_> {
         mut found: Located,
         mut record: ManifestRecord,
     ) -> Applied<Option<Timestamp>> {
-        let copies = record.copies()?;
+        let mut copies = record.copies()?;
         let until = match found.object.metadata.archived {
             Some(Archived::Restoring(_)) if record.blobs_without(&copies).next().is_some() => {
                 return Err(Refusal::Conflict.into());
@@ -153,13 +196,9 @@ impl Apply<'_> {
             Some(Archived::Restored { until }) if until <= self.now() => None,
             Some(Archived::Restored { .. } | Archived::Stored) | None => return Ok(None),
         };
-        if until.is_none() && !copies.is_empty() {
-            for copy in copies.values() {
-                if let Some(blob) = copy.blob() {
-                    self.discard_blob(found.object.owner(copy.part_number), blob.clone())?;
-                }
-            }
-            record.set_copies(&Copies::new());
+        if until.is_none() && !copies.restored.is_empty() {
+            self.discard_copies(&found, std::mem::take(&mut copies.restored).into_values())?;
+            record.set_copies(&copies);
             self.put(Table::Manifest, manifest_row(transfer), &record);
         }
         found.object.metadata.archived =
@@ -195,9 +234,11 @@ impl Reader<'_> {
         let Some((found, record)) = subject(self.kv, transfer)? else { return Ok(Transferred::default()) };
         let class = found.object.metadata.class();
         let done = match transfer.kind {
-            TransferKind::Transition => Copies::new(),
+            TransferKind::Transition => Copies::default(),
             TransferKind::Restore if found.is_restoring() => record.copies()?,
-            TransferKind::Restore => return Ok(Transferred { class, entries: Vec::new() }),
+            TransferKind::Restore | TransferKind::Release => {
+                return Ok(Transferred { class, entries: Vec::new() });
+            }
         };
         let entries = record.blobs_without(&done);
         let entries =

@@ -95,6 +95,8 @@ async fn a_transition_needs_no_key_and_reads_around_damage() {
     world.clock.advance(Duration::from_secs(60));
     work_off(&world, TransferKind::Transition).await.unwrap();
     assert_eq!(world.store.background_share(), 100, "a transition gives way to itself");
+    assert!(drives_in_use(&world).await.contains(&drive), "backups name the old shards");
+    assert_eq!(work_off(&world, TransferKind::Release).await, Ok(0));
     assert_eq!(drives_in_use(&world).await, SLOW.into());
     let get = GetObject { key_of_bytes: OpenWith::Request(Some(customer)), ..get("k", Selection::Whole) };
     assert_eq!(collect(world.store.get_object(get).await.unwrap().body.unwrap()).await.unwrap(), bytes);

@@ -5,7 +5,7 @@
 pub mod duration;
 
 use crate::{
-    audit,
+    audit, backup,
     cluster::{
         classes::{self, ClassError},
         forming::FormError,
@@ -24,7 +24,10 @@ use std::time::Duration;
 /// Less would tear what is deleted or replaced out of downloads that have begun.
 const READ_GRACE_MIN: Duration = Duration::from_secs(1);
 /// Space comes back after the grace: more than a year is a slip.
-const READ_GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+const GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// More than a backup takes, and than clocks differ.
+const BACKUP_GRACE_MIN: Duration = Duration::from_secs(3600);
 
 /// Shorter than a restart, and every restart would move data.
 const OUT_AFTER_MIN: Duration = Duration::from_secs(60);
@@ -56,6 +59,12 @@ const SETTINGS: &[Spec] = &[
             show: |map| show_duration(Duration::from_millis(map.read_grace_ms)),
             set: set_read_grace,
         },
+    },
+    Spec {
+        key: backup::grace::SETTING,
+        meaning: "how much older than the newest a backup of the metadata may be, and still find what transitions have moved",
+        default: || show_duration(backup::grace::DEFAULT),
+        kept: Kept::Beside { check: check_backup_grace },
     },
     Spec {
         key: OUT_AFTER,
@@ -118,11 +127,16 @@ const SETTINGS: &[Spec] = &[
 const NO_BUCKET: &str = "none";
 const NO_ENCRYPTION: &str = "none";
 
-fn set_read_grace(map: &mut ClusterMap, value: &str, caution: Caution) -> Result<(), SettingError> {
+fn parse_grace(value: &str) -> Result<Duration, SettingError> {
     let grace = parse_duration(value)?;
-    if grace > READ_GRACE_MAX {
+    if grace > GRACE_MAX {
         return Err(SettingError::Refused("space comes back only after the grace: at most 366d".into()));
     }
+    Ok(grace)
+}
+
+fn set_read_grace(map: &mut ClusterMap, value: &str, caution: Caution) -> Result<(), SettingError> {
+    let grace = parse_grace(value)?;
     if grace < READ_GRACE_MIN && caution == Caution::Careful {
         return Err(SettingError::Refused(
             "with less than 1s, downloads of objects that are deleted or replaced meanwhile break off; \
@@ -132,6 +146,16 @@ fn set_read_grace(map: &mut ClusterMap, value: &str, caution: Caution) -> Result
     }
     map.read_grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
     Ok(())
+}
+
+fn check_backup_grace(value: &str, caution: Caution) -> Result<String, SettingError> {
+    let grace = parse_grace(value)?;
+    if grace < BACKUP_GRACE_MIN && caution == Caution::Careful {
+        return Err(SettingError::Refused(
+            "with less than 1h, a restored backup may lose objects that transitions have moved; --force sets it all the same".into(),
+        ));
+    }
+    Ok(show_duration(grace))
 }
 
 fn check_out_after(value: &str, caution: Caution) -> Result<String, SettingError> {

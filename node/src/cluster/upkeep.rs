@@ -120,6 +120,10 @@ impl Upkeep {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 
+    pub(crate) fn is_known(&self) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
     pub fn pace(&self) -> Pace {
         self.get(BACKGROUND).and_then(|text| Pace::parse(&text)).unwrap_or_default()
     }
@@ -206,7 +210,7 @@ pub(crate) async fn follow(node: Weak<Running>) {
         let mut map = running.map.clone();
         let level = map.borrow().feature_level;
         running.refresh_upkeep().await;
-        let is_missed = level >= FEATURE_LEVEL_SETTINGS && running.upkeep.encrypts_by_default().is_none();
+        let is_missed = level >= FEATURE_LEVEL_SETTINGS && !running.upkeep.is_known();
         let clock = Arc::clone(&running.env.clock);
         drop(running);
         let raised = async { map.wait_for(|map| map.feature_level != level).await.is_ok() };

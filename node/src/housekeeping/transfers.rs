@@ -1,6 +1,6 @@
-//! Works off the transitions and restores of the groups that this node leads.
+//! Works off the transitions, restores and releases of the groups that this node leads.
 
-use crate::running::Running;
+use crate::{backup::grace::BackupGrace, running::Running};
 use ashlar_catalog::command::{Transfer, TransferKind};
 use ashlar_types::{GroupId, ObjectError};
 use futures_util::{StreamExt, stream};
@@ -13,6 +13,8 @@ use std::{
 
 /// Between two looks at queues that were empty: a restore begins within this time.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Releases wait for days, and no client waits for them.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 /// A row that failed is left alone for so long.
 const RETRY: Duration = Duration::from_secs(10);
 /// Rows of a group before the next group has its turn.
@@ -48,7 +50,7 @@ pub(super) async fn keep(node: Weak<Running>, kind: TransferKind) {
         let clock = Arc::clone(&running.env.clock);
         drop(running);
         if passes.values().all(|pass| pass.after.is_none()) {
-            clock.sleep(INTERVAL).await;
+            clock.sleep(if kind == TransferKind::Release { RELEASE_INTERVAL } else { INTERVAL }).await;
         }
     }
 }
@@ -57,6 +59,7 @@ fn name(kind: TransferKind) -> &'static str {
     match kind {
         TransferKind::Transition => "transition",
         TransferKind::Restore => "restore",
+        TransferKind::Release => "release",
     }
 }
 
@@ -67,11 +70,15 @@ impl Pass {
         if now < self.not_before {
             return;
         }
-        let rows =
+        let mut rows =
             running.store.transfers(group, kind, self.after.take(), PAGE).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, %group, "transfers are looked for later");
                 Vec::new()
             });
+        if kind == TransferKind::Release {
+            let (grace, now) = (BackupGrace::of(&running.upkeep), running.env.clock.wall());
+            rows.retain(|row| grace.as_ref().is_some_and(|grace| grace.is_over(row.due, now)));
+        }
         if rows.is_empty() {
             return self.end(group, kind, now);
         }

@@ -3,6 +3,7 @@
 use super::Warning;
 use crate::{
     admin::{keys, status::certificate},
+    backup::grace::BackupGrace,
     running::Running,
     tls::Outlook,
     work::sum,
@@ -183,6 +184,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         what: format!("no drive keeps a new copy of the metadata: {problem}"),
         to_do: "make room on the drives, or run `ashlar backup metadata DIR`".into(),
     });
+    let backup = BackupGrace::of(&running.upkeep).filter(|_| !map.classes.profiles.is_empty());
     let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| id);
     members
         .filter_map(overdue)
@@ -192,5 +194,6 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         .chain(keys::locked(running))
         .chain(keys::warning(running))
         .chain(copies)
+        .chain(backup.and_then(|grace| grace.warning(running.env.clock.wall())))
         .collect()
 }

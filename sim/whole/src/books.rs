@@ -126,9 +126,11 @@ impl Books {
         if work.repair_chunks > 0 || work.garbage_rows > 0 || !work.walked {
             self.found().wrong.push(format!("group {group} has work left: {work:?}"));
         }
-        let waiting = running.store.transfers(group, TransferKind::Transition, None, 1).await;
-        if !waiting.as_ref().is_ok_and(Vec::is_empty) {
-            self.found().wrong.push(format!("group {group} has transitions left: {waiting:?}"));
+        for kind in [TransferKind::Transition, TransferKind::Release] {
+            let waiting = running.store.transfers(group, kind, None, 1).await;
+            if !waiting.as_ref().is_ok_and(Vec::is_empty) {
+                self.found().wrong.push(format!("group {group} has transfers left: {waiting:?}"));
+            }
         }
         for (id, pg) in &map.pgs {
             if pg.slots.iter().any(|slot| slot.next.is_some() || slot.current.is_none()) {

@@ -138,6 +138,7 @@ impl Operator {
         running.raise_feature_level().await?;
         // As much parity as the others have, so that it bears the same losses.
         settings::set(running, "class.STANDARD_IA", "1+2", Caution::Careful).await?;
+        settings::set(running, "backup-grace", "5s", Caution::Forced).await?;
         let user = User { id: OWNER.to_owned(), display_name: String::new(), email: String::new() };
         running.system(SystemCommand::PutUser { user }).await?;
         for name in BUCKETS {

@@ -5,7 +5,7 @@ use crate::{
     command::{
         AgeStep, ChangeVersion, Expired, Expiry, FillSlot, Outcome, PartitionCommand, Refusal, Transfer,
         TransferBlob,
-        TransferKind::{self, Restore, Transition},
+        TransferKind::{self, Release, Restore, Transition},
     },
     query::{Answer, Query, Transferred, VersionAnswer},
 };
@@ -91,8 +91,33 @@ fn a_blob_is_replaced_once_and_by_the_same_bytes_alone() {
     work_off(&mut group, Transition);
     assert_eq!(group.run(late), Err(Refusal::Conflict));
     let garbage = group.garbage().concat();
-    assert_eq!((garbage.len(), garbage[1]), (3, FIRST), "the refused ones, and the old one between them");
+    assert!(garbage.len() == 2 && !garbage.contains(&FIRST), "the refused ones alone: {garbage:?}");
     assert_eq!(planned(&mut group, Transition), []);
+}
+
+#[test]
+fn a_replaced_blob_stays_until_its_own_release_or_the_end_of_its_version() {
+    let mut group = archived(Versioning::Unversioned);
+    work_off(&mut group, Transition);
+    let second = seen(&group).1.id;
+    group.now += DAY;
+    transition(&mut group, "DEEP_ARCHIVE");
+    work_off(&mut group, Transition);
+    assert!(group.garbage().is_empty());
+    let earlier = planned(&mut group, Release).remove(0);
+    group.run(earlier).unwrap();
+    assert_eq!(group.garbage(), [[FIRST]]);
+    let third = seen(&group).1.id;
+    group.put("k");
+    assert_eq!(group.garbage().concat(), [FIRST, third, second]);
+}
+
+#[test]
+fn a_blob_that_comes_after_the_end_of_its_transition_is_refused() {
+    let mut group = archived(Versioning::Unversioned);
+    let [blob, end] = planned(&mut group, Transition).try_into().unwrap();
+    group.run(end).unwrap();
+    assert_eq!(group.run(blob), Err(Refusal::Conflict));
 }
 
 #[test]
@@ -150,16 +175,16 @@ proptest! {
                 1 => transition(&mut group, ["STANDARD_IA", "GLACIER", "DEEP_ARCHIVE"][choice % 3]),
                 2 | 3 => drop(restore(&mut group, 1)),
                 4 => group.now += DAY,
-                5 | 6 => on_their_way.extend(planned(&mut group, [Transition, Restore][choice % 2])),
+                5 | 6 => on_their_way.extend(planned(&mut group, [Transition, Restore, Release][choice % 3])),
                 _ if on_their_way.is_empty() => {}
                 _ => drop(group.run(on_their_way.remove(choice % on_their_way.len()))),
             }
             prop_assert_eq!(seen(&group).1.crc64, latest);
         }
-        for kind in [Transition, Restore, Restore] {
+        for kind in [Transition, Restore, Restore, Release] {
             group.now += 3 * DAY;
             work_off(&mut group, kind);
         }
-        prop_assert!(planned(&mut group, Transition).is_empty() && planned(&mut group, Restore).is_empty());
+        prop_assert!([Transition, Restore, Release].into_iter().all(|kind| planned(&mut group, kind).is_empty()));
     }
 }

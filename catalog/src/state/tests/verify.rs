@@ -232,15 +232,26 @@ fn content(dump: &Dump, derived: &mut Derived, bucket: BucketId, key: &ObjectKey
             }
             derived.rows.entry(Table::Manifest).or_default().insert(row.clone());
             if inline_len.is_some() {
-                derived.rows.entry(Table::Inline).or_default().insert(row);
+                derived.rows.entry(Table::Inline).or_default().insert(row.clone());
             }
             let copies = record.copies().unwrap();
+            let ends_them = |due: &Vec<u8>| {
+                [tables::DUE_TRANSITION, tables::DUE_RELEASE].contains(&due[0]) && due.ends_with(&row)
+            };
+            assert!(
+                copies.former.is_empty() || keys(dump, Table::Due).any(ends_them),
+                "former copies that stay for good"
+            );
             match object.metadata.archived {
-                None | Some(Archived::Stored) => assert!(copies.is_empty(), "copies that nobody asked for"),
+                None | Some(Archived::Stored) => {
+                    assert!(copies.restored.is_empty(), "copies that nobody asked for")
+                }
                 Some(Archived::Restoring(_)) => {}
-                Some(Archived::Restored { .. }) => assert_eq!(copies.len(), record.manifest.blobs().count()),
+                Some(Archived::Restored { .. }) => {
+                    assert_eq!(copies.restored.len(), record.manifest.blobs().count())
+                }
             }
-            for entry in record.manifest.entries.iter().chain(copies.values()) {
+            for entry in record.manifest.entries.into_iter().chain(copies.into_entries()) {
                 if let ExtentSource::Blob { blob, .. } = &entry.source {
                     named(derived, bucket, key, object.owner(entry.part_number), blob);
                 }

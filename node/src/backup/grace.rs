@@ -1,0 +1,105 @@
+//! The time for which blobs that transitions have replaced are kept: backups of the metadata from before a transition name them.
+//!
+//! The grace counts back from the newest backup, so that this one stays whole however old it gets.
+
+use crate::{
+    cluster::{forming::FormError, settings::duration::parse_duration, upkeep::Upkeep},
+    running::Running,
+    verdict::Warning,
+};
+use ashlar_types::Timestamp;
+use std::time::Duration;
+
+pub(crate) const SETTING: &str = "backup-grace";
+/// Covers the night before the newest backup, which may be the last one that has left the machines.
+pub(crate) const DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
+/// Setting with the beginning of the newest backup, in milliseconds since 1970.
+const NEWEST: &str = "metadata-backup";
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// A backup of this age was forgotten, and holds space for good.
+const FORGOTTEN_DAYS: u64 = 14;
+
+pub(crate) struct BackupGrace {
+    grace: Duration,
+    /// `None` also where the grace is zero: then backups keep nothing.
+    newest: Option<Timestamp>,
+}
+
+impl BackupGrace {
+    /// `None` until the node has read the settings.
+    pub(crate) fn of(upkeep: &Upkeep) -> Option<Self> {
+        upkeep.is_known().then(|| {
+            let grace = upkeep.get(SETTING).and_then(|text| parse_duration(&text).ok());
+            Self::new(
+                grace.unwrap_or(DEFAULT),
+                upkeep.get(NEWEST).and_then(|text| text.parse().ok()).map(Timestamp),
+            )
+        })
+    }
+
+    fn new(grace: Duration, newest: Option<Timestamp>) -> Self {
+        Self { grace, newest: newest.filter(|_| !grace.is_zero()) }
+    }
+
+    /// Whether a blob that was replaced then may go. Without any backup the grace counts too: the first may be under way.
+    pub(crate) fn is_over(&self, replaced: Timestamp, now: Timestamp) -> bool {
+        replaced.plus(self.grace) < self.newest.map_or(now, |newest| newest.min(now))
+    }
+
+    pub(crate) fn warning(&self, now: Timestamp) -> Option<Warning> {
+        let days = now.0.saturating_sub(self.newest?.0) / DAY_MS;
+        (days >= FORGOTTEN_DAYS).then(|| Warning {
+            what: format!(
+                "the newest backup of the metadata is {days} days old: transitions since then free no space"
+            ),
+            to_do: "run `ashlar backup metadata DIR`, best every night".into(),
+        })
+    }
+}
+
+/// Records a whole backup that began at this time. The backup is good also where that fails.
+pub(crate) async fn note_backup(running: &Running, began: Timestamp) {
+    match running.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
+        // Below the feature level of settings there are no transitions.
+        Ok(()) | Err(FormError::OldLevel) => {}
+        Err(error) => tracing::warn!(%error, "the backup is made, but `backup-grace` does not count from it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn day(number: u64) -> Timestamp {
+        Timestamp(number * DAY_MS)
+    }
+
+    #[test]
+    fn a_replaced_blob_goes_when_a_backup_is_a_grace_newer() {
+        for (grace, newest, now, goes) in [
+            (DEFAULT, None, 12, false),
+            (DEFAULT, None, 13, true),
+            (DEFAULT, Some(9), 500, false),
+            (DEFAULT, Some(12), 500, false),
+            (DEFAULT, Some(13), 13, true),
+            // The backup was made by a node whose clock is ahead.
+            (DEFAULT, Some(500), 11, false),
+            (Duration::ZERO, Some(9), 11, true),
+        ] {
+            let is_over = BackupGrace::new(grace, newest.map(day)).is_over(day(10), day(now));
+            assert_eq!(is_over, goes, "{grace:?}, backup on day {newest:?}, day {now}");
+        }
+        assert!(
+            BackupGrace::of(&Upkeep::default()).is_none(),
+            "a node that has just started releases nothing"
+        );
+    }
+
+    #[test]
+    fn a_forgotten_backup_is_named() {
+        let kept = BackupGrace::new(DEFAULT, Some(day(1)));
+        assert_eq!(kept.warning(day(14)), None);
+        assert!(kept.warning(day(15)).unwrap().what.contains("14 days old"));
+        assert_eq!(BackupGrace::new(DEFAULT, None).warning(day(15)), None);
+    }
+}
