@@ -33,6 +33,7 @@ mod stories {
     pub(crate) mod measured;
     pub(crate) mod memory;
     pub(crate) mod missing_drive;
+    pub(crate) mod moved_since;
     pub(crate) mod no_space;
     pub(crate) mod old_metadata;
     pub(crate) mod one_way;
@@ -85,6 +86,7 @@ stories! {
     dev_starts_what_is_there: dev_again,
     rules_delete_what_is_over: expired,
     cold_objects_move_to_their_drives_and_are_restored: archived,
+    a_backup_finds_what_rules_have_moved_since: moved_since,
     a_store_changes_its_keys: keys,
     released_stores_open: released,
     metadata_from_a_backup_is_not_used: old_metadata,

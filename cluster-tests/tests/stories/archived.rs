@@ -22,10 +22,10 @@ use aws_sdk_s3::{
 };
 use std::{path::Path, time::Duration};
 
-const BUCKET: &str = "films";
-const SLOW: [u64; 3] = [4, 5, 6];
-const FAST: [u64; 3] = [1, 2, 3];
-const WITHIN: Duration = Duration::from_secs(120);
+pub(super) const BUCKET: &str = "films";
+pub(super) const SLOW: [u64; 3] = [4, 5, 6];
+pub(super) const FAST: [u64; 3] = [1, 2, 3];
+pub(super) const WITHIN: Duration = Duration::from_secs(120);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let flags = ["--lifecycle-day", "8s", "--profile", "1+1"];
@@ -39,7 +39,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     client::put_now(&client, BUCKET, "film", content).await?;
 
     set_apart(&admin).await?;
-    put_rule(&client).await?;
+    put_rule(&client, "", TransitionStorageClass::Glacier).await?;
     lies_on(&admin, "film", SLOW).await?;
     is_archived(&client).await?;
     restore(&client, 7).await?;
@@ -77,9 +77,9 @@ async fn set_apart(admin: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn put_rule(client: &Client) -> Result<()> {
-    let transition = Transition::builder().days(0).storage_class(TransitionStorageClass::Glacier).build();
-    let rule = LifecycleRule::builder().filter(LifecycleRuleFilter::builder().prefix("").build());
+pub(super) async fn put_rule(client: &Client, prefix: &str, class: TransitionStorageClass) -> Result<()> {
+    let transition = Transition::builder().days(0).storage_class(class).build();
+    let rule = LifecycleRule::builder().filter(LifecycleRuleFilter::builder().prefix(prefix).build());
     let rule = rule.status(ExpirationStatus::Enabled).transitions(transition).build()?;
     let rules = BucketLifecycleConfiguration::builder().rules(rule).build()?;
     let put = client.put_bucket_lifecycle_configuration().bucket(BUCKET).lifecycle_configuration(rules);
@@ -87,7 +87,7 @@ async fn put_rule(client: &Client) -> Result<()> {
 }
 
 /// Waits until all shards of an object are on these drives: three on the slow ones, two on the others.
-async fn lies_on(admin: &Path, key: &str, drives: [u64; 3]) -> Result<()> {
+pub(super) async fn lies_on(admin: &Path, key: &str, drives: [u64; 3]) -> Result<()> {
     until("an object to lie on its drives", WITHIN, async || {
         let explained = cli::admin(admin, &["explain", BUCKET, key]).await?;
         let slots = explained["chunks"][0]["slots"].as_array().context("no slots")?;
