@@ -18,6 +18,7 @@ use ashlar_s3api::expiry::ExpiryRules;
 use ashlar_types::{
     BucketId, GroupId, ObjectError, ObjectKey, Revision, Timestamp, UploadQuery, service::BucketInfo,
 };
+use futures_util::{StreamExt, stream};
 use metrics::counter;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,6 +30,10 @@ use std::{
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Of rows in one question, and of versions in one command.
 const AT_ONCE: u32 = 1000;
+/// Rows by age between two rests. They are worked off in batches, two at a time, so that one is read while the other is applied.
+const AGED_AT_ONCE: u32 = 4000;
+const BATCH: usize = 500;
+const BATCHES_AT_ONCE: usize = 2;
 
 /// What this node knows of buckets since it leads their groups.
 #[derive(Default)]
@@ -230,9 +235,11 @@ async fn expire(
         let mut after = None;
         loop {
             let began = running.env.clock.monotonic();
+            // Awaited rows are removed by one command.
+            let limit = if awaited { AT_ONCE } else { AGED_AT_ONCE };
             let aged = Aging { awaited, from, until, after };
             let Answer::Aged(page) =
-                query(running, info, Query::Aged { bucket: info.id, aged, limit: AT_ONCE }).await?
+                query(running, info, Query::Aged { bucket: info.id, aged, limit }).await?
             else {
                 return Err(ANOTHER_ANSWER);
             };
@@ -241,10 +248,15 @@ async fn expire(
             }
             let keys: BTreeSet<ObjectKey> =
                 page.keys.iter().map(|(_, key)| key).filter(|key| rules.concern(key)).cloned().collect();
-            let found = over(running, info, rules, clock, keys.into_iter().collect()).await?;
-            let (deleted, colder): (Vec<_>, Vec<_>) = found.into_iter().partition(Over::is_deleted);
-            expired += apply(running, info, deleted).await?;
-            moved += apply(running, info, colder).await?;
+            let keys = Vec::from_iter(keys);
+            let batches: Vec<_> = keys
+                .chunks(BATCH)
+                .map(|keys| expire_keys(running, info, rules, clock, keys.to_vec()))
+                .collect();
+            let mut batches = stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE);
+            while let Some((deleted, colder)) = batches.next().await.transpose()? {
+                (expired, moved) = (expired + deleted, moved + colder);
+            }
             if awaited {
                 let (looked, salt) = (page.keys, 0);
                 step(running, info, AgeStep::Expire { versions: Vec::new(), looked, salt }).await?;
@@ -269,6 +281,19 @@ async fn expire(
         step(running, info, AgeStep::Looked(Looked { rules: rules.digest(), at: moment })).await?;
     }
     Ok(())
+}
+
+/// Applies the rules to these keys. Gives how many versions were deleted, and how many got another class.
+async fn expire_keys(
+    running: &Running,
+    info: &BucketInfo,
+    rules: &ExpiryRules,
+    clock: Timestamp,
+    keys: Vec<ObjectKey>,
+) -> Result<(u64, u64), ObjectError> {
+    let (deleted, colder) =
+        over(running, info, rules, clock, keys).await?.into_iter().partition(Over::is_deleted);
+    Ok((apply(running, info, deleted).await?, apply(running, info, colder).await?))
 }
 
 /// Answers for how many it was done. Locked ones are looked at again when their lock ends.
