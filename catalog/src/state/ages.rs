@@ -348,10 +348,21 @@ impl Reader<'_> {
         Ok(page)
     }
 
-    /// The versions of a key before one, the newest first.
-    pub(super) fn key_versions(
+    pub(super) fn versions_of_keys(
         &self,
         bucket: BucketId,
+        keys: &[ObjectKey],
+        before: Option<Sequence>,
+    ) -> Result<Vec<KeyVersions>, StateError> {
+        let versioning = self.bucket(bucket)?.map_or(Versioning::Unversioned, |record| record.versioning);
+        keys.iter().map(|key| self.key_versions(bucket, versioning, key, before)).collect()
+    }
+
+    /// The versions of a key before one, the newest first.
+    fn key_versions(
+        &self,
+        bucket: BucketId,
+        versioning: Versioning,
         key: &ObjectKey,
         before: Option<Sequence>,
     ) -> Result<KeyVersions, StateError> {
@@ -359,6 +370,10 @@ impl Reader<'_> {
         if before.is_none() {
             let current: Option<VersionRecord> = self.record(Table::Current, &tables::object(bucket, key))?;
             found.versions.extend(current.map(Into::into));
+        }
+        // A scan costs several times a lookup, also where it finds nothing.
+        if versioning == Versioning::Unversioned {
+            return Ok(found);
         }
         let mut range = KeyRange::prefix(&tables::escaped(bucket, key));
         if let Some(before) = before {

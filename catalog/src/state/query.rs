@@ -112,8 +112,7 @@ impl<'a> Reader<'a> {
             Query::Ages { bucket } => Answer::Ages(self.ages(*bucket)?),
             Query::Aged { bucket, aged, limit } => Answer::Aged(self.aged(*bucket, aged, *limit)?),
             Query::KeyVersions { bucket, keys, before } => {
-                let found = keys.iter().map(|key| self.key_versions(*bucket, key, *before));
-                Answer::KeyVersions(found.collect::<Result<_, _>>()?)
+                Answer::KeyVersions(self.versions_of_keys(*bucket, keys, *before)?)
             }
             Query::Transfers { kind, until, after, limit } => {
                 Answer::Transfers(self.transfers(*kind, *until, after.as_ref(), *limit)?)
