@@ -19,7 +19,7 @@ use ashlar_types::{
     BucketId, GroupId, ObjectError, ObjectKey, Revision, Timestamp, UploadQuery, service::BucketInfo,
 };
 use futures_util::{StreamExt, stream};
-use metrics::counter;
+use metrics::{counter, histogram};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
@@ -28,14 +28,14 @@ use std::{
 
 /// Between two looks, if days are real.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Of rows in one question, and of versions in one command.
+/// Rows in one question, and versions in one command.
 const AT_ONCE: u32 = 1000;
 /// Rows by age between two rests. They are worked off in batches, two at a time, so that one is read while the other is applied.
 const AGED_AT_ONCE: u32 = 4000;
 const BATCH: usize = 500;
 const BATCHES_AT_ONCE: usize = 2;
 
-/// What this node knows of buckets since it leads their groups.
+/// The state of buckets since this node leads their groups.
 #[derive(Default)]
 struct Known {
     rules: BTreeMap<BucketId, (Revision, Option<Arc<ExpiryRules>>)>,
@@ -52,12 +52,15 @@ pub(crate) async fn keep(node: Weak<Running>) {
     let mut known = Known::default();
     while let Some(running) = node.upgrade() {
         let interval = running.times.calendar().step().min(INTERVAL_MAX);
+        let began = running.env.clock.monotonic();
         if running.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS
             && let Err(error) = known.look(&running).await
         {
             tracing::debug!(%error, "lifecycle rules are read later");
         }
         let clock = Arc::clone(&running.env.clock);
+        histogram!("lifecycle_pass_seconds", "node" => running.identity.node.to_string())
+            .record(clock.monotonic().saturating_sub(began).as_secs_f64());
         drop(running);
         clock.sleep(interval).await;
     }
@@ -187,7 +190,7 @@ async fn ages(running: &Running, info: &BucketInfo) -> Result<(Ages, Option<Look
     state.map(|state| (state.rows, state.looked)).ok_or(ObjectError::NoSuchBucket)
 }
 
-/// Who sees objects vanish and takes the rule back loses no more of them.
+/// A rule that is taken back while it deletes must delete no more.
 async fn check_unchanged(running: &Running, info: &BucketInfo) -> Result<(), ObjectError> {
     let known = running.buckets.get(&info.name).await?;
     if (known.id, known.settings) == (info.id, info.settings) {
@@ -270,8 +273,6 @@ async fn expire(
         }
     }
     if expired > 0 {
-        counter!("lifecycle_expired_versions_total", "node" => running.identity.node.to_string())
-            .increment(expired);
         tracing::info!(bucket = %info.name, versions = expired, "lifecycle rules deleted versions");
     }
     if moved > 0 {
@@ -293,7 +294,10 @@ async fn expire_keys(
 ) -> Result<(u64, u64), ObjectError> {
     let (deleted, colder) =
         over(running, info, rules, clock, keys).await?.into_iter().partition(Over::is_deleted);
-    Ok((apply(running, info, deleted).await?, apply(running, info, colder).await?))
+    let deleted = apply(running, info, deleted).await?;
+    counter!("lifecycle_expired_versions_total", "node" => running.identity.node.to_string())
+        .increment(deleted);
+    Ok((deleted, apply(running, info, colder).await?))
 }
 
 /// Answers for how many it was done. Locked ones are looked at again when their lock ends.

@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 83] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 84] = [
     ("s3_requests_total", Counter, "Requests answered"),
     ("s3_request_seconds", Histogram, "From the head of a request to the end of its response"),
     ("s3_request_bytes_total", Counter, "Bytes of bodies, as they went over the wire"),
@@ -34,6 +34,7 @@ pub(crate) const METRICS: [(&str, Kind, &str); 83] = [
     ),
     ("lifecycle_expired_versions_total", Counter, "Versions, and uploads, that lifecycle rules deleted"),
     ("lifecycle_aborted_uploads_total", Counter, "Versions, and uploads, that lifecycle rules deleted"),
+    ("lifecycle_pass_seconds", Histogram, "One pass over the rules of all buckets, with all that was due"),
     ("transfer_bytes_total", Counter, "Bytes that were written again, by `kind`: transition or restore"),
     (
         "transfer_failures_total",
