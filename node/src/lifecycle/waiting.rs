@@ -1,6 +1,9 @@
 //! Buckets whose rules are not carried out, because an earlier build kept them.
 
-use crate::{size::show_size, verdict::Warning};
+use crate::{
+    size::show_size,
+    verdict::{Warning, counted},
+};
 use std::sync::{Mutex, PoisonError};
 
 /// Buckets that a warning names.
@@ -24,7 +27,8 @@ impl Waiting {
     fn shown(&self) -> String {
         let Self { bucket, versions, bytes, next } = self;
         let so_far = if next.is_some() { " so far, still counting" } else { "" };
-        format!("{bucket} (would delete {versions} versions, {}{so_far})", show_size(*bytes))
+        let word = counted(usize::try_from(*versions).unwrap_or(usize::MAX), "version");
+        format!("{bucket} (would delete {versions} {word}, {}{so_far})", show_size(*bytes))
     }
 }
 
@@ -58,8 +62,8 @@ mod tests {
         let waiting = WaitingRules::default();
         assert_eq!(waiting.warning(), None);
         let bucket = |name: &str| Waiting { bucket: name.into(), versions: 7, bytes: 2048, next: None };
-        waiting.set(vec![bucket("a"), Waiting { next: Some("k".into()), ..bucket("b") }]);
-        let named = "of a (would delete 7 versions, 2.0 KiB), b (would delete 7 versions, 2.0 KiB so far, still counting)";
+        waiting.set(vec![bucket("a"), Waiting { next: Some("k".into()), versions: 1, ..bucket("b") }]);
+        let named = "of a (would delete 7 versions, 2.0 KiB), b (would delete 1 version, 2.0 KiB so far, still counting)";
         assert!(waiting.warning().unwrap().what.ends_with(named));
         waiting.set(["a", "b", "c", "d", "e"].map(bucket).to_vec());
         assert!(waiting.warning().unwrap().what.ends_with("c (would delete 7 versions, 2.0 KiB) and 2 more"));
