@@ -85,6 +85,12 @@ class Store:
             counts[status] += int(count)
         return counts
 
+    def metric(self, name: str) -> float:
+        """The sum over all its labels."""
+        with urllib.request.urlopen(self.metrics) as response:
+            text = response.read().decode()
+        return sum(map(float, re.findall(rf"^{name}(?:\{{.*\}})? (\S+)$", text, re.MULTILINE)))
+
     def refused(self) -> int:
         """Requests that were answered with 5xx."""
         return sum(count for status, count in self.answers().items() if status.startswith("5"))

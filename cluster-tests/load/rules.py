@@ -1,0 +1,88 @@
+"""Many objects under a lifecycle rule, which is taken back while it deletes them."""
+
+from __future__ import annotations
+
+import json
+import pathlib
+import selectors
+import socket
+import sys
+import urllib.parse
+
+from large import boto3_client
+from store import Failed, Store, until
+
+OBJECTS = 200_000
+# Two commands may be on their way when the rule goes.
+LATE_MAX = 1000
+
+
+def open_bucket(store: Store, bucket: str) -> None:
+    """Requests need no signature there, so that the clients leave the processors to the server."""
+    client = boto3_client(store)
+    client.create_bucket(Bucket=bucket)
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": f"arn:aws:s3:::{bucket}/*"}
+    client.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [statement]}))
+
+
+def count(store: Store, bucket: str) -> int:
+    return int(store.say("bucket", "stats", bucket)["objects"])
+
+
+def fill(store: Store, bucket: str, objects: int) -> None:
+    """Puts empty objects, 256 at a time."""
+    numbers, waiting = iter(range(objects)), selectors.DefaultSelector()
+
+    def put_next(connection: socket.socket) -> None:
+        if (number := next(numbers, None)) is None:
+            waiting.unregister(connection)
+            connection.close()
+            return
+        if number % 1_000_000 == 0:
+            print(f"{bucket}: {number} of {objects} objects", file=sys.stderr)
+        connection.sendall(f"PUT /{bucket}/{number:09} HTTP/1.1\r\nHost: store\r\nContent-Length: 0\r\n\r\n".encode())
+
+    for _ in range(256):
+        connection = socket.create_connection(("127.0.0.1", urllib.parse.urlsplit(store.url).port or 80))
+        waiting.register(connection, selectors.EVENT_READ, connection)
+        put_next(connection)
+    while waiting.get_map():
+        for ready, _events in waiting.select():
+            if not (answer := ready.data.recv(4096)).startswith(b"HTTP/1.1 200"):
+                raise Failed(answer.decode())
+            put_next(ready.data)
+
+
+def put_rule(store: Store, bucket: str, days: int) -> None:
+    rule = {"ID": "over", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": days}}
+    boto3_client(store).put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+
+
+def fill_under_rule(store: Store, bucket: str, objects: int) -> None:
+    """The rule is there first, so that the objects have their rows by age."""
+    open_bucket(store, bucket)
+    put_rule(store, bucket, 100_000)
+    fill(store, bucket, objects)
+
+
+def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+    words = ["dev", "--dir", str(folder / "rules"), "--listen", f"127.0.0.1:{port}", "--lifecycle-day", "1s"]
+    with Store(ashlar, folder, [*words, "--access-key", Store.access_key, "--secret-key", Store.secret_key]) as store:
+        client = boto3_client(store)
+        fill_under_rule(store, "witness", 1)
+        fill_under_rule(store, "mistaken", OBJECTS)
+        put_rule(store, "mistaken", 1)
+        until("the rule to begin", 60, lambda: count(store, "mistaken") < OBJECTS)
+        client.delete_bucket_lifecycle(Bucket="mistaken")
+        saved = count(store, "mistaken")
+        if saved < 10 * LATE_MAX:
+            raise Failed("the rule was done before it was taken back: nothing was tested")
+        # Buckets take turns, so that the work on the first has ended when this one is empty.
+        put_rule(store, "witness", 1)
+        until("the next pass over the rules", 300, lambda: count(store, "witness") == 0)
+        late = saved - count(store, "mistaken")
+        if late > LATE_MAX:
+            raise Failed(f"{late} objects were deleted after their rule")
+        put_rule(store, "mistaken", 1)
+        until("the rule to delete the rest", 300, lambda: count(store, "mistaken") == 0)
+        print(f"{saved} of {OBJECTS} objects were left when the rule was taken back, {late} went after that")
