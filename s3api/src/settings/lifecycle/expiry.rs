@@ -2,7 +2,7 @@
 //!
 //! Where S3's documents leave a question open, the answer here keeps more.
 
-use super::{Expiring, Lifecycle, Parts, Rule, When, json};
+use super::{Expiring, Lifecycle, Noncurrent, Parts, Rule, When, json};
 use crate::{documents, settings::Document, table::Operation};
 use ashlar_types::{ObjectKey, StorageClass, Timestamp};
 
@@ -171,8 +171,9 @@ impl ExpiryRules {
                     Some(When::Date(_)) => days(0),
                 });
             }
-            spans.extend(rule.noncurrent_transitions.iter().filter_map(|to| days(to.at.days)));
-            if let Some(noncurrent) = rule.noncurrent_expiration {
+            for noncurrent in
+                rule.noncurrent_transitions.iter().map(|to| to.at).chain(rule.noncurrent_expiration)
+            {
                 spans.extend(days(noncurrent.days));
                 // A new version makes an old one the first that is too many.
                 spans.extend(noncurrent.newer.and_then(|_| days(0)));
@@ -204,14 +205,14 @@ impl ExpiryRules {
         let is_alone = before.versions == 0 && versions.len() == 1 && !more;
         let mut due = Vec::new();
         for (index, version) in versions.iter().enumerate() {
+            let newer = before.staying;
             let ending = self.enabled().filter(|rule| rule.concerns(key, version)).filter_map(|rule| {
                 let at = match version.noncurrent_since {
                     None if version.is_delete_marker && !is_alone => None,
                     None => rule.ends_latest(calendar, version),
                     Some(since) => rule
                         .noncurrent_expiration
-                        .filter(|noncurrent| noncurrent.newer.is_none_or(|newer| before.staying >= newer))
-                        .map(|noncurrent| calendar.after(since, noncurrent.days)),
+                        .and_then(|noncurrent| noncurrent.due(calendar, since, newer)),
                 };
                 Some((at?, rule))
             });
@@ -225,7 +226,7 @@ impl ExpiryRules {
                 }
                 None => {}
             }
-            due.extend(self.colder(calendar, now, key, version).map(|due| Due { index, ..due }));
+            due.extend(self.colder(calendar, now, key, version, newer).map(|due| Due { index, ..due }));
         }
         before.versions += versions.len();
         due
@@ -238,6 +239,7 @@ impl ExpiryRules {
         now: Timestamp,
         key: &ObjectKey,
         version: &Aging<'_>,
+        newer: u32,
     ) -> Option<Due<'a>> {
         if version.is_delete_marker {
             return None;
@@ -255,7 +257,7 @@ impl ExpiryRules {
             let of_others = rule
                 .noncurrent_transitions
                 .iter()
-                .filter_map(|to| Some((calendar.after(version.noncurrent_since?, to.at.days), &*to.class)));
+                .filter_map(|to| Some((to.at.due(calendar, version.noncurrent_since?, newer)?, &*to.class)));
             let takes = |class: &str| match self.in_force.unwrap_or_default() {
                 _ if rule.filter.names_sizes() => true,
                 Smallest::None => true,
@@ -293,6 +295,13 @@ impl Lifecycle {
         let dated = ending
             .filter_map(|rule| Some((calendar.after(initiated, rule.abort_uploads_after_days?), &*rule.id)));
         dated.min_by_key(|(at, _)| *at)
+    }
+}
+
+impl Noncurrent {
+    /// The time for a version behind so many newer noncurrent ones. `None`: it is among those that the rule keeps.
+    fn due(self, calendar: Calendar, since: Timestamp, newer: u32) -> Option<Timestamp> {
+        self.newer.is_none_or(|kept| newer >= kept).then(|| calendar.after(since, self.days))
     }
 }
 
@@ -386,6 +395,19 @@ mod tests {
         );
         assert_eq!(due(&rules(&newer), &versions), [3]);
         assert_eq!(due(&rules(&newer), &versions[1..3]), NONE);
+    }
+
+    #[test]
+    fn the_newest_noncurrent_versions_keep_their_class() {
+        let rules = rules(
+            "<NoncurrentVersionTransition><NoncurrentDays>10</NoncurrentDays><NewerNoncurrentVersions>2</NewerNoncurrentVersions>\
+             <StorageClass>GLACIER</StorageClass></NoncurrentVersionTransition>",
+        );
+        let versions =
+            [true, false, false, false].map(|current| Aging { size: SMALLEST, ..version(current, 50) });
+        assert_eq!(due(&rules, &versions), [3]);
+        let spans = rules.spans(Calendar::REAL, Some(Timestamp(NOW.0 - DAY)), NOW);
+        assert_eq!(spans.last().unwrap().1, NOW, "a version of today makes another one too many");
     }
 
     #[test]
