@@ -9,7 +9,7 @@ mod permission;
 pub(crate) use line::{Ended, Logged, Request};
 
 use crate::metrics;
-use ashlar_types::BucketName;
+use ashlar_types::{BucketId, BucketName};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -20,6 +20,8 @@ const RECORDS_MAX: usize = 4096;
 #[derive(Debug)]
 pub struct LogRecord {
     pub bucket: BucketName,
+    /// The name may belong to another owner by the time of the delivery.
+    pub id: BucketId,
     /// With its end.
     pub line: String,
 }

@@ -7,7 +7,7 @@ use crate::{
     settings::logging::Piece,
 };
 use ashlar_types::{
-    BodyFrame, BucketName, Lock, ObjectHeaders, ObjectKey, ObjectMetadata, SealWith, Timestamp,
+    BodyFrame, BucketId, BucketName, Lock, ObjectHeaders, ObjectKey, ObjectMetadata, SealWith, Timestamp,
     WriteCondition,
     service::{Payload, PutObject},
 };
@@ -17,6 +17,7 @@ use bytes::Bytes;
 #[derive(Debug)]
 pub struct Delivery {
     pub source: BucketName,
+    pub id: BucketId,
     pub lines: Bytes,
     /// Of the first line.
     pub first: Timestamp,
@@ -39,14 +40,14 @@ pub enum Undelivered {
 impl S3Service {
     /// May be called again with the same piece, which then is there twice.
     pub async fn deliver(&self, delivery: Delivery) -> Result<(), Undelivered> {
-        let Delivery { source, lines, first, unique } = delivery;
+        let Delivery { source, id, lines, first, unique } = delivery;
         let shared = self.shared();
         let place = async |name: &BucketName| match shared.place(name).await {
             Ok(place) => Ok(Some(place)),
             Err(error) if error.code == ErrorCode::NoSuchBucket => Ok(None),
             Err(error) => Err(Undelivered::Later(error)),
         };
-        let from = place(&source).await?.ok_or(Undelivered::Unwanted)?;
+        let from = place(&source).await?.filter(|from| from.info.id == id).ok_or(Undelivered::Unwanted)?;
         let logging = from.settings.logging().ok_or(Undelivered::Unwanted)?;
         let to = place(&logging.bucket).await?.ok_or(Undelivered::Refused("it is gone"))?;
         if !to.takes_logs_of(&from.info, &logging.prefix) {

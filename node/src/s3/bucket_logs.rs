@@ -4,7 +4,7 @@
 //! delivered as an object, and deleted then: what was written down is delivered at least once, over a restart too.
 //!
 //! ```text
-//! BUCKET.FIRST.UNIQUE.open -closed-> BUCKET.FIRST.UNIQUE -delivered-> gone
+//! BUCKET.ID.FIRST.UNIQUE.open -closed-> BUCKET.ID.FIRST.UNIQUE -delivered-> gone
 //! ```
 
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode, RngExt};
@@ -13,7 +13,7 @@ use ashlar_s3api::{
     bucket_log::LogRecord,
     log_delivery::{Delivery, Undelivered},
 };
-use ashlar_types::{BucketName, Timestamp};
+use ashlar_types::{BucketId, BucketName, Timestamp};
 use std::{
     collections::BTreeMap,
     io,
@@ -69,7 +69,7 @@ impl BucketLogWriter {
 struct Files {
     env: Env,
     dir: PathBuf,
-    open: BTreeMap<BucketName, Open>,
+    open: BTreeMap<BucketId, Open>,
     is_failing: bool,
 }
 
@@ -107,15 +107,15 @@ impl Files {
         }
     }
 
-    fn write(&mut self, LogRecord { bucket, line }: &LogRecord) -> io::Result<()> {
-        if !self.open.contains_key(bucket) {
+    fn write(&mut self, LogRecord { bucket, id, line }: &LogRecord) -> io::Result<()> {
+        if !self.open.contains_key(id) {
             let (first, unique) = (self.env.clock.wall().0, self.env.rng.u64());
-            let name = format!("{bucket}.{first:016x}.{unique:016X}");
+            let name = format!("{bucket}.{}.{first:016x}.{unique:016X}", id.0);
             let file = self.env.disk.open(&self.dir.join(format!("{name}{OPEN}")), OpenMode::Create)?;
             let since = self.env.clock.monotonic();
-            self.open.insert(bucket.clone(), Open { file, name, len: 0, since });
+            self.open.insert(*id, Open { file, name, len: 0, since });
         }
-        let Some(open) = self.open.get_mut(bucket) else { return Ok(()) };
+        let Some(open) = self.open.get_mut(id) else { return Ok(()) };
         open.file.write_all_at(line.as_bytes(), open.len)?;
         open.len += line.len() as u64;
         Ok(())
@@ -152,11 +152,11 @@ pub(crate) async fn deliver(env: Env, data_dir: PathBuf, service: Weak<S3Service
 
 /// `Ok`: the file has done its work.
 async fn one(env: &Env, path: &Path, name: &str, service: &Arc<S3Service>) -> anyhow::Result<()> {
-    let Some((source, first, unique)) = parse(name) else { return Ok(()) };
+    let Some((source, id, first, unique)) = parse(name) else { return Ok(()) };
     let file = env.disk.open(path, OpenMode::Read)?;
     let mut lines = vec![0; usize::try_from(file.len()?)?];
     file.read_exact_at(&mut lines, 0)?;
-    let delivery = Delivery { source, lines: lines.into(), first, unique };
+    let delivery = Delivery { source, id, lines: lines.into(), first, unique };
     match service.deliver(delivery).await {
         Ok(()) | Err(Undelivered::Unwanted) => Ok(()),
         Err(error) if env.clock.wall() > first.plus(KEPT) => {
@@ -167,11 +167,12 @@ async fn one(env: &Env, path: &Path, name: &str, service: &Arc<S3Service>) -> an
     }
 }
 
-fn parse(name: &str) -> Option<(BucketName, Timestamp, String)> {
-    let mut fields = name.rsplitn(3, '.');
+fn parse(name: &str) -> Option<(BucketName, BucketId, Timestamp, String)> {
+    let mut fields = name.rsplitn(4, '.');
     let (unique, first) = (fields.next()?, fields.next()?);
+    let id = BucketId(fields.next()?.parse().ok()?);
     let bucket = BucketName::parse(fields.next()?).ok()?;
-    Some((bucket, Timestamp(u64::from_str_radix(first, 16).ok()?), unique.to_owned()))
+    Some((bucket, id, Timestamp(u64::from_str_radix(first, 16).ok()?), unique.to_owned()))
 }
 
 #[cfg(test)]
@@ -184,18 +185,22 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let env = Env::real();
         std::fs::create_dir(dir.path().join(DIR)).unwrap();
-        let killed = dir.path().join(DIR).join("a.b.0000000000000007.00000000000000AA");
+        let killed = dir.path().join(DIR).join("a.b.9.0000000000000007.00000000000000AA");
         std::fs::write(format!("{}{OPEN}", killed.display()), "old\n").unwrap();
         let (log, records) = BucketLog::new(Arc::from("n"));
         let writer = BucketLogWriter::start(&env, dir.path(), records).unwrap();
-        for (bucket, line) in [("one", "1\n"), ("two", "2\n"), ("one", "3\n")] {
-            log.write(LogRecord { bucket: BucketName::parse(bucket).unwrap(), line: line.into() });
+        for (bucket, id, line) in [("one", 1, "1\n"), ("two", 2, "2\n"), ("one", 1, "3\n")] {
+            log.write(LogRecord {
+                bucket: BucketName::parse(bucket).unwrap(),
+                id: BucketId(id),
+                line: line.into(),
+            });
         }
         drop(log);
         writer.end(&*env.clock).await;
         let mut found = BTreeMap::new();
         for name in env.disk.list_dir(&dir.path().join(DIR)).unwrap() {
-            let (bucket, _, unique) = parse(&name).unwrap();
+            let (bucket, _, _, unique) = parse(&name).unwrap();
             assert_eq!(unique.len(), 16);
             let text = std::fs::read_to_string(dir.path().join(DIR).join(&name)).unwrap();
             found.insert(bucket.to_string(), text);

@@ -11,7 +11,7 @@ use crate::{
     table::{Operation, Selector},
     target::{Query, Resource},
 };
-use ashlar_types::{BucketName, Timestamp};
+use ashlar_types::{BucketId, BucketName, Timestamp};
 use http::{HeaderMap, Method, Uri, Version, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::{net::IpAddr, time::Duration};
@@ -35,6 +35,7 @@ pub(crate) struct Request<'a> {
 #[derive(Debug)]
 pub(crate) struct Logged {
     bucket: BucketName,
+    id: BucketId,
     owner: String,
     client: Option<IpAddr>,
     requester: Option<String>,
@@ -76,6 +77,7 @@ impl Logged {
             || asked.query.get("Signature").is_some();
         Self {
             bucket: bucket.info.name.clone(),
+            id: bucket.info.id,
             owner: bucket.info.owner.clone(),
             client: asked.connection.client,
             requester: is_signed.then(|| asked.identity.user.id.clone()),
@@ -124,7 +126,7 @@ impl Logged {
             self.authentication.unwrap_or("-"),
             word(self.host.as_deref()).replace("%3A", ":"),
         );
-        LogRecord { bucket: self.bucket, line }
+        LogRecord { bucket: self.bucket, id: self.id, line }
     }
 }
 

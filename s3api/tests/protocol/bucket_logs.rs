@@ -6,7 +6,7 @@ use ashlar_s3api::{
     bucket_log::{BucketLog, LogRecord},
     log_delivery::{Delivery, Undelivered},
 };
-use ashlar_types::{BucketName, Timestamp};
+use ashlar_types::{BucketId, BucketName, Timestamp};
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
 
@@ -31,9 +31,9 @@ fn policy(service: &str, source: &str) -> String {
 
 const SERVICE: &str = "logging.s3.amazonaws.com";
 
-fn delivery(source: &str) -> Delivery {
+fn delivery(source: &str, id: BucketId) -> Delivery {
     let source = BucketName::parse(source).unwrap();
-    Delivery { source, lines: "lines\n".into(), first: Timestamp(0), unique: "0123456789ABCDEF".into() }
+    Delivery { source, id, lines: "lines\n".into(), first: Timestamp(0), unique: "0123456789ABCDEF".into() }
 }
 
 #[tokio::test]
@@ -66,9 +66,11 @@ async fn each_request_is_a_line_and_lines_become_an_object() {
     client.put("/bucket/a%20b").header("user-agent", "a \"tool\"").body("hello").ok().await;
     client.get("/bucket/absent").refused().await;
     client.get("/bucket/a%20b").signed_by(Signer::Nobody).refused().await;
+    let mut id = BucketId(0);
     let mut next = || {
         let record = records.try_recv().expect("a line for each request");
         assert_eq!(record.bucket.as_str(), "bucket");
+        id = record.id;
         record.line
     };
     let put = next();
@@ -82,18 +84,31 @@ async fn each_request_is_a_line_and_lines_become_an_object() {
     let denied = next();
     assert!(denied.contains(" 403 AccessDenied ") && denied.contains("] - - "), "{denied}");
 
-    client.service.deliver(delivery("bucket")).await.unwrap();
+    client.service.deliver(delivery("bucket", id)).await.unwrap();
     let listed = client.get("/logs?prefix=web/").ok().await;
     let key = listed.xml().child("Contents").unwrap().child_text("Key").unwrap().to_owned();
     assert!(key.ends_with("-0123456789ABCDEF"), "{key}");
     assert_eq!(client.get(format!("/logs/{key}")).ok().await.text(), "lines\n");
 
     client.delete("/logs?policy").ok().await;
-    let refused = client.service.deliver(delivery("bucket")).await;
+    let refused = client.service.deliver(delivery("bucket", id)).await;
     assert!(matches!(refused, Err(Undelivered::Refused(_))), "{refused:?}");
     client.put("/bucket?logging").body("<BucketLoggingStatus/>").ok().await;
     for unwanted in ["bucket", "absent"] {
-        let delivered = client.service.deliver(delivery(unwanted)).await;
+        let delivered = client.service.deliver(delivery(unwanted, id)).await;
         assert!(matches!(delivered, Err(Undelivered::Unwanted)), "{unwanted}: {delivered:?}");
     }
+}
+
+#[tokio::test]
+async fn a_new_bucket_of_the_same_name_gets_no_lines_of_the_old_one() {
+    let (client, mut records) = client().await;
+    client.put("/logs?policy").body(policy(SERVICE, "bucket")).ok().await;
+    client.put("/bucket?logging").body(ENABLED).ok().await;
+    client.get("/bucket/secret-name").refused().await;
+    client.delete("/bucket").ok().await;
+    client.put("/bucket").ok().await;
+    client.put("/bucket?logging").body(ENABLED).ok().await;
+    let delivered = client.service.deliver(delivery("bucket", records.try_recv().unwrap().id)).await;
+    assert!(matches!(delivered, Err(Undelivered::Unwanted)), "{delivered:?}");
 }
