@@ -13,6 +13,8 @@ from large import boto3_client
 from store import Failed, Store, until
 
 OBJECTS = 200_000
+# More deleted rows than one page of a listing passes.
+GONE = 25_000
 # Two commands may be on their way when the rule goes.
 LATE_MAX = 1000
 
@@ -72,7 +74,7 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         fill_under_rule(store, "witness", 1)
         fill_under_rule(store, "mistaken", OBJECTS)
         put_rule(store, "mistaken", 1)
-        until("the rule to begin", 60, lambda: count(store, "mistaken") < OBJECTS)
+        until("the rule to begin", 60, lambda: count(store, "mistaken") < OBJECTS - GONE)
         client.delete_bucket_lifecycle(Bucket="mistaken")
         saved = count(store, "mistaken")
         if saved < 10 * LATE_MAX:
@@ -83,6 +85,11 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         late = saved - count(store, "mistaken")
         if late > LATE_MAX:
             raise Failed(f"{late} objects were deleted after their rule")
+        rule = {"Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
+        (folder / "rules.json").write_text(json.dumps({"Rules": [rule]}))
+        planned = int(store.say("bucket", "lifecycle", "plan", "mistaken", "--rules", str(folder / "rules.json"))["versions"])
+        if planned != saved - late:
+            raise Failed(f"the plan names {planned} of {saved - late} objects")
         put_rule(store, "mistaken", 1)
         until("the rule to delete the rest", 300, lambda: count(store, "mistaken") == 0)
         print(f"{saved} of {OBJECTS} objects were left when the rule was taken back, {late} went after that")

@@ -8,6 +8,7 @@ pub(crate) mod groups;
 pub(crate) mod json;
 pub(crate) mod keys;
 pub(crate) mod policy_check;
+pub(crate) mod position;
 pub mod status;
 pub(crate) mod users;
 

@@ -1,16 +1,15 @@
 //! What rules would delete, and rules of earlier builds that begin.
 
 use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
-use crate::running::Running;
+use crate::{admin::position, running::Running};
 use ashlar_catalog::query::{Ages, Answer, Query};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::expiry::ExpiryRules;
-use ashlar_types::{BucketName, ListEntry, ObjectError, ObjectKey, VersionQuery};
+use ashlar_types::{BucketName, ListEntry, ObjectError, ObjectKey};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Of one call, so that its caller can say how far it is.
 const CALL: Duration = Duration::from_secs(1);
-const AT_ONCE: u32 = 1000;
 const EXAMPLES: usize = 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,11 +22,11 @@ pub(crate) enum PlanError {
     Object(#[from] ObjectError),
 }
 
-/// One page of it: of versions of keys after `after`.
+/// Counts for about a second from a [`position`] on.
 pub(crate) async fn plan(
     running: &Running,
     name: &BucketName,
-    after: String,
+    mut after: String,
     document: &str,
 ) -> Result<wire::LifecyclePlanReply, PlanError> {
     let info = running.buckets.get(name).await?;
@@ -45,10 +44,10 @@ pub(crate) async fn plan(
         reply.read_versions = Some(versions);
     }
     let began = running.env.clock.monotonic();
-    let mut versions = VersionQuery { key_after: after, max_entries: AT_ONCE, ..VersionQuery::default() };
     loop {
         let page =
-            query(running, &info, Query::Versions { bucket: info.id, query: versions.clone() }).await?;
+            query(running, &info, Query::Versions { bucket: info.id, query: position::page_at(&after) })
+                .await?;
         let Answer::Versions(page) = page else { return Err(ANOTHER_ANSWER.into()) };
         reply.looked_at += page.entries.len() as u64;
         let keys: BTreeSet<ObjectKey> = page
@@ -74,13 +73,17 @@ pub(crate) async fn plan(
                 reply.examples.push(wire::ExpiredVersion { key, version, bytes: size, rule });
             }
         }
-        // All versions of the last key were seen.
-        let Some(key_after) = last.filter(|_| page.next.is_some()) else { return Ok(reply) };
+        after = match (page.next, last) {
+            (None, _) => return Ok(reply),
+            // All versions of the last key were seen.
+            (Some(_), Some(key)) => position::behind(&key, None),
+            // A page is empty where it has passed many deleted rows.
+            (Some((key, version)), None) => position::behind(&key, version),
+        };
         if running.env.clock.monotonic() >= began + CALL {
-            reply.next = key_after;
+            reply.next = after;
             return Ok(reply);
         }
-        versions.key_after = key_after;
     }
 }
 
