@@ -141,7 +141,7 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
             (folder / "token").write_text(program(operator, "vault", "token", "create", "-policy=node", "-field=token") + "\r\n")
             client = unlocked(store)
             written = write_every_way(client)
-            for key in (f"many/{number}" for number in range(1000)):
+            for key in (f"many/{number}" for number in range(10_000)):
                 written[key] = CANARY
                 client.put_object(Bucket=BUCKET, Key=key, Body=CANARY, **WAYS["store"])
             program(operator, ashlar, "key", "backup", folder / "copy", "--admin", store.admin)

@@ -1,5 +1,6 @@
 //! Keys of the store: whether they are locked, whether there is a copy of them elsewhere, and objects that still need an old one.
 
+use super::position;
 use crate::{
     cluster::forming::FormError,
     config::VaultConfig,
@@ -9,7 +10,8 @@ use crate::{
     verdict::Warning,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, VersionQuery};
+use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -23,7 +25,9 @@ const USED: &str = "used-keys";
 const USE_INTERVAL: Duration = Duration::from_secs(1);
 /// Of one call, so that its caller can say how far it is.
 const CALL: Duration = Duration::from_secs(1);
-const AT_ONCE: u32 = 1000;
+const UPLOADS_PAGE: u32 = 1000;
+/// Commands that share a flush of the log.
+const REWRAPS_AT_ONCE: usize = 32;
 /// Between two tries: after a power cut Vault may come up, or be unsealed, long after the nodes.
 const VAULT_PAUSE: Duration = Duration::from_secs(3);
 
@@ -127,43 +131,53 @@ pub(crate) fn warning(running: &Running) -> Option<Warning> {
     })
 }
 
-/// One page of it: of versions of keys after `after`.
+/// Rewraps for about a second from a [`position`] on.
 pub(crate) async fn rewrap(
     running: &Running,
     name: &BucketName,
-    after: String,
+    mut after: String,
 ) -> Result<wire::RewrapKeysReply, ObjectError> {
     let info = Arc::new(running.buckets.get(name).await?);
     // The group follows the map a moment later by itself.
     raise_level(running, info.group).await?;
     let began = running.env.clock.monotonic();
     let mut reply = wire::RewrapKeysReply::default();
-    let mut query = VersionQuery { key_after: after, max_entries: AT_ONCE, ..VersionQuery::default() };
+    // Uploads first: one that is completed during the walk may become a version behind it.
+    if after.is_empty() {
+        reply.uploads = uploads_with_old_keys(running, &info).await?;
+    }
     loop {
-        let page = running.store.list_versions(&info, query.clone()).await?;
-        let mut last = None;
-        for entry in page.entries {
-            let ListEntry::Object(version) = entry else { continue };
+        let page = running.store.list_versions(&info, position::page_at(&after)).await?;
+        let info = &info;
+        let rewraps = stream::iter(page.entries).map(|entry| async move {
+            match entry {
+                ListEntry::Object(version) => running.store.rewrap(info, &version).await,
+                ListEntry::CommonPrefix(_) => Ok(false),
+            }
+        });
+        let mut rewraps = rewraps.buffer_unordered(REWRAPS_AT_ONCE);
+        while let Some(was_old) = rewraps.try_next().await? {
             reply.looked_at += 1;
-            reply.rewrapped += u64::from(running.store.rewrap(&info, &version).await?);
-            last = Some(version.key.to_string());
+            reply.rewrapped += u64::from(was_old);
         }
-        let Some((key_after, version_after)) = page.next else { break };
-        // Between two versions of a key only this call can go on.
-        if version_after.is_none() && running.env.clock.monotonic() >= began + CALL {
-            reply.next = last.unwrap_or(key_after);
+        let Some((key, version)) = page.next else { return Ok(reply) };
+        after = position::behind(&key, version);
+        if running.env.clock.monotonic() >= began + CALL {
+            reply.next = after;
             return Ok(reply);
         }
-        query = VersionQuery { key_after, version_after, ..query };
     }
-    let mut uploads = UploadQuery { max_entries: AT_ONCE, ..UploadQuery::default() };
+}
+
+async fn uploads_with_old_keys(running: &Running, info: &BucketInfo) -> Result<u64, ObjectError> {
+    let (mut uploads, mut count) = (UploadQuery { max_entries: UPLOADS_PAGE, ..UploadQuery::default() }, 0);
     loop {
-        let page = running.store.list_uploads(&info, uploads.clone()).await?;
+        let page = running.store.list_uploads(info, uploads.clone()).await?;
         for upload in &page.uploads {
             let seal = upload.metadata.seal.as_ref();
-            reply.uploads += u64::from(seal.is_some_and(|seal| running.store.keyring().is_old(&seal.by)));
+            count += u64::from(seal.is_some_and(|seal| running.store.keyring().is_old(&seal.by)));
         }
-        let Some((key_after, upload_after)) = page.next else { return Ok(reply) };
+        let Some((key_after, upload_after)) = page.next else { return Ok(count) };
         uploads = UploadQuery { key_after, upload_after, ..uploads };
     }
 }
