@@ -11,8 +11,8 @@ mod told;
 mod verify;
 
 pub use api::Audited;
-pub(crate) use copy::BUCKET;
 pub(crate) use copy::keep as keep_copy;
+pub(crate) use copy::{BUCKET, NO_BUCKET};
 pub(crate) use door::ByOperator;
 pub(crate) use log::AuditLog;
 pub(crate) use verify::verify;

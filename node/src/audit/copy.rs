@@ -13,6 +13,8 @@ use std::{
 
 /// Setting with the name of the bucket.
 pub(crate) const BUCKET: &str = "audit-bucket";
+/// The value that turns copies off. Any user could make a bucket of this name.
+pub(crate) const NO_BUCKET: &str = "none";
 const INTERVAL: Duration = Duration::from_secs(60);
 /// How much of the file has been copied.
 const COPIED: &str = "audit.copied";
@@ -31,7 +33,7 @@ pub(crate) async fn keep(
         let wanted =
             running.get().and_then(|running| Some((running.identity.node, running.upkeep.get(BUCKET)?)));
         if let Some((node, bucket)) = wanted
-            && let Ok(bucket) = BucketName::parse(&bucket)
+            && let Some(bucket) = target(&bucket)
         {
             let prefix = format!("audit/node-{}/", node.0);
             if let Err(error) = piece(&env, &data_dir, &service, &bucket, &prefix).await {
@@ -39,6 +41,10 @@ pub(crate) async fn keep(
             }
         }
     }
+}
+
+fn target(setting: &str) -> Option<BucketName> {
+    BucketName::parse(setting).ok().filter(|_| setting != NO_BUCKET)
 }
 
 fn read_mark(disk: &dyn Disk, path: &Path) -> Option<u64> {
@@ -77,4 +83,15 @@ async fn piece(
     service.store(bucket, &key, lines.into()).await?;
     write_durably(&*env.disk, &mark.with_extension("new"), &mark, until.to_string().as_bytes())?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn none_is_no_bucket() {
+        assert_eq!(target("none"), None);
+        assert_eq!(target("audit").unwrap().as_str(), "audit");
+    }
 }

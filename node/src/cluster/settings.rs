@@ -5,7 +5,8 @@
 pub mod duration;
 
 use crate::{
-    audit, backup,
+    audit::{self, NO_BUCKET},
+    backup,
     cluster::{
         classes::{self, ClassError},
         forming::FormError,
@@ -124,7 +125,6 @@ const SETTINGS: &[Spec] = &[
     },
 ];
 
-const NO_BUCKET: &str = "none";
 const NO_ENCRYPTION: &str = "none";
 
 fn parse_grace(value: &str) -> Result<Duration, SettingError> {
