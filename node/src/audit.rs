@@ -7,6 +7,7 @@ mod api;
 mod copy;
 mod door;
 mod log;
+mod map;
 mod told;
 mod verify;
 

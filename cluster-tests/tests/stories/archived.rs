@@ -39,6 +39,11 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     client::put_now(&client, BUCKET, "film", content).await?;
 
     set_apart(&admin).await?;
+    let audit = std::fs::read_to_string(story.dir().join("data/node-1/data/audit.log"))?;
+    ensure!(
+        audit.contains(r#""to":{"class.GLACIER":"2+1 on hdd"}"#) && audit.contains(r#""label":"hdd""#),
+        "{audit}"
+    );
     put_rule(&client, "", TransitionStorageClass::Glacier).await?;
     lies_on(&admin, "film", SLOW).await?;
     is_archived(&client).await?;

@@ -1,9 +1,9 @@
 //! Metadata, with each change that is asked of it written down.
 
-use super::{AuditLog, told};
+use super::{AuditLog, map, told};
 use ashlar_catalog::{
     MetadataApi, MetadataError,
-    command::{Command, Outcome},
+    command::{Command, Outcome, SystemCommand},
     query::{Answer, Query},
 };
 use ashlar_metadata::MetadataClient;
@@ -31,6 +31,14 @@ impl fmt::Debug for Audited {
 impl Audited {
     pub(crate) fn new(inner: Arc<MetadataClient>, log: AuditLog) -> Arc<Self> {
         Arc::new(Self { inner, log })
+    }
+
+    /// This node's copy may lack the last change, which would then stand in two lines.
+    async fn newest_map(&self) -> Arc<ClusterMap> {
+        match self.inner.query(GroupId::SYSTEM, Query::Map, DEADLINE).await {
+            Ok(Answer::Map(Some(map))) => map.into(),
+            Ok(_) | Err(_) => self.inner.map(),
+        }
     }
 
     /// The number says little to people.
@@ -66,6 +74,9 @@ impl MetadataApi for Audited {
             return self.inner.propose(group, request, command, deadline).await;
         };
         self.name_bucket(&mut change).await;
+        if let Command::System(SystemCommand::UpdateMap { map: after, .. }) = &command {
+            change["UpdateMap"]["to"] = map::difference(&*self.newest_map().await, after);
+        }
         let outcome = self.inner.propose(group, request, command, deadline).await;
         // What may have been done is told too.
         if !matches!(outcome, Ok(Err(_))) {

@@ -5,7 +5,7 @@ use ashlar_types::BucketId;
 use serde_json::{Value, json};
 
 /// Never written down.
-const SECRET: [&str; 3] = ["secret", "token_hash", "map"];
+const SECRET: [&str; 2] = ["secret", "token_hash"];
 
 /// `None`: it is no change of users, policies, buckets or the cluster.
 pub(super) fn change(command: &Command, is_asked: bool) -> Option<Value> {
@@ -36,13 +36,18 @@ fn of_system(command: &SystemCommand, is_asked: bool) -> Option<Value> {
             | SystemCommand::AbandonBucket { .. }
             | SystemCommand::Form { .. }
     );
-    if !is_told || (matches!(command, SystemCommand::UpdateMap { .. }) && !is_asked) {
+    if !is_told {
         return None;
+    }
+    if let SystemCommand::UpdateMap { map, .. } = command {
+        return is_asked.then(|| json!({ "UpdateMap": { "epoch": map.epoch } }));
     }
     if let SystemCommand::JoinNode(join) = command {
         return Some(json!({ "JoinNode": { "rpc": join.rpc, "s3": join.s3, "drives": join.drives.len() } }));
     }
-    let mut told = serde_json::to_value(command).ok()?;
+    // A JSON value holds no number of 128 bits: a command with one needs a case above, and gets a line even without.
+    let mut told =
+        serde_json::to_value(command).unwrap_or_else(|error| json!({ "Unknown": error.to_string() }));
     for fields in told.as_object_mut()?.values_mut().filter_map(Value::as_object_mut) {
         fields.retain(|name, _| !SECRET.contains(&name.as_str()));
     }
