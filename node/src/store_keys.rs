@@ -10,11 +10,12 @@ pub(crate) use vault::{TransitKey, Vault};
 
 use crate::{cluster::identity::write_durably, config::VaultConfig, text_file};
 use ashlar_datapath::{Keyring, StoreKey};
-use ashlar_runtime::{Disk, Rng};
+use ashlar_runtime::{Disk, OpenMode, Rng};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sealed::SealError;
 use std::{
-    io,
+    fs, io,
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
     path::{Path, PathBuf},
 };
 
@@ -90,12 +91,19 @@ fn decrypted(path: &Path, text: String, passphrase: &str) -> Result<String, KeyF
     sealed::open(passphrase, &text).map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })
 }
 
-/// Durable on return.
+/// Keeps owner and mode: root changes the file, and the user of the service reads it. Durable on return.
 fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), KeyFileError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    write_durably(disk, Path::new(&temporary), path, text.as_bytes())
-        .map_err(|source| KeyFileError::Write { path: path.to_owned(), source })
+    let (temporary, failed) =
+        (Path::new(&temporary), |source| KeyFileError::Write { path: path.to_owned(), source });
+    if let Ok(before) = fs::metadata(path) {
+        disk.open(temporary, OpenMode::Create).map_err(failed)?;
+        chown(temporary, Some(before.uid()), Some(before.gid())).map_err(failed)?;
+        // The owner must be able to write it below.
+        fs::set_permissions(temporary, fs::Permissions::from_mode(before.mode() | 0o200)).map_err(failed)?;
+    }
+    write_durably(disk, temporary, path, text.as_bytes()).map_err(failed)
 }
 
 impl Opened {
@@ -311,11 +319,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_service_can_read_a_file_that_root_has_changed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("keys");
+        let access = || fs::metadata(&path).map(|file| (file.uid(), file.gid(), file.mode())).unwrap();
+        add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        if access().0 == 0 {
+            chown(&path, Some(12), Some(34)).unwrap();
+        }
+        let before = access();
+        add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap();
+        assert_eq!(access(), before);
+    }
+
+    #[tokio::test]
     async fn keys_of_one_name_are_promoted_and_erased() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         let [one, two, three] = [1, 2, 3].map(|byte| STANDARD.encode([byte; 32]));
-        std::fs::write(&path, format!("{one}\r\nphotos {two}\r\n{three}")).unwrap();
+        fs::write(&path, format!("{one}\r\nphotos {two}\r\n{three}")).unwrap();
         for (name, change, is_done, left) in [
             (None, Edit::Promote, true, &[2, 3, 1][..]),
             (Some("fotos"), Edit::EraseAll, false, &[2, 3, 1]),
@@ -337,15 +360,15 @@ mod tests {
         let path = dir.path().join("keys");
         assert!(matches!(read(&path), Err(KeyFileError::Read { .. })));
         assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 1);
-        let first = std::fs::read_to_string(&path).unwrap();
+        let first = fs::read_to_string(&path).unwrap();
         // As people save it.
-        std::fs::write(&path, format!("\u{feff}# of 2026\r\n{}", first.trim())).unwrap();
+        fs::write(&path, format!("\u{feff}# of 2026\r\n{}", first.trim())).unwrap();
         assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 2);
         assert_eq!(add(&RealDisk, &RealRng, &path, Some("photos"), &Says(None)).await.unwrap(), 1);
         for name in ["", "two words", "#photos"] {
             assert!(add(&RealDisk, &RealRng, &path, Some(name), &Says(None)).await.is_err(), "{name}");
         }
-        let both = std::fs::read_to_string(&path).unwrap();
+        let both = fs::read_to_string(&path).unwrap();
         let (keys, old) = (parse(&path, &both).unwrap(), parse(&path, &first).unwrap());
         assert_eq!(keys[0].key, old[0].key);
         assert_eq!(keys[2].name.as_deref(), Some("photos"));
@@ -353,10 +376,10 @@ mod tests {
         let copy_of = dir.path().join("copy");
         assert_eq!(copy(&RealDisk, &path, &copy_of, &Says(None)).await.ok(), read(&path).unwrap().mark());
         assert!(copy(&RealDisk, &path, &copy_of, &Says(None)).await.is_err(), "it is there already");
-        std::fs::write(&path, format!("{both}c2hvcnQ=\n")).unwrap();
+        fs::write(&path, format!("{both}c2hvcnQ=\n")).unwrap();
         assert!(read(&path).unwrap_err().to_string().contains("line 5"));
         assert!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.is_err());
-        std::fs::write(&path, "# none\n").unwrap();
+        fs::write(&path, "# none\n").unwrap();
         assert!(matches!(read(&path), Err(KeyFileError::Empty { .. })));
     }
 }
