@@ -58,5 +58,8 @@ async fn recover(cluster: &Cluster, group: u32) -> Result<()> {
         // For a moment the lost leader is still taken for one.
         Ok(if output.status.success() { Probe::Done(()) } else { Probe::NotYet(said) })
     })
-    .await
+    .await?;
+    let audit = std::fs::read_to_string(cluster.node(1).data_dir().join("audit.log"))?;
+    ensure!(audit.contains(&format!(r#"{{"RecoverGroup":{{"group":{group}}}}}"#)), "{audit}");
+    Ok(())
 }

@@ -62,6 +62,8 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let data_dir = data_dir.to_str().context("a path is text")?;
     let restored = cli::run(["restore", "metadata", backup, "--replace", "--data-dir", data_dir]).await?;
     ensure!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    let audit = std::fs::read_to_string(format!("{data_dir}/audit.log"))?;
+    ensure!(audit.contains("RestoreMetadata"), "{audit}");
     let running = dev.start().await?;
     let client = running.client()?;
     let deleted = client.delete_object().bucket(BUCKET).key("after").version_id(version).send().await;

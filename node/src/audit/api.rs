@@ -33,6 +33,11 @@ impl Audited {
         Arc::new(Self { inner, log })
     }
 
+    /// Writes down a change that is no command.
+    pub(crate) fn note(&self, change: serde_json::Value) {
+        self.log.write(actor().as_deref().unwrap_or(NODE), change);
+    }
+
     /// This node's copy may lack the last change, which would then stand in two lines.
     async fn newest_map(&self) -> Arc<ClusterMap> {
         match self.inner.query(GroupId::SYSTEM, Query::Map, DEADLINE).await {

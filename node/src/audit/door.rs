@@ -9,7 +9,7 @@ use std::{
 use tonic::server::NamedService;
 use tower_service::Service;
 
-const OPERATOR: &str = "operator";
+pub(crate) const OPERATOR: &str = "operator";
 
 /// A service whose calls are done for the operator.
 #[derive(Clone, Debug)]

@@ -4,16 +4,21 @@
 //! only one that has metadata: the others get theirs from it, and give up what they held.
 
 use super::{BackupError, IDENTITY, Manifest, copy_file};
-use crate::cluster::{age, entry::Entry, identity::Identity};
+use crate::{
+    audit::{AuditLog, OPERATOR},
+    cluster::{age, entry::Entry, identity::Identity},
+};
 use ashlar_metadata::{
     MetadataConfig,
     node::{anew, copying},
 };
 use ashlar_runtime::Env;
 use ashlar_types::{GroupId, NodeId, Timestamp};
+use serde_json::json;
 use std::{
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// What came of it.
@@ -84,6 +89,9 @@ pub async fn restore(
         copies.push((GroupId(group.group), pieces));
     }
     let map = anew::restore(MetadataConfig::new(new.clone()), env, identity.node, copies).await?;
+    AuditLog::open(Arc::clone(&env.disk), Arc::clone(&env.clock), data_dir, identity.node)
+        .map_err(unusable)?
+        .write(OPERATOR, json!({ "RestoreMetadata": { "made_ms": manifest.made_ms } }));
     let aside =
         if is_there { Some(age::set_aside(disk, data_dir, &metadata).map_err(unusable)?) } else { None };
     disk.rename(&new, &metadata).and_then(|()| disk.sync_dir(data_dir)).map_err(unusable)?;

@@ -64,6 +64,7 @@ impl Running {
         if let Some((node, _)) = voters.iter().find(|(_, entry)| **entry > Some(mine)) {
             return Err(RecoveryError::NotNewest { group, node: *node });
         }
+        self.metadata.note(serde_json::json!({ "RecoverGroup": { "group": group } }));
         let id = if group == GroupId::SYSTEM {
             // Nobody else can change the map: it comes with the new beginning.
             let mut map = ClusterMap::clone(&self.map.borrow());
