@@ -92,17 +92,23 @@ impl Caller {
             payload: self.payload(&bytes),
             seal: Default::default(),
         };
-        let put = self.env.clock.timeout(LIMIT, Box::pin(self.store.put_object(put))).await;
         let before = self.growing.values.clone();
         let after: Vec<Value> = before.iter().copied().chain([value]).collect();
-        let mut plan = self.shared.plan();
-        let place = *self.growing.place.get_or_insert_with(|| {
-            plan.kept.push(Aside { key: name, either: Vec::new() });
-            plan.kept.len() - 1
-        });
+        // Both outcomes are recorded first: this client may die with its machine between the commit and the answer.
+        let place = {
+            let mut plan = self.shared.plan();
+            let place = *self.growing.place.get_or_insert_with(|| {
+                plan.kept.push(Aside { key: name, either: Vec::new() });
+                plan.kept.len() - 1
+            });
+            plan.kept[place].either = vec![before, after.clone()];
+            place
+        };
+        let put = self.env.clock.timeout(LIMIT, Box::pin(self.store.put_object(put))).await;
         let is_sure = matches!(put, Ok(Ok(_)));
-        plan.kept[place].either = if is_sure { vec![after.clone()] } else { vec![before, after.clone()] };
-        drop(plan);
+        if is_sure {
+            self.shared.plan().kept[place].either = vec![after.clone()];
+        }
         self.growing.values = after;
         self.growing.len += bytes.len() as u64;
         if !is_sure || self.growing.values.len() == PIECES_MAX {
@@ -137,18 +143,22 @@ impl Caller {
                 head: false,
                 key_of_bytes: Default::default(),
             };
-            let is_right = match self.env.clock.timeout(LIMIT, self.whole(get)).await {
+            let read = self.env.clock.timeout(LIMIT, self.whole(get)).await;
+            let is_right = match &read {
                 Ok(Ok(bytes)) => {
                     let plan = self.shared.plan();
-                    either
-                        .iter()
-                        .any(|values| !values.is_empty() && plan.bytes(&Body::Parts(values.clone())) == bytes)
+                    either.iter().any(|values| {
+                        !values.is_empty() && plan.bytes(&Body::Parts(values.clone())) == *bytes
+                    })
                 }
                 Ok(Err(ObjectError::NoSuchKey { .. })) => either.contains(&Vec::new()),
                 Ok(Err(_)) | Err(_) => false,
             };
             if !is_right {
-                self.odd(format!("{name} is not what was copied or appended: {either:?}"));
+                let len = read.map(|read| read.map(|bytes| bytes.len()));
+                self.odd(format!(
+                    "{name} is not what was copied or appended: {either:?}; its length: {len:?}"
+                ));
             }
         }
     }
