@@ -145,7 +145,7 @@ impl Story {
             ledger: Arc::clone(&self.ledger),
             goal: counts.acked_puts + counts.acked_deletes + least + self.random.below(most - least),
             reached: Notify::new(),
-            cutting: AtomicBool::new(false),
+            is_cut: AtomicBool::new(false),
             failure: Mutex::new(None),
         });
         let running = workload.start(&self.env.tasks, self.random.u64());
@@ -153,8 +153,7 @@ impl Story {
         reached.expect("the drive acknowledges operations");
         let failure = workload.failure.lock().unwrap().take();
         assert_eq!(failure, None, "before the cut");
-        workload.cutting.store(true, Ordering::SeqCst);
-        self.volume.cut(cut).unwrap();
+        self.volume.cut_after(cut, || workload.is_cut.store(true, Ordering::SeqCst)).unwrap();
         for task in running {
             task.join().await;
         }

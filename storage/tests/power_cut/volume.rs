@@ -14,9 +14,10 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
-    io::{self, Write},
+    io::{self, Read, Write},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Output, Stdio},
 };
 use tempfile::TempDir;
 
@@ -38,22 +39,24 @@ pub(crate) enum Cut {
 }
 
 /// `EXT4_IOC_SHUTDOWN` and `XFS_IOC_GOINGDOWN`, one number, with the flag that leaves the journal unwritten, one value too: from
-/// this moment no write reaches the device (linux/fs/ext4/ext4.h, linux/fs/xfs/libxfs/xfs_fs.h).
+/// this moment no write reaches the device (linux/fs/ext4/ext4.h, linux/fs/xfs/libxfs/xfs_fs.h). The scripts print a
+/// byte when they are ready, and cut when they get a line.
 const INTERPRETERS: [(&str, &str, &str); 2] = [
     (
         "perl",
         "-e",
-        "open(F, '<', $ARGV[0]) or die $!; my $f = pack('L', 2); ioctl(F, 0x8004587d, $f) or die $!",
+        "open(F, '<', $ARGV[0]) or die $!; my $f = pack('L', 2); syswrite(STDOUT, '.'); <STDIN>; ioctl(F, 0x8004587d, $f) or die $!",
     ),
     (
         "python3",
         "-c",
-        "import fcntl,os,struct,sys; fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))",
+        "import fcntl,os,struct,sys; f = os.open(sys.argv[1], os.O_RDONLY); os.write(1, b'.'); os.read(0, 1); \
+         fcntl.ioctl(f, 0x8004587d, struct.pack('I', 2))",
     ),
 ];
 
 /// A little over the least that XFS can be made of.
-const DEVICE_LEN: usize = 320 << 20;
+const DEVICE_LEN: u64 = 320 << 20;
 const OUTER_LEN: u64 = 448 << 20;
 /// A loop device lets go of its file a moment after its unmount. Each attempt runs a program, so this is a second
 /// at least.
@@ -74,14 +77,8 @@ impl FileSystem {
         }
     }
 
-    /// The device is in cache as it was written with zeros: discarding them would give its blocks back.
     fn make_on(self, device: &Path) -> io::Result<()> {
-        match self {
-            Self::Ext4 => {
-                run("mkfs.ext4", &["-q".as_ref(), "-E".as_ref(), "nodiscard".as_ref(), device.as_ref()])
-            }
-            Self::Xfs => run("mkfs.xfs", &["-q".as_ref(), "-K".as_ref(), device.as_ref()]),
-        }
+        run(&format!("mkfs.{}", self.name()), &["-q".as_ref(), device.as_ref()])
     }
 }
 
@@ -104,16 +101,9 @@ impl Volume {
         File::create(volume.outer_image())?.set_len(OUTER_LEN)?;
         run("mkfs.ext4", &["-q".as_ref(), volume.outer_image().as_ref()])?;
         attach(&volume.outer_image(), &volume.outer())?;
-        // Written in full, so that a flush of the device never depends on the metadata of the file behind it.
-        let mut device = File::create(volume.device_image())?;
-        let zeros = vec![0; 1 << 20];
-        for _ in 0..DEVICE_LEN / zeros.len() {
-            device.write_all(&zeros)?;
-        }
-        device.sync_all()?;
+        File::create(volume.device_image())?.set_len(DEVICE_LEN)?;
         file_system.make_on(&volume.device_image())?;
-        device.sync_all()?;
-        drop(device);
+        write_in_full(&volume.device_image())?;
         attach(&volume.device_image(), &volume.path())?;
         Ok(volume)
     }
@@ -137,20 +127,35 @@ impl Volume {
 
     /// From now on nothing becomes durable.
     pub(crate) fn cut(&self, cut: Cut) -> io::Result<()> {
+        self.cut_after(cut, || ())
+    }
+
+    /// The same, and calls `last` at the last moment with power.
+    pub(crate) fn cut_after(&self, cut: Cut, last: impl FnOnce()) -> io::Result<()> {
         match cut {
-            Cut::Kernel => self.shut_down(&self.path()),
+            Cut::Kernel => self.shut_down(&self.path(), last),
             Cut::Device => {
-                self.shut_down(&self.outer())?;
+                self.shut_down(&self.outer(), last)?;
                 // So that nothing waits for the dead device; XFS may have found out and done so itself.
-                let _ = self.shut_down(&self.path());
+                let _ = self.shut_down(&self.path(), || ());
                 Ok(())
             }
         }
     }
 
-    fn shut_down(&self, mount: &Path) -> io::Result<()> {
+    fn shut_down(&self, mount: &Path, last: impl FnOnce()) -> io::Result<()> {
         let (program, flag, script) = self.interpreter;
-        run(program, &[flag.as_ref(), script.as_ref(), mount.as_ref()])
+        let mut command = Command::new(program);
+        command.args([flag, script]).arg(mount);
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        if let (Some(mut input), Some(mut output)) = (child.stdin.take(), child.stdout.take())
+            && output.read(&mut [0])? == 1
+        {
+            last();
+            input.write_all(b"\n")?;
+        }
+        succeeded(program, &child.wait_with_output()?)
     }
 
     /// The power is back: caches are empty, and the kernel replays its journals. Nothing may be open in the volume.
@@ -169,6 +174,18 @@ impl Drop for Volume {
             let _ = Command::new("umount").arg("-l").arg(&mount).output();
         }
     }
+}
+
+/// Writes every block of the device anew, after `mkfs`, which leaves its journal as unwritten extents of the file. An fsync that runs
+/// while ext4 is shut down can report success for a write into such an extent and lose it: the device would lie about its flushes.
+fn write_in_full(image: &Path) -> io::Result<()> {
+    let device = File::options().read(true).write(true).open(image)?;
+    let mut bytes = vec![0; 1 << 20];
+    for offset in (0..DEVICE_LEN).step_by(bytes.len()) {
+        device.read_exact_at(&mut bytes, offset)?;
+        device.write_all_at(&bytes, offset)?;
+    }
+    device.sync_all()
 }
 
 fn attach(image: &Path, mount: &Path) -> io::Result<()> {
@@ -190,6 +207,10 @@ fn run(program: &str, args: &[&OsStr]) -> io::Result<()> {
         .args(args)
         .output()
         .map_err(|error| io::Error::new(error.kind(), format!("cannot run {program}: {error}")))?;
+    succeeded(program, &output)
+}
+
+fn succeeded(program: &str, output: &Output) -> io::Result<()> {
     if output.status.success() {
         return Ok(());
     }

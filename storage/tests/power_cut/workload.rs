@@ -37,8 +37,9 @@ pub(crate) struct Workload {
     /// Acknowledged operations, over all cycles, after which `reached` is told.
     pub(crate) goal: u64,
     pub(crate) reached: Notify,
-    /// Set before the power is cut: errors are expected from then on.
-    pub(crate) cutting: AtomicBool,
+    /// Set at the last moment with power. Later answers promise nothing: a real cut ends the process, while ext4 and XFS
+    /// can report success for a flush that their shutdown loses.
+    pub(crate) is_cut: AtomicBool,
     /// What went wrong before.
     pub(crate) failure: Mutex<Option<String>>,
 }
@@ -137,7 +138,7 @@ impl Workload {
     }
 
     fn acked(&self, id: usize, operation: Operation) {
-        if self.ledger.acked(id, operation) >= self.goal {
+        if self.has_power() && self.ledger.acked(id, operation) >= self.goal {
             self.reached.notify_one();
         }
     }
@@ -148,7 +149,9 @@ impl Workload {
             let id = random.index(IDS);
             match self.store.read(shard(id), 0..1).await {
                 Ok(units) => {
-                    if let Some(number) = units.first().and_then(|unit| number_in(&unit.bytes)) {
+                    if let Some(number) = units.first().and_then(|unit| number_in(&unit.bytes))
+                        && self.has_power()
+                    {
                         self.ledger.seen(id, number);
                     }
                 }
@@ -159,10 +162,14 @@ impl Workload {
         Ok(())
     }
 
+    fn has_power(&self) -> bool {
+        !self.is_cut.load(Ordering::SeqCst)
+    }
+
     /// `false` ends the task.
     fn goes_on(&self, outcome: Result<(), StoreError>) -> bool {
-        let Err(error) = outcome else { return !self.cutting.load(Ordering::SeqCst) };
-        if !self.cutting.load(Ordering::SeqCst) {
+        let Err(error) = outcome else { return self.has_power() };
+        if self.has_power() {
             self.failure.lock().unwrap().get_or_insert(format!("{error:?}"));
             self.reached.notify_one();
         }
