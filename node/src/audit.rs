@@ -6,9 +6,13 @@
 mod api;
 mod copy;
 mod door;
+mod line;
 mod log;
 mod map;
+#[cfg(test)]
+mod tests;
 mod told;
+mod unsent;
 mod verify;
 
 pub use api::Audited;
@@ -16,7 +20,7 @@ pub(crate) use copy::keep as keep_copy;
 pub(crate) use copy::{BUCKET, NO_BUCKET};
 pub(crate) use door::{ByOperator, OPERATOR};
 pub(crate) use log::AuditLog;
-pub(crate) use verify::verify;
+pub(crate) use verify::Chain;
 
 /// Below the data directory.
 pub const FILE: &str = "audit.log";

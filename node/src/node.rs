@@ -240,12 +240,7 @@ impl Node {
                 }
             }
         }));
-        let copying = audit::keep_copy(
-            env.clone(),
-            shared.config.data_dir.clone(),
-            Arc::clone(&shared.running),
-            Arc::downgrade(&service),
-        );
+        let copying = audit::keep_copy(env.clone(), Arc::clone(&shared.running), Arc::downgrade(&service));
         tasks.push(env.tasks.spawn("audit-copy", {
             let stopped = until(stopped.clone());
             async move {

@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 pub struct Audited {
     inner: Arc<MetadataClient>,
-    log: AuditLog,
+    pub(super) log: AuditLog,
 }
 
 impl fmt::Debug for Audited {

@@ -26,11 +26,11 @@ pub(super) struct Verify {
 impl Audit {
     pub(super) fn run(self) -> anyhow::Result<()> {
         let Self::Verify(Verify { files, json }) = self;
-        let mut text = String::new();
+        let mut found = audit::Chain::default();
         for file in &files {
-            text += &text_file::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+            let text = text_file::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+            found.extend(&text).with_context(|| file.display().to_string())?;
         }
-        let found = audit::verify(&text)?;
         let (Some((first, since)), Some((last, until))) = (found.from, found.until) else {
             anyhow::bail!("there is no change in it");
         };
