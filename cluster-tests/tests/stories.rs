@@ -37,6 +37,7 @@ mod stories {
     pub(crate) mod no_space;
     pub(crate) mod old_metadata;
     pub(crate) mod one_way;
+    pub(crate) mod other_keys;
     pub(crate) mod outage;
     pub(crate) mod package;
     pub(crate) mod power_cut;
@@ -88,6 +89,7 @@ stories! {
     cold_objects_move_to_their_drives_and_are_restored: archived,
     a_backup_finds_what_rules_have_moved_since: moved_since,
     a_store_changes_its_keys: keys,
+    nodes_with_other_keys_are_named: other_keys,
     released_stores_open: released,
     metadata_from_a_backup_is_not_used: old_metadata,
     of_two_machines_with_one_identity_the_second_yields: copied,

@@ -554,7 +554,12 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = request.into_inner();
         let name = bucket(&name)?;
-        let page = keys::rewrap(self.running()?, &name, after).await;
+        let running = self.running()?;
+        // Another node would go on encrypting with the key that the operator is about to erase.
+        if let Some(different) = keys::of_nodes(running).different() {
+            return Err(Status::failed_precondition(different.to_string()));
+        }
+        let page = keys::rewrap(running, &name, after).await;
         page.map(Response::new).map_err(|error| refused(&name, &error))
     }
 

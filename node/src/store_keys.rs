@@ -2,10 +2,12 @@
 //! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase, which a person or Vault keeps.
 
 mod keeper;
+mod of_nodes;
 mod sealed;
 mod vault;
 
 pub(crate) use keeper::{Keeper, Secret};
+pub(crate) use of_nodes::{KeysOfNodes, NodeKeys};
 pub(crate) use vault::{TransitKey, Vault};
 
 use crate::{cluster::identity::write_durably, config::VaultConfig, text_file};

@@ -17,6 +17,7 @@ pub struct Keyring {
     keys: Arc<OnceLock<Box<[Kept]>>>,
     /// Whether any object was seen that needs one of them.
     is_needed: Arc<AtomicBool>,
+    lacks_a_key: Arc<AtomicBool>,
 }
 
 pub struct StoreKey {
@@ -47,7 +48,7 @@ impl Keyring {
 
     /// Of keys that come later, so that nothing is written meanwhile that they should have encrypted.
     pub fn locked() -> Self {
-        Self { keys: Arc::default(), is_needed: Arc::default() }
+        Self { keys: Arc::default(), is_needed: Arc::default(), lacks_a_key: Arc::default() }
     }
 
     pub fn is_locked(&self) -> bool {
@@ -80,6 +81,11 @@ impl Keyring {
     /// Whether objects are lost without these keys, as far as this node has seen.
     pub fn is_needed(&self) -> bool {
         self.is_needed.load(Ordering::Relaxed)
+    }
+
+    /// Whether an object was seen whose key is not among these.
+    pub fn lacks_a_key(&self) -> bool {
+        self.lacks_a_key.load(Ordering::Relaxed)
     }
 
     /// By which these keys are known without being told. `None`: there are none.
@@ -125,6 +131,7 @@ impl Keyring {
         let found = self.found(ObjectError::StoreKeyAway, |known| known.mark == mark);
         self.is_needed.store(true, Ordering::Relaxed);
         if matches!(found, Err(ObjectError::StoreKeyAway)) {
+            self.lacks_a_key.store(true, Ordering::Relaxed);
             tracing::error!("an object is encrypted with a key that this node does not have: see `key_file`");
         }
         found.map(|found| &found.key)

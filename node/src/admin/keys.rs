@@ -6,7 +6,7 @@ use crate::{
     config::VaultConfig,
     housekeeping::raise_level,
     running::Running,
-    store_keys::{self, KeyFileError},
+    store_keys::{self, KeyFileError, KeysOfNodes, NodeKeys},
     verdict::Warning,
 };
 use ashlar_proto::admin as wire;
@@ -90,20 +90,24 @@ pub(crate) async fn unlock_by_vault(node: Weak<Running>, config: VaultConfig) {
     }
 }
 
-/// Nodes wait for a passphrase.
-pub(crate) fn locked(running: &Running) -> Option<Warning> {
-    let mut nodes = running.health.locked();
-    if running.store.keyring().is_locked() {
-        nodes.insert(running.identity.node);
-    }
-    let named = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    (!nodes.is_empty()).then(|| Warning {
-        what: format!("the store's keys are locked on node {named}, which serves no encrypted objects"),
+/// The keys of this node and of the peers that answer.
+pub(crate) fn of_nodes(running: &Running) -> KeysOfNodes {
+    let mut nodes = running.health.keys();
+    nodes.insert(running.identity.node, NodeKeys::of(running.store.keyring()));
+    KeysOfNodes(nodes)
+}
+
+/// Nodes wait for a passphrase, lack a key, or have other keys than the rest.
+pub(crate) fn troubles(running: &Running) -> impl Iterator<Item = Warning> {
+    let nodes = of_nodes(running);
+    let locked = nodes.locked().map(|what| Warning {
+        what,
         to_do: match &*running.vault_trouble.borrow() {
             Some(trouble) if running.store.keyring().is_locked() => format!("see to Vault, which is asked again and again: {trouble}"),
             _ => "run `ashlar key unlock` there; where Vault keeps the keys, `ashlar status` there says why it does not open them".into(),
         },
-    })
+    });
+    [locked, nodes.lacking(), nodes.different()].into_iter().flatten()
 }
 
 /// Notes the first use of the keys in the cluster, so that every node warns, and does so after a restart too.

@@ -137,7 +137,9 @@ impl Dev {
         let dir = std::path::absolute(&self.dir)?;
         env.disk.create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
         let _lock = folder::lock(&*env.disk, &dir)?;
-        let mut made = match Made::find(&*env.disk, &dir)? {
+        let found = Made::find(&*env.disk, &dir)?;
+        let is_new = found.is_none();
+        let mut made = match found {
             Some(made) => {
                 self.check(&made)?;
                 made
@@ -159,6 +161,12 @@ impl Dev {
         let store_keys = dir.join(STORE_KEYS);
         if !store_keys.exists() {
             store_keys::add(&*env.disk, &*env.rng, &store_keys, None, &*passphrase::keeper(None)).await?;
+            if !is_new {
+                println!(
+                    "note: {} was not there, and has a new key now. If this store had keys, add their lines to the file",
+                    store_keys.display()
+                );
+            }
         }
 
         let nodes = self.start(&env, &dir, &made, certificate.as_ref()).await?;

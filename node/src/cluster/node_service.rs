@@ -7,6 +7,7 @@ use crate::{
         drives::{DriveReport, Drives},
         health::Health,
     },
+    store_keys::NodeKeys,
     tls::Renewal,
     work,
 };
@@ -60,7 +61,7 @@ impl NodeServiceTrait for NodeService {
             work: work::to_wire(&self.health, group.group).filter(|_| group.leader == Some(self.node)),
             failed: group.condition == Condition::Failed,
         });
-        let outlook = self.renewal.outlook();
+        let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));
         Ok(Response::new(PingReply {
             node: self.node.0,
             map_epoch: self.map.borrow().epoch.0,
@@ -73,7 +74,9 @@ impl NodeServiceTrait for NodeService {
             metadata_is_short: self.metadata.is_short_of_space(),
             start: self.start.number(),
             background_share: self.health.share(self.node),
-            keys_are_locked: self.keyring.is_locked(),
+            keys_are_locked: keys.are_locked,
+            keys_mark: keys.mark,
+            lacks_a_key: keys.lack_one,
         }))
     }
 }

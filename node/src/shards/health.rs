@@ -3,7 +3,7 @@
 //! Soft state, outside the cluster map: a peer that fails a ping or a call counts as down until it answers again.
 //! Reads and writes ask here before they try a drive; nothing here decides what exists.
 
-use crate::{tls::Outlook, work};
+use crate::{store_keys::NodeKeys, tls::Outlook, work};
 use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
@@ -49,8 +49,7 @@ struct Seen {
     policies_are_checked: bool,
     /// Nodes whose metadata has no room for new objects.
     short: BTreeSet<NodeId>,
-    /// Nodes that wait for the passphrase of the store's keys.
-    locked: BTreeSet<NodeId>,
+    keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
     /// Percent of its time that background work may take for the clients of a node; 0: it does not say.
     shares: BTreeMap<NodeId, u32>,
@@ -164,9 +163,14 @@ impl Health {
             seen.feature_levels.insert(node, reply.feature_level);
             seen.policies_are_checked |= reply.policies_are_checked;
             seen.builds.insert(node, reply.build.clone());
+            let keys = NodeKeys {
+                are_locked: reply.keys_are_locked,
+                mark: reply.keys_mark.clone(),
+                lack_one: reply.lacks_a_key,
+            };
+            seen.keys.insert(node, keys);
         });
         self.set_short(node, reply.metadata_is_short);
-        self.set_locked(node, reply.keys_are_locked);
         self.set_share(node, reply.background_share);
         self.set_up(node, true);
     }
@@ -231,15 +235,11 @@ impl Health {
         self.read(|seen| seen.short.clone())
     }
 
-    pub fn set_locked(&self, node: NodeId, locked: bool) {
-        self.write(|seen| if locked { seen.locked.insert(node) } else { seen.locked.remove(&node) });
-    }
-
-    /// Nodes that wait for the passphrase of the store's keys, and answer.
-    pub fn locked(&self) -> BTreeSet<NodeId> {
+    /// The keys of the peers that answer.
+    pub(crate) fn keys(&self) -> BTreeMap<NodeId, NodeKeys> {
         self.read(|seen| {
-            let is_up = |node: &&NodeId| seen.up.get(node).copied().unwrap_or(true);
-            seen.locked.iter().filter(is_up).copied().collect()
+            let up = seen.keys.iter().filter(|(node, _)| seen.up.get(node).copied().unwrap_or(true));
+            up.map(|(node, keys)| (*node, keys.clone())).collect()
         })
     }
 

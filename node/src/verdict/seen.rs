@@ -191,7 +191,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         .chain(of_drives)
         .chain(running.earlier_policies.warning())
         .chain(running.waiting_rules.warning())
-        .chain(keys::locked(running))
+        .chain(keys::troubles(running))
         .chain(keys::warning(running))
         .chain(copies)
         .chain(backup.and_then(|grace| grace.warning(running.env.clock.wall())))
