@@ -18,6 +18,7 @@ mod reading;
 mod repair;
 mod round_trips;
 mod sealed;
+mod sealed_model;
 mod tags;
 mod world;
 mod writing;

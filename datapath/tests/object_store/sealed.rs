@@ -14,10 +14,10 @@ use ashlar_types::{
 };
 use bytes::Bytes;
 
-const SEGMENT: usize = (64 << 10) - 16;
+pub(crate) const SEGMENT: usize = (64 << 10) - 16;
 const CANARY: &[u8] = b"a canary that nobody but its owner may hear";
 
-fn customer(byte: u8) -> CustomerKey {
+pub(crate) fn customer(byte: u8) -> CustomerKey {
     CustomerKey { key: [byte; 32], md5: [byte; 16] }
 }
 
@@ -25,7 +25,7 @@ fn sealed(name: &str, payload: Payload) -> PutObject {
     PutObject { seal: SealWith::Customer(customer(1)), ..put(name, payload) }
 }
 
-fn opening(name: &str, selection: Selection, with: Option<CustomerKey>) -> GetObject {
+pub(crate) fn opening(name: &str, selection: Selection, with: Option<CustomerKey>) -> GetObject {
     GetObject { key_of_bytes: OpenWith::Request(with), ..get(name, selection) }
 }
 
@@ -36,7 +36,7 @@ async fn read(world: &World, name: &str, selection: Selection) -> Result<Bytes, 
     Ok(bytes)
 }
 
-fn canaries(len: usize) -> Bytes {
+pub(crate) fn canaries(len: usize) -> Bytes {
     CANARY.iter().copied().cycle().take(len).collect()
 }
 
@@ -47,7 +47,7 @@ fn finalized() -> World {
 }
 
 /// Looks at all that drives keep, and at all that was proposed.
-fn assert_silent(world: &World) {
+pub(crate) fn assert_silent(world: &World) {
     let heard = |bytes: &[u8]| bytes.windows(CANARY.len()).any(|part| part == CANARY);
     for (drive, id) in world.drives.shards() {
         let shard = world.drives.shard(drive, id).unwrap();
