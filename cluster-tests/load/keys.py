@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import base64
 import concurrent.futures
 import contextlib
+import hashlib
 import os
 import pathlib
 import shutil
 import subprocess
 import threading
+import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
@@ -26,6 +29,15 @@ WAYS: dict[str, dict[str, Any]] = {
     "store": {"ServerSideEncryption": "AES256"},
     "named": {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "photos"},
     "client": {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32},
+}
+FORMS = {
+    "store": {"x-amz-server-side-encryption": "AES256"},
+    "named": {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": "photos"},
+    "client": {
+        "x-amz-server-side-encryption-customer-algorithm": "AES256",
+        "x-amz-server-side-encryption-customer-key": base64.b64encode(b"k" * 32).decode(),
+        "x-amz-server-side-encryption-customer-key-md5": base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode(),
+    },
 }
 WRITERS = 4
 
@@ -48,8 +60,16 @@ def vault(folder: pathlib.Path, port: int) -> Iterator[dict[str, str]]:
             server.terminate()
 
 
+def post(client: Any, key: str, body: bytes, fields: dict[str, str]) -> None:
+    form = client.generate_presigned_post(BUCKET, key, dict(fields), [{name: value} for name, value in fields.items()])
+    parts = [(name, value.encode()) for name, value in form["fields"].items()] + [("file", body)]
+    sent = b"".join(f'--part\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n'.encode() + value + b"\r\n" for name, value in parts)
+    headers = {"Content-Type": "multipart/form-data; boundary=part"}
+    urllib.request.urlopen(urllib.request.Request(form["url"], sent + b"--part--\r\n", headers)).close()
+
+
 def write_every_way(client: Any) -> dict[str, bytes]:
-    """Puts, appends, copies and parts, with each kind of key."""
+    """Puts, appends, copies, forms, parts and copied parts, with each kind of key."""
     written: dict[str, bytes] = {}
     for way, asked in WAYS.items():
         brought = asked if way == "client" else {}
@@ -64,7 +84,12 @@ def write_every_way(client: Any) -> dict[str, bytes]:
             etag = client.upload_part(PartNumber=1, Body=body, **upload, **brought)["ETag"]
             client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]}, **upload)
             client.put_object(Bucket=BUCKET, Key=f"{key}/parts", Body=body, WriteOffsetBytes=len(body), **asked)
-            written |= dict.fromkeys([key, f"{key}/copy", f"{key}/parts"], 2 * body)
+            upload = {"Bucket": BUCKET, "Key": f"{key}/copied-parts"}
+            upload["UploadId"] = client.create_multipart_upload(**upload, **asked)["UploadId"]
+            copied = client.upload_part_copy(PartNumber=1, CopySource=f"{BUCKET}/{key}", **upload, **brought, **of_source)
+            client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": copied["CopyPartResult"]["ETag"]}]}, **upload)
+            post(client, f"{key}/form", 2 * body, FORMS[way])
+            written |= {key + end: 2 * body for end in ("", "/copy", "/parts", "/copied-parts", "/form")}
     return written
 
 

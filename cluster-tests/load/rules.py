@@ -1,4 +1,4 @@
-"""Many objects under a lifecycle rule, which is taken back while it deletes them."""
+"""Lifecycle rules that must not delete: one that is taken back midway, and those that the released build has kept."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import urllib.parse
 
 from large import boto3_client
 from store import Failed, Store, until
+from upgrade import released_build
 
 OBJECTS = 200_000
 # More deleted rows than one page of a listing passes.
@@ -67,7 +68,7 @@ def fill_under_rule(store: Store, bucket: str, objects: int) -> None:
     fill(store, bucket, objects)
 
 
-def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+def taken_back(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
     words = ["dev", "--dir", str(folder / "rules"), "--listen", f"127.0.0.1:{port}", "--lifecycle-day", "1s"]
     with Store(ashlar, folder, [*words, "--access-key", Store.access_key, "--secret-key", Store.secret_key]) as store:
         client = boto3_client(store)
@@ -93,3 +94,38 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         put_rule(store, "mistaken", 1)
         until("the rule to delete the rest", 300, lambda: count(store, "mistaken") == 0)
         print(f"{saved} of {OBJECTS} objects were left when the rule was taken back, {late} went after that")
+
+
+def kept_by_the_release(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+    words = ["dev", "--dir", str(folder / "earlier-rules"), "--listen", f"127.0.0.1:{port}"]
+    words += ["--access-key", Store.access_key, "--secret-key", Store.secret_key]
+    waiting, objects = ["started", "put-again"], 5
+    with Store(released_build(folder), folder, words) as store:
+        client = boto3_client(store)
+        for bucket in waiting:
+            client.create_bucket(Bucket=bucket)
+            put_rule(store, bucket, 1)
+            for number in range(objects):
+                client.put_object(Bucket=bucket, Key=str(number), Body=b"kept")
+    with Store(ashlar, folder, [*words, "--lifecycle-day", "1s"]) as store:
+
+        def is_named(bucket: str) -> bool:
+            return f"{bucket} (would delete {objects} versions" in str(store.say("status")["warnings"])
+
+        store.say("upgrade", "finalize")
+        until("status to name the rules", 60, lambda: all(map(is_named, waiting)))
+        fill_under_rule(store, "witness", 1)
+        put_rule(store, "witness", 1)
+        until("a pass over the rules", 60, lambda: count(store, "witness") == 0)
+        if any(count(store, bucket) != objects for bucket in waiting):
+            raise Failed("a rule of the released build has begun by itself")
+        store.say("bucket", "lifecycle", "start", "started")
+        put_rule(store, "put-again", 1)
+        until("both rules to begin", 60, lambda: not any(count(store, bucket) for bucket in waiting))
+        until("the warning to go", 60, lambda: "earlier build" not in str(store.say("status")["warnings"]))
+    print("rules of the released build waited until they were started or put again")
+
+
+def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+    kept_by_the_release(ashlar, folder, port)
+    taken_back(ashlar, folder, port)
