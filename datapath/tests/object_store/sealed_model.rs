@@ -48,7 +48,7 @@ enum Step {
         len: usize,
         frame: usize,
     },
-    /// From the other name, with the key of this way.
+    /// Copies the other object, and opens it with the key of this way.
     Copy(Way),
     Read(Index, Index),
 }
