@@ -16,5 +16,5 @@ pub mod tables;
 
 pub use api::MetadataApi;
 pub use error::MetadataError;
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub use planted::{Plant, plant};

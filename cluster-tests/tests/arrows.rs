@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 27] = [
+const ARROWS: [(&str, &[&str]); 20] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -23,7 +23,6 @@ const ARROWS: [(&str, &[&str]); 27] = [
     ("rpc", &["types", "proto", "runtime"]),
     ("storage", &["types", "runtime", "hashing"]),
     ("storage/schedules", &["types", "runtime", "hashing"]),
-    ("storage/mutants", &["types", "runtime", "hashing"]),
     ("kv", &["runtime"]),
     ("catalog", &["types", "kv", "hashing", "placement", "runtime"]),
     ("metadata", &["types", "kv", "catalog", "hashing", "placement", "runtime", "proto", "rpc"]),
@@ -33,13 +32,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
     ("node", LIBRARIES),
     ("bench", &["types", "runtime"]),
     ("sim", SIMULATED),
-    ("sim/mutants", &["types", "kv", "catalog", "hashing", "placement", "runtime", "proto", "rpc"]),
-    ("sim/mutants/catalog", &["types", "kv", "hashing", "placement", "runtime"]),
-    ("sim/planted", &["types", "kv", "catalog", "placement", "rpc", "runtime", "metadata"]),
     ("sim/whole", WHOLE),
-    ("sim/mutants/datapath", &["types", "erasure", "hashing", "placement", "catalog", "runtime"]),
-    ("sim/mutants/node", LIBRARIES),
-    ("sim/planted/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),
 ];
 

@@ -1,10 +1,10 @@
 //! Bugs that can be planted in the data path, to see the simulation of whole nodes catch them.
 //!
-//! In the product every one of them is the constant `false`; only the package that runs the mutants compiles this crate with a
-//! switch.
+//! Only builds with debug assertions have the switch, and only tests set it. In release builds every check is
+//! the constant `false`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(mutants), allow(dead_code, reason = "each is planted in the build for mutants"))]
+#[cfg_attr(not(debug_assertions), allow(dead_code, reason = "only debug builds plant them"))]
 #[repr(u8)]
 pub enum Plant {
     /// A write is acknowledged with as many shards as a read needs, and waits for no others.
@@ -15,26 +15,26 @@ pub enum Plant {
     MovedUnseen,
 }
 
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 impl Plant {
     pub const ALL: [Self; 3] = [Self::AckAtK, Self::SharedNames, Self::MovedUnseen];
 }
 
-#[cfg(not(mutants))]
+#[cfg(not(debug_assertions))]
 pub const fn planted(_plant: Plant) -> bool {
     false
 }
 
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
 
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub fn planted(plant: Plant) -> bool {
     PLANTED.load(std::sync::atomic::Ordering::Relaxed) == plant as u8
 }
 
 /// Plants a bug in every node of this process, or none.
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub fn plant(plant: Option<Plant>) {
     PLANTED.store(plant.map_or(0, |plant| plant as u8), std::sync::atomic::Ordering::Relaxed);
 }

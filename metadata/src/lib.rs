@@ -11,5 +11,5 @@ pub(crate) mod space;
 
 pub use client::MetadataClient;
 pub use node::{MetadataConfig, MetadataNode};
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub use raft::clock::stamp_of_a_leader_ahead_by;

@@ -1,5 +1,6 @@
 //! ```text
-//! ashlar-sim run --seed N [--minutes M] [--quiet] [--log] [--hasty]   one seed; the last line is its report
+//! ashlar-sim run --seed N [--minutes M] [--quiet] [--log] [--hasty] [--plant BUG]
+//!     one seed; the last line is its report
 //! ashlar-sim soak --seeds A..B [--minutes M] [--jobs J] [--ledger FILE]
 //! ```
 
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
 #[allow(clippy::print_stderr, reason = "the usage goes there")]
 fn usage() -> ExitCode {
     eprintln!(
-        "ashlar-sim run --seed N [--minutes M] [--quiet] [--log] [--hasty]\n\
+        "ashlar-sim run --seed N [--minutes M] [--quiet] [--log] [--hasty] [--plant BUG]\n\
          ashlar-sim soak --seeds A..B [--minutes M] [--jobs J] [--ledger FILE]"
     );
     ExitCode::from(2)
@@ -50,6 +51,9 @@ fn run_one(args: &Args) -> Option<ExitCode> {
     let seed = args.value("--seed")?;
     if args.has("--log") {
         tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).with_writer(std::io::stderr).init();
+    }
+    if let Some(name) = args.text("--plant") {
+        plant(name)?;
     }
     let minutes: u64 = args.value("--minutes").unwrap_or(MINUTES);
     let mut settings = Settings::of(seed, Duration::from_secs(60 * minutes));
@@ -78,4 +82,25 @@ fn soak(args: &Args) -> Option<ExitCode> {
     }
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));
     Some(if sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Plants the bug of that name, or none for `none`. Returns `None` for an unknown name.
+#[cfg(debug_assertions)]
+#[allow(clippy::print_stderr, reason = "the usage goes there")]
+fn plant(name: &str) -> Option<()> {
+    use ashlar_catalog::planted::{Plant, plant};
+    let bug = Plant::ALL.into_iter().find(|plant| format!("{plant:?}") == name);
+    if bug.is_none() && name != "none" {
+        eprintln!("--plant takes one of {:?}, or none", Plant::ALL);
+        return None;
+    }
+    plant(bug);
+    Some(())
+}
+
+#[cfg(not(debug_assertions))]
+#[allow(clippy::print_stderr, reason = "the usage goes there")]
+fn plant(_name: &str) -> Option<()> {
+    eprintln!("--plant needs a debug build");
+    None
 }

@@ -42,7 +42,7 @@ pub use error::{DriveFailure, FileOperation, OpenError, StoreError};
 pub use format::DriveIdentity;
 pub use layout::FormatOptions;
 pub use offline::{OfflineDrive, SegmentReport, SegmentUse, SuperblockReport, VerifyProgress, VerifyReport};
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub use planted::{Plant, plant};
 pub use reclaim::Reclaimed;
 pub use scrub::{CorruptUnit, ScrubLimits, ScrubPage};

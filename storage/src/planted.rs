@@ -1,13 +1,13 @@
 //! Bugs that can be planted, to see the tests catch them.
 //!
-//! In the product every one of them is the constant `false`; only the package that runs the mutants compiles this
-//! crate with a switch.
+//! Only builds with debug assertions have the switch, and only tests set it. In release builds every check is
+//! the constant `false`.
 
 /// The drive store's rows of the table of mutants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
-    not(mutants),
-    allow(dead_code, unreachable_pub, reason = "each is planted in the build for mutants")
+    not(debug_assertions),
+    allow(dead_code, unreachable_pub, reason = "only debug builds plant them")
 )]
 #[repr(u8)]
 pub enum Plant {
@@ -31,21 +31,21 @@ pub enum Plant {
     LargeBeforeItsData,
 }
 
-#[cfg(not(mutants))]
+#[cfg(not(debug_assertions))]
 pub(crate) const fn planted(_plant: Plant) -> bool {
     false
 }
 
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
 
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub(crate) fn planted(plant: Plant) -> bool {
     PLANTED.load(std::sync::atomic::Ordering::Relaxed) == plant as u8
 }
 
 /// Plants a bug in every drive of this process, or none.
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub fn plant(plant: Option<Plant>) {
     PLANTED.store(plant.map_or(0, |plant| plant as u8), std::sync::atomic::Ordering::Relaxed);
 }

@@ -192,7 +192,7 @@ impl Tenure {
 mod tests;
 
 /// What a leader stamps that is one of three voters and whose wall clock is ahead of the others' by so much.
-#[cfg(mutants)]
+#[cfg(debug_assertions)]
 pub fn stamp_of_a_leader_ahead_by(ahead: Duration) -> (Timestamp, Timestamp) {
     let now = Duration::from_secs(1_000);
     let (right, wrong) = (Timestamp(50_000_000), Timestamp(50_000_000).plus(ahead));

@@ -1,15 +1,17 @@
 //! ```text
-//! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log]                       one seed; the last line is its report
+//! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
 //! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--jobs J] [--ledger FILE]   many, each in a process of its own
 //! ```
 
 use ashlar_sim::world::trace::Echo;
 use ashlar_sim_whole::{Settings, run, soak::soak};
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Times of trouble in a run.
 const ROUNDS: usize = 3;
 const JOBS: usize = 2;
+/// Time to get whole with `--plant`. The slowest cluster without a bug took two thirds of it.
+const PLANTED_WHOLE_WITHIN: Duration = Duration::from_secs(300);
 
 struct Args(Vec<String>);
 
@@ -39,7 +41,7 @@ fn main() -> ExitCode {
     let done = if args.0.first().is_some_and(|first| first == "soak") { many(&args) } else { one(&args) };
     done.unwrap_or_else(|| {
         eprintln!(
-            "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log]\n\
+            "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]\n\
              ashlar-sim-whole soak FIRST LAST [ROUNDS] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
@@ -54,7 +56,12 @@ fn one(args: &Args) -> Option<ExitCode> {
         tracing_subscriber::fmt().with_max_level(level).with_writer(std::io::stderr).init();
     }
     let echo = if args.has("--quiet") { Echo::Quiet } else { Echo::StandardError };
-    let report = run(seed, Settings::of(seed, args.rounds(1)), echo);
+    let mut settings = Settings::of(seed, args.rounds(1));
+    if let Some(name) = args.of("--plant") {
+        plant(name)?;
+        settings.whole_within = PLANTED_WHOLE_WITHIN;
+    }
+    let report = run(seed, settings, echo);
     println!("{}", serde_json::to_string(&report).expect("a report is plain data"));
     Some(if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -68,4 +75,25 @@ fn many(args: &Args) -> Option<ExitCode> {
     let sums = soak(&program, seeds, args.rounds(2), jobs, ledger.as_ref()).ok()?;
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));
     Some(if sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Plants the bug of that name, or none for `none`. Returns `None` for an unknown name.
+#[cfg(debug_assertions)]
+#[allow(clippy::print_stderr, reason = "the usage goes there")]
+fn plant(name: &str) -> Option<()> {
+    use ashlar_datapath::planted::{Plant, plant};
+    let bug = Plant::ALL.into_iter().find(|plant| format!("{plant:?}") == name);
+    if bug.is_none() && name != "none" {
+        eprintln!("--plant takes one of {:?}, or none", Plant::ALL);
+        return None;
+    }
+    plant(bug);
+    Some(())
+}
+
+#[cfg(not(debug_assertions))]
+#[allow(clippy::print_stderr, reason = "the usage goes there")]
+fn plant(_name: &str) -> Option<()> {
+    eprintln!("--plant needs a debug build");
+    None
 }

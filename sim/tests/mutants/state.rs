@@ -14,7 +14,7 @@ mod requests;
 mod upkeep;
 
 use self::{calls::Client, group::Replica};
-use crate::mutants::check::{self, counters, history::Violation};
+use ashlar_sim::check::{self, counters, history::Violation};
 
 /// What is counted for the reader: calls that were judged.
 pub(super) type Judged = Result<u64, String>;

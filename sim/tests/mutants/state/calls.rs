@@ -1,7 +1,7 @@
 //! One client, which calls at random and writes down what it was answered.
 
 use super::group::{GROUP, Group};
-use crate::mutants::check::{
+use ashlar_sim::check::{
     counters::{Counted, VersionRow, recount},
     history::{
         Body, Client as ClientName, Condition, History, ListCall, Listed, ListedVersion, ObjectPage,

@@ -1,7 +1,7 @@
 //! State machines in memory, and the entries they were given.
 
 use super::calls::{BUCKETS, Dice, VERSIONED, name};
-use crate::mutants::check::replicas::Rows;
+use ashlar_sim::check::replicas::Rows;
 use ashlar_catalog::{
     command::{Command, Entry, Outcome, PartitionCommand, Refusal},
     query::{Answer, Query},

@@ -1,17 +1,16 @@
 //! Bugs planted in the metadata plane, each of which an oracle has to catch.
 //!
-//! The metadata plane is compiled a second time for this, with a switch for each bug (`catalog/src/planted.rs`).
+//! Debug builds have a switch for each bug (`catalog/src/planted.rs`). It acts on the whole process, so this is a
+//! program of its own.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "what a bug makes of an answer is not foreseen")]
 
-extern crate ashlar_metadata_mutants as ashlar_metadata;
-
 #[cfg(test)]
 mod mutants {
-    mod check;
     mod log;
     mod nodes;
     mod oracles;
+    mod seeds;
     mod state;
     mod table;
 }

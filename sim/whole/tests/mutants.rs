@@ -17,8 +17,8 @@ const JOBS: usize = 2;
 
 /// What a run of one round says is wrong, as one text.
 fn violations(plant: &str, seed: u64) -> String {
-    let run = Command::new(env!("CARGO_BIN_EXE_ashlar-sim-whole-planted"))
-        .args([plant, &seed.to_string(), "1"])
+    let run = Command::new(env!("CARGO_BIN_EXE_ashlar-sim-whole"))
+        .args([&seed.to_string(), "1", "--quiet", "--plant", plant])
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&run.stdout);

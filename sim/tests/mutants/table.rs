@@ -3,7 +3,7 @@
 use super::oracles::{self, Oracle};
 use ashlar_catalog::{Plant, plant};
 
-/// Need a leader that is cut off while another one is elected, and a machine that is put back: `sim/planted` has both.
+/// Need a leader that is cut off while another one is elected, and a machine that is put back: `seeds.rs` has both.
 const SIMULATED: [Plant; 2] = [Plant::LocalLeaderRead, Plant::OldMetadataUsed];
 
 /// Asks one oracle after the other until one objects.

@@ -27,8 +27,8 @@ const JOBS: usize = 2;
 
 /// What a run says is wrong, as one text.
 fn violations(plant: &str, seed: u64) -> String {
-    let run = Command::new(env!("CARGO_BIN_EXE_ashlar-sim-planted"))
-        .args([plant, &seed.to_string(), MINUTES])
+    let run = Command::new(env!("CARGO_BIN_EXE_ashlar-sim"))
+        .args(["run", "--quiet", "--seed", &seed.to_string(), "--minutes", MINUTES, "--plant", plant])
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&run.stdout);

@@ -37,7 +37,7 @@ const BITS: [u64; 4] = [3, 100, 300, 500];
 pub(crate) type Objection = (Failure, u64);
 
 fn run(name: &str) -> Run {
-    let command = "cargo test -p ashlar-storage-mutants -- --nocapture".to_owned();
+    let command = "cargo test -p ashlar-storage --test mutants -- --nocapture".to_owned();
     Run { name: name.to_owned(), command }
 }
 
