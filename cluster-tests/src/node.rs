@@ -19,7 +19,7 @@ use std::{
 /// Enough for sixteen concurrent uploads, little enough for six nodes on one small machine.
 const MEMORY_LIMIT_MIB: u64 = 512;
 /// Given to each drive directory, so that nodes do not measure one device a dozen times.
-const DRIVE_CAPACITY: &str = "16 GiB";
+const DRIVE_CAPACITY: &str = "2 GiB";
 /// Replaying a log in a build without optimisation, with five other nodes at it.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(30);

@@ -20,20 +20,33 @@ const STORY_WITHIN: Duration = Duration::from_secs(300);
 const SEED_DEFAULT: u64 = 1;
 
 pub struct Story {
+    /// The test program that has the story.
+    program: &'static str,
     name: &'static str,
     seed: u64,
     /// Removed when the story ends well, kept when it fails.
     dir: Option<TempDir>,
 }
 
+/// Declares a test for each `name: module`, where `stories::module::told` is the story.
+#[macro_export]
+macro_rules! stories {
+    ($($name:ident: $module:ident,)*) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $name() {
+            Box::pin($crate::story::tell(module_path!(), stringify!($name), stories::$module::told)).await;
+        }
+    )*};
+}
+
 /// Runs a story when its turn has come. Panics with all that is needed to look into a failure.
-pub async fn tell(name: &'static str, plot: impl AsyncFnOnce(&Story) -> Result<()>) {
+pub async fn tell(program: &'static str, name: &'static str, plot: impl AsyncFnOnce(&Story) -> Result<()>) {
     let _turn = TURN.acquire().await.expect("the semaphore is never closed");
     // Outside of the story's time: the first one of a process waits for the compiler.
     if let Err(error) = binary::ashlar() {
         panic!("{name}: {error:#}");
     }
-    let story = Story::new(name);
+    let story = Story::new(program, name);
     let told = match Box::pin(tokio::time::timeout(STORY_WITHIN, plot(&story))).await {
         Ok(told) => told,
         Err(_) => Err(anyhow!("it did not end within {STORY_WITHIN:?}")),
@@ -51,13 +64,13 @@ pub fn skip(name: &str, reason: &str) {
 }
 
 impl Story {
-    fn new(name: &'static str) -> Self {
+    fn new(program: &'static str, name: &'static str) -> Self {
         let seed = std::env::var("ASHLAR_SEED").map_or(SEED_DEFAULT, |text| {
             text.parse().expect("ASHLAR_SEED is a number without a sign, in decimal")
         });
         let dir =
             tempfile::Builder::new().prefix("ashlar-").tempdir().expect("a temporary directory can be made");
-        Self { name, seed, dir: Some(dir) }
+        Self { program, name, seed, dir: Some(dir) }
     }
 
     pub fn name(&self) -> &'static str {
@@ -82,9 +95,10 @@ impl Drop for Story {
         let Some(dir) = self.dir.take() else { return };
         let dir = dir.keep();
         let mut text = format!(
-            "\nrepeat: ASHLAR_SEED={} cargo test -p ashlar-cluster-tests --test stories -- --exact {}\n\
+            "\nrepeat: ASHLAR_SEED={} cargo test --workspace --test {} -- --exact {}\n\
              directories and logs of its nodes: {}\n",
             self.seed,
+            self.program,
             self.name,
             dir.display()
         );

@@ -1,4 +1,4 @@
-//! Stories of a cluster of real processes. They take turns: one cluster at a time.
+//! Stories of a cluster of real processes that `cargo test` runs. They take turns: one cluster at a time.
 //!
 //! `ASHLAR_SEED=N` chooses another run, `ASHLAR_BIN=PATH` another binary.
 #![allow(
@@ -6,112 +6,32 @@
     reason = "real processes run in real time: there is no simulated clock here"
 )]
 
-use ashlar_cluster_tests::story::tell;
-
 mod stories {
     pub(crate) mod anywhere;
-    pub(crate) mod archived;
-    pub(crate) mod busy;
     pub(crate) mod configuration;
-    pub(crate) mod copied;
     pub(crate) mod dead_nodes;
-    pub(crate) mod destroyed_drive;
     pub(crate) mod dev;
-    pub(crate) mod dev_again;
     pub(crate) mod expired;
     pub(crate) mod flipped_bytes;
-    pub(crate) mod full;
-    pub(crate) mod given_up;
-    pub(crate) mod grown;
-    pub(crate) mod idle_clients;
     pub(crate) mod keys;
-    pub(crate) mod killed_leaders;
-    pub(crate) mod long_read;
-    pub(crate) mod lost_disk;
-    pub(crate) mod lost_majority;
-    pub(crate) mod margins;
-    pub(crate) mod measured;
-    pub(crate) mod memory;
     pub(crate) mod missing_drive;
-    pub(crate) mod moved_since;
-    pub(crate) mod no_space;
-    pub(crate) mod old_metadata;
-    pub(crate) mod one_way;
-    pub(crate) mod other_keys;
-    pub(crate) mod outage;
-    pub(crate) mod package;
-    pub(crate) mod power_cut;
-    pub(crate) mod race;
     pub(crate) mod released;
-    pub(crate) mod renumbered;
-    pub(crate) mod replaced_drive;
-    pub(crate) mod restored;
-    pub(crate) mod service_manager;
     pub(crate) mod settings;
-    pub(crate) mod starting;
-    pub(crate) mod strangers;
-    pub(crate) mod suspended;
-    pub(crate) mod taken_over;
-    pub(crate) mod tls;
     pub(crate) mod total_kill;
     pub(crate) mod tree;
-    pub(crate) mod verified;
 }
 
-macro_rules! stories {
-    ($($name:ident: $module:ident,)*) => {$(
-        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-        async fn $name() {
-            Box::pin(tell(stringify!($name), stories::$module::told)).await;
-        }
-    )*};
-}
-
-stories! {
+ashlar_cluster_tests::stories! {
     a_tree_of_files_comes_back_bit_for_bit: tree,
     two_dead_nodes_do_not_stop_reads_or_writes: dead_nodes,
     flipped_bytes_in_shards_are_read_around: flipped_bytes,
-    killing_each_leader_loses_and_repeats_nothing: killed_leaders,
-    suspended_leaders_wake_to_a_group_that_went_on: suspended,
-    a_leader_cut_off_in_one_direction_is_replaced: one_way,
     everything_acknowledged_survives_killing_all_six: total_kill,
     bad_configuration_and_foreign_drives_are_refused: configuration,
-    strangers_are_refused_and_a_node_that_moved_is_found: strangers,
-    five_hundred_uploads_at_once_stay_within_the_memory_limit: memory,
-    idle_and_slow_clients_shut_nobody_out: idle_clients,
-    a_probe_sees_a_node_start_run_and_stop: starting,
-    eight_large_uploads_at_once_keep_every_shard: busy,
-    a_full_store_is_emptied_and_filled_again: full,
-    a_download_slower_than_the_read_grace_is_whole: long_read,
     dev_survives_a_restart: dev,
-    dev_starts_what_is_there: dev_again,
     rules_delete_what_is_over: expired,
-    cold_objects_move_to_their_drives_and_are_restored: archived,
-    a_backup_finds_what_rules_have_moved_since: moved_since,
     a_store_changes_its_keys: keys,
-    nodes_with_other_keys_are_named: other_keys,
     released_stores_open: released,
-    metadata_from_a_backup_is_not_used: old_metadata,
-    of_two_machines_with_one_identity_the_second_yields: copied,
-    a_moment_without_space_for_metadata_passes: no_space,
-    groups_that_lost_their_majority_go_on_from_one_node: lost_majority,
-    a_cluster_goes_on_from_a_backup_of_its_metadata: restored,
-    a_single_node_goes_on_without_its_system_disk: lost_disk,
-    all_nodes_get_new_addresses_at_once: renumbered,
-    a_new_machine_under_a_dead_ones_address_is_not_the_dead_one: taken_over,
-    a_new_certificate_is_served_without_a_restart: tls,
     a_node_without_one_of_its_drives_reads_and_writes: missing_drive,
-    the_margin_is_told_in_nodes_where_nodes_fail: margins,
-    what_was_left_out_during_an_outage_is_made_good: outage,
-    a_node_that_is_given_up_is_not_missed: given_up,
-    a_cluster_grows_and_shrinks_under_a_writer: grown,
-    a_destroyed_drive_is_replaced_with_one_command: destroyed_drive,
-    a_lost_drive_is_replaced_while_its_node_runs: replaced_drive,
-    a_decaying_drive_is_read_again_and_made_good: verified,
     a_setting_is_changed_while_the_cluster_runs: settings,
-    acknowledged_writes_survive_a_power_cut: power_cut,
     an_operator_is_anywhere: anywhere,
-    a_store_is_measured_and_left_as_it_was: measured,
-    a_service_manager_hears_how_a_node_is: service_manager,
-    a_packed_node_installs_and_keeps_an_object: package,
 }
