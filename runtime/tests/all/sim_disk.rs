@@ -8,11 +8,8 @@ use ashlar_runtime::{
 };
 use std::path::Path;
 
-#[path = "sim_disk/crash.rs"]
 mod crash;
-#[path = "sim_disk/faults.rs"]
 mod faults;
-#[path = "sim_disk/history.rs"]
 mod history;
 
 fn path(name: &str) -> &Path {

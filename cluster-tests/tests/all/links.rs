@@ -101,7 +101,7 @@ fn every_link_and_every_page_that_is_named_is_there() {
             wrong.extend(
                 broken(at, text, root, &texts).into_iter().map(|link| format!("{}: {link}", at.display())),
             );
-        } else if !at.ends_with("cluster-tests/tests/links.rs") {
+        } else if !at.ends_with("cluster-tests/tests/all/links.rs") {
             let gone = named(text).into_iter().filter(|page| !root.join(page).exists());
             wrong.extend(gone.map(|page| format!("{}: {page}", at.display())));
         }

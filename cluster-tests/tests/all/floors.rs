@@ -5,7 +5,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test file: what helpers cannot do fails the test")]
 
-#[path = "floors/imports.rs"]
 mod imports;
 
 use imports::{Import, Sources, imports};

@@ -8,13 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-#[path = "disk_contract/bytes.rs"]
 mod bytes;
-#[path = "disk_contract/direct.rs"]
 mod direct;
-#[path = "disk_contract/names.rs"]
 mod names;
-#[path = "disk_contract/space.rs"]
 mod space;
 
 /// An empty directory of a disk.

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(unreachable_pub, reason = "nothing outside this test binary can reach it anyway")]
 
-#[path = "../../datapath/tests/contract/suite.rs"]
+#[path = "../../../datapath/tests/contract/suite.rs"]
 mod suite;
 
 use ashlar_node::shards::{

@@ -1,6 +1,6 @@
 //! Stories of devices that are full for a moment.
 
-use crate::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, until, versions};
+use crate::groups::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, until, versions};
 use ashlar_kv::{
     Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
 };

@@ -1,6 +1,6 @@
 //! Metadata nodes in one process, each with its own clock and wires that can be cut.
 
-use crate::faults::{CuttableNet, SkewedClock, Wires};
+use crate::reads::faults::{CuttableNet, SkewedClock, Wires};
 use ashlar_catalog::{
     MetadataApi, MetadataError,
     command::{Command, Done, JoinNode, Outcome, PartitionCommand, PutVersion, SystemCommand},

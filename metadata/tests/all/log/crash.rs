@@ -61,7 +61,7 @@ fn whatever_a_crash_leaves_is_what_the_log_once_was() {
         match run(seed) {
             Ok(one) => counts.add(one),
             Err(what) => panic!(
-                "seed {seed}: {what}\n  repeat: {SEED}={seed} cargo test -p ashlar-metadata --test log -- \
+                "seed {seed}: {what}\n  repeat: {SEED}={seed} cargo test -p ashlar-metadata --test all -- \
                  whatever_a_crash --nocapture"
             ),
         }

@@ -1,0 +1,6 @@
+//! Tests of the node through its public interface.
+
+mod certificates;
+mod drive_inspect;
+mod shard_contract;
+mod shards;
