@@ -72,8 +72,11 @@ pub const FEATURE_LEVEL_OWNERS: u32 = 3;
 /// not name the parts' checksums with `InvalidChecksum`; objects may have checksums of the algorithms from SHA-512 on, and locks, and
 /// expire; storage classes have profiles.
 pub const FEATURE_LEVEL_SETTINGS: u32 = 4;
+/// Commands carry what their proposer relied on, and apply checks it. Readers hold their blobs early, so that a store that
+/// is short of space can collect garbage before the read grace ends.
+pub const FEATURE_LEVEL_GUARDS: u32 = 5;
 /// The highest level that this release understands.
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_SETTINGS;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_GUARDS;
 
 impl Command {
     /// From which level of its group on the command is understood by all replicas. A new command is given the level
