@@ -74,6 +74,7 @@ pub(crate) fn to_wire(health: &Health, group: GroupId) -> Option<GroupWork> {
         worst_missing: work.worst_missing.into(),
         repair_chunks: work.repair_chunks,
         garbage_rows: work.garbage_rows,
+        garbage_bytes: None,
         oldest_garbage_ms: work.oldest_garbage.map(|oldest| oldest.0),
         walked: work.walked,
         exact: work.exact,

@@ -123,6 +123,7 @@ fn with_end(work: wire::Work, running: &Running) -> wire::Work {
 
 fn work_to_wire(work: Work) -> wire::Work {
     wire::Work {
+        garbage_bytes: None,
         missing_shards: work.missing_slots,
         crowded_shards: work.crowded_slots,
         garbage_rows: work.garbage_rows,
