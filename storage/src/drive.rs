@@ -18,6 +18,7 @@ use crate::{
         locked,
     },
     tables::{Fill, Segment, Tables, Use},
+    wakeup::Wakeup,
     width,
 };
 use ashlar_runtime::{AlignedBuf, BufPool, Clock, OpenMode, Rng, RngExt};
@@ -77,6 +78,9 @@ pub(crate) struct Drive {
     pub(crate) left: AtomicU64,
     /// Bytes that others than shards take of the capacity.
     pub(crate) kept: AtomicU64,
+    /// How often a new shard was refused for lack of space.
+    pub(crate) refusals: AtomicU64,
+    pub(crate) wakeup: Wakeup,
     /// Set when the store closes: long work ends early.
     pub(crate) stopping: AtomicBool,
     /// One checkpoint is written at a time.
@@ -128,7 +132,9 @@ pub(crate) enum Purpose {
 }
 
 impl Drive {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(mut parts: Parts) -> Self {
+        // No pass has seen what is dead now.
+        parts.tables.released = parts.tables.segments.values().map(Segment::dead).sum();
         let log_bytes = parts.report.replayed_bytes;
         Self {
             opener: parts.opener,
@@ -145,6 +151,8 @@ impl Drive {
             report: parts.report,
             left: AtomicU64::new(u64::MAX),
             kept: AtomicU64::new(0),
+            refusals: AtomicU64::new(0),
+            wakeup: Wakeup::new(),
             stopping: AtomicBool::new(false),
             checkpointing: Mutex::new(()),
             preparing: Mutex::new(()),
@@ -258,12 +266,18 @@ impl Drive {
     }
 
     pub(crate) fn admit_shard(&self) -> Result<(), StoreError> {
-        if self.usage().free == 0 { Err(StoreError::Full) } else { Ok(()) }
+        if self.usage().free == 0 { Err(self.refuse_shard()) } else { Ok(()) }
     }
 
-    /// Whether space is so short that compaction should take what it can get.
+    fn refuse_shard(&self) -> StoreError {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
+        self.wakeup.notice();
+        StoreError::Full
+    }
+
+    /// Whether space is so short that compaction should take what it can get: the reserve or the watermark is near.
     pub(crate) fn is_short(&self) -> bool {
-        self.writable(&self.fill()) < 2 * self.reserve()
+        self.usage().free < self.reserve()
     }
 
     // Segments.
@@ -302,7 +316,7 @@ impl Drive {
             let fill = tables.fill(self.segment_bytes);
             let free = self.affordable(&fill) + fill.spares;
             if purpose == Purpose::NewShards && free < RESERVED_SEGMENTS {
-                return Err(StoreError::Full);
+                return Err(self.refuse_shard());
             }
             Ok(tables.take_spare(kind, epoch).map(|file| (file, epoch)))
         })

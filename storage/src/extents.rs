@@ -67,8 +67,7 @@ fn reserve(tables: &mut Tables, len: u64, segment_bytes: u64) -> Option<(Arc<Seg
     let segment = tables.segments.get_mut(&id)?;
     let end = segment.written + len.next_multiple_of(BLOCK);
     if end > segment_bytes {
-        tables.open_extents = None;
-        tables.set_use(id, Use::Sealed);
+        tables.seal_extents(id);
         return None;
     }
     let extent = Extent { segment: id, epoch: segment.epoch, offset: segment.written, len };

@@ -1,7 +1,7 @@
 //! What a drive does unasked: checkpoints, segments ahead of need, space given back.
 //!
-//! Owns the thread and decides when something is due. The commit thread tells it after each batch, a writer
-//! when it began another segment; it never waits for time to pass.
+//! Owns the thread and decides when something is due. The commit thread wakes it after each batch, a writer when
+//! it began another segment or gave up its pieces; it never waits for time to pass.
 
 use crate::{
     checkpoint,
@@ -10,15 +10,15 @@ use crate::{
     queue::Queue,
     reclaim::{self, Reclaimed},
     sync::{
-        Arc, Condvar, Mutex,
-        atomic::{AtomicU64, Ordering},
-        locked, wait,
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+        locked,
     },
 };
 use ashlar_runtime::{Tasks, WorkerHandle};
 use ashlar_types::limits::GIB;
 
-/// A pass of reclaiming is due when this share of a segment died since the last one.
+/// A pass of reclaiming is due when this share of a segment was released since the last one.
 const DEAD_SHARE: u64 = 4;
 
 /// Log bytes for each byte of the index that is written: 3 % of all writing.
@@ -35,20 +35,13 @@ struct Shared {
     drive: Arc<Drive>,
     queue: Arc<Queue>,
     checkpoint_bytes: u64,
-    /// Dead bytes after the last pass of reclaiming.
-    reclaimed_dead: AtomicU64,
+    /// [`Tables::released`](crate::tables::Tables::released) when the last whole pass of reclaiming began.
+    reclaimed_to: AtomicU64,
+    /// Whether space was short when it began.
+    was_short: AtomicBool,
     /// One job of housekeeping at a time, whoever asks.
     working: Mutex<()>,
-    state: Mutex<State>,
-    changed: Condvar,
     thread: Mutex<Option<WorkerHandle>>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    noticed: bool,
-    stopped: bool,
-    running: bool,
 }
 
 /// What a look of the thread came to.
@@ -67,34 +60,25 @@ impl Housekeeper {
             drive: Arc::clone(drive),
             queue: Arc::clone(queue),
             checkpoint_bytes,
-            reclaimed_dead: AtomicU64::new(0),
+            reclaimed_to: AtomicU64::new(0),
+            was_short: AtomicBool::new(false),
             working: Mutex::new(()),
-            state: Mutex::new(State { noticed: true, ..State::default() }),
-            changed: Condvar::new(),
             thread: Mutex::new(None),
         }))
     }
 
     pub(crate) fn start(&self, tasks: &Tasks) {
-        locked(&self.0.state).running = true;
         let shared = self.clone();
         *locked(&self.0.thread) = Some(tasks.worker("shard-housekeeping", move || shared.run()));
     }
 
     /// Something was committed or a segment begun: there may be work.
     pub(crate) fn notice(&self) {
-        let mut state = locked(&self.0.state);
-        if !state.running {
-            return;
-        }
-        state.noticed = true;
-        drop(state);
-        self.0.changed.notify_one();
+        self.0.drive.wakeup.notice();
     }
 
     pub(crate) fn stop(&self) {
-        locked(&self.0.state).stopped = true;
-        self.0.changed.notify_all();
+        self.0.drive.wakeup.stop();
     }
 
     /// Waits for the thread, after `stop`. Blocks.
@@ -112,30 +96,28 @@ impl Housekeeper {
 
     pub(crate) fn reclaim(&self) -> Result<Reclaimed, StoreError> {
         let _one = locked(&self.0.working);
-        let before = self.0.drive.usage().dead;
-        let reclaimed = reclaim::pass(&self.0.drive, &self.0.queue);
-        // What died during the pass, which it may not have seen, counts for the next.
-        let after = self.0.drive.usage().dead;
-        self.0.reclaimed_dead.store(after.min(before), Ordering::Relaxed);
-        self.0.drive.measure();
+        let drive = &self.0.drive;
+        // What is released during the pass, which it may not see, counts for the next.
+        let (released, short) = (drive.read_tables(|tables| tables.released), drive.is_short());
+        let reclaimed = reclaim::pass(drive, &self.0.queue);
+        if reclaimed.is_ok() {
+            self.0.reclaimed_to.store(released, Ordering::Relaxed);
+            self.0.was_short.store(short, Ordering::Relaxed);
+        }
+        drive.measure();
         reclaimed
     }
 
     fn run(&self) {
         let shared = &self.0;
         let mut progress = Progress::Done;
-        loop {
-            let mut state = locked(&shared.state);
-            while !state.noticed && !state.stopped && progress == Progress::Done {
-                state = wait(&shared.changed, &shared.state, state);
-            }
-            if state.stopped {
-                return;
-            }
-            state.noticed = false;
-            drop(state);
+        while shared.drive.wakeup.wait() {
             match self.look(std::mem::replace(&mut progress, Progress::Done)) {
-                Ok(made) => progress = made,
+                Ok(Progress::Done) => {}
+                Ok(Progress::GaveBack) => {
+                    progress = Progress::GaveBack;
+                    self.notice();
+                }
                 Err(error) => match error {
                     // Said by the drive already.
                     StoreError::Failed(_) | StoreError::Closed => return,
@@ -176,16 +158,17 @@ impl Housekeeper {
         self.0.checkpoint_bytes.max(spread)
     }
 
+    /// The dead bytes do not tell: they include the pieces of shards that are being written, so they do not change when
+    /// a writer gives up.
     fn reclaim_is_due(&self) -> bool {
         let drive = &self.0.drive;
-        let dead = drive.usage().dead;
-        let before = self.0.reclaimed_dead.load(Ordering::Relaxed);
-        let step = if drive.is_short() { 1 } else { drive.segment_bytes / DEAD_SHARE };
-        // Dead bytes fall when space comes back; then what is left counts from there.
-        if dead < before {
-            self.0.reclaimed_dead.store(dead, Ordering::Relaxed);
-            return false;
+        let reclaimed_to = self.0.reclaimed_to.load(Ordering::Relaxed);
+        let released = drive.read_tables(|tables| tables.released).wrapping_sub(reclaimed_to);
+        if !drive.is_short() {
+            self.0.was_short.store(false, Ordering::Relaxed);
+            return released >= drive.segment_bytes / DEAD_SHARE;
         }
-        dead - before >= step
+        // A drive that has become short takes what earlier passes did not think worth it.
+        released > 0 || (!self.0.was_short.load(Ordering::Relaxed) && drive.usage().dead > 0)
     }
 }

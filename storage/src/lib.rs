@@ -33,6 +33,7 @@ mod segment_file;
 mod store;
 mod sync;
 mod tables;
+mod wakeup;
 mod width;
 mod workers;
 mod writer;

@@ -37,12 +37,10 @@ pub(crate) struct Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let segment = self.extent.segment;
-        self.drive.change_tables(|tables: &mut Tables| {
-            if let Some(segment) = tables.segments.get_mut(&segment) {
-                segment.pending = segment.pending.saturating_sub(1);
-            }
-        });
+        // No batch follows a write that was given up.
+        if self.drive.change_tables(|tables: &mut Tables| tables.end_claim(self.extent.segment)) {
+            self.drive.wakeup.notice();
+        }
     }
 }
 

@@ -239,16 +239,31 @@ impl DriveStore {
     /// Says how many bytes the device has left for new shards, which its capacity does not know if others use it too.
     pub fn set_left(&self, bytes: u64) {
         self.0.drive.left.store(bytes, Ordering::Relaxed);
+        self.notice_if_short();
     }
 
     /// Says how many bytes of the capacity something else than shards takes on purpose.
     pub fn set_kept(&self, bytes: u64) {
         self.0.drive.kept.store(bytes, Ordering::Relaxed);
+        self.notice_if_short();
+    }
+
+    /// A drive that is reported as full gets no writes that would wake its housekeeping.
+    fn notice_if_short(&self) {
+        if self.0.drive.is_short() {
+            self.0.housekeeper.notice();
+        }
     }
 
     /// It is full only because others have taken its device: see `set_left`.
     pub fn is_crowded_out(&self) -> bool {
         self.0.drive.is_crowded_out()
+    }
+
+    /// How often a new shard was refused for lack of space since the drive was opened. A failed write gives its
+    /// space back at once, so `usage` may never have shown a full drive.
+    pub fn refusals(&self) -> u64 {
+        self.0.drive.refusals.load(Ordering::Relaxed)
     }
 
     pub fn usage(&self) -> DriveUsage {

@@ -72,6 +72,8 @@ pub(crate) struct Tables {
     pub(crate) applied: LogPosition,
     pub(crate) next_segment: SegmentId,
     pub(crate) open_extents: Option<SegmentId>,
+    /// Grows, and wraps, by the bytes that a pass of reclaiming may find newly dead. Some count twice.
+    pub(crate) released: u64,
     live: u64,
     totals: Totals,
 }
@@ -106,6 +108,7 @@ impl Tables {
             applied,
             next_segment: SegmentId(1),
             open_extents: None,
+            released: 0,
             live: 0,
             totals: Totals::default(),
         }
@@ -132,7 +135,7 @@ impl Tables {
         }
         self.weigh(&entry, u64::saturating_add);
         if let Some(former) = self.shards.insert(shard, entry) {
-            self.weigh(&former, u64::saturating_sub);
+            self.release_entry(&former);
         }
     }
 
@@ -141,18 +144,24 @@ impl Tables {
         if self.shards.get(&shard).is_some_and(|present| present.record < record)
             && let Some(former) = self.shards.remove(&shard)
         {
-            self.weigh(&former, u64::saturating_sub);
+            self.release_entry(&former);
         }
     }
 
     /// Marks a shard whose bytes are gone: it is listed as damaged, read as corrupt, and no longer weighs.
     pub(crate) fn mark_lost(&mut self, shard: ShardId) {
         let Some(mut entry) = self.shards.remove(&shard) else { return };
-        self.weigh(&entry, u64::saturating_sub);
+        self.release_entry(&entry);
         entry.damaged = true;
         entry.extents = Box::default();
         self.weigh(&entry, u64::saturating_add);
         self.shards.insert(shard, entry);
+    }
+
+    fn release_entry(&mut self, entry: &Entry) {
+        let before = self.live;
+        self.weigh(entry, u64::saturating_sub);
+        self.released = self.released.wrapping_add(before - self.live);
     }
 
     fn weigh(&mut self, entry: &Entry, change: fn(u64, u64) -> u64) {
@@ -226,6 +235,29 @@ impl Tables {
         self.recount();
     }
 
+    /// A piece in the segment has got its record, or never will. Returns whether that released anything.
+    pub(crate) fn end_claim(&mut self, id: SegmentId) -> bool {
+        let Some(segment) = self.segments.get_mut(&id) else { return false };
+        segment.pending = segment.pending.saturating_sub(1);
+        self.release_segment(id)
+    }
+
+    /// Seals the open extent segment, which has no room for the next piece.
+    pub(crate) fn seal_extents(&mut self, id: SegmentId) {
+        self.open_extents = None;
+        self.set_use(id, Use::Sealed);
+        self.release_segment(id);
+    }
+
+    /// Counts the dead bytes of a segment as released if reclaiming may work on it now. Returns whether there were any.
+    fn release_segment(&mut self, id: SegmentId) -> bool {
+        let is_ready =
+            |segment: &&Segment| segment.pending == 0 && (segment.using == Use::Sealed || segment.live == 0);
+        let dead = self.segments.get(&id).filter(is_ready).map_or(0, Segment::dead);
+        self.released = self.released.wrapping_add(dead);
+        dead > 0
+    }
+
     /// Seals the open extent segment if something was written to it and all of that is dead: emptied, it is
     /// as good as new.
     pub(crate) fn seal_dead_extents(&mut self) {
@@ -244,6 +276,7 @@ impl Tables {
             segment.end_record = end_record;
         }
         self.recount();
+        self.release_segment(id);
     }
 
     /// Counts again, after segments came, went or changed their use or size.
