@@ -1,18 +1,22 @@
 //! `key_file`: the keys with which the store encrypts objects, a line each in Base64, after a name if clients choose it by one. The
 //! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase, which a person or Vault keeps.
 
+mod fingerprints;
 mod keeper;
 mod of_nodes;
+mod report;
 mod sealed;
 mod vault;
 
+pub(crate) use fingerprints::{Fingerprint, Fingerprints};
 pub(crate) use keeper::{Keeper, Secret};
 pub(crate) use of_nodes::{KeysOfNodes, NodeKeys};
+pub(crate) use report::KeyReport;
 pub(crate) use vault::{TransitKey, Vault};
 
 use crate::{cluster::identity::write_durably, config::VaultConfig, text_file};
 use ashlar_datapath::{Keyring, StoreKey};
-use ashlar_runtime::{Disk, OpenMode, Rng};
+use ashlar_runtime::{Disk, OpenMode, Rng, RngExt, rng::RealRng};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sealed::SealError;
 use std::{
@@ -114,6 +118,8 @@ impl Opened {
         let Some(Secret { passphrase, receipt }) = &self.secret else { return write(disk, path, &self.text) };
         let mut text = sealed::seal(rng, passphrase, &self.text)
             .map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })?;
+        text += &Fingerprints::of(&Keyring::new(&parse(path, &self.text)?)).to_comment();
+        text.push('\n');
         text.extend(receipt.iter().flat_map(|line| [line, "\n"]));
         write(disk, path, &text)
     }
@@ -139,10 +145,29 @@ pub(crate) async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Optio
 pub(crate) fn read(path: &Path) -> Result<Keyring, KeyFileError> {
     let path = &located(path)?;
     let text = text_of(path)?;
-    if sealed::is_sealed(&text) { Ok(Keyring::locked()) } else { Ok(Keyring::new(some_keys(path, &text)?)) }
+    let keyring = Keyring::locked();
+    if !sealed::is_sealed(&text) {
+        keyring.unlock_from(&some_keys(path, &text)?, path.clone(), digest(&text), RealRng.u64());
+    }
+    Ok(keyring)
 }
 
-pub(crate) fn read_sealed(path: &Path, passphrase: &str) -> Result<Vec<StoreKey>, KeyFileError> {
+/// Gives a locked keyring the keys of its file.
+pub(crate) fn unlock(keyring: &Keyring, path: &Path, passphrase: &str) -> Result<(), KeyFileError> {
+    let path = located(path)?;
+    let text = text_of(&path)?;
+    let digest = digest(&text);
+    let keys = some_keys(&path, &decrypted(&path, text, passphrase)?)?;
+    keyring.unlock_from(&keys, path, digest, RealRng.u64());
+    Ok(())
+}
+
+fn digest(text: &str) -> [u8; 32] {
+    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    *digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+fn read_sealed(path: &Path, passphrase: &str) -> Result<Vec<StoreKey>, KeyFileError> {
     let path = &located(path)?;
     some_keys(path, &decrypted(path, text_of(path)?, passphrase)?)
 }
@@ -250,7 +275,7 @@ pub(crate) async fn copy(
     let to = std::path::absolute(to).map_err(not_written)?;
     write(disk, &to, &text_of(from)?)?;
     let keys = read_sealed(&to, &secret.map(|secret| secret.passphrase).unwrap_or_default())?;
-    Keyring::new(keys).mark().ok_or(KeyFileError::Empty { path: to })
+    Keyring::new(&keys).mark().ok_or(KeyFileError::Empty { path: to })
 }
 
 fn some_keys(path: &Path, text: &str) -> Result<Vec<StoreKey>, KeyFileError> {
@@ -284,7 +309,7 @@ fn is_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ashlar_runtime::{RealDisk, rng::RealRng};
+    use ashlar_runtime::RealDisk;
 
     /// Says one passphrase, or none.
     struct Says(Option<&'static str>);

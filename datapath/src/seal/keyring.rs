@@ -3,18 +3,22 @@
 use ashlar_types::{NamedKey, ObjectError, Sealer};
 use ring::hmac;
 use std::{
+    borrow::Borrow,
+    collections::BTreeSet,
     fmt,
+    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
+use zeroize::{Zeroize, Zeroizing};
 
 /// Of those with the same name, or without one, the first encrypts, and all decrypt.
 #[derive(Clone)]
 pub struct Keyring {
     /// Empty while they are locked.
-    keys: Arc<OnceLock<Box<[Kept]>>>,
+    keys: Arc<OnceLock<Unlocked>>,
     /// Whether any object was seen that needs one of them.
     is_needed: Arc<AtomicBool>,
     lacks_a_key: Arc<AtomicBool>,
@@ -26,21 +30,50 @@ pub struct StoreKey {
     pub key: [u8; 32],
 }
 
+impl StoreKey {
+    /// Identifies the key without revealing it.
+    pub fn mark(&self) -> [u8; 8] {
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.key), b"ashlar key name");
+        *tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+    }
+}
+
+impl Drop for StoreKey {
+    fn drop(&mut self) {
+        self.key.zeroize();
+    }
+}
+
+/// Where keys were read from, so that a node can tell later whether the file has changed.
+pub struct KeySource {
+    pub file: PathBuf,
+    /// Of the file's text.
+    pub digest: [u8; 32],
+    /// Different each time that the file is read.
+    pub load_id: u64,
+}
+
+struct Unlocked {
+    keys: Vec<Kept>,
+    source: Option<KeySource>,
+}
+
 struct Kept {
     /// Made of the key, so that no two have the same.
     mark: [u8; 8],
     name: Option<String>,
-    key: [u8; 32],
+    /// Boxed, so that moves leave no copies behind.
+    key: Box<Zeroizing<[u8; 32]>>,
 }
 
 impl Default for Keyring {
     fn default() -> Self {
-        Self::new([])
+        Self::new(std::iter::empty::<StoreKey>())
     }
 }
 
 impl Keyring {
-    pub fn new(keys: impl IntoIterator<Item = StoreKey>) -> Self {
+    pub fn new(keys: impl IntoIterator<Item: Borrow<StoreKey>>) -> Self {
         let keyring = Self::locked();
         keyring.unlock(keys);
         keyring
@@ -56,16 +89,33 @@ impl Keyring {
     }
 
     /// Of keys that are there already nothing changes.
-    pub fn unlock(&self, keys: impl IntoIterator<Item = StoreKey>) {
-        let marked = keys.into_iter().map(|StoreKey { name, key }| {
-            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), b"ashlar key name");
-            Kept { mark: *tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"), name, key }
-        });
-        let _known = self.keys.set(marked.collect());
+    pub fn unlock(&self, keys: impl IntoIterator<Item: Borrow<StoreKey>>) {
+        let _known = self.keys.set(Unlocked { keys: kept(keys), source: None });
+    }
+
+    /// As [`Self::unlock`], with the fields of a [`KeySource`].
+    pub fn unlock_from(&self, keys: &[StoreKey], file: PathBuf, digest: [u8; 32], load_id: u64) {
+        let source = Some(KeySource { file, digest, load_id });
+        let _known = self.keys.set(Unlocked { keys: kept(keys), source });
+    }
+
+    pub fn source(&self) -> Option<&KeySource> {
+        self.keys.get()?.source.as_ref()
     }
 
     fn kept(&self) -> &[Kept] {
-        self.keys.get().map_or(&[], |keys| keys)
+        self.keys.get().map_or(&[], |unlocked| &unlocked.keys)
+    }
+
+    /// [`StoreKey::mark`] of each key.
+    pub fn marks(&self) -> impl Iterator<Item = [u8; 8]> {
+        self.kept().iter().map(|known| known.mark)
+    }
+
+    /// The same of the first key of each name.
+    pub fn encrypting_marks(&self) -> impl Iterator<Item = [u8; 8]> {
+        let mut names = BTreeSet::new();
+        self.kept().iter().filter(move |known| names.insert(known.name.clone())).map(|known| known.mark)
     }
 
     fn found(&self, missing: ObjectError, is_it: impl Fn(&Kept) -> bool) -> Result<&Kept, ObjectError> {
@@ -90,7 +140,7 @@ impl Keyring {
 
     /// By which these keys are known without being told. `None`: there are none.
     pub fn mark(&self) -> Option<String> {
-        let marks: Vec<u8> = self.kept().iter().flat_map(|known| known.mark).collect();
+        let marks: Vec<u8> = self.marks().flatten().collect();
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"ashlar keys"), &marks);
         let shown = tag.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         (!marks.is_empty()).then_some(shown)
@@ -98,13 +148,33 @@ impl Keyring {
 
     /// Whether it is a key of the store that encrypts no new objects any more.
     pub fn is_old(&self, sealer: &Sealer) -> bool {
-        let (key, name) = match sealer {
+        let (key, first) = match sealer {
             Sealer::Customer { .. } => return false,
-            Sealer::Store { key } => (key, None),
-            Sealer::Named { key, chosen } => (key, Some(bare(&chosen.id))),
+            Sealer::Store { key } => (key, self.unnamed()),
+            Sealer::Named { key, chosen } => (key, self.named(chosen)),
         };
-        let first = self.kept().iter().find(|known| known.name.as_deref() == name);
-        first.is_none_or(|first| first.mark != *key)
+        first.ok().is_none_or(|first| first.mark != *key)
+    }
+
+    /// Whether it is a key of the store that is not among these, or whose name is not. What it has encrypted cannot be
+    /// rewrapped. Locked keys are not erased.
+    pub fn is_erased(&self, sealer: &Sealer) -> bool {
+        let (key, first) = match sealer {
+            Sealer::Customer { .. } => return false,
+            Sealer::Store { key } => (key, self.unnamed()),
+            Sealer::Named { key, chosen } => (key, self.named(chosen)),
+        };
+        !self.is_locked() && (first.is_err() || self.marks().all(|mark| mark != *key))
+    }
+
+    fn unnamed(&self) -> Result<&Kept, ObjectError> {
+        self.found(ObjectError::NoStoreKey, |known| known.name.is_none())
+    }
+
+    fn named(&self, chosen: &NamedKey) -> Result<&Kept, ObjectError> {
+        let named =
+            |name: &str| self.found(ObjectError::NoNamedKey, |known| known.name.as_deref() == Some(name));
+        named(&chosen.id).or_else(|_| named(bare(&chosen.id)))
     }
 
     fn used(&self, key: &Kept) -> Sealer {
@@ -114,17 +184,15 @@ impl Keyring {
 
     /// That for new versions.
     pub(super) fn current(&self) -> Result<(&[u8; 32], Sealer), ObjectError> {
-        let found = self.found(ObjectError::NoStoreKey, |known| known.name.is_none())?;
-        Ok((&found.key, self.used(found)))
+        let found = self.unnamed()?;
+        Ok((&**found.key, self.used(found)))
     }
 
     /// That for new versions of clients who chose it.
     pub(super) fn chosen(&self, chosen: &NamedKey) -> Result<(&[u8; 32], Sealer), ObjectError> {
-        let named =
-            |name: &str| self.found(ObjectError::NoNamedKey, |known| known.name.as_deref() == Some(name));
-        let found = named(&chosen.id).or_else(|_| named(bare(&chosen.id)))?;
+        let found = self.named(chosen)?;
         self.used(found);
-        Ok((&found.key, Sealer::Named { key: found.mark, chosen: chosen.clone() }))
+        Ok((&**found.key, Sealer::Named { key: found.mark, chosen: chosen.clone() }))
     }
 
     pub(super) fn marked(&self, mark: [u8; 8]) -> Result<&[u8; 32], ObjectError> {
@@ -134,8 +202,17 @@ impl Keyring {
             self.lacks_a_key.store(true, Ordering::Relaxed);
             tracing::error!("an object is encrypted with a key that this node does not have: see `key_file`");
         }
-        found.map(|found| &found.key)
+        found.map(|found| &**found.key)
     }
+}
+
+fn kept(keys: impl IntoIterator<Item: Borrow<StoreKey>>) -> Vec<Kept> {
+    let copy = |from: &StoreKey| {
+        let mut key = Box::new(Zeroizing::new([0; 32]));
+        key.copy_from_slice(&from.key);
+        Kept { mark: from.mark(), name: from.name.clone(), key }
+    };
+    keys.into_iter().map(|key| copy(key.borrow())).collect()
 }
 
 /// The name in an ARN or an alias, as tools write them: `arn:aws:kms:us-east-1:111122223333:key/NAME`.

@@ -7,7 +7,7 @@ use crate::{
         drives::{DriveReport, Drives},
         health::Health,
     },
-    store_keys::NodeKeys,
+    store_keys::{KeyReport, NodeKeys},
     tls::Renewal,
     work,
 };
@@ -62,6 +62,7 @@ impl NodeServiceTrait for NodeService {
             failed: group.condition == Condition::Failed,
         });
         let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));
+        let report = if request.get_ref().report_keys { KeyReport::of(&self.keyring) } else { None };
         Ok(Response::new(PingReply {
             node: self.node.0,
             map_epoch: self.map.borrow().epoch.0,
@@ -77,6 +78,7 @@ impl NodeServiceTrait for NodeService {
             keys_are_locked: keys.are_locked,
             keys_mark: keys.mark,
             lacks_a_key: keys.lack_one,
+            keys: report.map(Into::into),
         }))
     }
 }

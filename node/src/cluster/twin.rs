@@ -41,7 +41,12 @@ impl Start {
             return false;
         }
         let mut client = NodeServiceClient::new(peers.service(Target::node(node, address), Class::Small));
-        let question = PingRequest { node: node.0, start: self.number, address: self.address.clone() };
+        let question = PingRequest {
+            node: node.0,
+            start: self.number,
+            address: self.address.clone(),
+            report_keys: false,
+        };
         let ping = client.ping(ashlar_rpc::request(question, ANSWER_LIMIT));
         match env.clock.timeout(ANSWER_LIMIT, ping).await {
             Ok(Ok(reply)) => {

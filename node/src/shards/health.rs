@@ -163,12 +163,7 @@ impl Health {
             seen.feature_levels.insert(node, reply.feature_level);
             seen.policies_are_checked |= reply.policies_are_checked;
             seen.builds.insert(node, reply.build.clone());
-            let keys = NodeKeys {
-                are_locked: reply.keys_are_locked,
-                mark: reply.keys_mark.clone(),
-                lack_one: reply.lacks_a_key,
-            };
-            seen.keys.insert(node, keys);
+            seen.keys.insert(node, NodeKeys::from(reply));
         });
         self.set_short(node, reply.metadata_is_short);
         self.set_share(node, reply.background_share);

@@ -2,6 +2,7 @@
 
 use crate::verdict::Warning;
 use ashlar_datapath::Keyring;
+use ashlar_proto::node::PingReply;
 use ashlar_types::NodeId;
 use std::collections::BTreeMap;
 
@@ -19,6 +20,12 @@ impl NodeKeys {
         // The lock first: keys that are unlocked in between must not look like no keys.
         let are_locked = keyring.is_locked();
         Self { are_locked, mark: keyring.mark().unwrap_or_default(), lack_one: keyring.lacks_a_key() }
+    }
+}
+
+impl From<&PingReply> for NodeKeys {
+    fn from(reply: &PingReply) -> Self {
+        Self { are_locked: reply.keys_are_locked, mark: reply.keys_mark.clone(), lack_one: reply.lacks_a_key }
     }
 }
 
