@@ -553,14 +553,14 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::RewrapKeysRequest>,
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = request.into_inner();
-        let name = bucket(&name)?;
-        let running = self.running()?;
-        // Another node would go on encrypting with the key that the operator is about to erase.
-        if let Some(different) = keys::of_nodes(running).different() {
-            return Err(Status::failed_precondition(different.to_string()));
-        }
-        let page = keys::rewrap(running, &name, after).await;
-        page.map(Response::new).map_err(|error| refused(&name, &error))
+        keys::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
+    }
+
+    async fn key_use(
+        &self,
+        request: Request<wire::KeyUseRequest>,
+    ) -> Result<Response<wire::KeyUseReply>, Status> {
+        keys::key_use(self.running()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn lifecycle_plan(

@@ -27,6 +27,7 @@ pub const METHODS: &[&str] = &[
     "StoreKeysCopied",
     "UnlockKeys",
     "RewrapKeys",
+    "KeyUse",
     "Groups",
     "Settings",
     "SetSetting",

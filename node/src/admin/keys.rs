@@ -1,17 +1,20 @@
 //! Keys of the store: whether they are locked, whether there is a copy of them elsewhere, and objects that still need an old one.
 
-use super::position;
+mod rewrap;
+mod survey;
+mod usage;
+
+pub(crate) use rewrap::rewrap;
+pub(crate) use usage::key_use;
+
 use crate::{
     cluster::forming::FormError,
     config::VaultConfig,
-    housekeeping::raise_level,
     running::Running,
     store_keys::{self, KeyFileError, KeysOfNodes, NodeKeys},
     verdict::Warning,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -26,8 +29,6 @@ const USE_INTERVAL: Duration = Duration::from_secs(1);
 /// Of one call, so that its caller can say how far it is.
 const CALL: Duration = Duration::from_secs(1);
 const UPLOADS_PAGE: u32 = 1000;
-/// Commands that share a flush of the log.
-const REWRAPS_AT_ONCE: usize = 32;
 /// Between two tries: after a power cut Vault may come up, or be unsealed, long after the nodes.
 const VAULT_PAUSE: Duration = Duration::from_secs(3);
 
@@ -51,10 +52,10 @@ pub(crate) async fn unlock(running: &Running, passphrase: String) -> Result<(), 
     let (sender, opened) = oneshot::channel();
     // It takes the time and the memory that make guessing expensive.
     let _runs_on = running.env.tasks.worker("key-unlock", move || {
-        let _nobody_waits = sender.send(store_keys::read_sealed(&path, &passphrase));
+        let _nobody_waits = sender.send(store_keys::unlock(&keyring, &path, &passphrase));
     });
-    if let Ok(keys) = opened.await {
-        keyring.unlock(keys?);
+    if let Ok(unlocked) = opened.await {
+        unlocked?;
         tracing::info!("the store's keys are unlocked");
     }
     Ok(())
@@ -133,55 +134,4 @@ pub(crate) fn warning(running: &Running) -> Option<Warning> {
             .into(),
         to_do: "run `ashlar key backup FILE`, and keep the file apart from these machines".into(),
     })
-}
-
-/// Rewraps for about a second from a [`position`] on.
-pub(crate) async fn rewrap(
-    running: &Running,
-    name: &BucketName,
-    mut after: String,
-) -> Result<wire::RewrapKeysReply, ObjectError> {
-    let info = Arc::new(running.buckets.get(name).await?);
-    // The group follows the map a moment later by itself.
-    raise_level(running, info.group).await?;
-    let began = running.env.clock.monotonic();
-    let mut reply = wire::RewrapKeysReply::default();
-    // Uploads first: one that is completed during the walk may become a version behind it.
-    if after.is_empty() {
-        reply.uploads = uploads_with_old_keys(running, &info).await?;
-    }
-    loop {
-        let page = running.store.list_versions(&info, position::page_at(&after)).await?;
-        let info = &info;
-        let rewraps = stream::iter(page.entries).map(|entry| async move {
-            match entry {
-                ListEntry::Object(version) => running.store.rewrap(info, &version).await,
-                ListEntry::CommonPrefix(_) => Ok(false),
-            }
-        });
-        let mut rewraps = rewraps.buffer_unordered(REWRAPS_AT_ONCE);
-        while let Some(was_old) = rewraps.try_next().await? {
-            reply.looked_at += 1;
-            reply.rewrapped += u64::from(was_old);
-        }
-        let Some((key, version)) = page.next else { return Ok(reply) };
-        after = position::behind(&key, version);
-        if running.env.clock.monotonic() >= began + CALL {
-            reply.next = after;
-            return Ok(reply);
-        }
-    }
-}
-
-async fn uploads_with_old_keys(running: &Running, info: &BucketInfo) -> Result<u64, ObjectError> {
-    let (mut uploads, mut count) = (UploadQuery { max_entries: UPLOADS_PAGE, ..UploadQuery::default() }, 0);
-    loop {
-        let page = running.store.list_uploads(info, uploads.clone()).await?;
-        for upload in &page.uploads {
-            let seal = upload.metadata.seal.as_ref();
-            count += u64::from(seal.is_some_and(|seal| running.store.keyring().is_old(&seal.by)));
-        }
-        let Some((key_after, upload_after)) = page.next else { return Ok(count) };
-        uploads = UploadQuery { key_after, upload_after, ..uploads };
-    }
 }
