@@ -4,6 +4,7 @@
 //! Owns the document and the answer to "when will this object expire". Nothing is deleted here.
 
 mod calendar;
+mod check;
 pub mod expiry;
 mod json;
 
@@ -14,7 +15,7 @@ use crate::{
     http_date,
     xml::{Element, XmlWriter},
 };
-use ashlar_types::{ObjectKey, StorageClass, Timestamp, VersionInfo};
+use ashlar_types::{ObjectKey, Timestamp, VersionInfo};
 use calendar::Calendar;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -65,7 +66,8 @@ struct Expiration {
     delete_marker: Option<bool>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The order means something only between two of the same kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum When {
     Days(u32),
     /// Midnight, UTC.
@@ -180,7 +182,7 @@ impl Lifecycle {
             ));
         }
         let read = Self::read_as(root, parts)?;
-        read.rules.iter().try_for_each(Rule::check_new)?;
+        read.rules.iter().try_for_each(check::new_rule)?;
         Ok(read)
     }
 
@@ -354,26 +356,6 @@ fn parts_of(element: &Element, form: FilterForm) -> S3Result<Filter> {
 }
 
 impl Rule {
-    /// What S3 refuses, and earlier builds took.
-    fn check_new(&self) -> S3Result<()> {
-        let expires_markers = self.expiration.is_some_and(|expiration| expiration.delete_marker.is_some());
-        for (is_there, name) in [
-            (expires_markers, "ExpiredObjectDeleteMarker"),
-            (self.abort_uploads_after_days.is_some(), "AbortIncompleteMultipartUpload"),
-        ] {
-            if is_there && !self.filter.tags.is_empty() {
-                return Err(S3Error::new(ErrorCode::InvalidRequest)
-                    .message(format!("{name} cannot be specified with Tags.")));
-            }
-        }
-        let of_latest = self.transitions.iter().map(|to| &to.class);
-        let mut classes = of_latest.chain(self.noncurrent_transitions.iter().map(|to| &to.class));
-        if classes.any(|class| StorageClass::parse(class).is_none()) {
-            return Err(ErrorCode::MalformedXML.into());
-        }
-        Ok(())
-    }
-
     fn write(&self, xml: &mut XmlWriter) {
         xml.open("Rule").element("ID", &self.id);
         self.filter.write(xml);

@@ -303,7 +303,7 @@ async fn documents_of_known_clients_are_taken() {
             "/bucket?lifecycle",
             "<LifecycleConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Rule><ID>x</ID><Filter><And>\
              <Prefix>p</Prefix><Tag><Key>a</Key><Value>b</Value></Tag><Tag><Key>c</Key><Value>d</Value></Tag></And>\
-             </Filter><Status>Enabled</Status><Expiration><Days>1</Days></Expiration><Transition><Days>1</Days>\
+             </Filter><Status>Enabled</Status><Expiration><Days>2</Days></Expiration><Transition><Days>1</Days>\
              <StorageClass>GLACIER</StorageClass></Transition></Rule><Rule><Filter /><Status>Enabled</Status>\
              <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>\
              </LifecycleConfiguration>",

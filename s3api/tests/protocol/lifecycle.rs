@@ -1,6 +1,7 @@
 //! Lifecycle rules, as far as requests see them.
 
 use crate::{client::Client, multipart};
+use ashlar_s3api::expiry::ExpiryRules;
 
 fn rules(rule: &str) -> String {
     format!(
@@ -44,4 +45,102 @@ async fn rules_that_s3_refuses_are_refused() {
         assert_eq!(refused, (400, code.into()), "{rule}");
     }
     assert_eq!(client.get("/bucket?lifecycle").refused().await, (404, "NoSuchLifecycleConfiguration".into()));
+}
+
+/// `when`: days, or a date.
+fn at(when: &str) -> String {
+    if when.contains('-') { format!("<Date>{when}T00:00:00Z</Date>") } else { format!("<Days>{when}</Days>") }
+}
+
+fn expire(when: &str) -> String {
+    format!("<Expiration>{}</Expiration>", at(when))
+}
+
+fn transit(when: &str, class: &str) -> String {
+    format!("<Transition>{}<StorageClass>{class}</StorageClass></Transition>", at(when))
+}
+
+/// The same actions for noncurrent versions.
+fn noncurrent(actions: &str) -> String {
+    actions
+        .replace("Days>", "NoncurrentDays>")
+        .replace("Expiration>", "NoncurrentVersionExpiration>")
+        .replace("Transition>", "NoncurrentVersionTransition>")
+}
+
+fn keeping(versions: u32) -> String {
+    let newer = format!("</Days><NewerNoncurrentVersions>{versions}</NewerNoncurrentVersions>");
+    noncurrent(&expire("1").replace("</Days>", &newer))
+}
+
+fn between(above: u64, below: u64) -> String {
+    format!(
+        "<Filter><And><ObjectSizeGreaterThan>{above}</ObjectSizeGreaterThan>\
+         <ObjectSizeLessThan>{below}</ObjectSizeLessThan></And></Filter>"
+    )
+}
+
+/// Rules with the code of their refusal.
+fn contradictions() -> Vec<(String, &'static str)> {
+    let by_days = [
+        (expire("1") + &transit("2", "GLACIER"), "InvalidArgument"),
+        (expire("2") + &transit("2", "GLACIER"), "InvalidArgument"),
+        (expire("5") + &transit("9", "GLACIER") + &transit("1", "STANDARD_IA"), "InvalidArgument"),
+        (transit("1", "GLACIER") + &transit("2", "STANDARD_IA"), "InvalidArgument"),
+        (transit("1", "STANDARD_IA") + &transit("1", "GLACIER"), "InvalidArgument"),
+        (transit("1", "GLACIER") + &transit("2", "GLACIER"), "InvalidRequest"),
+        (transit("1", "ARCHIVE") + &transit("2", "GLACIER"), "InvalidRequest"),
+        (transit("1", "STANDARD"), "MalformedXML"),
+    ];
+    let others = [
+        (expire("2030-01-01") + &transit("2030-01-02", "GLACIER"), "InvalidArgument"),
+        (transit("2030-01-02", "STANDARD_IA") + &transit("2030-01-01", "GLACIER"), "InvalidArgument"),
+        (expire("2030-01-01") + &transit("1", "GLACIER"), "InvalidRequest"),
+        (transit("1", "STANDARD_IA") + &transit("2030-01-01", "GLACIER"), "InvalidRequest"),
+        (keeping(101), "InvalidArgument"),
+    ];
+    let of_noncurrent = by_days.clone().map(|(actions, code)| (noncurrent(&actions), code));
+    let for_all = by_days.into_iter().chain(of_noncurrent).chain(others);
+    let abort = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation>\
+                 </AbortIncompleteMultipartUpload>";
+    let marker = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>";
+    let by_size = [
+        between(100, 10) + &expire("1"),
+        between(10, 10) + &expire("1"),
+        format!("<Filter><ObjectSizeLessThan>0</ObjectSizeLessThan></Filter>{}", expire("1")),
+        between(1, 9) + abort,
+        between(1, 9) + marker,
+    ];
+    let for_all = for_all.map(|(actions, code)| (format!("<Filter/>{actions}"), code));
+    for_all.chain(by_size.map(|rule| (rule, "InvalidRequest"))).collect()
+}
+
+#[tokio::test]
+async fn a_rule_that_contradicts_itself_is_refused() {
+    let client = Client::with_bucket().await;
+    for (rule, code) in contradictions() {
+        let reply = client.put("/bucket?lifecycle").body(rules(&rule)).send().await;
+        assert_eq!((reply.status.as_u16(), reply.code()), (400, code.into()), "{rule}");
+        assert!(reply.xml().child_text("Message").unwrap().contains("a rule"), "{}", reply.text());
+        assert!(ExpiryRules::of_client(&rules(&rule)).is_err(), "`lifecycle plan` refuses it too: {rule}");
+    }
+    assert_eq!(client.get("/bucket?lifecycle").refused().await.0, 404);
+    let in_order = expire("3") + &transit("2", "GLACIER") + &transit("0", "STANDARD_IA");
+    for actions in [
+        noncurrent(&in_order),
+        in_order,
+        expire("2030-01-02") + &transit("2030-01-01", "GLACIER") + &noncurrent(&expire("1")),
+        expire("1") + &noncurrent(&transit("9", "GLACIER")),
+        keeping(100),
+    ] {
+        client.put("/bucket?lifecycle").body(rules(&(between(1, 9) + &actions))).ok().await;
+    }
+}
+
+#[test]
+fn stored_rules_load_even_if_they_contradict_themselves() {
+    for (rule, _) in contradictions() {
+        let stored = ExpiryRules::of(&ExpiryRules::begun(&rules(&rule)));
+        assert!(stored.is_some_and(|rules| rules.are_in_force()), "{rule}");
+    }
 }
