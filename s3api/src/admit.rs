@@ -23,8 +23,9 @@ use crate::{
     target::{Query, Resource},
 };
 use ashlar_types::{
-    BucketName, CustomerKey, ObjectError, ObjectKey, ReadCondition, VersionId, VersionInfo, Versioning,
-    service::{BucketInfo, GetObject, PolicyDocument, Selection},
+    BucketName, CustomerKey, ObjectError, ObjectKey, ReadCondition, UploadId, UploadInfo, VersionId,
+    VersionInfo, Versioning,
+    service::{BucketInfo, GetObject, ListParts, PolicyDocument, Selection},
 };
 use http::HeaderMap;
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -251,6 +252,25 @@ impl Shared {
             key_of_bytes: Default::default(),
         };
         self.backend.get_object(head).await.map(|found| found.info)
+    }
+
+    /// An upload as it was created. `None`: it is completed or aborted, or never existed.
+    pub(crate) async fn begun(
+        &self,
+        bucket: &Arc<BucketInfo>,
+        key: &ObjectKey,
+        upload: UploadId,
+    ) -> S3Result<Option<UploadInfo>> {
+        let (bucket, key) = (Arc::clone(bucket), key.clone());
+        match self
+            .backend
+            .list_parts(ListParts { bucket, key, upload, part_number_after: 0, max_parts: 1 })
+            .await
+        {
+            Ok(page) => Ok(Some(page.upload)),
+            Err(ObjectError::NoSuchUpload) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The user's policies, each parsed once for every change of it.

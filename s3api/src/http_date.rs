@@ -6,7 +6,7 @@
 use ashlar_types::Timestamp;
 use std::{ops::Range, time::Duration};
 use time::{
-    OffsetDateTime, PrimitiveDateTime,
+    Month, OffsetDateTime, PrimitiveDateTime,
     format_description::{BorrowedFormatItem, well_known::Rfc2822, well_known::Rfc3339},
     macros::{datetime, format_description},
 };
@@ -98,6 +98,16 @@ pub fn parse_amz(text: &str) -> Option<Timestamp> {
         return None;
     }
     PrimitiveDateTime::parse(text, AMZ_DATE).ok().map(|date| timestamp(date.assume_utc()))
+}
+
+/// The same day and time so many years later. 29 February becomes 1 March in a year that has none.
+pub(crate) fn years_after(time: Timestamp, years: u64) -> Timestamp {
+    let start = date(time);
+    let year = start.year().saturating_add(i32::try_from(years).unwrap_or(i32::MAX));
+    let later = start
+        .replace_year(year)
+        .or_else(|_| start.replace_day(1)?.replace_month(Month::March)?.replace_year(year));
+    timestamp(later.unwrap_or(LATEST))
 }
 
 fn rfc_850(text: &str) -> Option<Timestamp> {

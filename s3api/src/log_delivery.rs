@@ -76,7 +76,7 @@ impl S3Service {
             ObjectKey::parse(key).map_err(|_| Undelivered::Refused("the prefix makes keys too long"))?;
         let by_default =
             if shared.backend.encrypts_by_default() { SealWith::Store } else { SealWith::Nothing };
-        let period = to.settings.object_lock().and_then(|lock| lock.period());
+        let period = to.settings.object_lock().and_then(|lock| lock.period(shared.env.clock.wall()));
         let put = PutObject {
             key,
             metadata: ObjectMetadata {

@@ -1,6 +1,6 @@
 //! CompleteMultipartUpload.
 
-use super::{page, written};
+use super::{object_lock, page, written};
 use crate::{
     answer::Answer,
     call::{Call, Digest},
@@ -24,6 +24,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         check_key(&call, upload).await?;
         add_checksums(&call, upload, &mut parts).await;
     }
+    let counts_years = call.place().settings.object_lock().is_some_and(|lock| lock.counts_years());
+    let begun = if counts_years { call.shared.begun(call.bucket(), call.key(), upload).await? } else { None };
     let complete = CompleteUpload {
         bucket: call.bucket().clone(),
         key: call.key().clone(),
@@ -41,6 +43,9 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     let done =
         call.shared.backend.complete_upload(complete).await.map_err(|error| call.about_upload(error))?;
+    if let Some(period) = begun.and_then(|begun| begun.metadata.lock.period) {
+        object_lock::complete_years(&call, period, &done).await?;
+    }
 
     // An object without a chosen checksum has one all the same, as in S3.
     let stored = written::stored(&call, &done).await;

@@ -12,8 +12,8 @@ use crate::{
     xml::{Element, XmlWriter},
 };
 use ashlar_types::{
-    Lock, LockMode, Retention, Versioning,
-    service::{ChangeObject, ObjectChange, Selection},
+    Bypass, Lock, LockMode, ObjectError, Retention, RetentionPeriod, Versioning,
+    service::{ChangeObject, ObjectChange, Selection, Written},
 };
 use http::StatusCode;
 
@@ -21,9 +21,31 @@ use http::StatusCode;
 pub(crate) fn of_new_object(call: &Call<'_>) -> S3Result<Lock> {
     let said = lock::of_object(&call.headers)?;
     match call.place().settings.object_lock() {
-        Some(bucket) if said.retention.is_none() => Ok(Lock { period: bucket.period(), ..said }),
+        Some(bucket) if said.retention.is_none() => {
+            Ok(Lock { period: bucket.period(call.shared.env.clock.wall()), ..said })
+        }
         None if !said.is_unset() => Err(not_locked()),
         Some(_) | None => Ok(said),
+    }
+}
+
+/// Extends the default retention of a completed upload, if `period` has come to lack a leap day since the upload began.
+pub(super) async fn complete_years(call: &Call<'_>, period: RetentionPeriod, done: &Written) -> S3Result<()> {
+    let of_bucket = call.place().settings.object_lock();
+    let Some(retention) = of_bucket.and_then(|lock| lock.corrected(period, done.last_modified)) else {
+        return Ok(());
+    };
+    let change = ChangeObject {
+        bucket: call.bucket().clone(),
+        key: call.key().clone(),
+        version: done.version_id,
+        seen: None,
+        change: ObjectChange::Retention { retention: Some(retention), bypass: Bypass::Nothing },
+    };
+    match call.shared.backend.change_object(change).await {
+        // Somebody has set a longer one meanwhile.
+        Ok(_) | Err(ObjectError::Locked) => Ok(()),
+        Err(error) => Err(call.about_key(error)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::{
     client::{Ask, Client, Reply, Signer::Other},
+    multipart,
     rights::statement,
 };
 
@@ -86,6 +87,35 @@ async fn a_bucket_keeps_new_versions_for_its_days() {
         .await;
     let shown = client.head("/bucket/copy").ok().await;
     assert_eq!(shown.header("x-amz-object-lock-retain-until-date"), UNTIL, "its own, not the source's");
+}
+
+#[tokio::test]
+async fn a_bucket_keeps_new_versions_for_calendar_years() {
+    let client = locked().await;
+    let rule = "<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>5</Years></DefaultRetention></Rule>";
+    let document = format!(
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"
+    );
+    client.put("/bucket?object-lock").body(document).ok().await;
+    let until = async || {
+        let shown = client.head("/bucket/key").ok().await;
+        shown.header("x-amz-object-lock-retain-until-date")[..10].to_owned()
+    };
+    client.put_object("/bucket/key", "x").await;
+    assert_eq!(until().await, "2031-09-21");
+
+    // Five years from the second completion contain two leap days, and only one from the upload's beginning.
+    for (days_open, expected) in [(0, "2031-09-21"), (200, "2032-04-09")] {
+        let upload = multipart::create(&client, "key").await;
+        let etag = multipart::part(&client, "key", &upload, 1, "x").await;
+        client.backend.skip_days(days_open);
+        client
+            .post(format!("/bucket/key?uploadId={upload}"))
+            .body(multipart::document(&[(1, &etag)]))
+            .ok()
+            .await;
+        assert_eq!(until().await, expected);
+    }
 }
 
 #[tokio::test]

@@ -152,6 +152,11 @@ impl Memory {
         format!("{:?}", self.state().buckets)
     }
 
+    /// Later writes are dated so much later.
+    pub(crate) fn skip_days(&self, days: u64) {
+        self.state().sequence += days * 86_400;
+    }
+
     pub(crate) fn bucket_count(&self) -> usize {
         self.state().buckets.len()
     }
