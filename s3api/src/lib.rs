@@ -35,6 +35,7 @@ mod people;
 pub mod policy;
 pub mod policy_check;
 mod post_form;
+mod redact;
 pub mod response_body;
 mod routed;
 pub mod server;

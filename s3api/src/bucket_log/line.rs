@@ -1,4 +1,4 @@
-//! A request as a line of a bucket's log.
+//! A request as a line of a bucket's log. Of its headers only those named here are logged; URLs go through `redact`.
 
 use super::LogRecord;
 use crate::{
@@ -8,17 +8,16 @@ use crate::{
     connection::Connection,
     headers::text,
     http_date::format_log,
+    redact,
     table::{Operation, Selector},
     target::{Query, Resource},
 };
 use ashlar_types::{BucketId, BucketName, Timestamp};
-use http::{HeaderMap, Method, Uri, Version, header};
+use http::{HeaderMap, Method, Uri, Version, header, uri::PathAndQuery};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::{net::IpAddr, time::Duration};
 
 const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
-/// Parameters that are as good as a key until they expire.
-const SECRET: [&str; 4] = ["X-Amz-Signature", "X-Amz-Security-Token", "Signature", "AWSAccessKeyId"];
 const TEXT_LEN_MAX: usize = 4 << 10;
 
 /// A request to such a bucket, once it is known who sent it.
@@ -84,7 +83,7 @@ impl Logged {
             operation: asked.operation,
             key: asked.resource.key().map(ToString::to_string),
             version_id: asked.query.get("versionId").map(str::to_owned),
-            referer: header("referer"),
+            referer: header("referer").map(|url| redact::url(&url)),
             user_agent: header("user-agent"),
             host: header("host"),
             signature: is_signed.then_some(if is_version_2 { "SigV2" } else { "SigV4" }),
@@ -114,7 +113,7 @@ impl Logged {
             word(self.requester.as_deref()),
             name(method, self.operation),
             word(self.key.as_deref()),
-            quoted(Some(&format!("{method} {} {version:?}", without_secrets(uri)))),
+            quoted(Some(&format!("{method} {} {version:?}", target(uri)))),
             error.unwrap_or("-"),
             number(*sent_bytes),
             size.map_or_else(|| "-".to_owned(), |size| size.to_string()),
@@ -144,15 +143,8 @@ fn printable(text: &str) -> String {
     cut(text).chars().map(shown).collect()
 }
 
-fn without_secrets(uri: &Uri) -> String {
-    let Some(query) = uri.query() else { return uri.path().to_owned() };
-    let kept = query.split('&').map(|parameter| match parameter.split_once('=') {
-        Some((name, _)) if SECRET.iter().any(|secret| secret.eq_ignore_ascii_case(name)) => {
-            format!("{name}=XXX")
-        }
-        _ => parameter.to_owned(),
-    });
-    format!("{}?{}", uri.path(), kept.collect::<Vec<_>>().join("&"))
+fn target(uri: &Uri) -> String {
+    redact::url(uri.path_and_query().map_or("/", PathAndQuery::as_str))
 }
 
 /// As S3 calls the operation there.

@@ -5,6 +5,7 @@ use crate::{
     documents,
     error::{S3Error, S3Result},
     headers::tagging::Tagged,
+    redact,
     settings::tagging,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -50,7 +51,7 @@ fn of_fields(fields: &Fields) -> S3Result<HeaderMap> {
         if !(HEADERS.contains(&name) || name.starts_with("x-amz-")) || OF_THE_SIGNATURE.contains(&name) {
             continue;
         }
-        let refuse = |why: &str| S3Error::invalid_argument(field, text, why);
+        let refuse = |why: &str| S3Error::invalid_argument(field, redact::value(field, text), why);
         if REFUSED.contains(&name) || name.starts_with("x-amz-copy-source") {
             return Err(refuse("The field has no meaning in a form."));
         }

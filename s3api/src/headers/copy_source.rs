@@ -3,6 +3,7 @@
 use super::{condition, text};
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
+    redact,
     target::{decode, parse_key},
 };
 use ashlar_types::{
@@ -43,7 +44,8 @@ pub(crate) fn parse_spaced(headers: &HeaderMap, now: Timestamp) -> S3Result<Opti
 /// `plus`: what a `+` in the path stands for.
 fn read(headers: &HeaderMap, plus: &str, now: Timestamp) -> S3Result<NamedSource> {
     let header = text(headers, "x-amz-copy-source")?.unwrap_or_default();
-    let invalid = |message: &str| S3Error::invalid_argument("x-amz-copy-source", header, message);
+    let invalid =
+        |message: &str| S3Error::invalid_argument("x-amz-copy-source", redact::url(header), message);
     // The query is cut off before decoding: an encoded `?` belongs to the key.
     let (path, query) = header.split_once('?').unwrap_or((header, ""));
     let path =

@@ -7,6 +7,7 @@
 
 use crate::{
     error::{S3Error, S3Result},
+    redact,
     target::Query,
 };
 use ashlar_types::ChecksumAlgorithm;
@@ -52,8 +53,9 @@ fn add(headers: &mut HeaderMap, query: &Query, is_meant: impl Fn(&str) -> bool) 
         if !is_meant(&name) || OF_THE_SIGNATURE.contains(&name.as_str()) {
             continue;
         }
+        let shown = redact::value(parameter, text);
         let invalid =
-            || S3Error::invalid_argument(parameter, text, "The parameter does not stand for a header.");
+            || S3Error::invalid_argument(parameter, shown, "The parameter does not stand for a header.");
         let name = HeaderName::try_from(name).map_err(|_| invalid())?;
         let value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| invalid())?;
         match headers.get(&name) {
@@ -64,7 +66,7 @@ fn add(headers: &mut HeaderMap, query: &Query, is_meant: impl Fn(&str) -> bool) 
             Some(_) => {
                 return Err(S3Error::invalid_argument(
                     parameter,
-                    text,
+                    shown,
                     "The parameter and the header of the same name differ.",
                 ));
             }

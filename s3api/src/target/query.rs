@@ -2,7 +2,7 @@
 
 use super::decode;
 use crate::error::{ErrorCode, S3Error, S3Result};
-use crate::table::is_known_parameter;
+use crate::{redact, table::is_known_parameter};
 
 /// As many as a request may have headers. Each is compared with those before it.
 const PARAMETERS_MAX: usize = 512;
@@ -25,6 +25,7 @@ impl Query {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(value)?);
             if is_known_parameter(&name) && parameters.iter().any(|(known, _)| *known == name) {
+                let value = redact::value(&name, &value);
                 return Err(S3Error::invalid_argument(name, value, "The parameter is there more than once."));
             }
             parameters.push((name, value));

@@ -1,13 +1,19 @@
 //! Access logs of buckets: wanted by their owners, allowed by the policy of the target, delivered as S3 does.
 
-use crate::client::{Client, Signer};
+use crate::{
+    client::{Client, Signer, signer},
+    memory::START,
+};
 use ashlar_s3api::{
     S3Config,
     bucket_log::{BucketLog, LogRecord},
     log_delivery::{Delivery, Undelivered},
 };
 use ashlar_types::{BucketId, BucketName, Timestamp};
-use std::sync::Arc;
+use bytes::Bytes;
+use http::Request;
+use http_body_util::Full;
+use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc::Receiver;
 
 const ENABLED: &str = "<BucketLoggingStatus><LoggingEnabled><TargetBucket>logs</TargetBucket>\
@@ -111,4 +117,37 @@ async fn a_new_bucket_of_the_same_name_gets_no_lines_of_the_old_one() {
     client.put("/bucket?logging").body(ENABLED).ok().await;
     let delivered = client.service.deliver(delivery("bucket", records.try_recv().unwrap().id)).await;
     assert!(matches!(delivered, Err(Undelivered::Unwanted)), "{delivered:?}");
+}
+
+#[tokio::test]
+async fn secrets_in_urls_reach_neither_the_log_nor_an_error() {
+    const KEY: &str = "x-amz-server-side-encryption-customer-key";
+    let (client, mut records) = client().await;
+    client.put("/logs?policy").body(policy(SERVICE, "bucket")).ok().await;
+    client.put("/bucket?logging").body(ENABLED).ok().await;
+    let query = format!("versionId=null&{KEY}=canary&x-amz-meta-note=canary&token=canary");
+    let mut request = Request::get(format!("/bucket/key?{query}"))
+        .header("host", "s3.test")
+        .header("referer", format!("https://ann:canary@example.com/page?{query}#canary"))
+        .body(Full::new(Bytes::new()))
+        .unwrap();
+    signer(Signer::Main).unwrap().presign(&mut request, START, Duration::from_secs(60)).unwrap();
+    client.send(request).await;
+    let line = records.try_recv().unwrap().line;
+    assert!(!line.contains("canary"), "{line}");
+    for kept in [
+        &format!("/bucket/key?versionId=null&{KEY}=XXX&"),
+        "X-Amz-Signature=XXX",
+        "https://example.com/page?",
+    ] {
+        assert!(line.contains(kept), "{kept} in {line}");
+    }
+
+    for ask in [
+        client.get(format!("/bucket/key?{KEY}=canary&{KEY}=canary")),
+        client.put("/bucket/key").header("x-amz-copy-source", format!("/bucket/source?{KEY}=canary")),
+    ] {
+        let reply = ask.send().await;
+        assert!(reply.status.is_client_error() && !reply.text().contains("canary"), "{reply:?}");
+    }
 }
