@@ -19,7 +19,7 @@ mod cases;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use context::RequestTags;
+pub(crate) use context::{KeyId, RequestTags};
 pub(crate) use sender::Sender;
 
 use crate::{
@@ -88,6 +88,7 @@ pub(crate) struct Request<'a> {
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: &'a Query,
     pub(crate) tags: RequestTags<'a>,
+    pub(crate) key_id: KeyId<'a>,
     pub(crate) client: Option<IpAddr>,
     pub(crate) security: Security,
     pub(crate) now: Timestamp,

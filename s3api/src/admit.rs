@@ -3,11 +3,12 @@
 //! What a decision hangs on is looked up here; `access` decides. A request that may not know whether a key exists gets
 //! the same refusal either way.
 
+mod inherited_key;
 mod initiator;
 mod source;
 
 use crate::{
-    access::{Bucket, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
+    access::{Bucket, KeyId, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
     action::{AclRight, Action},
     auth::{Identity, PayloadMode},
     bucket_log::{self, Logged},
@@ -90,6 +91,7 @@ impl Shared {
             version: query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
+            key_id: KeyId::OfRequest,
             headers: &headers,
             query: &query,
             tags: if matches!(
@@ -105,6 +107,12 @@ impl Shared {
             now: self.env.clock.wall(),
             writers_overwrite: self.config.conformance,
         };
+        let inherited = if inherited_key::is_needed(&request) {
+            Box::pin(self.inherited_metadata(&request)).await?
+        } else {
+            None
+        };
+        let request = Request { key_id: inherited_key::of(inherited.as_deref()), ..request };
         let mut permit = self.permit(operation, &request, resource.bucket()).await;
         if permit.is_err() && self.is_initiator(&request).await? {
             let request = Request { is_initiator: true, ..request };

@@ -1,7 +1,7 @@
 //! An authenticated, routed and authorised request, as an operation sees it.
 
 use crate::{
-    access::{Bucket, Permit, Request, RequestTags, Right},
+    access::{Bucket, KeyId, Permit, Request, RequestTags, Right},
     auth::{Identity, PayloadMode},
     body,
     connection::Connection,
@@ -93,6 +93,7 @@ impl Call<'_> {
             version: self.query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
+            key_id: KeyId::OfRequest,
             headers: &self.headers,
             query: &self.query,
             tags,

@@ -175,6 +175,11 @@ impl Policy {
         })
     }
 
+    /// Whether a condition depends on the key that an object is encrypted with.
+    pub(crate) fn asks_for_key_id(&self) -> bool {
+        self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::is_about_key_id)
+    }
+
     /// The ids of all users that it names, each once.
     pub fn users(&self) -> BTreeSet<&str> {
         let principals = self.statements.iter().filter_map(|statement| statement.principals.as_ref());

@@ -101,6 +101,7 @@ fn allowed(case: &Case) -> Result<bool, String> {
         version: query.get("versionId"),
         key_is_free: false,
         is_initiator: false,
+        key_id: super::KeyId::OfRequest,
         headers: &headers,
         query: &query,
         tags: request_tags.as_deref().map_or(RequestTags::InHeaders, RequestTags::Are),

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     action::Action,
     condition_key::{ConditionKey, Named, reads_header},
-    headers::{lock, text},
+    headers::{encryption, lock, text},
     http_date,
     policy::{Context, Values},
     table::Operation,
@@ -25,6 +25,15 @@ pub(crate) enum RequestTags<'a> {
     /// In a body that was not read yet. So are the words of a lock that is being changed.
     InBody,
     Are(&'a [(String, String)]),
+}
+
+/// Where the named key comes from that a request's bytes are encrypted with.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum KeyId<'a> {
+    /// Its headers, or else its bucket.
+    OfRequest,
+    /// The upload or the object that it adds to, which may have none.
+    Inherited(Option<&'a str>),
 }
 
 pub(super) struct RequestContext<'a> {
@@ -97,6 +106,7 @@ impl RequestContext<'_> {
                 let days = until.map(|until| until.0.saturating_sub(now.0) / DAY_MILLIS);
                 days.map_or(Values::Absent, |days| one(days.to_string()))
             }
+            ConditionKey::Header(name) if *name == encryption::KEY_ID => self.key_id(),
             ConditionKey::Header(name) if reads_header(request.operation, name) => header(name),
             ConditionKey::Header(_) => Values::Absent,
             // Answered above.
@@ -116,6 +126,19 @@ impl RequestContext<'_> {
             | ConditionKey::SignatureAge
             | ConditionKey::SignatureVersion
             | ConditionKey::TlsVersion => Values::Absent,
+        }
+    }
+
+    /// The key that is used, not only one that is named: leaving the header out must not get around a Deny.
+    fn key_id(&self) -> Values<'_> {
+        let request = self.request;
+        match request.key_id {
+            KeyId::Inherited(id) => optional(id),
+            KeyId::OfRequest if reads_header(request.operation, encryption::KEY_ID) => {
+                let of_bucket = request.bucket.and_then(|bucket| bucket.settings.encryption());
+                encryption::effective_key(request.headers, of_bucket).map_or(Values::Absent, one)
+            }
+            KeyId::OfRequest => Values::Absent,
         }
     }
 

@@ -70,6 +70,7 @@ impl World {
             version: None,
             key_is_free: false,
             is_initiator: false,
+            key_id: super::KeyId::OfRequest,
             headers: &self.headers,
             query: &self.query,
             tags: RequestTags::InHeaders,

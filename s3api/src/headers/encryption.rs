@@ -33,7 +33,7 @@ pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
 const ALGORITHM: &str = "AES256";
 /// The method of keys that are chosen by name.
 pub(crate) const NAMED: &str = "aws:kms";
-const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 /// The name of the key that a client gets who names none.
@@ -137,6 +137,39 @@ pub(crate) fn method(headers: &HeaderMap, of_bucket: Option<&SealWith>) -> S3Res
     };
     let context = text(headers, CONTEXT)?.map(context).transpose()?;
     Ok(Some(SealWith::Named(NamedKey { id: id.to_owned(), context, bucket_key })))
+}
+
+/// The id of the named key that a new object would be encrypted with, be it the request's, the bucket's or the default one.
+pub(crate) fn effective_key(headers: &HeaderMap, of_bucket: Option<&SealWith>) -> Option<String> {
+    let with = match method(headers, of_bucket) {
+        Ok(None) if has(headers, OF_OBJECT.algorithm) => None,
+        Ok(chosen) => chosen.or_else(|| of_bucket.cloned()),
+        // The request is refused later, if policies allow it.
+        Err(_) => return text(headers, KEY_ID).ok().flatten().map(str::to_owned),
+    };
+    match with? {
+        SealWith::Named(key) => Some(key.id),
+        SealWith::Nothing | SealWith::Customer(_) | SealWith::Store => None,
+    }
+}
+
+/// The name that all spellings of a key share.
+///
+/// A key's own name may look like an alias or an ARN, and can be wrapped in another. So prefixes are removed until none
+/// is left: whichever key the store finds for an id has the same name by this function.
+pub(crate) fn key_name(mut id: &str) -> &str {
+    loop {
+        let bare = bare(id);
+        if bare.len() == id.len() {
+            return id;
+        }
+        id = bare;
+    }
+}
+
+fn bare(id: &str) -> &str {
+    let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
+    resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
 }
 
 /// The same JSON for the same texts, whatever their order was.

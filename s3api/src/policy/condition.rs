@@ -9,6 +9,9 @@ use crate::http_date;
 use ashlar_types::Timestamp;
 use std::{cmp::Ordering, net::IpAddr};
 
+/// The condition key whose values have several spellings.
+const KEY_ID: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
+
 /// One condition key under one operator.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Condition {
@@ -36,6 +39,7 @@ enum Quantifier {
 #[derive(Clone, Debug, PartialEq)]
 enum Test {
     Text { pattern: Pattern, case: Case },
+    KeyId { pattern: Pattern, case: Case },
     Number { order: Order, number: f64 },
     Date { order: Order, date: Timestamp },
     Truth(bool),
@@ -94,6 +98,11 @@ impl Condition {
             test(kind, &value, variables)
                 .ok_or_else(|| format!("Invalid value for {operator} of {key}: {value}"))
         });
+        let is_key_id = key.eq_ignore_ascii_case(KEY_ID);
+        let tests = tests.map(|test| match test {
+            Ok(Test::Text { pattern, case }) if is_key_id => Ok(Test::KeyId { pattern, case }),
+            other => other,
+        });
         let tests = tests.collect::<Result<_, _>>()?;
         Ok(Self {
             name: key.to_owned(),
@@ -126,6 +135,10 @@ impl Condition {
         }
     }
 
+    pub(super) fn is_about_key_id(&self) -> bool {
+        self.key == KEY_ID
+    }
+
     fn holds_without_values(&self) -> bool {
         if let [Test::Absent(absent), ..] = self.tests.as_slice() {
             return *absent;
@@ -144,7 +157,11 @@ impl Condition {
             Test::Text { pattern, .. } => !pattern.has_wildcards(),
             // Half of the Internet is not a few.
             Test::Network { prefix_len, .. } => *prefix_len >= 8,
-            Test::Number { .. } | Test::Date { .. } | Test::Truth(_) | Test::Absent(_) => false,
+            Test::KeyId { .. }
+            | Test::Number { .. }
+            | Test::Date { .. }
+            | Test::Truth(_)
+            | Test::Absent(_) => false,
         };
         KEYS_THAT_NAME_FEW.contains(&self.key.as_str())
             && !self.negated
@@ -248,6 +265,7 @@ impl Test {
     fn fits(&self, value: &str, context: &dyn Context) -> Known {
         match self {
             Self::Text { pattern, case } => return pattern.matches(value, *case, context),
+            Self::KeyId { pattern, case } => return pattern.matches_key(value, *case, context),
             Self::Number { order, number } => {
                 order.fits(value.parse::<f64>().ok().and_then(|value| value.partial_cmp(number)))
             }

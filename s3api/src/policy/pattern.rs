@@ -1,5 +1,7 @@
 //! Texts with wildcards: `*` stands for any characters, `?` for one, `${key}` for a value of the request.
 
+mod key_id;
+
 use super::{Context, Known, Values};
 use crate::admin_action;
 
@@ -89,6 +91,16 @@ impl Pattern {
 
     /// A variable without a value matches nothing; one whose value was not read yet may match anything.
     pub(super) fn matches(&self, text: &str, case: Case, context: &dyn Context) -> Known {
+        self.filled(context, |pieces| wildcard(pieces, text, case))
+    }
+
+    /// Whether it matches the key with this id, however the two spell it.
+    pub(super) fn matches_key(&self, id: &str, case: Case, context: &dyn Context) -> Known {
+        self.filled(context, |pieces| key_id::matches(pieces, id, case))
+    }
+
+    /// Tests the pieces, with the values of the request in place of variables.
+    fn filled(&self, context: &dyn Context, test: impl FnOnce(&[Piece]) -> bool) -> Known {
         let mut pieces = Vec::with_capacity(self.pieces.len());
         for piece in &self.pieces {
             match piece {
@@ -105,11 +117,7 @@ impl Pattern {
                 Piece::One(_) | Piece::AnyOne | Piece::AnyRun => pieces.push(piece.clone()),
             }
         }
-        let same = |a: char, b: char| match case {
-            Case::Counts => a == b,
-            Case::Ignored => a.to_lowercase().eq(b.to_lowercase()),
-        };
-        wildcard(&pieces, &text.chars().collect::<Vec<_>>(), same).into()
+        test(&pieces).into()
     }
 }
 
@@ -131,7 +139,12 @@ fn variable(name: &str) -> Option<Piece> {
 }
 
 /// Goes back to the last `*` only, which is enough: time is bounded by the product of both lengths.
-fn wildcard(pieces: &[Piece], text: &[char], same: impl Fn(char, char) -> bool) -> bool {
+fn wildcard(pieces: &[Piece], text: &str, case: Case) -> bool {
+    let text: Vec<char> = text.chars().collect();
+    let same = |a: char, b: char| match case {
+        Case::Counts => a == b,
+        Case::Ignored => a.to_lowercase().eq(b.to_lowercase()),
+    };
     let (mut piece, mut at) = (0, 0);
     let mut retry: Option<(usize, usize)> = None;
     while at < text.len() {

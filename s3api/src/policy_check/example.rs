@@ -2,7 +2,7 @@
 
 use super::before::Before;
 use crate::{
-    access::{Bucket, Decision, Request, RequestTags, Right},
+    access::{Bucket, Decision, KeyId, Request, RequestTags, Right},
     action::Action,
     auth::{ANONYMOUS_USER_ID, AuthMode, Identity},
     condition_key::{ConditionKey, reads_header},
@@ -328,6 +328,7 @@ impl Example {
             version: query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
+            key_id: KeyId::OfRequest,
             headers: &headers,
             query: &query,
             tags: if self.row.operation == Operation::PutObjectTagging {

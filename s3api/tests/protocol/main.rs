@@ -21,6 +21,7 @@ mod forms;
 mod health;
 mod http2;
 mod inputs;
+mod key_policies;
 mod lifecycle;
 mod listing;
 mod locks;
