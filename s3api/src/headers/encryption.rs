@@ -139,6 +139,31 @@ pub(crate) fn method(headers: &HeaderMap, of_bucket: Option<&SealWith>) -> S3Res
     Ok(Some(SealWith::Named(NamedKey { id: id.to_owned(), context, bucket_key })))
 }
 
+/// Whether a header is about encryption with keys of the store.
+pub(crate) fn is_about_store_keys(name: &str) -> bool {
+    name.strip_prefix(METHOD).is_some_and(|rest| !rest.starts_with("-customer-"))
+}
+
+/// Refuses headers that describe another encryption than an upload has: the client would rely on what it did not get.
+/// What they leave out is not compared.
+pub(crate) fn check_repeated(headers: &HeaderMap, upload: Option<&Sealer>) -> S3Result<()> {
+    let of_store = match (method(headers, None)?, upload) {
+        (None, _) | (Some(SealWith::Store), Some(Sealer::Store { .. })) => true,
+        (Some(SealWith::Named(said)), Some(Sealer::Named { chosen, .. })) => {
+            (!has(headers, KEY_ID) || key_name(&said.id) == key_name(&chosen.id))
+                && (said.context.is_none() || said.context == chosen.context)
+        }
+        (Some(_), _) => false,
+    };
+    let of_customer =
+        of_object(headers)?.is_none_or(|key| upload == Some(&Sealer::Customer { md5: key.md5 }));
+    if of_store && of_customer {
+        return Ok(());
+    }
+    Err(S3Error::new(ErrorCode::InvalidRequest)
+        .message("The provided encryption parameters did not match the ones used originally."))
+}
+
 /// The id of the named key that a new object would be encrypted with, be it the request's, the bucket's or the default one.
 pub(crate) fn effective_key(headers: &HeaderMap, of_bucket: Option<&SealWith>) -> Option<String> {
     let with = match method(headers, of_bucket) {

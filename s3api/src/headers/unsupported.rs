@@ -6,7 +6,7 @@
 use crate::{
     condition_key::reads_header,
     error::{ErrorCode, S3Error, S3Result},
-    headers::encryption,
+    headers::encryption::{self, is_about_store_keys},
     table::Operation,
 };
 use ashlar_types::ChecksumAlgorithm;
@@ -39,15 +39,15 @@ const BRING_KEYS: &[Operation] = &[
     Operation::ListParts,
 ];
 
-/// Parts are encrypted as their upload was begun. The conformance suite says it again with each, which S3 refuses.
-const REPEAT_ENCRYPTION: &[Operation] = &[Operation::UploadPart, Operation::CompleteMultipartUpload];
-
 /// Refuses what cannot be done.
 pub(crate) fn refuse(operation: Operation, headers: &HeaderMap, conformance: bool) -> S3Result<()> {
     for (name, value) in headers {
         let name = name.as_str();
         if is_about_store_keys(name) && !reads_header(operation, encryption::METHOD) {
-            if conformance && REPEAT_ENCRYPTION.contains(&operation) {
+            // A completion may repeat how its upload is encrypted, as minio-go does; its handler compares the two.
+            if operation == Operation::CompleteMultipartUpload
+                || conformance && operation == Operation::UploadPart
+            {
                 continue;
             }
             let value = String::from_utf8_lossy(value.as_bytes());
@@ -68,10 +68,6 @@ pub(crate) fn refuse(operation: Operation, headers: &HeaderMap, conformance: boo
         }
     }
     Ok(())
-}
-
-fn is_about_store_keys(name: &str) -> bool {
-    name.strip_prefix(encryption::METHOD).is_some_and(|rest| !rest.starts_with("-customer-"))
 }
 
 /// A checksum that would go unverified.

@@ -10,7 +10,7 @@ use crate::{
     xml::{Element, XmlWriter},
 };
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, CompletedPart, ETag, Sealer, UploadId,
+    Checksum, ChecksumAlgorithm, CompletedPart, ETag, Sealer, UploadId, UploadInfo,
     limits::{PAGE_MAX, PART_NUMBER_MAX},
     service::{CompleteUpload, ListParts},
 };
@@ -21,11 +21,9 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let root = call.xml(Digest::OfObject).await?;
     let mut parts = parts(&root)?;
     if call.shared.config.conformance {
-        check_key(&call, upload).await?;
         add_checksums(&call, upload, &mut parts).await;
     }
-    let counts_years = call.place().settings.object_lock().is_some_and(|lock| lock.counts_years());
-    let begun = if counts_years { call.shared.begun(call.bucket(), call.key(), upload).await? } else { None };
+    let begun = checked_upload(&call, upload).await?;
     let complete = CompleteUpload {
         bucket: call.bucket().clone(),
         key: call.key().clone(),
@@ -66,17 +64,22 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     Ok(answer)
 }
 
-/// The conformance suite wants the key of the parts here too, which nothing needs.
-async fn check_key(call: &Call<'_>, upload: UploadId) -> S3Result<()> {
-    let (bucket, key) = (call.bucket().clone(), call.key().clone());
-    let list = ListParts { bucket, key, upload, part_number_after: 0, max_parts: 1 };
-    let Ok(page) = call.shared.backend.list_parts(list).await else { return Ok(()) };
-    let wanted = page.upload.metadata.seal.map(|seal| seal.by);
-    match (wanted, call.customer_key()) {
-        (Some(Sealer::Customer { md5 }), Some(key)) if key.md5 == md5 => Ok(()),
-        (Some(Sealer::Customer { .. }), _) => Err(ErrorCode::InvalidRequest.into()),
-        (None | Some(Sealer::Store { .. } | Sealer::Named { .. }), _) => Ok(()),
+/// The upload as it was created, where the request or the bucket needs that. `None` also for one that is gone: the
+/// backend knows whether this is a repeated completion.
+async fn checked_upload(call: &Call<'_>, upload: UploadId) -> S3Result<Option<UploadInfo>> {
+    let needs_key = call.shared.config.conformance;
+    let names_encryption = call.headers.keys().any(|name| name.as_str().starts_with(encryption::METHOD));
+    let counts_years = call.place().settings.object_lock().is_some_and(|lock| lock.counts_years());
+    if !(needs_key || names_encryption || counts_years) {
+        return Ok(None);
     }
+    let Some(begun) = call.shared.begun(call.bucket(), call.key(), upload).await? else { return Ok(None) };
+    let sealer = begun.metadata.seal.as_ref().map(|seal| &seal.by);
+    encryption::check_repeated(&call.headers, sealer)?;
+    if needs_key && matches!(sealer, Some(Sealer::Customer { .. })) && call.customer_key.is_none() {
+        return Err(ErrorCode::InvalidRequest.into());
+    }
+    Ok(Some(begun))
 }
 
 /// The conformance suite leaves the checksums of the parts out, without which S3 completes no upload that has them.

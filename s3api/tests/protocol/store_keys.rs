@@ -117,6 +117,38 @@ async fn a_bucket_can_choose_a_key_by_name() {
 }
 
 #[tokio::test]
+async fn a_completion_may_repeat_the_encryption_of_its_upload_but_not_name_another() {
+    let client = Client::with_bucket().await;
+    let plain: &[(&str, &str)] = &[];
+    let by_store = &[(METHOD, "AES256")][..];
+    let photos = &[(METHOD, "aws:kms"), (KEY_ID, "photos"), (CONTEXT, "eyJhIjoiMSJ9")][..];
+    let music = &[(METHOD, "aws:kms"), (KEY_ID, "music")][..];
+    let other_context = &[(METHOD, "aws:kms"), (CONTEXT, "eyJhIjoiMiJ9")][..];
+    for (created, repeated, others) in [
+        (plain, plain, vec![by_store, photos]),
+        (by_store, by_store, vec![photos]),
+        (photos, photos, vec![by_store, music, other_context]),
+        (photos, &[(METHOD, "aws:kms"), (KEY_ID, "alias/photos")][..], vec![]),
+    ] {
+        let post = |target: &str, headers: &[(&str, &str)]| {
+            headers.iter().fold(client.post(target), |ask, (name, value)| ask.header(name, value))
+        };
+        let begun = post("/bucket/key?uploads", created).ok().await;
+        let upload = begun.xml().child_text("UploadId").unwrap().to_owned();
+        let etag = multipart::part(&client, "key", &upload, 1, "x").await;
+        let (target, parts) = (format!("/bucket/key?uploadId={upload}"), multipart::document(&[(1, &etag)]));
+        for other in others {
+            let refused = post(&target, other).body(parts.clone()).refused().await;
+            assert_eq!(refused, (400, "InvalidRequest".into()), "{other:?} after {created:?}");
+        }
+        for _ in 0..2 {
+            let done = post(&target, repeated).body(parts.clone()).ok().await;
+            assert_eq!(done.header(METHOD), begun.header(METHOD));
+        }
+    }
+}
+
+#[tokio::test]
 async fn what_cannot_be_done_is_refused() {
     let client = Client::with_bucket().await;
     let kms = AES256.replace("AES256", "aws:kms:dsse");
