@@ -220,8 +220,8 @@ pub(crate) fn users(acl: &Acl) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The answer of GetBucketAcl and GetObjectAcl: what the owner may first, as in S3, or groups first for the conformance suite.
-pub(crate) fn show(acl: &Acl, owner: &str, people: &People, conformance: bool) -> XmlWriter {
+/// The answer of GetBucketAcl and GetObjectAcl: what the owner may first, as in S3, or groups first.
+pub(crate) fn show(acl: &Acl, owner: &str, people: &People, groups_first: bool) -> XmlWriter {
     let mut grants = match acl {
         Acl::Private => {
             vec![Grant { grantee: Grantee::User(owner.to_owned()), permission: Permission::FullControl }]
@@ -229,8 +229,8 @@ pub(crate) fn show(acl: &Acl, owner: &str, people: &People, conformance: bool) -
         Acl::Grants(grants) => grants.clone(),
     };
     grants.sort_by_key(|grant| match &grant.grantee {
-        Grantee::User(id) => conformance || id != owner,
-        Grantee::AllUsers | Grantee::AuthenticatedUsers | Grantee::LogDelivery => !conformance,
+        Grantee::User(id) => groups_first || id != owner,
+        Grantee::AllUsers | Grantee::AuthenticatedUsers | Grantee::LogDelivery => !groups_first,
     });
     let mut xml = XmlWriter::new("AccessControlPolicy");
     people.write(&mut xml, "Owner", owner);

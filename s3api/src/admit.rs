@@ -13,6 +13,7 @@ use crate::{
     auth::{Identity, PayloadMode},
     bucket_log::{self, Logged},
     call::{Call, Source},
+    conformance::Difference,
     connection::Connection,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
     headers::{encryption, plain, text, unsupported, version},
@@ -70,9 +71,12 @@ impl Shared {
             }
             bucket = Some(found);
         }
-        let Asked { operation, resource, query, headers, identity, payload, connection, body, logged: _ } =
+        let Asked { operation, resource, query, mut headers, identity, payload, connection, body, logged: _ } =
             asked;
-        unsupported::refuse(operation, &headers, self.config.conformance)?;
+        if operation == Operation::UploadPart && self.config.has(Difference::EncryptionOnParts) {
+            encryption::remove_store_keys(&mut headers);
+        }
+        unsupported::refuse(operation, &headers)?;
         let policies = self.policies(&identity)?;
         let bucket = match bucket {
             Some(bucket) => {
@@ -105,7 +109,7 @@ impl Shared {
             client: connection.client,
             security: connection.security,
             now: self.env.clock.wall(),
-            writers_overwrite: self.config.conformance,
+            writers_overwrite: self.config.has(Difference::WritersOverwrite),
         };
         let inherited = if inherited_key::is_needed(&request) {
             Box::pin(self.inherited_metadata(&request)).await?

@@ -4,6 +4,7 @@ use crate::{
     access::{Bucket, KeyId, Permit, Request, RequestTags, Right},
     auth::{Identity, PayloadMode},
     body,
+    conformance::Difference,
     connection::Connection,
     document_memory, documents,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
@@ -100,7 +101,7 @@ impl Call<'_> {
             client: self.connection.client,
             security: self.connection.security,
             now: self.shared.env.clock.wall(),
-            writers_overwrite: self.shared.config.conformance,
+            writers_overwrite: self.shared.config.has(Difference::WritersOverwrite),
         }
     }
 
@@ -226,9 +227,8 @@ impl Call<'_> {
         debug_assert_eq!(self.operation.row().body, BodyKind::Streaming);
         let content_md5 = checksum::content_md5(&self.headers)?;
         let checksum = checksum::declared(&self.headers).map_err(|error| {
-            // The conformance suite calls a value that is no checksum a wrong one.
             let is_about_value = ChecksumAlgorithm::ALL.iter().any(|a| error.message.contains(a.header()));
-            let code = if self.shared.config.conformance && is_about_value {
+            let code = if self.shared.config.has(Difference::MalformedChecksumCode) && is_about_value {
                 ErrorCode::BadDigest
             } else {
                 error.code

@@ -44,8 +44,7 @@ pub struct S3Config {
     /// Whether clients may send keys for the encryption of their objects in the clear: where something before this server ends
     /// TLS, or nobody listens.
     pub customer_keys_over_http: bool,
-    /// Answers as the ceph/s3-tests suite wants them where it differs from AWS: reading a part that an object does not
-    /// have is 400 `InvalidPart`, not 416 `InvalidPartNumber`.
+    /// Answers as the ceph/s3-tests suite expects; the module `conformance` lists what that changes.
     pub conformance: bool,
 }
 

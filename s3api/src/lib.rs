@@ -16,6 +16,7 @@ pub mod bucket_log;
 mod call;
 mod condition_key;
 pub mod config;
+mod conformance;
 pub mod connection;
 mod cross_origin;
 mod document_memory;

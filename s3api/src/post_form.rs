@@ -39,7 +39,7 @@ impl Shared {
         let headers = routed.headers.as_ref().unwrap_or(&parts.headers);
         check_expected_owner(text(headers, "x-amz-expected-bucket-owner")?, &place.info)?;
         // The fields say what becomes of the file. What the head asks for besides would be dropped.
-        unsupported::refuse(Operation::PostObject, headers, false)?;
+        unsupported::refuse(Operation::PostObject, headers)?;
         let verified = auth::verify(parts, (), &*self.backend, &*self.env.clock, &self.config.auth).await?;
         let ((), identity, payload) = verified.into_parts();
         if !identity.is_anonymous() {

@@ -12,6 +12,7 @@ use crate::{
     backend::Backend,
     bucket_log::Logged,
     config::S3Config,
+    conformance::Difference,
     connection::Connection,
     cross_origin::{self, CrossOrigin},
     error::{ErrorCode, S3Error, S3Result},
@@ -233,8 +234,7 @@ impl S3Service {
         let mut answer = Answer::document(document);
         answer.status = error.status();
         answer.headers.extend(error.headers.iter().cloned());
-        if self.shared.config.conformance && error.code == ErrorCode::NoSuchKey {
-            // The conformance suite wants to hear it also where there is none.
+        if self.shared.config.has(Difference::DeleteMarkerFalse) && error.code == ErrorCode::NoSuchKey {
             answer.headers.entry(version::DELETE_MARKER).or_insert(HeaderValue::from_static("false"));
         }
         if parts.method == Method::HEAD {

@@ -27,6 +27,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(backend: Arc<dyn Backend>, env: Env, config: S3Config) -> Self {
+        let config = config.with_profile();
         let lanes = Lanes::new(&env.tasks, HASHING_THREADS);
         let settings = SettingsCache::new(config.ownership);
         Self {

@@ -144,6 +144,12 @@ pub(crate) fn is_about_store_keys(name: &str) -> bool {
     name.strip_prefix(METHOD).is_some_and(|rest| !rest.starts_with("-customer-"))
 }
 
+pub(crate) fn remove_store_keys(headers: &mut HeaderMap) {
+    for name in [METHOD, KEY_ID, CONTEXT, BUCKET_KEY] {
+        headers.remove(name);
+    }
+}
+
 /// Refuses headers that describe another encryption than an upload has: the client would rely on what it did not get.
 /// What they leave out is not compared.
 pub(crate) fn check_repeated(headers: &HeaderMap, upload: Option<&Sealer>) -> S3Result<()> {

@@ -40,14 +40,12 @@ const BRING_KEYS: &[Operation] = &[
 ];
 
 /// Refuses what cannot be done.
-pub(crate) fn refuse(operation: Operation, headers: &HeaderMap, conformance: bool) -> S3Result<()> {
+pub(crate) fn refuse(operation: Operation, headers: &HeaderMap) -> S3Result<()> {
     for (name, value) in headers {
         let name = name.as_str();
         if is_about_store_keys(name) && !reads_header(operation, encryption::METHOD) {
             // A completion may repeat how its upload is encrypted, as minio-go does; its handler compares the two.
-            if operation == Operation::CompleteMultipartUpload
-                || conformance && operation == Operation::UploadPart
-            {
+            if operation == Operation::CompleteMultipartUpload {
                 continue;
             }
             let value = String::from_utf8_lossy(value.as_bytes());
@@ -102,7 +100,7 @@ mod tests {
     fn verdict(name: &'static str, value: &'static str) -> Result<(), ErrorCode> {
         let mut headers = HeaderMap::new();
         headers.insert(name, value.parse().unwrap());
-        refuse(Operation::PutObject, &headers, false).map_err(|error| error.code)
+        refuse(Operation::PutObject, &headers).map_err(|error| error.code)
     }
 
     #[test]
@@ -153,10 +151,10 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(name.parse().unwrap(), "0".parse().unwrap())]);
             for operation in heeding {
-                assert_eq!(refuse(*operation, &headers, false), Ok(()), "{operation:?}: {name}");
+                assert_eq!(refuse(*operation, &headers), Ok(()), "{operation:?}: {name}");
             }
             for operation in others {
-                assert!(refuse(*operation, &headers, false).is_err(), "{operation:?}: {name}");
+                assert!(refuse(*operation, &headers).is_err(), "{operation:?}: {name}");
             }
         }
     }

@@ -4,6 +4,7 @@ use super::people;
 use crate::{
     acl::{self, AskedAcl, AskedGrantee, Owners},
     call::Call,
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     xml::{Element, XmlWriter},
 };
@@ -58,5 +59,5 @@ async fn user_of_email(call: &Call<'_>, email: &str) -> S3Result<Grantee> {
 /// The answer of GetBucketAcl and GetObjectAcl.
 pub(super) async fn show(call: &Call<'_>, acl: &Acl, owner: &str) -> S3Result<XmlWriter> {
     let people = people::ask(call, acl::users(acl).chain([owner])).await?;
-    Ok(acl::show(acl, owner, &people, call.shared.config.conformance))
+    Ok(acl::show(acl, owner, &people, call.shared.config.has(Difference::GroupGrantsFirst)))
 }

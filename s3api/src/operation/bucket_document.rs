@@ -4,6 +4,7 @@
 use crate::{
     answer::Answer,
     call::{Call, Digest},
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{tagging, text},
     settings::{
@@ -39,7 +40,8 @@ pub(super) fn get_lifecycle(call: &Call<'_>) -> S3Result<Answer> {
 
 pub(super) async fn put_lifecycle(mut call: Call<'_>) -> S3Result<Answer> {
     let root = call.xml(Digest::Optional).await?;
-    let parts = if call.shared.config.conformance { Parts::Anywhere } else { Parts::InAnd };
+    let parts =
+        if call.shared.config.has(Difference::FilterWithoutAnd) { Parts::Anywhere } else { Parts::InAnd };
     let rules = Lifecycle::read_new(&root, parts)?.to_text();
     let smallest = match text(&call.headers, SMALLEST)? {
         Some(VARIES) => Smallest::Varies,
@@ -48,7 +50,7 @@ pub(super) async fn put_lifecycle(mut call: Call<'_>) -> S3Result<Answer> {
             let why = format!("It is {USUAL} or {VARIES}.");
             return Err(S3Error::invalid_argument(SMALLEST, other, why));
         }
-        None if call.shared.config.conformance => Smallest::None,
+        None if call.shared.config.has(Difference::SmallTransitions) => Smallest::None,
         None => Smallest::Below128K,
     };
     call.set_document(Lifecycle::NAME, Some(in_force(&rules, smallest))).await?;
@@ -110,8 +112,7 @@ pub(super) fn get_encryption(call: &Call<'_>) -> S3Result<Answer> {
 /// A bucket whose owner never chose has controls too.
 pub(super) fn get_ownership(call: &Call<'_>) -> S3Result<Answer> {
     let settings = &call.place().settings;
-    // The conformance suite wants none where nobody chose.
-    let is_shown = !call.shared.config.conformance || settings.ownership_is_chosen();
+    let is_shown = !call.shared.config.has(Difference::NoDefaultOwnership) || settings.ownership_is_chosen();
     let controls = settings.ownership_controls().filter(|_| is_shown).ok_or(Ownership::ABSENT)?;
     Ok(Answer::document(controls.to_text().into_bytes()))
 }

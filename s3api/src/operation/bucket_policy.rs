@@ -3,6 +3,7 @@
 use crate::{
     answer::{Answer, AnswerBody},
     call::{Call, Digest},
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result, denied},
     policy::{Policy, PolicyOf},
     settings::{Ownership, POLICY},
@@ -28,11 +29,10 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     // Editors on Windows begin a file with this mark, which JSON does not know.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let of = PolicyOf::Bucket(call.bucket_name().as_str());
-    // The conformance suite puts policies that allow nothing, and names users that it does not have.
-    let conformance = call.shared.config.conformance;
-    let policy = if conformance { Policy::parse(text, of) } else { Policy::accept(text, of) };
+    let is_unchecked = call.shared.config.has(Difference::UncheckedPolicies);
+    let policy = if is_unchecked { Policy::parse(text, of) } else { Policy::accept(text, of) };
     let policy = policy.map_err(|error| malformed(error.to_string()))?;
-    if !conformance {
+    if !is_unchecked {
         for id in policy.users() {
             if call.shared.backend.user(id).await?.is_none() {
                 return Err(malformed(format!("Invalid principal in policy: there is no user {id}")));

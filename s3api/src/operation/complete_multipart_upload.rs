@@ -4,6 +4,7 @@ use super::{object_lock, page, written};
 use crate::{
     answer::Answer,
     call::{Call, Digest},
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{checksum, condition, encryption, number, text, version},
     settings::lifecycle::Expiring,
@@ -20,7 +21,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     // The checksum headers of this request are of the object, not of the document.
     let root = call.xml(Digest::OfObject).await?;
     let mut parts = parts(&root)?;
-    if call.shared.config.conformance {
+    if call.shared.config.has(Difference::PartChecksumsOptional) {
         add_checksums(&call, upload, &mut parts).await;
     }
     let begun = checked_upload(&call, upload).await?;
@@ -30,8 +31,11 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         upload,
         condition: condition::of_write(&call.headers)?,
         checksum: checksum::of_object(&call.headers, parts.len()).map_err(|error| {
-            // The conformance suite calls a value that is no checksum a wrong one.
-            if call.shared.config.conformance { ErrorCode::BadDigest.into() } else { error }
+            if call.shared.config.has(Difference::MalformedChecksumCode) {
+                ErrorCode::BadDigest.into()
+            } else {
+                error
+            }
         })?,
         checksum_kind: checksum::kind(&call.headers)?,
         size: text(&call.headers, "x-amz-mp-object-size")?
@@ -67,7 +71,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
 /// The upload as it was created, where the request or the bucket needs that. `None` also for one that is gone: the
 /// backend knows whether this is a repeated completion.
 async fn checked_upload(call: &Call<'_>, upload: UploadId) -> S3Result<Option<UploadInfo>> {
-    let needs_key = call.shared.config.conformance;
+    let needs_key = call.shared.config.has(Difference::CompleteNeedsCustomerKey);
     let names_encryption = call.headers.keys().any(|name| name.as_str().starts_with(encryption::METHOD));
     let counts_years = call.place().settings.object_lock().is_some_and(|lock| lock.counts_years());
     if !(needs_key || names_encryption || counts_years) {
@@ -82,7 +86,7 @@ async fn checked_upload(call: &Call<'_>, upload: UploadId) -> S3Result<Option<Up
     Ok(Some(begun))
 }
 
-/// The conformance suite leaves the checksums of the parts out, without which S3 completes no upload that has them.
+/// Fills in the checksums of parts that the request leaves out.
 async fn add_checksums(call: &Call<'_>, upload: UploadId, parts: &mut [CompletedPart]) {
     let (bucket, key) = (call.bucket().clone(), call.key().clone());
     let list = ListParts { bucket, key, upload, part_number_after: 0, max_parts: PAGE_MAX };

@@ -5,6 +5,7 @@ use crate::{
     access::{Decision, RequestTags},
     answer::{Answer, AnswerBody},
     call::Call,
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{checksum, condition, encryption, lock, metadata, plain, text, version},
     http_date,
@@ -141,11 +142,11 @@ fn refusal(call: &Call<'_>, version: Option<VersionId>, error: ObjectError) -> S
         return S3Error::from(error).header(header::ALLOW, HeaderValue::from_static("DELETE"));
     }
     if let ObjectError::InvalidPartNumber { part_number } = error
-        && call.shared.config.conformance
+        && call.shared.config.has(Difference::AbsentPartCode)
     {
         return S3Error::new(ErrorCode::InvalidPart).element("PartNumber", part_number.to_string());
     }
-    if error == ObjectError::OtherKey && call.shared.config.conformance {
+    if error == ObjectError::OtherKey && call.shared.config.has(Difference::WrongCustomerKeyCode) {
         return ErrorCode::InvalidRequest.into();
     }
     let names_version = error == ObjectError::NoSuchVersion;
@@ -166,9 +167,11 @@ fn answer(
     let ObjectRead { info, show_version_id, range, not_modified, part, parts: _, body } = read;
     let mut answer = Answer::empty(StatusCode::OK);
     let headers = &mut answer.headers;
-    // The conformance suite wants the bytes that were put.
-    let written =
-        if call.shared.config.conformance { metadata::Text::Plain } else { metadata::Text::InWords };
+    let written = if call.shared.config.has(Difference::PlainMetadata) {
+        metadata::Text::Plain
+    } else {
+        metadata::Text::InWords
+    };
     metadata::show(&info.metadata, written, headers);
     if !info.metadata.tags.is_empty() && !may_read_tags(call, &info) {
         headers.remove("x-amz-tagging-count");

@@ -4,6 +4,7 @@ use super::head::head;
 use crate::{
     answer::Answer,
     call::Call,
+    conformance::Difference,
     error::{S3Error, S3Result},
     headers::{checksum, list, metadata, number, plain, text, version},
     http_date,
@@ -40,8 +41,11 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         && let Some(known) = info.checksum.clone().or_else(|| checksum::full_crc64(info))
     {
         // Unlike elsewhere, without the number of parts.
-        // The conformance suite wants the number of parts behind it, as in headers.
-        let shown = if call.shared.config.conformance { known.display() } else { known.checksum.to_base64() };
+        let shown = if call.shared.config.has(Difference::PartCountInAttributes) {
+            known.display()
+        } else {
+            known.checksum.to_base64()
+        };
         xml.open("Checksum")
             .element(known.checksum.algorithm().element(), shown)
             .element("ChecksumType", known.kind.name())

@@ -1,7 +1,7 @@
 //! ListObjects, the first version: markers are keys.
 
 use super::page::{Encoding, object, owners, page_size, prefixes, versions};
-use crate::{answer::Answer, call::Call, error::S3Result, xml::XmlWriter};
+use crate::{answer::Answer, call::Call, conformance::Difference, error::S3Result, xml::XmlWriter};
 use ashlar_types::{ListPage, ListQuery};
 
 pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
@@ -18,8 +18,11 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     .await?;
 
     let people = owners(&call, &page.entries).await?;
-    // The conformance suite reads it with botocore, which decodes everything here but this.
-    let shown_prefix = if call.shared.config.conformance { prefix.into() } else { encoding.encode(prefix) };
+    let shown_prefix = if call.shared.config.has(Difference::PlainListPrefix) {
+        prefix.into()
+    } else {
+        encoding.encode(prefix)
+    };
     let mut xml = XmlWriter::new("ListBucketResult");
     xml.element("Name", call.bucket_name())
         .element("Prefix", shown_prefix)

@@ -7,6 +7,7 @@ use super::{
 use crate::{
     answer::Answer,
     call::Call,
+    conformance::Difference,
     error::{S3Error, S3Result},
     people::People,
     xml::XmlWriter,
@@ -44,8 +45,9 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     let mut xml = XmlWriter::new("ListBucketResult");
     xml.element("Name", call.bucket_name()).element("Prefix", encoding.encode(prefix));
     xml.optional("ContinuationToken", token);
-    // The token has taken its place, but for the conformance suite.
-    let start_after = start_after.filter(|_| token.is_none() || call.shared.config.conformance);
+    // The token has taken its place.
+    let start_after =
+        start_after.filter(|_| token.is_none() || call.shared.config.has(Difference::StartAfterWithToken));
     xml.optional("StartAfter", start_after.map(|start| encoding.encode(start)));
     xml.element("KeyCount", page.entries.len()).element("MaxKeys", max_entries);
     if !delimiter.is_empty() {

@@ -3,6 +3,7 @@
 use crate::{
     answer::Answer,
     call::{Call, Digest},
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result, denied},
     settings::{Document, Logging, RequestPayment},
     xml::XmlWriter,
@@ -18,10 +19,10 @@ pub(super) fn get(call: &Call<'_>) -> Answer {
 
 pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     let root = call.xml(Digest::Optional).await?;
-    let conformance = call.shared.config.conformance;
+    let config = &call.shared.config;
     let is_owner = call.identity.user.id == call.bucket().owner;
     let Some(enabled) = root.child("LoggingEnabled") else {
-        if conformance && !is_owner {
+        if config.has(Difference::OnlyOwnerEndsLogging) && !is_owner {
             return Err(denied());
         }
         if call.place().settings.document(Logging::NAME).is_some() {
@@ -32,7 +33,9 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     if !is_owner {
         return Err(denied());
     }
-    if enabled.child("TargetGrants").is_some() && !conformance {
+    // SDKs send an empty list of grants as an empty element.
+    let has_grants = enabled.child("TargetGrants").is_some_and(|grants| grants.child("Grant").is_some());
+    if has_grants && !config.has(Difference::LogGrantsIgnored) {
         return Err(S3Error::new(ErrorCode::NotImplemented)
             .message("Who may read the log is what the target bucket's policy says, not TargetGrants."));
     }
@@ -42,13 +45,12 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     Ok(Answer::empty(StatusCode::OK))
 }
 
-/// The conformance suite wants other codes than S3, and refuses what S3 takes.
 async fn check_target(call: &Call<'_>, logging: &Logging) -> S3Result<()> {
-    let conformance = call.shared.config.conformance;
+    let config = &call.shared.config;
     let target = call.shared.place(&logging.bucket).await.map_err(|error| {
         if error.code != ErrorCode::NoSuchBucket {
             error
-        } else if conformance {
+        } else if config.has(Difference::LogTargetCodes) {
             ErrorCode::NoSuchKey.into()
         } else {
             S3Error::new(ErrorCode::InvalidTargetBucketForLogging)
@@ -57,7 +59,7 @@ async fn check_target(call: &Call<'_>, logging: &Logging) -> S3Result<()> {
     })?;
     let invalid = |why| Err(S3Error::invalid_argument("TargetBucket", logging.bucket.as_str(), why));
     if !target.takes_logs_of(call.bucket(), &logging.prefix) {
-        return Err(if conformance {
+        return Err(if config.has(Difference::LogTargetCodes) {
             denied()
         } else {
             S3Error::new(ErrorCode::InvalidTargetBucketForLogging).message(
@@ -71,7 +73,7 @@ async fn check_target(call: &Call<'_>, logging: &Logging) -> S3Result<()> {
     }
     let is_source = target.info.id == call.bucket().id;
     let (logs, encrypts) = (target.settings.logging().is_some(), target.settings.encryption().is_some());
-    if conformance && (is_source || logs || encrypts) {
+    if config.has(Difference::LogTargetRestricted) && (is_source || logs || encrypts) {
         return invalid("The target bucket is the source, or has a log, or is encrypted.");
     }
     Ok(())

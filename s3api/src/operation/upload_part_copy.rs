@@ -8,6 +8,7 @@ use super::{
 use crate::{
     answer::Answer,
     call::{Call, Source},
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{copy_source, encryption, plain},
     http_date,
@@ -32,14 +33,13 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         customer_key: call.customer_key(),
     };
     let no_such_upload = call.about_upload(ObjectError::NoSuchUpload);
-    // The conformance suite wants `InvalidRange`.
-    let conformance = call.shared.config.conformance;
+    let keeps_code = call.shared.config.has(Difference::CopyRangeCode);
     let backend = Arc::clone(&call.shared.backend);
     let copying = async move {
         backend.upload_part_copy(copy).await.map_err(|error| {
             if error == ObjectError::NoSuchUpload {
                 no_such_upload
-            } else if error == ObjectError::InvalidRange && !conformance {
+            } else if error == ObjectError::InvalidRange && !keeps_code {
                 S3Error::new(ErrorCode::InvalidRequest)
                     .message("The specified copy range is invalid for the source object size")
             } else {

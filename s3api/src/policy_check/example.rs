@@ -318,7 +318,7 @@ impl Example {
         let parameters: Vec<String> =
             self.parameters.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
         let query = Query::parse(&parameters.join("&")).ok()?;
-        crate::headers::unsupported::refuse(self.row.operation, &headers, false).ok()?;
+        crate::headers::unsupported::refuse(self.row.operation, &headers).ok()?;
         let request = Request {
             identity: &identity,
             policies: &rules.of_user,

@@ -319,6 +319,8 @@ fn filter(rule: &Element, allowed: Parts) -> S3Result<Filter> {
             let (mut whole, beside) = (parts_of(and, FilterForm::And)?, parts_of(filter, FilterForm::And)?);
             whole.tags.extend(beside.tags);
             whole.prefix = whole.prefix.max(beside.prefix);
+            whole.size_greater_than = whole.size_greater_than.max(beside.size_greater_than);
+            whole.size_less_than = whole.size_less_than.into_iter().chain(beside.size_less_than).min();
             return Ok(whole);
         }
         Some(_) => return Err(ErrorCode::MalformedXML.into()),

@@ -54,6 +54,13 @@ async fn a_log_needs_a_target_that_allows_it() {
     }
     client.put("/logs?policy").body(policy(SERVICE, "buck*")).ok().await;
     assert_eq!(put().signed_by(Signer::Other).refused().await.0, 403);
+    let granting = |grants: &str| {
+        let grants = format!("<TargetGrants>{grants}</TargetGrants></LoggingEnabled>");
+        client.put("/bucket?logging").body(ENABLED.replace("</LoggingEnabled>", &grants))
+    };
+    let grant = "<Grant><Grantee><ID>other</ID></Grantee><Permission>READ</Permission></Grant>";
+    assert_eq!(granting(grant).refused().await, (501, "NotImplemented".into()));
+    granting("").ok().await;
     put().ok().await;
     let kept = client.get("/bucket?logging").ok().await;
     assert!(kept.text().contains("<TargetPrefix>web/</TargetPrefix>"), "{}", kept.text());

@@ -1,7 +1,7 @@
 //! Lifecycle rules, as far as requests see them.
 
 use crate::{client::Client, multipart};
-use ashlar_s3api::expiry::ExpiryRules;
+use ashlar_s3api::{S3Config, expiry::ExpiryRules};
 
 fn rules(rule: &str) -> String {
     format!(
@@ -143,4 +143,14 @@ fn stored_rules_load_even_if_they_contradict_themselves() {
         let stored = ExpiryRules::of(&ExpiryRules::begun(&rules(&rule)));
         assert!(stored.is_some_and(|rules| rules.are_in_force()), "{rule}");
     }
+}
+
+#[tokio::test]
+async fn the_conformance_profile_drops_no_part_of_a_filter() {
+    let client = Client::with(S3Config { conformance: true, ..S3Config::default() });
+    client.put("/bucket").ok().await;
+    let size = "<ObjectSizeLessThan>9</ObjectSizeLessThan>";
+    let rule = format!("<Filter>{size}<And><Prefix>a</Prefix></And></Filter>{}", expire("1"));
+    client.put("/bucket?lifecycle").body(rules(&rule)).ok().await;
+    assert!(client.get("/bucket?lifecycle").ok().await.text().contains(size));
 }
