@@ -3,17 +3,23 @@
 //! `cluster-tests/released/freeze` makes them. An image is a packed directory of `ashlar dev`. A manifest changes while a
 //! story goes on: what is written to the store is added, and what a kill left open is settled by the first look at it.
 
+mod protected;
+mod servers;
+
 use crate::{
     client::{self, Access, judge},
     content::Content,
     dev::RunningDev,
+    node::ReadyNode,
 };
 use anyhow::{Context, Result, bail, ensure};
 use aws_sdk_s3::{
     Client,
     types::{CompletedMultipartUpload, CompletedPart},
 };
+use protected::Protected;
 use serde::Deserialize;
+pub use servers::Servers;
 use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,12 +27,39 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Of the root user of every image.
+const ACCESS_KEY: &str = "AKDEVSTORY2345672345";
+const SECRET_KEY: &str = "onlyThisStoryKnowsTheSecretOfItsCluster0";
+
+/// A store that was started from an image.
+#[derive(Debug)]
+pub struct Opened {
+    pub first: ReadyNode,
+    /// Of root, through the first node and through the last.
+    writer: Client,
+    reader: Client,
+}
+
+impl Opened {
+    pub fn of_dev(dev: &RunningDev) -> Result<Self> {
+        Ok(Self { first: dev.node()?.clone(), writer: dev.client()?, reader: dev.client_of_last()? })
+    }
+
+    fn of_nodes(nodes: &[ReadyNode]) -> Result<Self> {
+        let (first, last) = nodes.first().zip(nodes.last()).context("a cluster has a node")?;
+        let root = Access::new(ACCESS_KEY, SECRET_KEY);
+        Ok(Self { first: first.clone(), writer: root.patient(&first.s3), reader: root.patient(&last.s3) })
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     /// The image in a sentence: how its store was made.
     pub what: String,
     pub nodes: usize,
+    /// `None`: the release had no `upgrade finalize`.
+    pub feature_level: Option<u64>,
     /// Objects by bucket and key, as a read without a version gives them. A listing shows these and no others.
     objects: BTreeMap<String, BTreeMap<String, Told>>,
     /// Some of its shards were never written; the builds after it write them unasked.
@@ -50,6 +83,8 @@ pub struct Manifest {
     /// Buckets whose quota of objects is used up.
     #[serde(default)]
     full_buckets: Vec<String>,
+    #[serde(default)]
+    protected: Protected,
 }
 
 /// Length and SHA-256 of a body.
@@ -199,8 +234,8 @@ impl Manifest {
     }
 
     /// Reads all that the store should have, through its last node, and compares.
-    pub async fn check(&mut self, dev: &RunningDev) -> Result<()> {
-        let client = dev.client_of_last()?;
+    pub async fn check(&mut self, store: &Opened) -> Result<()> {
+        let client = store.reader.clone();
         for InFlight { bucket, key, before, after } in self.in_flight.drain(..) {
             let found = read(&client, &bucket, &key, None).await?;
             ensure!(
@@ -223,7 +258,22 @@ impl Manifest {
         }
         self.check_versions(&client).await?;
         self.check_settings(&client).await?;
-        self.check_users(dev).await
+        self.check_uploads(&client).await?;
+        self.protected.check(store).await?;
+        self.check_users(store).await
+    }
+
+    async fn check_uploads(&self, client: &Client) -> Result<()> {
+        for Upload { bucket, key, upload, parts, .. } in &self.uploads {
+            let list = client.list_parts().bucket(bucket).key(key).upload_id(upload);
+            let listed = list.send().await.map_err(client::told)?;
+            let found: Vec<_> =
+                listed.parts().iter().map(|part| (part.part_number(), part.e_tag())).collect();
+            let expected: Vec<_> =
+                parts.iter().map(|part| (Some(part.number), Some(part.etag.as_str()))).collect();
+            ensure!(found == expected, "the upload of {bucket}/{key} has the parts {found:?}");
+        }
+        Ok(())
     }
 
     async fn check_versions(&self, client: &Client) -> Result<()> {
@@ -282,9 +332,9 @@ impl Manifest {
         Ok(())
     }
 
-    async fn check_users(&self, dev: &RunningDev) -> Result<()> {
+    async fn check_users(&self, store: &Opened) -> Result<()> {
         for User { access_key, secret_key, bucket, reads, refused } in &self.users {
-            let client = Access::new(access_key, secret_key).patient(&dev.node()?.s3);
+            let client = Access::new(access_key, secret_key).patient(&store.first.s3);
             ensure!(read(&client, bucket, reads, None).await?.is_some(), "{access_key} cannot read {reads}");
             let answer = client.get_object().bucket(bucket).key(refused).send().await;
             let status = answer.err().and_then(|error| Some(error.raw_response()?.status().as_u16()));
@@ -293,10 +343,15 @@ impl Manifest {
         Ok(())
     }
 
-    /// Writes to the store: objects of all kinds, an overwrite, a delete, and what was begun is completed.
-    pub async fn go_on(&mut self, dev: &RunningDev, contents: &[Content]) -> Result<()> {
-        let client = dev.client()?;
-        for Upload { bucket, key, upload, parts, told } in self.uploads.drain(..) {
+    /// Writes to the store: a bucket, objects of all kinds, an overwrite, a delete. Each call completes one of the
+    /// uploads, and restores one of the archived objects.
+    pub async fn go_on(&mut self, store: &Opened, contents: &[Content]) -> Result<()> {
+        let client = store.writer.clone();
+        let bucket = format!("new-{}", self.objects.len());
+        client::create_bucket(&client, &bucket).await?;
+        self.objects.insert(bucket, BTreeMap::new());
+        self.protected.go_on(store).await?;
+        if let Some(Upload { bucket, key, upload, parts, told }) = self.uploads.pop() {
             let parts = parts
                 .iter()
                 .map(|part| CompletedPart::builder().part_number(part.number).e_tag(&part.etag).build());

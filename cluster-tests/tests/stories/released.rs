@@ -1,19 +1,21 @@
 //! Stores of released builds open: all that was acknowledged is there, they take writes, and they are whole after a kill.
+//! That holds at the feature level of their release, and after `upgrade finalize`.
 //!
-//! The images lie in `cluster-tests/released`. Among them are three nodes that were killed while writing, and a directory
-//! that was started with one node, then with six.
+//! The images lie in `cluster-tests/released`. Among them are three nodes that were killed while writing, a directory
+//! that was started with one node, then with six, and a store on whose log its own release panics.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
     cli,
     content::Content,
-    dev::{Dev, RunningDev},
+    dev::Dev,
     process::Signal,
-    released::{self, Manifest},
+    random::Random,
+    released::{self, Manifest, Opened, Servers},
     story::Story,
     until::{Probe, until},
 };
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 /// One with the metadata, one in the drives' logs, one in their extents.
 const NEW: [u64; 3] = [5000, 100_000, 2 << 20];
@@ -24,20 +26,18 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let manifests = released::manifests()?;
     ensure!(!manifests.is_empty(), "there is no released store to open");
     for (number, path) in manifests.iter().enumerate() {
-        let contents = NEW.map(|len| Content::new(random.next(), len));
         let data = story.dir().join(format!("store-{number}"));
-        opens(story, path, &data, &contents).await.with_context(|| path.display().to_string())?;
+        opens(story, path, &data, &mut random).await.with_context(|| path.display().to_string())?;
         std::fs::remove_dir_all(&data)?;
     }
     Ok(())
 }
 
 /// Every shard of every object is there, without a command.
-async fn whole(running: &RunningDev, manifest: &Manifest) -> Result<()> {
-    let admin = running.node()?.admin.clone();
+async fn whole(store: &Opened, manifest: &Manifest) -> Result<()> {
     until("all objects to have all their shards", WHOLE_WITHIN, async || {
         for (bucket, key) in manifest.keys() {
-            let explained = cli::admin(&admin, &["explain", bucket, key]).await?;
+            let explained = cli::admin(&store.first.admin, &["explain", bucket, key]).await?;
             let chunks = explained["chunks"].as_array().map(Vec::as_slice).unwrap_or_default();
             let slots = chunks.iter().flat_map(|chunk| chunk["slots"].as_array().into_iter().flatten());
             if let Some(bad) = slots.into_iter().find(|slot| slot["state"] != "ok") {
@@ -49,25 +49,44 @@ async fn whole(running: &RunningDev, manifest: &Manifest) -> Result<()> {
     .await
 }
 
-async fn opens(
-    story: &Story,
-    path: &std::path::Path,
-    data: &std::path::Path,
-    contents: &[Content],
-) -> Result<()> {
+async fn opens(story: &Story, path: &Path, data: &Path, random: &mut Random) -> Result<()> {
     let mut manifest = released::unpack(path, data)?;
     let side = story.dir().join("released");
-    let running = Dev::found(data.to_owned(), &side)?.start().await?;
-    ensure!(running.nodes() == manifest.nodes, "{} nodes were started", running.nodes());
-    manifest.check(&running).await.context("as it was frozen")?;
-    if manifest.becomes_whole {
-        whole(&running, &manifest).await?;
+    if let Some(level) = manifest.feature_level {
+        let servers = Servers::start(data, manifest.nodes).await?;
+        goes_on(&servers.opened, &mut manifest, random).await?;
+        manifest.check(&servers.opened).await.context("before finalize")?;
+        finalize(&servers.opened, level).await?;
+        goes_on(&servers.opened, &mut manifest, random).await.context("after finalize")?;
+        servers.kill().await?;
+    } else {
+        // `dev` finalizes when it starts.
+        let running = Dev::found(data.to_owned(), &side)?.start().await?;
+        ensure!(running.nodes() == manifest.nodes, "{} nodes were started", running.nodes());
+        goes_on(&Opened::of_dev(&running)?, &mut manifest, random).await?;
+        running.kill().await?;
     }
-    manifest.go_on(&running, contents).await?;
-    running.kill().await?;
 
     // On other ports.
     let running = Dev::found(data.to_owned(), &side)?.start().await?;
-    manifest.check(&running).await.context("after it was written to and killed")?;
+    ensure!(running.nodes() == manifest.nodes, "{} nodes were started", running.nodes());
+    manifest.check(&Opened::of_dev(&running)?).await.context("after it was written to and killed")?;
     running.stop(Signal::Term).await
+}
+
+async fn goes_on(store: &Opened, manifest: &mut Manifest, random: &mut Random) -> Result<()> {
+    manifest.check(store).await.context("before it was written to")?;
+    if std::mem::take(&mut manifest.becomes_whole) {
+        whole(store, manifest).await?;
+    }
+    manifest.go_on(store, &NEW.map(|len| Content::new(random.next(), len))).await
+}
+
+/// The level is that of the release until the command, and that of this build after it.
+async fn finalize(store: &Opened, released: u64) -> Result<()> {
+    let before = cli::admin(&store.first.admin, &["upgrade", "status"]).await?;
+    ensure!(before["feature_level"] == released, "the level has changed without a command: {before}");
+    let after = cli::admin(&store.first.admin, &["upgrade", "finalize"]).await?;
+    ensure!(after["feature_level"] == before["nodes"][0]["understands"], "the level was not raised: {after}");
+    Ok(())
 }
