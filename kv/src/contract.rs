@@ -345,3 +345,40 @@ fn failed_stores_take_nothing_until_they_restart() {
     a_failed_store_takes_nothing_until_it_restarts::<MemKv>();
     a_failed_store_takes_nothing_until_it_restarts::<OnDisk>();
 }
+
+fn keys_beyond_the_limit<S: Subject>() {
+    let subject = S::make();
+    let (longest, too_long) = (vec![b'k'; crate::KEY_LEN_MAX], vec![b'k'; 70_000]);
+    let mut batch = Batch::default();
+    for key in [&b"a"[..], &longest, b"z"] {
+        batch.put(Table::Identities, key.to_vec(), vec![1]);
+    }
+    subject.kv().write(batch).unwrap();
+    subject.kv().persist().unwrap();
+    let subject = subject.reopen();
+    let kv = subject.kv();
+    assert!(kv.get(Table::Identities, &longest).unwrap().is_some());
+    assert_eq!(kv.get(Table::Identities, &too_long).unwrap(), None);
+    assert_eq!(kv.snapshot().unwrap().get(Table::Identities, &too_long).unwrap(), None);
+    let lens = |range: KeyRange| {
+        let mut lens = Vec::new();
+        let mut visit = |key: &[u8], _: &[u8]| {
+            lens.push(key.len());
+            ControlFlow::Continue(())
+        };
+        kv.scan(Table::Identities, &range, Direction::Forward, &mut visit).unwrap();
+        lens
+    };
+    assert_eq!(lens(KeyRange { from: too_long.clone(), to: None }), [1]);
+    assert_eq!(lens(KeyRange { from: vec![], to: Some(too_long.clone()) }), [1, longest.len()]);
+    assert_eq!(lens(KeyRange::prefix(&too_long)), [0; 0]);
+    let mut batch = Batch::default();
+    batch.remove(Table::Identities, too_long);
+    assert!(matches!(kv.write(batch), Err(KvError::KeyTooLong { len: 70_000, .. })));
+}
+
+#[test]
+fn keys_beyond_the_limit_are_absent_and_never_panic() {
+    keys_beyond_the_limit::<MemKv>();
+    keys_beyond_the_limit::<OnDisk>();
+}

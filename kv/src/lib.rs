@@ -9,6 +9,7 @@
 //!    survives, so do all before it;
 //!  - after `persist` returns, everything written before it survives a power cut;
 //!  - a snapshot never changes, whatever is written, persisted or replaced after it was taken;
+//!  - no key is longer than [`KEY_LEN_MAX`]: reads with longer keys find nothing, and a batch with one is an error;
 //!  - a replacement is seen and survives as a whole or not at all;
 //!  - after an error every later call fails: what the engine holds is then unknown, and only a restart, which
 //!    reads what is durable, may trust it again.
@@ -29,6 +30,9 @@ pub use self::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
+
+/// The longest key of a row. The engine takes 65,535 bytes, and the first is the number of the table.
+pub const KEY_LEN_MAX: usize = 65_534;
 
 /// The tables of a group. The number is the first byte of every stored key and a part of the format; those that
 /// are free were given to tables that this version does not write.
@@ -208,6 +212,13 @@ impl Batch {
     pub fn remove(&mut self, table: Table, key: impl Into<Bytes>) {
         self.changes.push(Change { table, key: key.into(), value: None });
     }
+
+    fn check_keys(&self) -> Result<(), KvError> {
+        match self.changes.iter().find(|change| change.key.len() > KEY_LEN_MAX) {
+            Some(change) => Err(KvError::KeyTooLong { table: change.table, len: change.key.len() }),
+            None => Ok(()),
+        }
+    }
 }
 
 /// Sees rows of a scan in order, until it breaks.
@@ -278,6 +289,9 @@ pub enum KvError {
     /// Something that had been flushed is not as it was: what follows it cannot be used.
     #[error("the journal {journal} of the key-value engine is damaged")]
     Damaged { journal: std::path::PathBuf },
+    /// A bug of the caller. Nothing of the batch was written.
+    #[error("a key of {table:?} has {len} bytes, the limit is {KEY_LEN_MAX}")]
+    KeyTooLong { table: Table, len: usize },
     #[error("the store failed before and takes nothing more")]
     Failed,
 }
@@ -287,7 +301,7 @@ impl KvError {
     pub fn is_of_the_disk(&self) -> bool {
         match self {
             Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,
-            Self::Engine(_) | Self::Damaged { .. } => false,
+            Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } => false,
             Self::Io { source, .. } => source.kind() != std::io::ErrorKind::NotFound,
         }
     }

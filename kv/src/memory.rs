@@ -174,6 +174,7 @@ impl KvRead for MemKv {
 
 impl Kv for MemKv {
     fn write(&self, batch: Batch) -> Result<(), KvError> {
+        batch.check_keys()?;
         let mut inner = self.lock();
         if inner.failing {
             return Err(KvError::Failed);
@@ -210,6 +211,7 @@ struct MemReplacement<'a> {
 impl KvReplacement for MemReplacement<'_> {
     fn write(&mut self, batch: Batch) -> Result<(), KvError> {
         self.store.check()?;
+        batch.check_keys()?;
         change(&mut self.rows, batch);
         Ok(())
     }

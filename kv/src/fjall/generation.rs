@@ -1,7 +1,7 @@
 //! One database of the engine, and its files.
 
 use super::{
-    super::{Batch, Direction, KeyRange, KvError, Table, Visit},
+    super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
     journal::{self, JournalError, Tail},
     memory::Shared,
     pins::{Pin, Pins},
@@ -178,6 +178,7 @@ impl Generation {
     }
 
     pub(super) fn write(&self, batch: Batch) -> Result<(), KvError> {
+        batch.check_keys()?;
         self.make_room()?;
         let bytes =
             batch.changes.iter().map(|change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len));
@@ -212,12 +213,18 @@ impl Generation {
     /// As of now.
     pub(super) fn get_latest(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         self.check()?;
+        if key.len() > KEY_LEN_MAX {
+            return Ok(None);
+        }
         let found = self.settle(self.keyspace().get(stored_key(table, key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
 
     pub(super) fn get(&self, view: &Snapshot, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         self.check()?;
+        if key.len() > KEY_LEN_MAX {
+            return Ok(None);
+        }
         let found = self.settle(view.get(self.keyspace(), stored_key(table, key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
@@ -271,11 +278,17 @@ impl Generation {
         if range.is_empty() {
             return Ok(None);
         }
-        let from = Bound::Included(stored_key(table, &range.from));
-        let to = Bound::Excluded(match &range.to {
-            Some(to) => stored_key(table, to),
-            None => UserKey::from([table.number() + 1]),
-        });
+        // The engine panics on a bound that is longer than a key. No key lies between such a bound and its
+        // first bytes, so these take its place.
+        let from = match range.from.split_at_checked(KEY_LEN_MAX) {
+            Some((start, [_, ..])) => Bound::Excluded(stored_key(table, start)),
+            Some(_) | None => Bound::Included(stored_key(table, &range.from)),
+        };
+        let to = match &range.to {
+            Some(to) if to.len() > KEY_LEN_MAX => Bound::Included(stored_key(table, &to[..KEY_LEN_MAX])),
+            Some(to) => Bound::Excluded(stored_key(table, to)),
+            None => Bound::Excluded(UserKey::from([table.number() + 1])),
+        };
         Ok(Some(view.range::<UserKey, _>(self.keyspace(), (from, to))))
     }
 }
