@@ -31,6 +31,7 @@ mod delete;
 mod digest;
 mod directory;
 mod fence;
+mod gaps;
 mod garbage;
 mod hold;
 mod identities;
@@ -63,7 +64,8 @@ pub use self::{
 pub use crate::tables::record::FLOOR_DISTANCE;
 
 use self::{
-    apply::Apply, digest::Digests, overlay::Overlay, query::Reader, recent::Recent, remembered::Remembered,
+    apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, query::Reader, recent::Recent,
+    remembered::Remembered,
 };
 use crate::{
     command::{Entry, FEATURE_LEVEL, Outcome},
@@ -89,6 +91,8 @@ pub struct StateMachine {
     applying: Mutex<Applying>,
     cached: RwLock<Cached>,
     remembered: Remembered,
+    /// Used only while `applying` is held.
+    gaps: Mutex<Gaps>,
 }
 
 #[derive(Default)]
@@ -141,6 +145,7 @@ impl StateMachine {
             applying: Mutex::default(),
             cached: RwLock::new(cached),
             remembered: Remembered::default(),
+            gaps: Mutex::default(),
         })
     }
 
@@ -152,7 +157,7 @@ impl StateMachine {
     /// the membership), in one atomic batch. Not durable before `persist`: the log repeats what is lost.
     pub fn apply(&self, entries: &[Entry], position: &[u8]) -> Result<Vec<Outcome>, StateError> {
         self.change(|cached, recent| {
-            let mut apply = Apply::new(self.group, Overlay::new(&*self.kv), cached, recent);
+            let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             let outcomes = entries.iter().map(|entry| apply.entry(entry)).collect::<Result<_, _>>()?;
             self.kv.write(apply.finish(position, cached)?)?;
             Ok(outcomes)

@@ -24,7 +24,7 @@ impl StateMachine {
     /// Goes on at `position`, durably. Of group 0 the map becomes `map`.
     pub fn begin_anew(&self, position: &[u8], map: Option<ClusterMap>) -> Result<(), StateError> {
         self.change(|cached, recent| {
-            let mut apply = Apply::new(self.group, Overlay::new(&*self.kv), cached, recent);
+            let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             if !planted(Plant::NumbersComeBack) {
                 apply.begin_anew(cached.map.as_deref())?;
             }

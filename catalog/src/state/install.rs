@@ -10,7 +10,7 @@
 //! An install loads a replacement beside the state in use and takes its place only when the end piece agrees: a
 //! stream that ends early, or a crash, changes nothing.
 
-use super::{Cached, StateError, StateMachine, decode, digest::Digests, recent::Recent};
+use super::{Cached, StateError, StateMachine, decode, digest::Digests, gaps::Gaps, recent::Recent};
 use crate::{
     planted::{Plant, planted},
     tables,
@@ -83,6 +83,7 @@ impl StateMachine {
             if refused.is_none() {
                 *cached = Cached::read(self.group, &*self.kv)?;
                 *recent = Recent::default();
+                *self.gaps.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Gaps::default();
             }
             Ok(refused)
         })

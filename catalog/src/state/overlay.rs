@@ -2,12 +2,21 @@
 //!
 //! Entries of one batch see each other's changes, and the batch names each row once, with its last value.
 
-use super::digest::Digests;
+use super::{
+    digest::Digests,
+    gaps::{Gaps, REMOVED_MIN, successor},
+};
 use crate::encoding::{Row, encode_row};
 use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, Visit};
 use ashlar_runtime::sync::Mutex;
 use bytes::Bytes;
-use std::{collections::BTreeMap, ops::ControlFlow, sync::PoisonError};
+use std::{
+    borrow::Cow,
+    cell::Cell,
+    collections::BTreeMap,
+    ops::{Bound, ControlFlow},
+    sync::PoisonError,
+};
 
 pub(super) struct Overlay<'a> {
     below: &'a dyn Kv,
@@ -15,16 +24,21 @@ pub(super) struct Overlay<'a> {
     /// Rows below that were asked for: entries of one batch ask for the same ones, and each changed row is asked for
     /// once more in the end.
     read: Mutex<Rows>,
+    /// Outlives the overlay: what it learns holds for the tables once its batch is written.
+    gaps: &'a Mutex<Gaps>,
 }
 
 type Rows = BTreeMap<Table, BTreeMap<Bytes, Option<Bytes>>>;
 
 impl<'a> Overlay<'a> {
-    pub(super) fn new(below: &'a dyn Kv) -> Self {
-        Self { below, changes: Rows::new(), read: Mutex::default() }
+    pub(super) fn new(below: &'a dyn Kv, gaps: &'a Mutex<Gaps>) -> Self {
+        Self { below, changes: Rows::new(), read: Mutex::default(), gaps }
     }
 
     pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: impl Into<Bytes>) {
+        if table == Table::Versions {
+            self.gaps.lock().unwrap_or_else(PoisonError::into_inner).fill(&key);
+        }
         self.changes.entry(table).or_default().insert(key.into(), Some(value.into()));
     }
 
@@ -34,10 +48,9 @@ impl<'a> Overlay<'a> {
 
     /// A row whose key was never used before: nobody has to look for an older one.
     pub(super) fn put_first(&mut self, table: Table, key: Vec<u8>, value: impl Into<Bytes>) {
-        let key = Bytes::from(key);
         let read = self.read.get_mut().unwrap_or_else(PoisonError::into_inner);
-        read.entry(table).or_default().entry(key.clone()).or_insert(None);
-        self.changes.entry(table).or_default().insert(key, Some(value.into()));
+        read.entry(table).or_default().entry(Bytes::copy_from_slice(&key)).or_insert(None);
+        self.put(table, key, value);
     }
 
     pub(super) fn remove(&mut self, table: Table, key: Vec<u8>) {
@@ -107,51 +120,111 @@ impl KvRead for Overlay<'_> {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), KvError> {
-        let mut changed: Vec<(&Bytes, &Option<Bytes>)> = self
-            .changes
-            .get(&table)
-            .into_iter()
-            .flat_map(|rows| {
-                rows.range::<[u8], _>((std::ops::Bound::Included(&*range.from), std::ops::Bound::Unbounded))
-            })
-            .take_while(|(key, _)| range.contains(key))
-            .collect();
-        if direction == Direction::Backward {
-            changed.reverse();
+        if (table, direction) == (Table::Versions, Direction::Forward) {
+            return self.scan_versions(range, visit);
         }
-        let mut changed = changed.into_iter().peekable();
-        let mut stopped = false;
-        self.below.scan(table, range, direction, &mut |key, value| {
-            // Changed rows that come before this one, then this one unless it is changed itself.
+        self.merge(table, range, direction, &mut |key, value, _| visit(key, value)).map(|_| ())
+    }
+}
+
+/// Sees a row, and how many removed rows were passed since the one before it.
+type CountingVisit<'a> = dyn FnMut(&[u8], &[u8], u32) -> ControlFlow<()> + 'a;
+
+impl Overlay<'_> {
+    /// Scans forward, seeks past ranges that are known to be empty, and records new ones.
+    fn scan_versions(&self, range: &KeyRange, visit: &mut Visit<'_>) -> Result<(), KvError> {
+        let gaps = || self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        // No row lies between `empty_from` and the position; `removed` rows did.
+        let (mut empty_from, mut removed) = (range.from.clone(), 0u32);
+        let mut rest = range.clone();
+        while !rest.is_empty() {
+            let gap = gaps().next_in(&rest);
+            let to = gap.as_ref().map(|(start, _)| start.clone()).or_else(|| rest.to.clone());
+            let piece = KeyRange { from: rest.from.clone(), to };
+            let flow =
+                self.merge(Table::Versions, &piece, Direction::Forward, &mut |key, value, passed| {
+                    let start = std::mem::replace(&mut empty_from, successor(key));
+                    if std::mem::take(&mut removed).saturating_add(passed) >= REMOVED_MIN {
+                        gaps().insert(start, key.to_vec());
+                    }
+                    visit(key, value)
+                })?;
+            let ControlFlow::Continue(passed) = flow else { return Ok(()) };
+            removed = removed.saturating_add(passed);
+            let Some((_, end)) = gap else { break };
+            (rest.from, removed) = (end, REMOVED_MIN);
+        }
+        if let Some(to) = range.to.clone().filter(|_| removed >= REMOVED_MIN) {
+            gaps().insert(empty_from, to);
+        }
+        Ok(())
+    }
+
+    /// Visits the rows below and the changed ones in order. Unless the visitor stops it, returns how many
+    /// removed rows were passed after the last row.
+    fn merge(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut CountingVisit<'_>,
+    ) -> Result<ControlFlow<(), u32>, KvError> {
+        if range.is_empty() {
+            return Ok(ControlFlow::Continue(0));
+        }
+        let bounds =
+            (Bound::Included(&*range.from), range.to.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        let mut rows = self.changes.get(&table).into_iter().flat_map(|rows| rows.range::<[u8], _>(bounds));
+        let mut changed = std::iter::from_fn(|| match direction {
+            Direction::Forward => rows.next(),
+            Direction::Backward => rows.next_back(),
+        })
+        .peekable();
+        let passed = Cell::new(0u32);
+        let mut see = |key: &[u8], value: Option<&[u8]>| match value {
+            Some(value) => visit(key, value, passed.take()),
+            None => {
+                passed.set(passed.get().saturating_add(1));
+                ControlFlow::Continue(())
+            }
+        };
+        let mut flow = ControlFlow::Continue(());
+        // Changed rows that come before this one, then this one unless it is changed itself.
+        let mut see_below = |key: &[u8], value: &[u8]| {
             while let Some((row, new)) = changed.next_if(|(row, _)| match direction {
                 Direction::Forward => row.as_ref() <= key,
                 Direction::Backward => row.as_ref() >= key,
             }) {
-                if let Some(new) = new
-                    && visit(row, new).is_break()
-                {
-                    stopped = true;
-                    return ControlFlow::Break(());
-                }
+                see(row, new.as_deref())?;
                 if row.as_ref() == key {
                     return ControlFlow::Continue(());
                 }
             }
-            let flow = visit(key, value);
-            stopped = flow.is_break();
+            see(key, Some(value))
+        };
+        let mut visit_below = |key: &[u8], value: &[u8]| {
+            flow = see_below(key, value);
             flow
-        })?;
-        if stopped {
-            return Ok(());
-        }
-        for (row, new) in changed {
-            if let Some(new) = new
-                && visit(row, new).is_break()
-            {
-                break;
+        };
+        match direction {
+            Direction::Backward => self.below.scan(table, range, direction, &mut visit_below)?,
+            Direction::Forward => {
+                // The engine reports removed rows only by giving up among them.
+                let mut rest = Cow::Borrowed(range);
+                let mut step = REMOVED_MIN;
+                while let Some(cut) =
+                    self.below.scan_bounded(table, &rest, &mut { step }, &mut visit_below)?
+                {
+                    passed.set(passed.get().saturating_add(step));
+                    rest.to_mut().from = successor(&cut);
+                    step = step.saturating_mul(2);
+                }
             }
         }
-        Ok(())
+        if flow.is_break() || changed.try_for_each(|(row, new)| see(row, new.as_deref())).is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+        Ok(ControlFlow::Continue(passed.get()))
     }
 }
 
@@ -163,6 +236,46 @@ mod tests {
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
         prop::collection::vec(0u8..3, 0..3)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        /// Runs of rows are removed, so that gaps arise; single rows are put into them.
+        #[test]
+        fn known_gaps_hide_no_row(
+            steps in prop::collection::vec((0u8..5, 0u8..120, 0u8..60), 1..60),
+        ) {
+            let (kv, gaps) = (MemKv::new(), Mutex::default());
+            let mut model = std::collections::BTreeSet::new();
+            let mut overlay = Overlay::new(&kv, &gaps);
+            for (kind, first, count) in [(0, 0, 180)].into_iter().chain(steps) {
+                let run = first..first + count;
+                match kind {
+                    0 => run.step_by(1 + usize::from(first)).for_each(|row| {
+                        overlay.put(Table::Versions, vec![row], vec![1]);
+                        model.insert(row);
+                    }),
+                    1 => run.for_each(|row| {
+                        overlay.remove(Table::Versions, vec![row]);
+                        model.remove(&row);
+                    }),
+                    2 => {
+                        kv.write(overlay.into_batch(&Digests::default()).unwrap().0).unwrap();
+                        overlay = Overlay::new(&kv, &gaps);
+                    }
+                    _ => {
+                        let range = KeyRange { from: vec![run.start], to: Some(vec![run.end]) };
+                        let mut seen = Vec::new();
+                        overlay.scan(Table::Versions, &range, Direction::Forward, &mut |row, _| {
+                            seen.push(row[0]);
+                            ControlFlow::Continue(())
+                        }).unwrap();
+                        prop_assert_eq!(seen, model.range(run).copied().collect::<Vec<_>>());
+                    }
+                }
+            }
+        }
     }
 
     proptest! {
@@ -181,7 +294,8 @@ mod tests {
                 batch.put(Table::Current, key, vec![value]);
             }
             kv.write(batch).unwrap();
-            let mut overlay = Overlay::new(&kv);
+            let gaps = Mutex::default();
+            let mut overlay = Overlay::new(&kv, &gaps);
             for (key, value) in changes {
                 match value {
                     Some(value) => overlay.put(Table::Current, key, vec![value]),
