@@ -6,11 +6,13 @@
 use crate::event::{EventRecording, OutboxLimits};
 mod ages;
 #[cfg(test)]
-mod golden;
+pub(crate) mod golden;
+mod limits;
 mod transfers;
 mod upkeep;
 
-pub use ages::{AgeStep, Expired, Expiry, Looked};
+pub use ages::{AgeStep, Expired, Expiry, Looked, SeenKey, SeenVersion, fingerprint};
+pub use limits::{NAME_LEN_MAX, TEXT_LEN_MAX, TooLong};
 pub use transfers::{Transfer, TransferBlob, TransferKind};
 pub use upkeep::{
     ContentWrite, CrowdedChunk, CrowdedWrite, FencePg, FillSlot, GarbageId, HOLD_MAX, SupersededSlot, Walk,
@@ -88,6 +90,19 @@ impl Command {
             Self::Partition(PartitionCommand::WalkReverse(_) | PartitionCommand::HoldBlobs { .. }) => {
                 FEATURE_LEVEL_UPKEEP
             }
+            Self::System(
+                SystemCommand::CreateUser { .. }
+                | SystemCommand::AddAccessKey { .. }
+                | SystemCommand::RemoveAccessKey { .. }
+                | SystemCommand::RemovePolicy { .. }
+                | SystemCommand::AttachPolicy { .. }
+                | SystemCommand::DetachPolicy { .. }
+                | SystemCommand::ReplaceBucketDocument { .. },
+            )
+            | Self::Partition(
+                PartitionCommand::Age { step: AgeStep::ExpireSeen { .. }, .. }
+                | PartitionCommand::ChangeQuota { .. },
+            ) => FEATURE_LEVEL_GUARDS,
             Self::System(SystemCommand::PutSetting { .. })
             | Self::Partition(
                 PartitionCommand::FillSlots(_)
@@ -255,6 +270,46 @@ pub enum SystemCommand {
         name: String,
         value: Option<String>,
     },
+    /// Creates a user with its first access key, or changes nothing. Refused with `UserExists`, `AccessKeyTaken`,
+    /// or `UserWasDeleted` unless `restore` is set. This and the following need [`FEATURE_LEVEL_GUARDS`].
+    CreateUser {
+        user: User,
+        access_key: String,
+        secret: String,
+        restore: bool,
+    },
+    /// Gives an existing user a key, or a new secret for one of its keys. Names of `user` that are not empty
+    /// replace the stored ones.
+    AddAccessKey {
+        user: User,
+        access_key: String,
+        secret: String,
+    },
+    /// `DeleteAccessKey`, refused with `NoSuchAccessKey` if there is none.
+    RemoveAccessKey {
+        id: String,
+    },
+    /// `DeletePolicy`, refused with `NoSuchPolicy` if there is none.
+    RemovePolicy {
+        name: String,
+    },
+    /// Refused with `PolicyAttached` if the user has the policy already.
+    AttachPolicy {
+        user: String,
+        policy: String,
+    },
+    /// Refused with `PolicyNotAttached` if the user does not have the policy.
+    DetachPolicy {
+        user: String,
+        policy: String,
+    },
+    /// `SetBucketDocument`, refused with `Conflict` unless the stored document is `expected`.
+    ReplaceBucketDocument {
+        bucket: BucketId,
+        name: String,
+        expected: String,
+        document: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -394,6 +449,12 @@ pub enum PartitionCommand {
         transfer: Transfer,
         /// The class that the version had when it was looked at.
         class: StorageClass,
+    },
+    /// `SetQuota` for single limits. `None` keeps a limit, `Some(None)` removes it.
+    ChangeQuota {
+        bucket: BucketId,
+        bytes: Option<Option<u64>>,
+        objects: Option<Option<u64>>,
     },
 }
 
@@ -557,6 +618,7 @@ pub enum Refusal {
     EntityTooSmall {
         part_number: u16,
     },
+    /// Also for a name that is too long for the key of a row, at any feature level: older releases decode it.
     EntityTooLarge,
     PreconditionFailed,
     BadChecksum(ChecksumAlgorithm),
@@ -596,4 +658,9 @@ pub enum Refusal {
     RetentionInPast,
     NotArchived,
     RestoreInProgress,
+    /// This and what follows from [`FEATURE_LEVEL_GUARDS`] on.
+    UserExists,
+    NoSuchAccessKey,
+    PolicyAttached,
+    PolicyNotAttached,
 }

@@ -48,6 +48,10 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         | Refusal::AccessKeyTaken
         | Refusal::OwnsBucket { .. }
         | Refusal::UserWasDeleted
+        | Refusal::UserExists
+        | Refusal::NoSuchAccessKey
+        | Refusal::PolicyAttached
+        | Refusal::PolicyNotAttached
         | Refusal::NotUnderstood => ObjectError::Internal("metadata did not understand an object command"),
     }
 }

@@ -1,5 +1,6 @@
 //! Commands for what expires by its age.
 
+use crate::{encoding::encode, query::AgingVersion};
 use ashlar_types::{ObjectKey, Sequence, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,33 @@ pub enum AgeStep {
         /// For delete markers.
         salt: u128,
     },
+    /// `Expire` that carries what the rules relied on. Answers `Deleted`, one result for each version in order;
+    /// `Conflict` where that has changed, and the key is then queued to be checked again. From feature level 5 on.
+    ExpireSeen { keys: Vec<SeenKey>, salt: u128 },
+}
+
+/// Versions of one key that are due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenKey {
+    pub key: ObjectKey,
+    /// Noncurrent versions that `NewerNoncurrentVersions` counted as kept. If one of them is not noncurrent any more,
+    /// nothing older than it is changed.
+    pub kept: Vec<Sequence>,
+    pub versions: Vec<SeenVersion>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenVersion {
+    pub sequence: Sequence,
+    /// Of the version as the rules saw it: see [`fingerprint`].
+    pub fingerprint: [u8; 16],
+    pub due: Timestamp,
+    pub what: Expired,
+}
+
+/// Digest of everything that a rule can ask about one version: times, size, tags and storage class.
+pub fn fingerprint(version: &AgingVersion) -> [u8; 16] {
+    *blake3::hash(&encode(version)).as_bytes().first_chunk().expect("a digest has 32 bytes")
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

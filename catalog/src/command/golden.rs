@@ -143,8 +143,34 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
         (SystemCommand::PutPolicy { name: "n".into(), text: "t".into() }, "03000e016e0174"),
         (SystemCommand::DeletePolicy { name: "n".into() }, "03000f016e"),
         (SystemCommand::SetUserPolicies { user: "u".into(), policies: vec!["n".into()] }, "030010017501016e"),
-        (SystemCommand::RestoreUser { user }, "030011017501640165"),
+        (SystemCommand::RestoreUser { user: user.clone() }, "030011017501640165"),
         (SystemCommand::PutSetting { name: "n".into(), value: Some("v".into()) }, "030012016e010176"),
+        (
+            SystemCommand::CreateUser {
+                user: user.clone(),
+                access_key: "i".into(),
+                secret: "s".into(),
+                restore: true,
+            },
+            "030013 017501640165 0169 0173 01",
+        ),
+        (
+            SystemCommand::AddAccessKey { user, access_key: "i".into(), secret: "s".into() },
+            "030014 017501640165 0169 0173",
+        ),
+        (SystemCommand::RemoveAccessKey { id: "i".into() }, "030015 0169"),
+        (SystemCommand::RemovePolicy { name: "n".into() }, "030016 016e"),
+        (SystemCommand::AttachPolicy { user: "u".into(), policy: "n".into() }, "030017 0175 016e"),
+        (SystemCommand::DetachPolicy { user: "u".into(), policy: "n".into() }, "030018 0175 016e"),
+        (
+            SystemCommand::ReplaceBucketDocument {
+                bucket: BUCKET,
+                name: "n".into(),
+                expected: "d".into(),
+                document: "e".into(),
+            },
+            "030019 ac02 016e 0164 0165",
+        ),
     ]
 }
 
@@ -450,15 +476,41 @@ fn upkeep() -> Vec<(PartitionCommand, &'static str)> {
     ]
 }
 
-#[test]
-fn every_command_has_its_bytes() {
-    let partition = [buckets(), objects(), shards_and_settings(), upkeep(), owners(), settings()].concat();
-    let commands = any_group()
+/// Commands that replicas understand from feature level 5 on.
+fn guards() -> Vec<(PartitionCommand, &'static str)> {
+    let seen = SeenVersion {
+        sequence: Sequence(2),
+        fingerprint: [9; 16],
+        due: Timestamp(300),
+        what: Expired::Version,
+    };
+    let keys = vec![SeenKey { key: key(), kept: vec![Sequence(3)], versions: vec![seen] }];
+    vec![
+        (
+            PartitionCommand::Age { bucket: BUCKET, step: AgeStep::ExpireSeen { keys, salt: 4 } },
+            "03011cac0204 01016b 0103 0102 09090909090909090909090909090909 ac02 01 04",
+        ),
+        (
+            PartitionCommand::ChangeQuota { bucket: BUCKET, bytes: Some(Some(7)), objects: None },
+            "03011f ac02 010107 00",
+        ),
+    ]
+}
+
+/// At least one command of each kind, with its bytes.
+pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
+    let partition =
+        [buckets(), objects(), shards_and_settings(), upkeep(), owners(), settings(), guards()].concat();
+    any_group()
         .into_iter()
         .chain(system().into_iter().map(|(command, bytes)| (Command::System(command), bytes)))
-        .chain(partition.into_iter().map(|(command, bytes)| (Command::Partition(command), bytes)));
+        .chain(partition.into_iter().map(|(command, bytes)| (Command::Partition(command), bytes)))
+}
+
+#[test]
+fn every_command_has_its_bytes() {
     let (mut differing, mut tags) = (vec![], std::collections::BTreeSet::new());
-    for (command, expected) in commands {
+    for (command, expected) in all() {
         let bytes = encode(&command);
         assert_eq!(decode::<Command>(&bytes).as_ref(), Ok(&command));
         // Format version, kind of group, command.
@@ -471,7 +523,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 18), (1, 30)] {
+    for (kind, last) in [(0, 25), (1, 31)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);
