@@ -18,10 +18,12 @@ use super::{
     transfers::Located,
 };
 use crate::{
-    command::{AgeStep, Done, Expired, Expiry, Looked, Refusal, Transfer, TransferKind},
+    command::{
+        AgeStep, Done, Expired, Expiry, Looked, Refusal, SeenKey, Transfer, TransferKind, fingerprint,
+    },
     encoding::{decode as decode_field, encode},
     event::EventKind,
-    query::{AgedKeys, Ages, AgesState, Aging, KeyVersions},
+    query::{AgedKeys, Ages, AgesState, Aging, AgingVersion, KeyVersions},
     tables::{
         self,
         record::{BucketRecord, VersionRecord},
@@ -109,6 +111,7 @@ impl Apply<'_> {
                 Ok(Done::Nothing)
             }
             AgeStep::Expire { versions, looked, salt } => self.expire(bucket, versions, looked, *salt),
+            AgeStep::ExpireSeen { keys, salt } => self.expire_seen(bucket, keys, *salt),
         }
     }
 
@@ -224,19 +227,73 @@ impl Apply<'_> {
         for (from, key) in looked {
             self.remove(Table::Due, tables::awaited(bucket, *from, key));
         }
-        let mut results = Vec::with_capacity(versions.len());
-        for expiry in versions {
-            let mut place = self.place(bucket, &record, &expiry.key)?;
-            match self.expire_version(&mut place, expiry, &record.info.owner, salt) {
-                Ok(deleted) => {
-                    self.put_counters(bucket, &place.counts);
-                    results.push(Ok(deleted));
+        let results = versions.iter().map(|expiry| self.expire_one(bucket, &record, expiry, salt));
+        Ok(Done::Deleted(results.collect::<Applied<_>>()?))
+    }
+
+    fn expire_seen(&mut self, bucket: BucketId, keys: &[SeenKey], salt: u128) -> Applied {
+        let record = self.open_bucket(bucket)?;
+        let mut results = Vec::new();
+        for seen in keys {
+            // All are compared first: expiring one version changes others of its key.
+            for (version, is_unchanged) in seen.versions.iter().zip(self.unchanged(bucket, seen)?) {
+                if is_unchanged {
+                    let (key, what) = (seen.key.clone(), version.what.clone());
+                    let expiry = Expiry { key, sequence: version.sequence, due: version.due, what };
+                    results.push(self.expire_one(bucket, &record, &expiry, salt)?);
+                    continue;
                 }
-                Err(Halt::Refused(refusal)) => results.push(Err(refusal)),
-                Err(failed) => return Err(failed),
+                if record.keeps_ages()? {
+                    self.look_again(bucket, self.now(), &seen.key);
+                }
+                results.push(Err(Refusal::Conflict));
             }
         }
         Ok(Done::Deleted(results))
+    }
+
+    /// For each version, whether it and the newer versions that the rules counted are as the rules saw them.
+    fn unchanged(&self, bucket: BucketId, seen: &SeenKey) -> Applied<Vec<bool>> {
+        let noncurrent = |sequence| {
+            self.record::<VersionRecord>(Table::Versions, &tables::version(bucket, &seen.key, sequence))
+        };
+        let mut newest_missing = None;
+        for kept in &seen.kept {
+            if noncurrent(*kept)?.is_none() {
+                newest_missing = newest_missing.max(Some(*kept));
+            }
+        }
+        let current = self.current(bucket, &seen.key)?;
+        let mut unchanged = Vec::with_capacity(seen.versions.len());
+        for version in &seen.versions {
+            let found = match current.clone().filter(|current| current.sequence == version.sequence) {
+                Some(current) => Some(current),
+                None => noncurrent(version.sequence)?,
+            };
+            let is_same =
+                found.is_some_and(|found| fingerprint(&AgingVersion::from(found)) == version.fingerprint);
+            unchanged.push(is_same && newest_missing.is_none_or(|missing| missing < version.sequence));
+        }
+        Ok(unchanged)
+    }
+
+    /// The refusal of one version leaves the others of its command.
+    fn expire_one(
+        &mut self,
+        bucket: BucketId,
+        record: &BucketRecord,
+        expiry: &Expiry,
+        salt: u128,
+    ) -> Applied<Result<Deleted, Refusal>> {
+        let mut place = self.place(bucket, record, &expiry.key)?;
+        match self.expire_version(&mut place, expiry, &record.info.owner, salt) {
+            Ok(deleted) => {
+                self.put_counters(bucket, &place.counts);
+                Ok(Ok(deleted))
+            }
+            Err(Halt::Refused(refusal)) => Ok(Err(refusal)),
+            Err(failed) => Err(failed),
+        }
     }
 
     fn expire_version(

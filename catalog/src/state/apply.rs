@@ -23,7 +23,7 @@ use crate::{
 use ashlar_kv::{Batch, KeyRange, KvError, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::Arc;
-use ashlar_types::{Blob, BucketId, Bypass, GroupId, RequestId, Timestamp, WriteEpoch};
+use ashlar_types::{Blob, BucketId, Bypass, GroupId, RequestId, Timestamp, WriteEpoch, service::Quota};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Rows forgotten with each entry: more than an entry makes, so that they never pile up.
@@ -223,7 +223,7 @@ impl<'a> Apply<'a> {
             SystemCommand::ActivateBucket { bucket } => self.activate_bucket(*bucket),
             SystemCommand::RemoveBucket { bucket } => self.remove_bucket(*bucket),
             SystemCommand::PutAccessKey { id, secret, user } => self.put_access_key(id, secret, user),
-            SystemCommand::DeleteAccessKey { id } => Ok(self.delete_access_key(id)),
+            SystemCommand::DeleteAccessKey { id } => self.delete_access_key(id),
             SystemCommand::AbandonBucket { bucket } => self.abandon_bucket(*bucket),
             SystemCommand::SetETagPolicy { bucket, etags } => self.set_etag_policy(*bucket, *etags),
             SystemCommand::SetBucketDocument { bucket, name, document } => {
@@ -231,11 +231,24 @@ impl<'a> Apply<'a> {
             }
             SystemCommand::PutUser { user } => self.put_user(user),
             SystemCommand::DeleteUser { id } => self.delete_user(id),
-            SystemCommand::PutPolicy { name, text } => Ok(self.put_policy(name, text)),
+            SystemCommand::PutPolicy { name, text } => self.put_policy(name, text),
             SystemCommand::DeletePolicy { name } => self.delete_policy(name),
             SystemCommand::SetUserPolicies { user, policies } => self.set_user_policies(user, policies),
             SystemCommand::RestoreUser { user } => self.restore_user(user),
-            SystemCommand::PutSetting { name, value } => Ok(self.put_setting(name, value.as_deref())),
+            SystemCommand::PutSetting { name, value } => self.put_setting(name, value.as_deref()),
+            SystemCommand::CreateUser { user, access_key, secret, restore } => {
+                self.create_user(user, access_key, secret, *restore)
+            }
+            SystemCommand::AddAccessKey { user, access_key, secret } => {
+                self.add_access_key(user, access_key, secret)
+            }
+            SystemCommand::RemoveAccessKey { id } => self.remove_access_key(id),
+            SystemCommand::RemovePolicy { name } => self.remove_policy(name),
+            SystemCommand::AttachPolicy { user, policy } => self.attach_policy(user, policy),
+            SystemCommand::DetachPolicy { user, policy } => self.detach_policy(user, policy),
+            SystemCommand::ReplaceBucketDocument { bucket, name, expected, document } => {
+                self.replace_bucket_document(*bucket, name, expected, document)
+            }
         }
     }
 
@@ -275,6 +288,11 @@ impl<'a> Apply<'a> {
             }
             PartitionCommand::GarbageDone { rows } => self.garbage_done(rows),
             PartitionCommand::SetQuota { bucket, quota } => self.set_quota(*bucket, *quota),
+            PartitionCommand::ChangeQuota { bucket, bytes, objects } => {
+                let known = self.open_bucket(*bucket)?.quota;
+                let (bytes, objects) = (bytes.unwrap_or(known.bytes), objects.unwrap_or(known.objects));
+                self.set_quota(*bucket, Quota { bytes, objects })
+            }
             PartitionCommand::FencePg(fence) => self.fence_pg(fence),
             PartitionCommand::SetEvents { bucket, recording } => self.set_events(*bucket, *recording),
             PartitionCommand::SetOutboxLimits(limits) => self.set_outbox_limits(*limits),

@@ -129,6 +129,24 @@ impl Apply<'_> {
         Ok(Done::Bucket(known.info))
     }
 
+    pub(super) fn replace_bucket_document(
+        &mut self,
+        bucket: BucketId,
+        name: &str,
+        expected: &str,
+        document: &str,
+    ) -> Applied {
+        self.bucket_name(bucket)?.ok_or(Refusal::NoSuchBucket)?;
+        let record: Option<SettingsRecord> =
+            self.record(Table::Directory, &tables::directory_settings(bucket))?;
+        if record
+            .is_none_or(|record| record.settings.documents.get(name).is_none_or(|known| known != expected))
+        {
+            return Err(Refusal::Conflict.into());
+        }
+        self.set_bucket_document(bucket, name, Some(&document.to_owned()))
+    }
+
     /// The first bucket of a user by name, in any phase.
     pub(super) fn bucket_of(&self, user: &str) -> Result<Option<BucketName>, StateError> {
         let mut found = None;

@@ -11,7 +11,7 @@ use super::{
     query::Reader,
 };
 use crate::{
-    command::{Done, FEATURE_LEVEL_OWNERS, Refusal},
+    command::{Done, FEATURE_LEVEL_OWNERS, NAME_LEN_MAX, Refusal},
     encoding::Extensions,
     planted::{Plant, planted},
     query::UserRow,
@@ -24,9 +24,19 @@ use ashlar_kv::{KeyRange, Table};
 use ashlar_types::service::{AccessKey, PolicyDocument, User};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
+/// Refuses a name that is too long for the key of a row. Callers ask before they write anything, and no earlier
+/// than they use the row: releases that panic on such a name answer other refusals up to that point.
+fn row_key(kind: &[u8], name: &str) -> Applied<Vec<u8>> {
+    if name.len() > NAME_LEN_MAX {
+        Err(Refusal::EntityTooLarge.into())
+    } else {
+        Ok(tables::identity(kind, name))
+    }
+}
+
 impl Apply<'_> {
     pub(super) fn put_user(&mut self, user: &User) -> Applied {
-        let row = tables::identity(tables::USERS, &user.id);
+        let row = row_key(tables::USERS, &user.id)?;
         let known: Option<UserRecord> = self.record(Table::Identities, &row)?;
         let record = match known {
             Some(known) => UserRecord { user: user.clone(), ..known },
@@ -40,12 +50,12 @@ impl Apply<'_> {
     /// The rows of objects, bucket documents and policies name users by their id alone, so there is no telling a new user from
     /// the one who had its id before.
     fn was_deleted(&self, id: &str) -> Applied<bool> {
-        let row = tables::identity(tables::DELETED_USERS, id);
+        let row = row_key(tables::DELETED_USERS, id)?;
         Ok(self.record::<DeletedUserRecord>(Table::Identities, &row)?.is_some())
     }
 
     pub(super) fn restore_user(&mut self, user: &User) -> Applied {
-        self.remove(Table::Identities, tables::identity(tables::DELETED_USERS, &user.id));
+        self.remove(Table::Identities, row_key(tables::DELETED_USERS, &user.id)?);
         self.put_user(user)
     }
 
@@ -62,26 +72,26 @@ impl Apply<'_> {
                 self.remove(Table::Identities, row);
             }
         }
-        self.remove(Table::Identities, tables::identity(tables::USERS, id));
+        self.remove(Table::Identities, row_key(tables::USERS, id)?);
         if self.owners_are_users() {
             let deleted = DeletedUserRecord { deleted: self.now() };
-            self.put(Table::Identities, tables::identity(tables::DELETED_USERS, id), &deleted);
+            self.put(Table::Identities, row_key(tables::DELETED_USERS, id)?, &deleted);
         }
         Ok(Done::Nothing)
     }
 
-    pub(super) fn put_setting(&mut self, name: &str, value: Option<&str>) -> Done {
-        let row = tables::identity(tables::SETTINGS, name);
+    pub(super) fn put_setting(&mut self, name: &str, value: Option<&str>) -> Applied {
+        let row = row_key(tables::SETTINGS, name)?;
         match value {
             Some(value) => self.put(Table::Identities, row, &SettingRecord { value: value.to_owned() }),
             None => self.remove(Table::Identities, row),
         }
-        Done::Nothing
+        Ok(Done::Nothing)
     }
 
     pub(super) fn put_access_key(&mut self, id: &str, secret: &str, user: &str) -> Applied {
         self.user(user)?;
-        let row = tables::identity(tables::ACCESS_KEYS, id);
+        let row = row_key(tables::ACCESS_KEYS, id)?;
         let known: Option<AccessKeyRecord> = self.record(Table::Identities, &row)?;
         if known.is_some_and(|known| known.user != user) {
             return Err(Refusal::AccessKeyTaken.into());
@@ -91,16 +101,17 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    pub(super) fn delete_access_key(&mut self, id: &str) -> Done {
-        self.remove(Table::Identities, tables::identity(tables::ACCESS_KEYS, id));
-        Done::Nothing
+    pub(super) fn delete_access_key(&mut self, id: &str) -> Applied {
+        self.remove(Table::Identities, row_key(tables::ACCESS_KEYS, id)?);
+        Ok(Done::Nothing)
     }
 
-    pub(super) fn put_policy(&mut self, name: &str, text: &str) -> Done {
+    pub(super) fn put_policy(&mut self, name: &str, text: &str) -> Applied {
+        let row = row_key(tables::POLICIES, name)?;
         let revision = self.next_revision();
         let policy = PolicyDocument { name: name.to_owned(), revision, text: text.to_owned() };
-        self.put(Table::Identities, tables::identity(tables::POLICIES, name), &policy);
-        Done::Nothing
+        self.put(Table::Identities, row, &policy);
+        Ok(Done::Nothing)
     }
 
     pub(super) fn delete_policy(&mut self, name: &str) -> Applied {
@@ -108,21 +119,79 @@ impl Apply<'_> {
         if users.iter().any(|(_, user)| user.policies.iter().any(|policy| policy == name)) {
             return Err(Refusal::PolicyInUse.into());
         }
-        self.remove(Table::Identities, tables::identity(tables::POLICIES, name));
+        self.remove(Table::Identities, row_key(tables::POLICIES, name)?);
         Ok(Done::Nothing)
     }
 
     pub(super) fn set_user_policies(&mut self, id: &str, policies: &[String]) -> Applied {
         let mut record = self.user(id)?;
         for name in policies {
-            let row = tables::identity(tables::POLICIES, name);
+            let row = row_key(tables::POLICIES, name)?;
             if self.record::<PolicyDocument>(Table::Identities, &row)?.is_none() {
                 return Err(Refusal::NoSuchPolicy.into());
             }
         }
         record.policies = policies.to_vec();
-        self.put(Table::Identities, tables::identity(tables::USERS, id), &record);
+        self.put(Table::Identities, row_key(tables::USERS, id)?, &record);
         Ok(Done::Nothing)
+    }
+
+    pub(super) fn create_user(&mut self, user: &User, key: &str, secret: &str, restore: bool) -> Applied {
+        if self.record::<UserRecord>(Table::Identities, &row_key(tables::USERS, &user.id)?)?.is_some() {
+            return Err(Refusal::UserExists.into());
+        }
+        if self.has_access_key(key)? {
+            return Err(Refusal::AccessKeyTaken.into());
+        }
+        if restore { self.restore_user(user) } else { self.put_user(user) }?;
+        self.put_access_key(key, secret, &user.id)
+    }
+
+    pub(super) fn add_access_key(&mut self, user: &User, key: &str, secret: &str) -> Applied {
+        let known = self.user(&user.id)?.user;
+        self.put_access_key(key, secret, &user.id)?;
+        let or_known = |given: &String, known: String| if given.is_empty() { known } else { given.clone() };
+        self.put_user(&User {
+            display_name: or_known(&user.display_name, known.display_name),
+            email: or_known(&user.email, known.email),
+            id: known.id,
+        })
+    }
+
+    pub(super) fn remove_access_key(&mut self, id: &str) -> Applied {
+        if self.has_access_key(id)? {
+            self.delete_access_key(id)
+        } else {
+            Err(Refusal::NoSuchAccessKey.into())
+        }
+    }
+
+    fn has_access_key(&self, id: &str) -> Applied<bool> {
+        Ok(self.record::<AccessKeyRecord>(Table::Identities, &row_key(tables::ACCESS_KEYS, id)?)?.is_some())
+    }
+
+    pub(super) fn remove_policy(&mut self, name: &str) -> Applied {
+        let row = row_key(tables::POLICIES, name)?;
+        self.record::<PolicyDocument>(Table::Identities, &row)?.ok_or(Refusal::NoSuchPolicy)?;
+        self.delete_policy(name)
+    }
+
+    pub(super) fn attach_policy(&mut self, user: &str, policy: &str) -> Applied {
+        let mut policies = self.user(user)?.policies;
+        if policies.iter().any(|name| name == policy) {
+            return Err(Refusal::PolicyAttached.into());
+        }
+        policies.push(policy.to_owned());
+        self.set_user_policies(user, &policies)
+    }
+
+    pub(super) fn detach_policy(&mut self, user: &str, policy: &str) -> Applied {
+        let mut policies = self.user(user)?.policies;
+        if !policies.iter().any(|name| name == policy) {
+            return Err(Refusal::PolicyNotAttached.into());
+        }
+        policies.retain(|name| name != policy);
+        self.set_user_policies(user, &policies)
     }
 
     /// Older releases, which may apply the same entries below this level, ask nothing of owners.
@@ -131,7 +200,7 @@ impl Apply<'_> {
     }
 
     pub(super) fn user(&self, id: &str) -> Applied<UserRecord> {
-        let row = tables::identity(tables::USERS, id);
+        let row = row_key(tables::USERS, id)?;
         self.record(Table::Identities, &row)?.ok_or(Halt::Refused(Refusal::NoSuchUser))
     }
 }
