@@ -74,7 +74,8 @@ pub struct Content {
 
 impl Manifest {
     pub fn len(&self) -> u64 {
-        self.entries.iter().map(|entry| entry.len).sum()
+        // Apply asks this of commands that it has not checked yet, and must not panic on any.
+        self.entries.iter().map(|entry| entry.len).fold(0, u64::wrapping_add)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -100,14 +101,20 @@ impl Blob {
     /// Slots without a shard: what the repair table must name.
     pub fn missing(&self) -> impl Iterator<Item = MissingSlot> + '_ {
         self.chunks.iter().zip(0u32..).flat_map(move |(chunk, index)| {
-            chunk.slots.iter().zip(0u8..).filter(|(drive, _)| drive.is_none()).map(move |(_, slot)| {
-                MissingSlot {
+            chunk.slots.iter().zip(slot_numbers()).filter(|(drive, _)| drive.is_none()).map(
+                move |(_, slot)| MissingSlot {
                     chunk: ChunkId { blob: self.id, index },
                     slot: SlotIndex(slot),
                     pg: chunk.pg,
                     interval: chunk.interval,
-                }
-            })
+                },
+            )
         })
     }
+}
+
+/// Numbers for the slots of a chunk. Unlike `0..` it does not panic on a chunk with more than 256, which no gateway
+/// writes but a command can carry.
+pub fn slot_numbers() -> impl Iterator<Item = u8> {
+    (0..=u8::MAX).cycle()
 }

@@ -134,7 +134,8 @@ fn add(manifest: &mut Manifest, inline: &mut Bytes, more: &Content, metadata: &O
     for entry in &more.manifest.entries {
         let mut entry = entry.clone();
         if let ExtentSource::Inline { offset } = &mut entry.source {
-            *offset += base;
+            // No gateway proposes an offset that wraps. Apply must not panic on one, and release builds never did.
+            *offset = offset.wrapping_add(base);
             if let Some(last) = manifest.entries.last_mut()
                 && let ExtentSource::Inline { offset: start } = last.source
                 && last.part_number == 0

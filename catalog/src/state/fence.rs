@@ -25,7 +25,9 @@ use crate::{
     },
 };
 use ashlar_kv::Table;
-use ashlar_types::{Chunk, ChunkId, Content, DriveId, ExtentSource, Interval, PgId, SlotIndex};
+use ashlar_types::{
+    Chunk, ChunkId, Content, DriveId, ExtentSource, Interval, PgId, SlotIndex, manifest::slot_numbers,
+};
 use std::{borrow::Cow, collections::BTreeMap};
 
 /// The content of a write without the shards that a fence took out.
@@ -124,8 +126,11 @@ impl FenceRecord {
     }
 
     fn hits(&self, chunk: &Chunk) -> impl Iterator<Item = (SlotIndex, Interval)> {
-        let acked =
-            chunk.slots.iter().zip(0u8..).filter_map(|(drive, slot)| Some((SlotIndex(slot), (*drive)?)));
+        let acked = chunk
+            .slots
+            .iter()
+            .zip(slot_numbers())
+            .filter_map(|(drive, slot)| Some((SlotIndex(slot), (*drive)?)));
         acked.filter_map(|(slot, drive)| {
             let since = self.since(slot, drive).filter(|since| chunk.interval < *since)?;
             Some((slot, since))
@@ -138,7 +143,7 @@ fn take_out(content: &mut Content, superseded: &BTreeMap<(ChunkId, SlotIndex), I
         let ExtentSource::Blob { blob, offset: _ } = &mut entry.source else { continue };
         for (chunk, index) in blob.chunks.iter_mut().zip(0u32..) {
             let id = ChunkId { blob: blob.id, index };
-            for (drive, slot) in chunk.slots.iter_mut().zip(0u8..) {
+            for (drive, slot) in chunk.slots.iter_mut().zip(slot_numbers()) {
                 if superseded.contains_key(&(id, SlotIndex(slot))) {
                     *drive = None;
                 }

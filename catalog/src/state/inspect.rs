@@ -14,7 +14,9 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, Table};
-use ashlar_types::{BucketId, ChunkId, ObjectKey, PgId, ShardOwner, SlotIndex, service::BucketInfo};
+use ashlar_types::{
+    BucketId, ChunkId, ObjectKey, PgId, ShardOwner, SlotIndex, manifest::slot_numbers, service::BucketInfo,
+};
 use std::ops::ControlFlow;
 
 impl Reader<'_> {
@@ -53,7 +55,7 @@ impl Reader<'_> {
             return Ok(None);
         };
         let mut repairs = Vec::new();
-        for (_, slot) in chunk.slots.iter().zip(0u8..) {
+        for (_, slot) in chunk.slots.iter().zip(slot_numbers()) {
             let slot = SlotIndex(slot);
             let row: Option<RepairRecord> = record(self.kv, Table::Repair, &tables::repair(id, slot))?;
             repairs.extend(row.map(|row| (slot, row.interval)));
