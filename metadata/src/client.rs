@@ -13,7 +13,7 @@ mod turn;
 use crate::node::MetadataNode;
 use ashlar_catalog::{
     MetadataApi, MetadataError,
-    command::{Command, Outcome, Refusal},
+    command::{Command, FEATURE_LEVEL_FIRST, Outcome, Refusal},
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
@@ -55,6 +55,8 @@ struct Inner {
 struct Known {
     leader: Option<NodeId>,
     write_epoch: Option<Heard>,
+    /// The group has reached at least this feature level.
+    feature_level: u32,
     /// Since when no node of the group could answer, by the monotonic clock.
     silent_since: Option<Duration>,
 }
@@ -77,6 +79,30 @@ impl MetadataClient {
 
     pub fn watch_map(&self) -> watch::Receiver<Arc<ClusterMap>> {
         self.0.map.clone()
+    }
+
+    /// Raises the group to the feature level of the map if the command needs that. The group's leader does the same
+    /// within a second, but in a new or just finalized cluster a command can come first, and would be refused.
+    async fn raise_for(
+        &self,
+        command: &Command,
+        group: GroupId,
+        deadline: Duration,
+    ) -> Result<(), MetadataError> {
+        let (needed, level) = (command.feature_level(), self.0.map.borrow().feature_level);
+        if needed <= self.0.known(group).feature_level.max(FEATURE_LEVEL_FIRST) || needed > level {
+            return Ok(());
+        }
+        let state = self.query(group, Query::GroupState, deadline).await?;
+        if !matches!(state, Answer::GroupState(state) if state.feature_level >= level) {
+            let raise = AskPropose::new(group, None, Command::SetFeatureLevel { level });
+            // Whatever became of it, the command itself was not proposed.
+            let unavailable =
+                MetadataError::Unavailable { group, reason: "its feature level could not be raised" };
+            self.0.ask(group, raise, deadline).await.ok().and_then(Result::ok).ok_or(unavailable)?;
+        }
+        self.0.learn(group, |known| known.feature_level = level);
+        Ok(())
     }
 }
 
@@ -110,6 +136,7 @@ impl MetadataApi for MetadataClient {
         command: Command,
         deadline: Duration,
     ) -> Result<Outcome, MetadataError> {
+        self.raise_for(&command, group, deadline).await?;
         let (answer, answered) = oneshot::channel();
         let inner = Arc::clone(&self.0);
         let ask = AskPropose::new(group, request, command);
@@ -122,6 +149,10 @@ impl MetadataApi for MetadataClient {
         let outcome = answered.await.map_err(|_| gone)??;
         if outcome == Err(Refusal::Expired) {
             self.0.learn(group, |known| known.write_epoch = None);
+        }
+        // A restored group can be at a lower level than before.
+        if outcome == Err(Refusal::NotUnderstood) {
+            self.0.learn(group, |known| known.feature_level = 0);
         }
         Ok(outcome)
     }

@@ -9,7 +9,7 @@ use super::{
     types::replica,
 };
 use ashlar_catalog::{
-    command::{Command, Outcome},
+    command::{Command, Outcome, Refusal},
     encoding::encode,
 };
 use ashlar_runtime::{ByteBudget, Reservation};
@@ -26,6 +26,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const PROPOSALS: usize = 4_096;
 /// And their bytes: what the largest commands need, and enough of small objects to fill flushes.
 const PROPOSAL_BYTES: u64 = 64 << 20;
+
+/// An entry has to fit into a message between nodes, or it would block the log behind it for good.
+const COMMAND_BYTES_MAX: usize = ashlar_rpc::MAX_MESSAGE_BYTES - (1 << 20);
 
 /// Between two proposals while a member is brought up and the log is long: about two hundred a second.
 const SLOW_PAUSE: Duration = Duration::from_millis(5);
@@ -74,6 +77,12 @@ impl Replica {
     pub(crate) async fn propose_encoded(&self, bytes: Bytes, read: Proposed) -> Result<Outcome, Refused> {
         if let Some(refused) = self.not_leader() {
             return Err(refused);
+        }
+        // Checked at the leader too: the proposer may run an older release, and so may other replicas.
+        let is_too_long =
+            matches!(&read.command, Command::System(command) if command.check_lengths().is_err());
+        if is_too_long || bytes.len() > COMMAND_BYTES_MAX {
+            return Ok(Err(Refusal::EntityTooLarge));
         }
         if self.shared.room.is_short() && read.command.adds() {
             return Err(Refused::NoSpace);
