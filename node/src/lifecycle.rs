@@ -4,6 +4,7 @@
 //! delete it only if it is still as it was seen. Time is that of the bucket's group.
 
 mod carry_out;
+mod command;
 mod plan;
 mod waiting;
 
@@ -14,7 +15,7 @@ pub use waiting::WaitingRules;
 use crate::running::Running;
 use ashlar_catalog::{
     MetadataApi,
-    command::{Command, Expired, Expiry},
+    command::{Command, Expired, Expiry, fingerprint},
     query::{AgingVersion, Answer, KeyVersions, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
@@ -22,17 +23,23 @@ use ashlar_s3api::expiry::{Aging, Before, Calendar, ExpiryRules};
 use ashlar_types::{
     ObjectError, ObjectKey, Sequence, StorageClass, Timestamp, VersionId, service::BucketInfo,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// As S3 names the document among a bucket's settings.
 const DOCUMENT: &str = "lifecycle";
 /// Several leaders' elections fit in it.
 const DEADLINE: Duration = Duration::from_secs(30);
+/// `NewerNoncurrentVersions` is 100 at most on AWS; rules that were stored with more are checked up to this many.
+const KEPT_MAX: usize = 1000;
 const ANOTHER_ANSWER: ObjectError = ObjectError::Internal("a metadata group gave another answer than asked");
 
 /// A version whose time is over, or whose storage class is to change.
 struct Over {
     expiry: Expiry,
+    /// Of the version as the rules saw it.
+    fingerprint: [u8; 16],
+    /// The noncurrent versions of its key that the rules keep, the newest first, as far as a rule can count them.
+    kept: Arc<[Sequence]>,
     version: VersionId,
     size: u64,
     rule: String,
@@ -76,12 +83,19 @@ async fn over(
     let calendar = running.times.calendar();
     let found = versions(running, info, keys.clone(), None).await?;
     let map = running.map.borrow().clone();
-    let mut over = Vec::new();
+    let mut over: Vec<Over> = Vec::new();
     for (key, mut found) in keys.into_iter().zip(found) {
-        let mut before = Before::default();
+        let (mut before, mut kept, first) = (Before::default(), Vec::new(), over.len());
         loop {
             let aging: Vec<Aging<'_>> = found.versions.iter().map(aging).collect();
-            for due in rules.due(calendar, now, &key, &aging, &mut before, found.more) {
+            let due = rules.due(calendar, now, &key, &aging, &mut before, found.more);
+            let is_deleted = |index| due.iter().any(|due| due.index == index && due.class.is_none());
+            let staying = found.versions.iter().enumerate().filter(|(index, version)| {
+                version.noncurrent_since.is_some() && !version.is_delete_marker && !is_deleted(*index)
+            });
+            let room = KEPT_MAX - kept.len();
+            kept.extend(staying.map(|(_, version)| version.sequence).take(room));
+            for due in due {
                 let version = &found.versions[due.index];
                 let is_latest = version.noncurrent_since.is_none() && !version.is_delete_marker;
                 let what = match due.class {
@@ -94,6 +108,8 @@ async fn over(
                 };
                 over.push(Over {
                     expiry: Expiry { key: key.clone(), sequence: version.sequence, due: due.at, what },
+                    fingerprint: fingerprint(version),
+                    kept: Arc::default(),
                     version: version.version_id,
                     size: version.size,
                     rule: due.rule.to_owned(),
@@ -102,6 +118,10 @@ async fn over(
             let Some(last) = found.versions.last().filter(|_| found.more) else { break };
             let older = versions(running, info, vec![key.clone()], Some(last.sequence)).await?;
             found = older.into_iter().next().ok_or(ANOTHER_ANSWER)?;
+        }
+        let kept: Arc<[Sequence]> = kept.into();
+        for over in &mut over[first..] {
+            over.kept = Arc::clone(&kept);
         }
     }
     Ok(over)

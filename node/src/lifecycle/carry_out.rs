@@ -4,7 +4,7 @@
 //! such moments only keys are that the metadata ask to look at again.
 
 use super::{
-    ANOTHER_ANSWER, DEADLINE, DOCUMENT, Over, now, over, plan, query,
+    ANOTHER_ANSWER, DEADLINE, DOCUMENT, command, now, over, plan, query,
     waiting::{NAMED_MAX, Waiting},
 };
 use crate::{housekeeping::give_way, running::Running};
@@ -14,6 +14,7 @@ use ashlar_catalog::{
     query::{Ages, Aging, Answer, BucketPhase, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_runtime::RngExt;
 use ashlar_s3api::expiry::ExpiryRules;
 use ashlar_types::{
     BucketId, GroupId, ObjectError, ObjectKey, Revision, Timestamp, UploadQuery, service::BucketInfo,
@@ -292,27 +293,21 @@ async fn expire_keys(
     clock: Timestamp,
     keys: Vec<ObjectKey>,
 ) -> Result<(u64, u64), ObjectError> {
-    let (deleted, colder) =
-        over(running, info, rules, clock, keys).await?.into_iter().partition(Over::is_deleted);
-    let deleted = apply(running, info, deleted).await?;
-    counter!("lifecycle_expired_versions_total", "node" => running.identity.node.to_string())
-        .increment(deleted);
-    Ok((deleted, apply(running, info, colder).await?))
-}
-
-/// Answers for how many it was done. Locked ones are looked at again when their lock ends.
-async fn apply(running: &Running, info: &BucketInfo, over: Vec<Over>) -> Result<u64, ObjectError> {
-    let at_once = usize::try_from(AT_ONCE).unwrap_or(usize::MAX);
-    let (mut versions, mut done) = (over.into_iter().map(|over| over.expiry).peekable(), 0);
-    while versions.peek().is_some() {
-        let versions = versions.by_ref().take(at_once).collect();
-        let mut salt = [0; 16];
-        running.env.rng.fill(&mut salt);
-        let expire = AgeStep::Expire { versions, looked: Vec::new(), salt: u128::from_be_bytes(salt) };
+    let over = over(running, info, rules, clock, keys).await?;
+    let (mut deleted, mut colder) = (0, 0);
+    for versions in over.chunks(usize::try_from(AT_ONCE).unwrap_or(usize::MAX)) {
+        let level = running.map.borrow().feature_level;
+        let expire = command::step(versions, level, running.env.rng.u128());
         let Done::Deleted(results) = step(running, info, expire).await? else { return Err(ANOTHER_ANSWER) };
-        done += results.iter().filter(|result| result.is_ok()).count() as u64;
+        // Apply queues the keys of locked and of changed versions to be checked again.
+        let done = || versions.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        let expired = done().filter(|(over, _)| over.is_deleted()).count() as u64;
+        counter!("lifecycle_expired_versions_total", "node" => running.identity.node.to_string())
+            .increment(expired);
+        deleted += expired;
+        colder += done().count() as u64 - expired;
     }
-    Ok(done)
+    Ok((deleted, colder))
 }
 
 async fn abort_uploads(

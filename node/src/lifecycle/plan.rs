@@ -2,7 +2,9 @@
 
 use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
 use crate::{admin::position, running::Running};
+use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand};
 use ashlar_catalog::query::{Ages, Answer, Query};
+use ashlar_datapath::object_error;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::expiry::ExpiryRules;
 use ashlar_types::{BucketName, ListEntry, ObjectError, ObjectKey};
@@ -65,7 +67,7 @@ pub(crate) async fn plan(
                 reply.colder += 1;
                 continue;
             }
-            let Over { expiry, version, size, rule } = found;
+            let Over { expiry, version, size, rule, .. } = found;
             reply.versions += 1;
             reply.bytes += size;
             if reply.examples.len() < EXAMPLES {
@@ -91,8 +93,26 @@ pub(crate) async fn plan(
 pub(crate) async fn start(running: &Running, name: &BucketName) -> Result<(), PlanError> {
     let info = running.buckets.get(name).await?;
     let kept = kept(running, name).await?;
-    running.buckets.set_document(&info, DOCUMENT, Some(ExpiryRules::begun(&kept))).await?;
-    Ok(())
+    let document = ExpiryRules::begun(&kept);
+    if running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        running.buckets.set_document(&info, DOCUMENT, Some(document)).await?;
+        return Ok(());
+    }
+    // Rules that their owner changed or deleted meanwhile must not come back.
+    let command = SystemCommand::ReplaceBucketDocument {
+        bucket: info.id,
+        name: DOCUMENT.into(),
+        expected: kept,
+        document,
+    };
+    match running.propose_system(command).await? {
+        Ok(_) => Ok(()),
+        Err(Refusal::Conflict) => Err(PlanError::BadRules(
+            "the bucket's rules were changed meanwhile; check them with `ashlar bucket lifecycle plan`"
+                .into(),
+        )),
+        Err(refusal) => Err(object_error(refusal).into()),
+    }
 }
 
 async fn kept(running: &Running, name: &BucketName) -> Result<String, PlanError> {

@@ -1,0 +1,31 @@
+//! Builds the command that expires or transitions a batch of versions.
+
+use super::Over;
+use ashlar_catalog::command::{AgeStep, FEATURE_LEVEL_GUARDS, SeenKey, SeenVersion};
+
+/// The answer to the step has one result for each of `versions`, in their order.
+///
+/// Below feature level 5 the command names a version and nothing that the rules relied on, so a change between the
+/// read and the apply goes unnoticed.
+pub(super) fn step(versions: &[Over], feature_level: u32, salt: u128) -> AgeStep {
+    if feature_level < FEATURE_LEVEL_GUARDS {
+        let versions = versions.iter().map(|over| over.expiry.clone()).collect();
+        return AgeStep::Expire { versions, looked: Vec::new(), salt };
+    }
+    let seen = |over: &Over| SeenVersion {
+        sequence: over.expiry.sequence,
+        fingerprint: over.fingerprint,
+        due: over.expiry.due,
+        what: over.expiry.what.clone(),
+    };
+    let keys = versions.chunk_by(|a, b| a.expiry.key == b.expiry.key).filter_map(|of_key| {
+        let first = of_key.first()?;
+        let oldest = of_key.iter().map(|over| over.expiry.sequence).min()?;
+        Some(SeenKey {
+            key: first.expiry.key.clone(),
+            kept: first.kept.iter().copied().filter(|kept| *kept > oldest).collect(),
+            versions: of_key.iter().map(seen).collect(),
+        })
+    });
+    AgeStep::ExpireSeen { keys: keys.collect(), salt }
+}
