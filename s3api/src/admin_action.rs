@@ -20,6 +20,7 @@ pub const METHODS: &[&str] = &[
     "CreateBucket",
     "BucketStats",
     "SetBucketQuota",
+    "ChangeBucketQuota",
     "SetBucketETags",
     "LifecyclePlan",
     "LifecycleStart",
@@ -38,6 +39,7 @@ pub const METHODS: &[&str] = &[
     "Survivors",
     "RecoverGroup",
     "BackupMetadata",
+    "ReceiveBackup",
     "Retire",
     "AddDrive",
     "LabelDrives",
@@ -45,6 +47,7 @@ pub const METHODS: &[&str] = &[
     "CheckDrive",
     "Maintenance",
     "CreateUser",
+    "AddAccessKey",
     "ListUsers",
     "DeleteUser",
     "DeleteAccessKey",
@@ -52,8 +55,31 @@ pub const METHODS: &[&str] = &[
     "PutPolicy",
     "DeletePolicy",
     "SetUserPolicies",
+    "AttachPolicy",
+    "DetachPolicy",
     "CheckPolicies",
 ];
+
+/// Builds of feature level 4 cannot read a policy that names one of these.
+pub const SINCE_LEVEL_5: &[&str] =
+    &["ChangeBucketQuota", "KeyUse", "ReceiveBackup", "AddAccessKey", "AttachPolicy", "DetachPolicy"];
+
+/// No policy gives these: a backup holds every secret key.
+pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup"];
+
+/// The method that can do all that this one does. What a policy allows or denies for it holds for this one too.
+pub(crate) fn covered_by(method: &str) -> Option<&'static str> {
+    match method {
+        "AttachPolicy" | "DetachPolicy" => Some("SetUserPolicies"),
+        "ChangeBucketQuota" => Some("SetBucketQuota"),
+        _ => None,
+    }
+}
+
+/// The method whose Deny holds for this one too. Whoever may not create users may not make keys for them either.
+pub(crate) fn denied_with(method: &str) -> Option<&'static str> {
+    if method == "AddAccessKey" { Some("CreateUser") } else { covered_by(method) }
+}
 
 pub(crate) fn named(method: &str) -> String {
     format!("{PREFIX}{method}")

@@ -5,7 +5,7 @@
 
 mod methods;
 
-pub use methods::{Administration, Refusal};
+pub use methods::{Administration, Caller, Refusal};
 
 use crate::{
     access::Sender,
@@ -99,32 +99,45 @@ impl Shared {
                 .message("Sign it with Signature Version 4 in the Authorization header, the body included.")
                 .into());
         }
-        if !administration.is_root(&identity.user.id)
-            && !self.may_administer(&identity, method, connection)?
-        {
-            return Err(denied()
-                .message(format!("{} needs a policy that allows admin:{method}.", identity.user.id))
-                .into());
-        }
+        let caller = if administration.is_root(&identity.user.id) {
+            Caller::Root
+        } else {
+            self.admit_user(&identity, method, connection)?
+        };
         let document = self.admin_document(parts, payload, body).await?;
-        let answer = acting(&identity.user.id, administration.administer(method, document)).await;
+        let answer = acting(&identity.user.id, administration.administer(caller, method, document)).await;
         let outcome = answer.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
         tracing::info!(user = identity.user.id, method, outcome, "administration over the S3 port");
         answer
     }
 
+    fn admit_user(&self, identity: &Identity, method: &str, connection: Connection) -> S3Result<Caller> {
+        if admin_action::ROOT_ONLY.contains(&method) {
+            return Err(denied().message(format!("Only root may call {method}.")));
+        }
+        if !self.may_administer(identity, method, connection)? {
+            let user = &identity.user.id;
+            return Err(denied().message(format!("{user} needs a policy that allows admin:{method}.")));
+        }
+        let adds_keys = self.may_administer(identity, "AddAccessKey", connection)?;
+        Ok(if adds_keys { Caller::KeyIssuer } else { Caller::User })
+    }
+
     fn may_administer(&self, identity: &Identity, method: &str, connection: Connection) -> S3Result<bool> {
         let Connection { client, security } = connection;
-        let question = Question {
-            principal: Principal::User(&identity.user.id),
-            action: &admin_action::named(method),
-            resource: admin_action::RESOURCE,
-            context: &Sender { identity, client, security, now: self.env.clock.wall() },
-        };
         let policies = self.policies(identity)?;
-        let verdict =
-            policies.iter().fold(Verdict::SILENT, |verdict, policy| verdict.and(policy.evaluate(&question)));
-        Ok(verdict.allowed == Known::Yes && verdict.denied == Known::No)
+        let verdict = |method: &str| {
+            let question = Question {
+                principal: Principal::User(&identity.user.id),
+                action: &admin_action::named(method),
+                resource: admin_action::RESOURCE,
+                context: &Sender { identity, client, security, now: self.env.clock.wall() },
+            };
+            policies.iter().fold(Verdict::SILENT, |verdict, policy| verdict.and(policy.evaluate(&question)))
+        };
+        let with = |other: Option<&'static str>| [Some(method), other].into_iter().flatten().map(verdict);
+        Ok(with(admin_action::covered_by(method)).any(|verdict| verdict.allowed == Known::Yes)
+            && with(admin_action::denied_with(method)).all(|verdict| verdict.denied == Known::No))
     }
 
     async fn admin_document(&self, parts: &Parts, payload: PayloadMode, body: Incoming) -> S3Result<Bytes> {

@@ -6,7 +6,7 @@ use crate::{
     node::Shared,
 };
 use ashlar_proto::admin as wire;
-use ashlar_s3api::administration::{Administration, Refusal};
+use ashlar_s3api::administration::{Administration, Caller, Refusal};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::StatusCode;
@@ -15,15 +15,11 @@ use tonic::{Code, Status};
 
 pub(crate) struct JsonCalls {
     admin: AdminService,
-    identities: IdentityService,
 }
 
 impl JsonCalls {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        Self {
-            admin: AdminService { shared: Arc::clone(shared) },
-            identities: IdentityService { shared: Arc::clone(shared) },
-        }
+        Self { admin: AdminService { shared: Arc::clone(shared) } }
     }
 }
 
@@ -39,8 +35,9 @@ impl Administration for JsonCalls {
         user == ROOT_USER
     }
 
-    async fn administer(&self, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
-        match wire::answer_json(&self.admin, &self.identities, method, &document).await {
+    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
+        let identities = IdentityService { shared: Arc::clone(&self.admin.shared), caller };
+        match wire::answer_json(&self.admin, &identities, method, &document).await {
             Some(answer) => answer.map_err(refusal),
             None => Err(refusal(Status::unimplemented(format!(
                 "there is no method {method}; there are: {}",

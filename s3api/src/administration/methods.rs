@@ -13,7 +13,17 @@ pub trait Administration: fmt::Debug + Send + Sync + 'static {
     fn is_root(&self, user: &str) -> bool;
 
     /// Answers a method, JSON for JSON.
-    async fn administer(&self, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal>;
+    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal>;
+}
+
+/// What a caller may do besides the method, for methods that need more for some of their arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// Or whoever can open the admin socket.
+    Root,
+    /// A user who is allowed `admin:AddAccessKey`.
+    KeyIssuer,
+    User,
 }
 
 /// Why a method was not done.

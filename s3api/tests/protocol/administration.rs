@@ -6,7 +6,7 @@ use crate::{
 };
 use ashlar_s3api::{
     S3Config,
-    administration::{Administration, Refusal},
+    administration::{Administration, Caller, Refusal},
     auth::sign::SignedPayload,
     connection::{ClientAddress, Security},
     policy::{Policy, PolicyOf},
@@ -29,9 +29,11 @@ impl Administration for Echo {
         user == self.root
     }
 
-    async fn administer(&self, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
+    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
         if method == "Status" {
             Ok([b"{\"was\": ", &document[..], b"}"].concat())
+        } else if ashlar_s3api::admin_action::METHODS.contains(&method) {
+            Ok(format!("{caller:?}").into_bytes())
         } else {
             let message = format!("there is no method {method}");
             Err(Refusal { status: StatusCode::NOT_FOUND, code: "NotFound".to_owned(), message })
@@ -182,4 +184,36 @@ fn a_policy_that_would_give_or_forbid_nothing_is_refused() {
         "Resource": "arn:aws:s3:::bucket"}]}"#;
     let refused = Policy::accept(of_bucket, PolicyOf::Bucket("bucket")).unwrap_err().to_string();
     assert!(refused.contains("given to users only"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_right_gives_its_method_and_no_more() {
+    let user = client("nobody");
+    let policy = |allowed: &str, denied: &str| {
+        format!(
+            r#"{{"Statement": [{{"Effect": "Allow", "Action": "admin:{allowed}", "Resource": "*"}},
+            {{"Effect": "Deny", "Action": "admin:{denied}", "Resource": "*"}}]}}"#
+        )
+    };
+    for (allowed, denied, method, expected) in [
+        ("CreateUser", "Init", "CreateUser", Some("User")),
+        ("CreateUser", "Init", "AddAccessKey", None),
+        ("*", "Init", "CreateUser", Some("KeyIssuer")),
+        ("*", "CreateUser", "AddAccessKey", None),
+        ("*", "Init", "ReceiveBackup", None),
+        ("ReceiveBackup", "Init", "ReceiveBackup", None),
+        ("SetUserPolicies", "Init", "AttachPolicy", Some("User")),
+        ("AttachPolicy", "Init", "SetUserPolicies", None),
+        ("*", "SetUserPolicies", "DetachPolicy", None),
+        ("*", "SetBucketQuota", "ChangeBucketQuota", None),
+    ] {
+        user.backend.set_policy(&policy(allowed, denied));
+        let (code, body) =
+            send(user.post(&format!("/-/admin/{method}")).body("{}"), HERE, Security::None).await;
+        let caller = (code != 403).then_some(body.as_str());
+        assert_eq!(caller, expected, "{method} with {allowed} but not {denied}");
+    }
+    let root = client("main");
+    let answer = send(root.post("/-/admin/ReceiveBackup").body("{}"), HERE, Security::None).await;
+    assert_eq!(answer, (200, "Root".to_owned()));
 }
