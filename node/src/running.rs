@@ -69,6 +69,9 @@ pub struct Running {
     pub(crate) copies: DriveCopies,
     /// Held by whoever adds a drive.
     pub(crate) adding: Mutex<()>,
+    /// Held while users are read and written back, which takes two steps below feature level 5.
+    pub(crate) changing_users: Mutex<()>,
+    pub(crate) sent_backups: crate::backup::send::Sessions,
     /// Of drives that are formatted here.
     pub(crate) segment_bytes_max: u64,
     pub(crate) times: Times,
@@ -228,6 +231,8 @@ impl Running {
             waiting_rules: WaitingRules::default(),
             copies: DriveCopies::default(),
             adding: Mutex::new(()),
+            changing_users: Mutex::new(()),
+            sent_backups: Default::default(),
             segment_bytes_max: config.segment_bytes_max,
             times: config.times,
             upkeep: Upkeep::default(),

@@ -1,8 +1,14 @@
-//! `ashlar user` and `ashlar policy`: who may sign requests, and what operators let them do.
+//! The identity service behind `ashlar user` and `ashlar policy`: checks requests and the rights that depend on
+//! their arguments. The changes themselves are in `changes`.
+
+mod changes;
+pub(crate) mod syntax;
+
+pub use changes::Deleted;
 
 use crate::{
-    admin::policy_check,
-    cluster::{credentials::access_key, forming::FormError},
+    admin::{failed, limits::checked, policy_check},
+    cluster::{credentials::ROOT_USER, forming::FormError},
     node::Shared,
     running::Running,
 };
@@ -16,7 +22,11 @@ use ashlar_proto::admin::{
     self as wire,
     identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
 };
-use ashlar_s3api::policy::{Policy, PolicyOf};
+use ashlar_s3api::{
+    admin_action::{METHODS, SINCE_LEVEL_5},
+    administration::Caller,
+    policy::{Policy, PolicyOf},
+};
 use ashlar_types::{
     GroupId, ObjectError,
     service::{AccessKey, User},
@@ -26,65 +36,7 @@ use tonic::{Request, Response, Status};
 
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The treatment of a new user whose id a deleted one had.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deleted {
-    /// Another id has to be chosen.
-    Refused,
-    /// All that still names the id.
-    Restored,
-}
-
 impl Running {
-    /// A key for a user, who is made if there is none of this id. Names that are empty stay as they are; those of a new
-    /// user are its id and no address.
-    pub async fn create_user(
-        &self,
-        user: User,
-        deleted: Deleted,
-        access: &str,
-        secret: &str,
-    ) -> Result<AccessKey, FormError> {
-        let Answer::User(known) = self.system_query(Query::User { id: user.id.clone() }).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        let keep = |given: String, known: Option<&String>, otherwise: &str| {
-            if given.is_empty() { known.map_or(otherwise, String::as_str).to_owned() } else { given }
-        };
-        let user = User {
-            display_name: keep(user.display_name, known.as_ref().map(|user| &user.display_name), &user.id),
-            email: keep(user.email, known.as_ref().map(|user| &user.email), ""),
-            id: user.id,
-        };
-        if known.as_ref() != Some(&user) {
-            self.put_user(&user, deleted).await?;
-        }
-        let key = access_key(&*self.env.rng, user, access, secret);
-        let AccessKey { id, secret, user, .. } = key.clone();
-        self.system(SystemCommand::PutAccessKey { id, secret, user: user.id }).await?;
-        Ok(key)
-    }
-
-    async fn put_user(&self, user: &User, deleted: Deleted) -> Result<(), FormError> {
-        let put = self.system(SystemCommand::PutUser { user: user.clone() }).await;
-        let put = match (put, deleted) {
-            (Err(FormError::UserWasDeleted), Deleted::Restored) => {
-                self.system(SystemCommand::RestoreUser { user: user.clone() }).await
-            }
-            (put, _) => put,
-        };
-        put.map(|_| ())
-    }
-
-    /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
-    /// the command, once its feature level says so; until then this look is all there is.
-    async fn delete_user(&self, id: &str) -> Result<(), FormError> {
-        if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
-            return Err(FormError::OwnsBucket { bucket: owned.name });
-        }
-        self.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
-    }
-
     pub(crate) async fn system_query(&self, query: Query) -> Result<Answer, FormError> {
         let answer = self.metadata.query(GroupId::SYSTEM, query, STEP_DEADLINE).await;
         Ok(answer.map_err(query_error)?)
@@ -96,29 +48,54 @@ pub(crate) const ANOTHER_ANSWER: FormError =
 
 pub(crate) struct IdentityService {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Caller,
 }
 
+/// For the admin socket.
 pub(crate) fn service(shared: Arc<Shared>) -> IdentityServiceServer<impl IdentityServiceTrait> {
-    IdentityServiceServer::new(IdentityService { shared })
+    IdentityServiceServer::new(IdentityService { shared, caller: Caller::Root })
+}
+
+impl From<FormError> for Status {
+    fn from(error: FormError) -> Self {
+        failed(&error)
+    }
 }
 
 impl IdentityService {
-    fn running(&self) -> Result<&Arc<Running>, Status> {
-        self.shared.running.get().ok_or_else(|| crate::admin::failed(&FormError::Unformed))
+    fn running(&self) -> Result<&Arc<Running>, FormError> {
+        self.shared.running.get().ok_or(FormError::Unformed)
     }
 
-    async fn change(&self, command: SystemCommand) -> Result<Response<wire::Changed>, Status> {
-        let changed = self.running()?.system(command).await;
-        changed.map(|_| Response::new(wire::Changed {})).map_err(|error| crate::admin::failed(&error))
+    /// Whoever could delete root, or its keys, and create it again would be root.
+    fn may_change(&self, user: &str) -> Result<(), Status> {
+        if user == ROOT_USER && self.caller != Caller::Root {
+            return Err(Status::permission_denied(
+                "only root may change the user root, its keys and its policies",
+            ));
+        }
+        Ok(())
     }
 
-    async fn ask(&self, query: Query) -> Result<Answer, Status> {
-        self.running()?.system_query(query).await.map_err(|error| crate::admin::failed(&error))
+    /// For what gives the caller the rights of a user that it has not just created.
+    fn may_issue_keys(&self, what: &str) -> Result<(), Status> {
+        match self.caller {
+            Caller::Root | Caller::KeyIssuer => Ok(()),
+            Caller::User => Err(Status::permission_denied(format!("{what} needs admin:AddAccessKey too"))),
+        }
     }
 }
 
 fn given(text: &str, what: &str) -> Result<(), Status> {
     if text.is_empty() { Err(Status::invalid_argument(format!("{what} is missing"))) } else { Ok(()) }
+}
+
+fn key_reply(key: AccessKey) -> Response<wire::CreateUserReply> {
+    Response::new(wire::CreateUserReply { id: key.user.id, access_key: key.id, secret_key: key.secret })
+}
+
+fn changed() -> Result<Response<wire::Changed>, Status> {
+    Ok(Response::new(wire::Changed {}))
 }
 
 #[tonic::async_trait]
@@ -127,27 +104,40 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         request: Request<wire::CreateUserRequest>,
     ) -> Result<Response<wire::CreateUserReply>, Status> {
-        let request = request.into_inner();
-        given(&request.id, "the user's id")?;
-        let user = User { id: request.id, display_name: request.display_name, email: request.email };
-        let deleted = if request.restore { Deleted::Restored } else { Deleted::Refused };
-        let key = self.running()?.create_user(user, deleted, &request.access_key, &request.secret_key).await;
-        let key = key.map_err(|error| crate::admin::failed(&error))?;
-        Ok(Response::new(wire::CreateUserReply {
-            id: key.user.id,
-            access_key: key.id,
-            secret_key: key.secret,
-        }))
+        let wire::CreateUserRequest { id, display_name, email, access_key, secret_key, restore } =
+            checked(request)?;
+        given(&id, "the user's id")?;
+        self.may_change(&id)?;
+        if restore {
+            self.may_issue_keys("restoring a deleted user")?;
+        }
+        let (running, user) = (self.running()?, User { id, display_name, email });
+        let deleted = if restore { Deleted::Restored } else { Deleted::Refused };
+        let key = match running.create_new_user(user.clone(), deleted, &access_key, &secret_key).await {
+            Err(FormError::UserExists) => {
+                self.may_issue_keys("the user exists, and adding a key to it")?;
+                running.add_access_key(user, &access_key, &secret_key).await
+            }
+            created => created,
+        };
+        Ok(key_reply(key?))
+    }
+
+    async fn add_access_key(
+        &self,
+        request: Request<wire::AddAccessKeyRequest>,
+    ) -> Result<Response<wire::CreateUserReply>, Status> {
+        let wire::AddAccessKeyRequest { user, access_key, secret_key } = checked(request)?;
+        self.may_change(&user)?;
+        let user = User { id: user, display_name: String::new(), email: String::new() };
+        Ok(key_reply(self.running()?.add_access_key(user, &access_key, &secret_key).await?))
     }
 
     async fn list_users(
         &self,
         _: Request<wire::ListUsersRequest>,
     ) -> Result<Response<wire::ListUsersReply>, Status> {
-        let Answer::Users(rows) = self.ask(Query::Users).await? else {
-            return Err(crate::admin::failed(&ANOTHER_ANSWER));
-        };
-        let users = rows.into_iter().map(|row| wire::User {
+        let users = self.running()?.users().await?.into_iter().map(|row| wire::User {
             id: row.user.id,
             display_name: row.user.display_name,
             email: row.user.email,
@@ -161,23 +151,29 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         request: Request<wire::DeleteUserRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let deleted = self.running()?.delete_user(&request.into_inner().id).await;
-        deleted.map(|()| Response::new(wire::Changed {})).map_err(|error| crate::admin::failed(&error))
+        let id = checked(request)?.id;
+        self.may_change(&id)?;
+        self.running()?.delete_user(&id).await?;
+        changed()
     }
 
     async fn delete_access_key(
         &self,
         request: Request<wire::DeleteAccessKeyRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        self.change(SystemCommand::DeleteAccessKey { id: request.into_inner().id }).await
+        let (running, id) = (self.running()?, checked(request)?.id);
+        let key = running.stored_key(&id).await?.ok_or(FormError::NO_SUCH_ACCESS_KEY)?;
+        self.may_change(&key.user.id)?;
+        running.delete_access_key(id).await?;
+        changed()
     }
 
     async fn list_policies(
         &self,
         _: Request<wire::ListPoliciesRequest>,
     ) -> Result<Response<wire::ListPoliciesReply>, Status> {
-        let Answer::Policies(policies) = self.ask(Query::Policies).await? else {
-            return Err(crate::admin::failed(&ANOTHER_ANSWER));
+        let Answer::Policies(policies) = self.running()?.system_query(Query::Policies).await? else {
+            return Err(ANOTHER_ANSWER.into());
         };
         let policies =
             policies.into_iter().map(|policy| wire::Policy { name: policy.name, document: policy.text });
@@ -185,40 +181,79 @@ impl IdentityServiceTrait for IdentityService {
     }
 
     async fn put_policy(&self, request: Request<wire::Policy>) -> Result<Response<wire::Changed>, Status> {
-        let wire::Policy { name, document } = request.into_inner();
+        let wire::Policy { name, document } = checked(request)?;
         given(&name, "the policy's name")?;
+        let running = self.running()?;
+        if let Err(error) = syntax::policy_name(&name)
+            && !running.has_policy(&name).await?
+        {
+            return Err(error.into());
+        }
         let policy = Policy::accept(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
         // An older build cannot read it, and would refuse its user everything.
-        if policy.names_administration() && self.running()?.map.borrow().feature_level < FEATURE_LEVEL_OWNERS
-        {
+        if policy.names_administration() && running.map.borrow().feature_level < FEATURE_LEVEL_OWNERS {
             return Err(Status::failed_precondition(
                 "rights that begin with admin: need all nodes to run this build: run `ashlar upgrade finalize` first",
             ));
         }
-        self.change(SystemCommand::PutPolicy { name, text: document }).await
+        let older: Vec<&str> =
+            METHODS.iter().copied().filter(|method| !SINCE_LEVEL_5.contains(method)).collect();
+        if !running.has_guards() && policy.names_methods_beyond(&older) {
+            return Err(Status::failed_precondition(format!(
+                "older builds cannot read a policy that names {}: run `ashlar upgrade finalize` first",
+                SINCE_LEVEL_5.join(", ")
+            )));
+        }
+        running.system(SystemCommand::PutPolicy { name, text: document }).await?;
+        changed()
     }
 
     async fn delete_policy(
         &self,
         request: Request<wire::DeletePolicyRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        self.change(SystemCommand::DeletePolicy { name: request.into_inner().name }).await
+        self.running()?.delete_policy(checked(request)?.name).await?;
+        changed()
     }
 
     async fn set_user_policies(
         &self,
         request: Request<wire::SetUserPoliciesRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let wire::SetUserPoliciesRequest { user, policies } = request.into_inner();
-        self.change(SystemCommand::SetUserPolicies { user, policies }).await
+        let wire::SetUserPoliciesRequest { user, policies } = checked(request)?;
+        self.may_change(&user)?;
+        self.running()?.system(SystemCommand::SetUserPolicies { user, policies }).await?;
+        changed()
+    }
+
+    async fn attach_policy(
+        &self,
+        request: Request<wire::AttachPolicyRequest>,
+    ) -> Result<Response<wire::AttachPolicyReply>, Status> {
+        let wire::AttachPolicyRequest { user, policy } = checked(request)?;
+        self.may_change(&user)?;
+        let already = match self.running()?.attach_policy(user, policy).await {
+            Err(FormError::PolicyAttached) => true,
+            attached => attached.map(|()| false)?,
+        };
+        Ok(Response::new(wire::AttachPolicyReply { already }))
+    }
+
+    async fn detach_policy(
+        &self,
+        request: Request<wire::DetachPolicyRequest>,
+    ) -> Result<Response<wire::Changed>, Status> {
+        let wire::DetachPolicyRequest { user, policy } = checked(request)?;
+        self.may_change(&user)?;
+        self.running()?.detach_policy(user, policy).await?;
+        changed()
     }
 
     async fn check_policies(
         &self,
         request: Request<wire::CheckPoliciesRequest>,
     ) -> Result<Response<wire::CheckPoliciesReply>, Status> {
-        let page = policy_check::page(self.running()?, &request.into_inner().after).await;
-        page.map(Response::new).map_err(|error| crate::admin::failed(&error))
+        Ok(Response::new(policy_check::page(self.running()?, &checked(request)?.after).await?))
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 use ashlar_catalog::{
     MetadataApi,
-    command::{Command, Done, Refusal, SystemCommand},
+    command::{Command, Done, Outcome, Refusal, SystemCommand, TooLong},
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
@@ -32,6 +32,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 /// Partition groups of a new cluster: each has timers and heartbeats of its own, so few; enough that the buckets of
 /// one cluster spread over the nodes.
 pub const GROUPS_DEFAULT: u32 = 8;
+/// Each group costs every voter threads and open files, and the number cannot be lowered after the bootstrap.
+const GROUPS_MAX: u32 = 1024;
 /// Long enough for an operator to walk to the next machine.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// Within which a group must elect a leader and commit.
@@ -77,6 +79,17 @@ pub enum FormError {
     Identity(#[from] IdentityError),
     #[error("{0}")]
     Identities(&'static str),
+    #[error(transparent)]
+    Length(#[from] TooLong),
+    #[error("{0}")]
+    NotFound(&'static str),
+    #[error("a user with this id exists already")]
+    UserExists,
+    #[error("the user has this policy already")]
+    PolicyAttached,
+    /// An argument that no cluster would accept.
+    #[error("{0}")]
+    Invalid(String),
     #[error("the user owns bucket {bucket}: delete it, and all others of this user, first")]
     OwnsBucket { bucket: BucketName },
     #[error(
@@ -86,6 +99,17 @@ pub enum FormError {
     UserWasDeleted,
     #[error(transparent)]
     Metadata(#[from] ObjectError),
+}
+
+impl FormError {
+    pub(crate) const NO_SUCH_USER: Self =
+        Self::Identities("there is no such user; `ashlar user list` shows those there are");
+    pub(crate) const ACCESS_KEY_TAKEN: Self =
+        Self::Identities("the access key belongs to another user: choose another one");
+    pub(crate) const NO_SUCH_ACCESS_KEY: Self =
+        Self::NotFound("there is no such access key; `ashlar user list` shows those there are");
+    pub(crate) const POLICY_NOT_ATTACHED: Self =
+        Self::NotFound("the user does not have this policy; `ashlar user list` shows those it has");
 }
 
 /// What `init` hands to the operator; shown once.
@@ -126,6 +150,9 @@ impl Shared {
         if let Some(running) = self.running.get() {
             return Err(FormError::AlreadyFormed(running.identity.cluster));
         }
+        // Before the cluster exists: it would have no root key.
+        crate::admin::users::syntax::access_key(access)?;
+        crate::admin::users::syntax::secret_key(secret)?;
         let rng = &*self.env.rng;
         let cluster = ClusterId(rng.u128());
         let node = NodeId(1);
@@ -260,28 +287,37 @@ impl Shared {
 
 impl Running {
     /// Proposes one command to group 0.
-    pub async fn system(&self, command: SystemCommand) -> Result<Done, FormError> {
+    pub(crate) async fn propose_system(&self, command: SystemCommand) -> Result<Outcome, ObjectError> {
+        // A leader of an older release does not check this, and would panic with all other replicas.
+        if command.check_lengths().is_err() {
+            return Ok(Err(Refusal::EntityTooLarge));
+        }
         let request = self.metadata.begin(GroupId::SYSTEM).await.map_err(query_error)?;
-        let outcome = self
-            .metadata
-            .propose(GroupId::SYSTEM, Some(request), Command::System(command), STEP_DEADLINE)
+        let command = Command::System(command);
+        self.metadata
+            .propose(GroupId::SYSTEM, Some(request), command, STEP_DEADLINE)
             .await
-            .map_err(propose_error)?;
-        match outcome {
+            .map_err(propose_error)
+    }
+
+    /// The same, with refusals as errors for operators.
+    pub async fn system(&self, command: SystemCommand) -> Result<Done, FormError> {
+        command.check_lengths()?;
+        match self.propose_system(command).await? {
             Ok(done) => Ok(done),
             Err(Refusal::MapChanged { .. }) => Err(FormError::MapChanged),
-            Err(Refusal::NoSuchUser) => {
-                Err(FormError::Identities("there is no such user; `ashlar user list` shows those there are"))
-            }
+            Err(Refusal::NoSuchUser) => Err(FormError::NO_SUCH_USER),
             Err(Refusal::NoSuchPolicy) => Err(FormError::Identities(
                 "there is no such policy; `ashlar policy list` shows those there are",
             )),
             Err(Refusal::PolicyInUse) => Err(FormError::Identities(
                 "a user has the policy: take it away with `ashlar policy detach` first",
             )),
-            Err(Refusal::AccessKeyTaken) => {
-                Err(FormError::Identities("the access key belongs to another user: choose another one"))
-            }
+            Err(Refusal::AccessKeyTaken) => Err(FormError::ACCESS_KEY_TAKEN),
+            Err(Refusal::NoSuchAccessKey) => Err(FormError::NO_SUCH_ACCESS_KEY),
+            Err(Refusal::PolicyNotAttached) => Err(FormError::POLICY_NOT_ATTACHED),
+            Err(Refusal::PolicyAttached) => Err(FormError::PolicyAttached),
+            Err(Refusal::UserExists) => Err(FormError::UserExists),
             Err(Refusal::OwnsBucket { bucket }) => Err(FormError::OwnsBucket { bucket }),
             Err(Refusal::UserWasDeleted) => Err(FormError::UserWasDeleted),
             Err(refusal) => Err(FormError::Metadata(object_error(refusal))),
@@ -369,6 +405,11 @@ pub(crate) fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled,
     map.pgs = (1..).map(ashlar_types::PgId).zip(pgs).collect();
 
     let groups = choices.groups.unwrap_or(GROUPS_DEFAULT).max(1);
+    if groups > GROUPS_MAX {
+        return Err(FormError::Invalid(format!(
+            "{groups} metadata groups are too many; the limit is {GROUPS_MAX}"
+        )));
+    }
     let ids: Vec<_> = (0..=groups).map(GroupId).collect();
     let voters = ashlar_placement::voter_count(profile.m(), ashlar_placement::voter_domains(map));
     let planned = ashlar_placement::plan_voters(map, &ids, voters);

@@ -1,0 +1,220 @@
+//! Changes of users, keys and policies.
+//!
+//! From feature level 5 on each is one command whose apply checks what it relies on. Below, the same checks run
+//! before the older commands are proposed, one change at a time on each node.
+
+use super::{ANOTHER_ANSWER, syntax};
+use crate::{
+    cluster::{credentials::access_key, forming::FormError},
+    running::Running,
+};
+use ashlar_catalog::{
+    command::{FEATURE_LEVEL_GUARDS, SystemCommand},
+    query::{Answer, Query, UserRow},
+};
+use ashlar_types::service::{AccessKey, User};
+
+/// The treatment of a new user whose id a deleted one had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deleted {
+    /// Another id has to be chosen.
+    Refused,
+    /// All that still names the id.
+    Restored,
+}
+
+impl Running {
+    /// A key for a user, who is created if there is none of this id.
+    pub async fn create_user(
+        &self,
+        user: User,
+        deleted: Deleted,
+        access: &str,
+        secret: &str,
+    ) -> Result<AccessKey, FormError> {
+        match self.create_new_user(user.clone(), deleted, access, secret).await {
+            Err(FormError::UserExists) => self.add_access_key(user, access, secret).await,
+            created => created,
+        }
+    }
+
+    /// Fails with `UserExists` if the id is taken. An empty display name becomes the id.
+    pub(super) async fn create_new_user(
+        &self,
+        mut user: User,
+        deleted: Deleted,
+        access: &str,
+        secret: &str,
+    ) -> Result<AccessKey, FormError> {
+        let _turn = self.changing_users.lock().await;
+        if self.user(&user.id).await?.is_some() {
+            return Err(FormError::UserExists);
+        }
+        match deleted {
+            Deleted::Refused => syntax::user_id(&user.id)?,
+            // The deleted user may have had an id from before there was a syntax.
+            Deleted::Restored => syntax::text("a user id", &user.id)?,
+        }
+        syntax::names(&user)?;
+        self.check_key(&user.id, access, secret).await?;
+        if user.display_name.is_empty() {
+            user.display_name.clone_from(&user.id);
+        }
+        let key = access_key(&*self.env.rng, user.clone(), access, secret);
+        let (id, secret, restore) = (key.id.clone(), key.secret.clone(), deleted == Deleted::Restored);
+        if self.has_guards() {
+            self.system(SystemCommand::CreateUser { user, access_key: id, secret, restore }).await?;
+            return Ok(key);
+        }
+        match self.system(SystemCommand::PutUser { user: user.clone() }).await {
+            Err(FormError::UserWasDeleted) if restore => {
+                self.system(SystemCommand::RestoreUser { user }).await
+            }
+            put => put,
+        }?;
+        self.system(SystemCommand::PutAccessKey { id, secret, user: key.user.id.clone() }).await?;
+        Ok(key)
+    }
+
+    /// Names of `user` that are empty stay as they are.
+    pub(super) async fn add_access_key(
+        &self,
+        user: User,
+        access: &str,
+        secret: &str,
+    ) -> Result<AccessKey, FormError> {
+        let _turn = self.changing_users.lock().await;
+        let known = self.user(&user.id).await?.ok_or(FormError::NO_SUCH_USER)?;
+        let changed = |given: String, known: &str| if given == known { String::new() } else { given };
+        let change = User {
+            display_name: changed(user.display_name, &known.display_name),
+            email: changed(user.email, &known.email),
+            id: user.id,
+        };
+        syntax::names(&change)?;
+        self.check_key(&known.id, access, secret).await?;
+        let or_known = |given: &String, known: &String| if given.is_empty() { known } else { given }.clone();
+        let user = User {
+            display_name: or_known(&change.display_name, &known.display_name),
+            email: or_known(&change.email, &known.email),
+            id: known.id.clone(),
+        };
+        let key = access_key(&*self.env.rng, user.clone(), access, secret);
+        let (id, secret) = (key.id.clone(), key.secret.clone());
+        if self.has_guards() {
+            self.system(SystemCommand::AddAccessKey { user: change, access_key: id, secret }).await?;
+            return Ok(key);
+        }
+        if user != known {
+            self.system(SystemCommand::PutUser { user }).await?;
+        }
+        self.system(SystemCommand::PutAccessKey { id, secret, user: known.id }).await?;
+        Ok(key)
+    }
+
+    /// A key that the user has already keeps its id, and its secret if that is given again, whatever their syntax.
+    async fn check_key(&self, user: &str, access: &str, secret: &str) -> Result<(), FormError> {
+        match self.stored_key(access).await? {
+            Some(known) if known.user.id != user => Err(FormError::ACCESS_KEY_TAKEN),
+            Some(known) if known.secret == secret => Ok(()),
+            Some(_) => syntax::secret_key(secret),
+            None => syntax::access_key(access).and_then(|()| syntax::secret_key(secret)),
+        }
+    }
+
+    /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
+    /// the command, once its feature level says so; until then this look is all there is.
+    pub(super) async fn delete_user(&self, id: &str) -> Result<(), FormError> {
+        if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
+            return Err(FormError::OwnsBucket { bucket: owned.name });
+        }
+        self.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
+    }
+
+    pub(super) async fn delete_access_key(&self, id: String) -> Result<(), FormError> {
+        if self.has_guards() {
+            return self.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
+        }
+        self.stored_key(&id).await?.ok_or(FormError::NO_SUCH_ACCESS_KEY)?;
+        self.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
+    }
+
+    pub(super) async fn delete_policy(&self, name: String) -> Result<(), FormError> {
+        if !self.has_policy(&name).await? {
+            return Err(FormError::NotFound(
+                "there is no such policy; `ashlar policy list` shows those there are",
+            ));
+        }
+        let command = if self.has_guards() {
+            SystemCommand::RemovePolicy { name }
+        } else {
+            SystemCommand::DeletePolicy { name }
+        };
+        self.system(command).await.map(|_| ())
+    }
+
+    /// Fails with `PolicyAttached` if the user has it already.
+    pub(super) async fn attach_policy(&self, user: String, policy: String) -> Result<(), FormError> {
+        if self.has_guards() {
+            return self.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
+        }
+        let _turn = self.changing_users.lock().await;
+        let mut policies = self.policies_of(&user).await?;
+        if policies.contains(&policy) {
+            return Err(FormError::PolicyAttached);
+        }
+        policies.push(policy);
+        self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
+    }
+
+    pub(super) async fn detach_policy(&self, user: String, policy: String) -> Result<(), FormError> {
+        if self.has_guards() {
+            return self.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
+        }
+        let _turn = self.changing_users.lock().await;
+        let mut policies = self.policies_of(&user).await?;
+        if !policies.contains(&policy) {
+            return Err(FormError::POLICY_NOT_ATTACHED);
+        }
+        policies.retain(|name| *name != policy);
+        self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
+    }
+
+    pub(super) fn has_guards(&self) -> bool {
+        self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+    }
+
+    pub(super) async fn has_policy(&self, name: &str) -> Result<bool, FormError> {
+        let Answer::Policies(policies) = self.system_query(Query::Policies).await? else {
+            return Err(ANOTHER_ANSWER);
+        };
+        Ok(policies.iter().any(|policy| policy.name == name))
+    }
+
+    pub(super) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, FormError> {
+        if id.is_empty() {
+            return Ok(None);
+        }
+        let Answer::AccessKey(key) = self.system_query(Query::AccessKey { id: id.to_owned() }).await? else {
+            return Err(ANOTHER_ANSWER);
+        };
+        Ok(key)
+    }
+
+    pub(super) async fn users(&self) -> Result<Vec<UserRow>, FormError> {
+        let Answer::Users(users) = self.system_query(Query::Users).await? else { return Err(ANOTHER_ANSWER) };
+        Ok(users)
+    }
+
+    async fn user(&self, id: &str) -> Result<Option<User>, FormError> {
+        let Answer::User(user) = self.system_query(Query::User { id: id.to_owned() }).await? else {
+            return Err(ANOTHER_ANSWER);
+        };
+        Ok(user)
+    }
+
+    async fn policies_of(&self, user: &str) -> Result<Vec<String>, FormError> {
+        let row = self.users().await?.into_iter().find(|row| row.user.id == user);
+        Ok(row.ok_or(FormError::NO_SUCH_USER)?.policies)
+    }
+}
