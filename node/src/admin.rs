@@ -7,14 +7,15 @@ pub mod explain;
 pub(crate) mod groups;
 pub(crate) mod json;
 pub(crate) mod keys;
+mod limits;
 pub(crate) mod policy_check;
 pub(crate) mod position;
 pub mod status;
-pub(crate) mod users;
+pub mod users;
 
 use crate::{
-    admin::{explain::explain, status::status},
-    backup::grace::note_backup,
+    admin::{explain::explain, limits::checked, status::status},
+    backup::{grace::note_backup, private_tmp},
     cluster::{
         added_drives::AddDriveError,
         credentials::root_user,
@@ -39,9 +40,15 @@ use ashlar_proto::admin::{
 };
 use ashlar_storage::ScrubLimits;
 use ashlar_types::{
-    BucketName, DriveId, ETagPolicy, GroupId, NodeId, ObjectError, ObjectKey, ShardId, service::Quota,
+    BucketName, DriveId, ETagPolicy, GroupId, NodeId, ObjectError, ObjectKey, ShardId, Timestamp,
+    service::Quota,
 };
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tonic::{Request, Response, Status};
 
 pub(crate) struct AdminService {
@@ -78,7 +85,11 @@ pub(crate) fn failed(error: &FormError) -> Status {
     let text = with_causes(error);
     match error {
         FormError::Metadata(_) => Status::unavailable(text),
+        FormError::Length(_) | FormError::Invalid(_) => Status::invalid_argument(text),
+        FormError::NotFound(_) => Status::not_found(text),
         FormError::AlreadyFormed(_)
+        | FormError::UserExists
+        | FormError::PolicyAttached
         | FormError::Unformed
         | FormError::AlreadyBootstrapped(_)
         | FormError::BadProfile(_)
@@ -113,7 +124,7 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
 #[tonic::async_trait]
 impl AdminServiceTrait for AdminService {
     async fn init(&self, request: Request<wire::InitRequest>) -> Result<Response<wire::InitReply>, Status> {
-        let request = request.into_inner();
+        let request = checked(request)?;
         let formed = self.shared.init(&request.access_key, &request.secret_key).await;
         let formed = formed.map_err(|error| failed(&error))?;
         Ok(Response::new(wire::InitReply {
@@ -126,7 +137,7 @@ impl AdminServiceTrait for AdminService {
     }
 
     async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::JoinReply>, Status> {
-        let request = request.into_inner();
+        let request = checked(request)?;
         let running =
             self.shared.join(&request.peer, &request.token).await.map_err(|error| failed(&error))?;
         Ok(Response::new(wire::JoinReply {
@@ -139,7 +150,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::BootstrapRequest>,
     ) -> Result<Response<wire::BootstrapReply>, Status> {
-        let request = request.into_inner();
+        let request = checked(request)?;
         let choices = Choices {
             profile: (!request.profile.is_empty()).then_some(request.profile),
             groups: Some(if request.groups == 0 { GROUPS_DEFAULT } else { request.groups }),
@@ -177,7 +188,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainReply>, Status> {
-        let request = request.into_inner();
+        let request = checked(request)?;
         let invalid = |error: String| Status::invalid_argument(error);
         let bucket = BucketName::parse(&request.bucket).map_err(|error| invalid(error.to_string()))?;
         let key = ObjectKey::parse(&request.key).map_err(|error| invalid(error.to_string()))?;
@@ -208,7 +219,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::SetSettingRequest>,
     ) -> Result<Response<wire::Setting>, Status> {
-        let wire::SetSettingRequest { key, value, force } = request.into_inner();
+        let wire::SetSettingRequest { key, value, force } = checked(request)?;
         let caution = if force { Caution::Forced } else { Caution::Careful };
         let set = settings::set(self.running()?, &key, &value, caution).await;
         set.map(setting).map(Response::new).map_err(not_set)
@@ -218,7 +229,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::LabelDrivesRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let wire::LabelDrivesRequest { drives, label, force } = request.into_inner();
+        let wire::LabelDrivesRequest { drives, label, force } = checked(request)?;
         let drives: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
         let caution = if force { Caution::Forced } else { Caution::Careful };
         settings::label(self.running()?, &drives, &label, caution).await.map_err(not_set)?;
@@ -253,7 +264,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::MayStopRequest>,
     ) -> Result<Response<wire::MayStopReply>, Status> {
         let running = self.running()?;
-        let node = member(running, request.into_inner().node)?;
+        let node = member(running, checked(request)?.node)?;
         let answer = running.ask_may_stop(node).await;
         let (may_stop, unknown) = (matches!(answer, MayStop::Yes(_)), matches!(answer, MayStop::Perhaps(_)));
         let (MayStop::Yes(reason) | MayStop::Perhaps(reason) | MayStop::No(reason)) = answer;
@@ -264,7 +275,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::NeedsNodeRequest>,
     ) -> Result<Response<wire::NeedsNodeReply>, Status> {
-        let wire::NeedsNodeRequest { node, after } = request.into_inner();
+        let wire::NeedsNodeRequest { node, after } = checked(request)?;
         let running = self.running()?;
         let node = member(running, node)?;
         let from = match after.as_str() {
@@ -291,7 +302,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::SurvivorsRequest>,
     ) -> Result<Response<wire::SurvivorsReply>, Status> {
         let running = self.running()?;
-        let left = running.survivors(GroupId(request.into_inner().group)).await;
+        let left = running.survivors(GroupId(checked(request)?.group)).await;
         let left = left.map_err(|error| Status::not_found(with_causes(&error)))?;
         let map = running.map.borrow().clone();
         let voter = |(node, entry): (NodeId, Option<LastEntry>)| wire::Survivor {
@@ -311,7 +322,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::RecoverGroupRequest>,
     ) -> Result<Response<wire::RecoverGroupReply>, Status> {
-        let recovered = self.running()?.recover_group(GroupId(request.into_inner().group)).await;
+        let recovered = self.running()?.recover_group(GroupId(checked(request)?.group)).await;
         let id = recovered.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         Ok(Response::new(wire::RecoverGroupReply { node: id.node.0, incarnation: id.incarnation.0 }))
     }
@@ -320,7 +331,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::RetireRequest>,
     ) -> Result<Response<wire::RetireReply>, Status> {
-        let wire::RetireRequest { node, drive, step, preview } = request.into_inner();
+        let wire::RetireRequest { node, drive, step, preview } = checked(request)?;
         let what = match (node, drive) {
             (0, drive @ 1..) => Retired::Drive(DriveId(drive)),
             (node @ 1.., 0) => Retired::Node(NodeId(node)),
@@ -354,7 +365,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::AddDriveRequest>,
     ) -> Result<Response<wire::AddDriveReply>, Status> {
-        let wire::AddDriveRequest { path, same_device, replaces, label } = request.into_inner();
+        let wire::AddDriveRequest { path, same_device, replaces, label } = checked(request)?;
         let running = self.running()?;
         let path = match running.drive_path(DriveId(replaces)).filter(|_| path.is_empty()) {
             Some(former) => former,
@@ -365,6 +376,7 @@ impl AdminServiceTrait for AdminService {
             }
             None => PathBuf::from(path),
         };
+        check_lasting(&path)?;
         let drive = DriveConfig { path, capacity: None };
         let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
         let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
@@ -386,7 +398,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::VerifyDriveRequest>,
     ) -> Result<Response<wire::VerifyDriveReply>, Status> {
-        let wire::VerifyDriveRequest { drive, after } = request.into_inner();
+        let wire::VerifyDriveRequest { drive, after } = checked(request)?;
         let running = self.running()?;
         let from = match after.as_str() {
             "" => None,
@@ -412,7 +424,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::CheckDriveRequest>,
     ) -> Result<Response<wire::CheckDriveReply>, Status> {
         let wire::CheckDriveRequest { drive, after, delete_unnamed: unnamed, delete_before_restore } =
-            request.into_inner();
+            checked(request)?;
         let deleting = Deleting { unnamed, before_restore: delete_before_restore };
         let from = match after.as_str() {
             "" => None,
@@ -446,7 +458,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::MaintenanceRequest>,
     ) -> Result<Response<wire::MaintenanceReply>, Status> {
-        let wire::MaintenanceRequest { step, node, for_ms } = request.into_inner();
+        let wire::MaintenanceRequest { step, node, for_ms } = checked(request)?;
         let running = self.running()?;
         let node = if node == 0 { None } else { Some(member(running, node)?) };
         let maintained = match step.as_str() {
@@ -467,18 +479,33 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::BackupMetadataRequest>,
     ) -> Result<Response<wire::BackupMetadataReply>, Status> {
-        let dir = PathBuf::from(request.into_inner().dir);
+        let dir = PathBuf::from(checked(request)?.dir);
         if !dir.is_absolute() {
             return Err(Status::invalid_argument("`dir` is an absolute path on the node that is asked"));
         }
+        check_lasting(&dir)?;
         let made = self.running()?.back_up(&dir).await;
         let made = made.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         note_backup(self.running()?, made.at).await;
-        Ok(Response::new(wire::BackupMetadataReply {
-            made_ms: made.at.0,
-            groups: u32::try_from(made.groups).unwrap_or(u32::MAX),
-            bytes: made.bytes,
-            copied_bytes: made.copied_bytes,
+        Ok(Response::new(made.into()))
+    }
+
+    async fn receive_backup(
+        &self,
+        request: Request<wire::ReceiveBackupRequest>,
+    ) -> Result<Response<wire::ReceiveBackupReply>, Status> {
+        let wire::ReceiveBackupRequest { session, kept, stored_ms } = checked(request)?;
+        let running = self.running()?;
+        Ok(Response::new(match stored_ms {
+            Some(made) => {
+                note_backup(running, Timestamp(made).min(running.env.clock.wall())).await;
+                wire::ReceiveBackupReply { done: true, ..Default::default() }
+            }
+            None if session.is_empty() => {
+                running.metadata.note(serde_json::json!({ "ReceiveBackup": {} }));
+                running.sent_backups.begin(running, kept)
+            }
+            None => running.sent_backups.next(&running.env, session).await?,
         }))
     }
 
@@ -494,7 +521,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::CreateBucketRequest>,
     ) -> Result<Response<wire::Bucket>, Status> {
-        let wire::CreateBucketRequest { name, owner } = request.into_inner();
+        let wire::CreateBucketRequest { name, owner } = checked(request)?;
         let name = bucket(&name)?;
         let owner = if owner.is_empty() { root_user().id } else { owner };
         let made = buckets::create(self.running()?, name.clone(), owner).await;
@@ -505,7 +532,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::BucketStatsRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let name = bucket(&request.into_inner().bucket)?;
+        let name = bucket(&checked(request)?.bucket)?;
         let stats = buckets::stats(self.running()?, &name).await;
         stats.map(Response::new).map_err(|error| refused(&name, &error))
     }
@@ -514,11 +541,24 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::SetBucketQuotaRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let request = request.into_inner();
+        let request = checked(request)?;
         let name = bucket(&request.bucket)?;
         let quota = Quota { bytes: request.bytes, objects: request.objects };
         let set = buckets::set_quota(self.running()?, &name, quota).await;
         set.map_err(|error| refused(&name, &error))?;
+        let stats = buckets::stats(self.running()?, &name).await;
+        stats.map(Response::new).map_err(|error| refused(&name, &error))
+    }
+
+    async fn change_bucket_quota(
+        &self,
+        request: Request<wire::ChangeBucketQuotaRequest>,
+    ) -> Result<Response<wire::BucketStatsReply>, Status> {
+        let wire::ChangeBucketQuotaRequest { bucket: name, bytes, objects } = checked(request)?;
+        let name = bucket(&name)?;
+        let (bytes, objects) = (bytes.map(|bytes| bytes.limit), objects.map(|objects| objects.limit));
+        let changed = buckets::change_quota(self.running()?, &name, bytes, objects).await;
+        changed.map_err(|error| refused(&name, &error))?;
         let stats = buckets::stats(self.running()?, &name).await;
         stats.map(Response::new).map_err(|error| refused(&name, &error))
     }
@@ -534,7 +574,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::StoreKeysCopiedRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let copied = keys::copied(self.running()?, request.into_inner().mark).await;
+        let copied = keys::copied(self.running()?, checked(request)?.mark).await;
         copied.map_err(|error| failed(&error))?;
         Ok(Response::new(wire::Changed {}))
     }
@@ -552,7 +592,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::RewrapKeysRequest>,
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
-        let wire::RewrapKeysRequest { bucket: name, after } = request.into_inner();
+        let wire::RewrapKeysRequest { bucket: name, after } = checked(request)?;
         keys::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
     }
 
@@ -560,14 +600,14 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::KeyUseRequest>,
     ) -> Result<Response<wire::KeyUseReply>, Status> {
-        keys::key_use(self.running()?, request.into_inner()).await.map(Response::new)
+        keys::key_use(self.running()?, checked(request)?).await.map(Response::new)
     }
 
     async fn lifecycle_plan(
         &self,
         request: Request<wire::LifecyclePlanRequest>,
     ) -> Result<Response<wire::LifecyclePlanReply>, Status> {
-        let wire::LifecyclePlanRequest { bucket: name, after, rules } = request.into_inner();
+        let wire::LifecyclePlanRequest { bucket: name, after, rules } = checked(request)?;
         let name = bucket(&name)?;
         let page = lifecycle::plan(self.running()?, &name, after, &rules).await;
         page.map(Response::new).map_err(|error| unplanned(&name, &error))
@@ -577,7 +617,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::LifecycleStartRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let name = bucket(&request.into_inner().bucket)?;
+        let name = bucket(&checked(request)?.bucket)?;
         let started = lifecycle::start(self.running()?, &name).await;
         started.map_err(|error| unplanned(&name, &error))?;
         Ok(Response::new(wire::Changed {}))
@@ -587,7 +627,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::SetBucketETagsRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let wire::SetBucketETagsRequest { bucket: name, etags } = request.into_inner();
+        let wire::SetBucketETagsRequest { bucket: name, etags } = checked(request)?;
         let name = bucket(&name)?;
         let etags = ETagPolicy::parse(&etags)
             .ok_or_else(|| Status::invalid_argument(format!("tags are `md5` or `opaque`, not `{etags}`")))?;
@@ -600,6 +640,17 @@ impl AdminServiceTrait for AdminService {
             stats.map(|stats| wire::BucketStatsReply { etags: info.etags.name().to_owned(), ..stats });
         stats.map(Response::new).map_err(|error| refused(&name, &error))
     }
+}
+
+/// Refuses a directory that is deleted when the service stops.
+fn check_lasting(dir: &Path) -> Result<(), Status> {
+    if private_tmp::contains(dir) {
+        return Err(Status::failed_precondition(format!(
+            "{} is in the service's private temporary directory, which is deleted when it stops; name another one",
+            dir.display()
+        )));
+    }
+    Ok(())
 }
 
 fn setting(setting: Setting) -> wire::Setting {

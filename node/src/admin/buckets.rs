@@ -7,7 +7,7 @@ use crate::{
 };
 use ashlar_catalog::{
     MetadataApi,
-    command::{Command, PartitionCommand},
+    command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
     query::{Answer, BucketPhase, BucketStats, Counters, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
@@ -79,7 +79,25 @@ pub(crate) async fn stats(
 /// In force for every write that is applied after it returns.
 pub(crate) async fn set_quota(running: &Running, name: &BucketName, quota: Quota) -> Result<(), ObjectError> {
     let info = running.buckets.get(name).await?;
-    let result = propose(running, &info, quota).await;
+    let result = propose(running, &info, PartitionCommand::SetQuota { bucket: info.id, quota }).await;
+    running.buckets.settle(&info, result).await
+}
+
+/// `None` keeps a limit. Below feature level 5 that takes a read and a write.
+pub(crate) async fn change_quota(
+    running: &Running,
+    name: &BucketName,
+    bytes: Option<Option<u64>>,
+    objects: Option<Option<u64>>,
+) -> Result<(), ObjectError> {
+    if running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        let known = stats(running, name).await?;
+        let (bytes, objects) = (bytes.unwrap_or(known.quota_bytes), objects.unwrap_or(known.quota_objects));
+        return set_quota(running, name, Quota { bytes, objects }).await;
+    }
+    let info = running.buckets.get(name).await?;
+    let result =
+        propose(running, &info, PartitionCommand::ChangeQuota { bucket: info.id, bytes, objects }).await;
     running.buckets.settle(&info, result).await
 }
 
@@ -95,9 +113,9 @@ async fn counted(running: &Running, info: &BucketInfo) -> Result<BucketStats, Ob
     Ok(stats)
 }
 
-async fn propose(running: &Running, info: &BucketInfo, quota: Quota) -> Result<(), ObjectError> {
+async fn propose(running: &Running, info: &BucketInfo, command: PartitionCommand) -> Result<(), ObjectError> {
     let request = running.metadata.begin(info.group).await.map_err(query_error)?;
-    let command = Command::Partition(PartitionCommand::SetQuota { bucket: info.id, quota });
+    let command = Command::Partition(command);
     let outcome = running.metadata.propose(info.group, Some(request), command, STEP_DEADLINE).await;
     outcome.map_err(propose_error)?.map_err(object_error).map(|_| ())
 }

@@ -75,17 +75,17 @@ impl MetadataApi for Audited {
         deadline: Duration,
     ) -> Result<Outcome, MetadataError> {
         let by = actor();
-        let Some(mut change) = told::change(&command, by.is_some()) else {
-            return self.inner.propose(group, request, command, deadline).await;
-        };
-        self.name_bucket(&mut change).await;
-        if let Command::System(SystemCommand::UpdateMap { map: after, .. }) = &command {
-            change["UpdateMap"]["to"] = map::difference(&*self.newest_map().await, after);
+        let mut changes = told::changes(&command, by.is_some());
+        for change in &mut changes {
+            self.name_bucket(change).await;
+            if let Command::System(SystemCommand::UpdateMap { map: after, .. }) = &command {
+                change["UpdateMap"]["to"] = map::difference(&*self.newest_map().await, after);
+            }
         }
         let outcome = self.inner.propose(group, request, command, deadline).await;
         // What may have been done is told too.
         if !matches!(outcome, Ok(Err(_))) {
-            self.log.write(by.as_deref().unwrap_or(NODE), change);
+            changes.into_iter().for_each(|change| self.log.write(by.as_deref().unwrap_or(NODE), change));
         }
         outcome
     }

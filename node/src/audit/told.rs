@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const SECRET: [&str; 2] = ["secret", "token_hash"];
 
 /// `None`: it is no change of users, policies, buckets or the cluster.
-pub(super) fn change(command: &Command, is_asked: bool) -> Option<Value> {
+fn change(command: &Command, is_asked: bool) -> Option<Value> {
     let of_bucket = |name: &str, bucket: &BucketId, value: Value| {
         Some(json!({ name: { "bucket": bucket, "to": value } }))
     };
@@ -20,11 +20,55 @@ pub(super) fn change(command: &Command, is_asked: bool) -> Option<Value> {
         Command::Partition(PartitionCommand::SetQuota { bucket, quota }) => {
             of_bucket("SetQuota", bucket, json!(quota))
         }
+        Command::Partition(PartitionCommand::ChangeQuota { bucket, bytes, objects }) => {
+            let changed = [("bytes", bytes), ("objects", objects)].into_iter();
+            let changed = changed.filter_map(|(name, limit)| Some((name.to_owned(), json!((*limit)?))));
+            of_bucket("SetQuota", bucket, Value::Object(changed.collect()))
+        }
         Command::Partition(_)
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing
         | Command::DigestMark { .. }
         | Command::SetFeatureLevel { .. } => None,
+    }
+}
+
+/// The lines of a command. One that checks what an older command does not check is logged as that older command,
+/// so that readers of the log need not know feature levels.
+pub(super) fn changes(command: &Command, is_asked: bool) -> Vec<Value> {
+    match command {
+        Command::System(system) => {
+            unchecked(system).iter().filter_map(|older| of_system(older, is_asked)).collect()
+        }
+        Command::Partition(_)
+        | Command::AdvanceWriteEpoch { .. }
+        | Command::Nothing
+        | Command::DigestMark { .. }
+        | Command::SetFeatureLevel { .. } => change(command, is_asked).into_iter().collect(),
+    }
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "all other commands are logged as they are")]
+fn unchecked(command: &SystemCommand) -> Vec<SystemCommand> {
+    match command.clone() {
+        SystemCommand::CreateUser { user, access_key: id, secret, restore } => {
+            let key = SystemCommand::PutAccessKey { id, secret, user: user.id.clone() };
+            vec![
+                if restore { SystemCommand::RestoreUser { user } } else { SystemCommand::PutUser { user } },
+                key,
+            ]
+        }
+        SystemCommand::AddAccessKey { user, access_key: id, secret } => {
+            let key = SystemCommand::PutAccessKey { id, secret, user: user.id.clone() };
+            let is_renamed = !user.display_name.is_empty() || !user.email.is_empty();
+            is_renamed.then_some(SystemCommand::PutUser { user }).into_iter().chain([key]).collect()
+        }
+        SystemCommand::RemoveAccessKey { id } => vec![SystemCommand::DeleteAccessKey { id }],
+        SystemCommand::RemovePolicy { name } => vec![SystemCommand::DeletePolicy { name }],
+        SystemCommand::ReplaceBucketDocument { bucket, name, expected: _, document } => {
+            vec![SystemCommand::SetBucketDocument { bucket, name, document: Some(document) }]
+        }
+        other => vec![other],
     }
 }
 
@@ -71,6 +115,16 @@ mod tests {
         let told = change(&Command::System(key), true).unwrap();
         assert_eq!(told, json!({ "PutAccessKey": { "id": "AK", "user": "ann" } }));
         assert_eq!(change(&Command::Nothing, true), None);
+        let user =
+            ashlar_types::service::User { id: "ann".into(), display_name: "A".into(), email: String::new() };
+        let create = SystemCommand::CreateUser {
+            user,
+            access_key: "AK".into(),
+            secret: "canary".into(),
+            restore: false,
+        };
+        let lines = changes(&Command::System(create), true);
+        assert_eq!((&lines[0]["PutUser"]["user"]["id"], &lines[1..]), (&json!("ann"), &[told][..]));
         let remove = Command::System(SystemCommand::RemoveBucket { bucket: BucketId(7) });
         assert_eq!(bucket(&mut change(&remove, false).unwrap()), Some(&mut json!(7)));
     }

@@ -1,6 +1,12 @@
 //! `ashlar bucket`: what a bucket holds, and how much it may.
 
-use super::{Admin, lifecycle::Lifecycle, print_json, status::size};
+use super::{
+    Admin,
+    door::{is_denied, is_older},
+    lifecycle::Lifecycle,
+    print_json,
+    status::size,
+};
 use crate::size::parse_size;
 use anyhow::anyhow;
 use ashlar_proto::admin as wire;
@@ -119,19 +125,28 @@ impl Stats {
 impl Quota {
     /// Without limits it shows; a limit that is not named stays.
     async fn run(self) -> anyhow::Result<()> {
-        let request = wire::BucketStatsRequest { bucket: self.bucket.clone() };
-        let mut reply = self.admin.ask(request).await?;
-        if self.bytes.is_some() || self.objects.is_some() {
-            let bytes = self.bytes.as_deref().map(|text| limit(text, bytes_of)).transpose()?;
-            let objects = self.objects.as_deref().map(|text| limit(text, objects_of)).transpose()?;
-            let request = wire::SetBucketQuotaRequest {
-                bucket: self.bucket,
-                bytes: bytes.unwrap_or(reply.quota_bytes),
-                objects: objects.unwrap_or(reply.quota_objects),
-            };
-            reply = self.admin.change(request).await?;
+        let Self { bucket, bytes, objects, admin } = self;
+        let bytes = bytes.as_deref().map(|text| limit(text, bytes_of)).transpose()?;
+        let objects = objects.as_deref().map(|text| limit(text, objects_of)).transpose()?;
+        if bytes.is_none() && objects.is_none() {
+            return show(&admin, &admin.ask(wire::BucketStatsRequest { bucket }).await?);
         }
-        show(&self.admin, &reply)
+        let mut client = admin.open_to_change().await?;
+        let change = wire::ChangeBucketQuotaRequest {
+            bucket: bucket.clone(),
+            bytes: bytes.map(|limit| wire::QuotaLimit { limit }),
+            objects: objects.map(|limit| wire::QuotaLimit { limit }),
+        };
+        let reply = match client.call(change).await {
+            Err(error) if is_older(&error) || is_denied(&error) => {
+                let known = client.call(wire::BucketStatsRequest { bucket: bucket.clone() }).await?;
+                let (bytes, objects) =
+                    (bytes.unwrap_or(known.quota_bytes), objects.unwrap_or(known.quota_objects));
+                client.call(wire::SetBucketQuotaRequest { bucket, bytes, objects }).await?
+            }
+            reply => reply?,
+        };
+        show(&admin, &reply)
     }
 }
 
