@@ -6,7 +6,7 @@
 //! A file has its name once it is whole and durable. The number is the index of the last entry that it covers, so that a group
 //! that has not changed is not copied again; of one that was fetched from another node, the time.
 
-use super::{MetadataNode, anew::Pieces, reinstall};
+use super::{MetadataNode, anew::Pieces, files, reinstall};
 use ashlar_catalog::{query::Query, state::StateSnapshot};
 use ashlar_runtime::{ClockExt, Disk, DiskFile, OpenMode};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
@@ -34,10 +34,45 @@ pub struct Copy {
     pub kept: bool,
 }
 
+/// A group as it is now, to be read piece by piece. Keeps a snapshot of its tables once the first piece was read.
+pub struct Export {
+    /// Of its file in a backup.
+    pub name: String,
+    pieces: Pieces,
+}
+
 impl MetadataNode {
     /// Copies a group as it is now, with everything acknowledged before. Long calls of the disk go to a thread of their own.
     pub async fn copy(self: &Arc<Self>, group: GroupId, dir: PathBuf) -> io::Result<Copy> {
+        let Export { name, pieces } = self.export_through(group, &dir).await?;
         let disk = Arc::clone(&self.shared.env.disk);
+        let copying = self.shared.query_pool.run(move || {
+            if let Ok(file) = disk.open(&dir.join(&name), OpenMode::Read) {
+                return Ok(Copy { group, name, bytes: file.len()?, kept: true });
+            }
+            write(&*disk, &dir, group, name, pieces)
+        });
+        copying.await.map_err(io::Error::other)?
+    }
+
+    /// The same for a caller that writes the file elsewhere.
+    pub async fn export(self: &Arc<Self>, group: GroupId) -> io::Result<Export> {
+        // Every node has group 0, and removes spool files from its directory at the start.
+        self.export_through(group, &files::dir(&self.config.dir, GroupId::SYSTEM)).await
+    }
+
+    /// The next bytes of the export's file; `None` at its end.
+    pub async fn read_export(&self, mut export: Export) -> io::Result<Option<(Vec<u8>, Export)>> {
+        let reading = self.shared.query_pool.run(move || {
+            let Some(piece) = export.pieces.next().transpose()? else { return Ok(None) };
+            let len = u32::try_from(piece.len()).map_err(io::Error::other)?;
+            Ok(Some(([&len.to_le_bytes(), piece.as_slice()].concat(), export)))
+        });
+        reading.await.map_err(io::Error::other)?
+    }
+
+    /// A group that has no replica on this node is fetched into a file in `spool` first.
+    async fn export_through(self: &Arc<Self>, group: GroupId, spool: &Path) -> io::Result<Export> {
         if let Some(replica) = self.replica(group) {
             let clock = &self.shared.env.clock;
             // After a start the group elects for a moment.
@@ -50,39 +85,29 @@ impl MetadataNode {
                 return Err(io::Error::other(format!("metadata group {group} has no leader")));
             }
             let state = replica.state_shared();
-            let number = replica.status().last_applied.unwrap_or(0);
-            let copying = self.shared.query_pool.run(move || {
-                let name = name(group, number);
-                if let Ok(file) = disk.open(&dir.join(&name), OpenMode::Read) {
-                    return Ok(Copy { group, name, bytes: file.len()?, kept: true });
+            let pieces = std::iter::once_with(move || state.snapshot()).flat_map(|snapshot| -> Pieces {
+                match snapshot {
+                    Ok(snapshot) => Box::new(pieces_of(snapshot)),
+                    Err(error) => Box::new(std::iter::once(Err(io::Error::other(error)))),
                 }
-                let snapshot = state.snapshot().map_err(io::Error::other)?;
-                write(&*disk, &dir, group, name, pieces_of(snapshot))
             });
-            return copying.await.map_err(io::Error::other)?;
+            let name = name(group, replica.status().last_applied.unwrap_or(0));
+            return Ok(Export { name, pieces: Box::new(pieces) });
         }
         let voters =
             self.map.borrow().groups.get(&group).map(|group| group.voters.clone()).unwrap_or_default();
         let mut problem = io::Error::other(format!("metadata group {group} has no voter"));
         for voter in voters {
-            match self.copy_from(group, voter, dir.clone()).await {
-                Ok(copy) => return Ok(copy),
-                Err(error) => problem = error,
+            let nobody = ReplicaId { node: NodeId(0), ..voter };
+            match reinstall::fetch(self, group, nobody, voter.node, spool).await {
+                Ok(spool) => {
+                    let name = name(group, self.shared.env.clock.wall().0);
+                    return Ok(Export { name, pieces: Box::new(spool.into_pieces()) });
+                }
+                Err(error) => problem = io::Error::other(error),
             }
         }
         Err(problem)
-    }
-
-    async fn copy_from(self: &Arc<Self>, group: GroupId, voter: ReplicaId, dir: PathBuf) -> io::Result<Copy> {
-        let nobody = ReplicaId { node: NodeId(0), ..voter };
-        let fetched = reinstall::fetch(self, group, nobody, voter.node, &dir).await;
-        let spool = fetched.map_err(io::Error::other)?;
-        let (disk, now) = (Arc::clone(&self.shared.env.disk), self.shared.env.clock.wall());
-        let writing = self
-            .shared
-            .query_pool
-            .run(move || write(&*disk, &dir, group, name(group, now.0), spool.pieces()));
-        writing.await.map_err(io::Error::other)?
     }
 }
 

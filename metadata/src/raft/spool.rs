@@ -69,6 +69,11 @@ impl Spool {
         Ok(())
     }
 
+    /// The file goes with the iterator.
+    pub(crate) fn into_pieces(mut self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+        std::mem::take(&mut self.pieces).into_iter().map(move |(offset, len)| self.read(offset, len))
+    }
+
     pub(crate) fn pieces(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
         self.pieces.iter().map(|(offset, len)| self.read(*offset, *len))
     }
