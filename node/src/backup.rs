@@ -10,7 +10,10 @@
 
 pub(crate) mod grace;
 pub(crate) mod on_drives;
+pub(crate) mod private_tmp;
+pub(crate) mod receive;
 pub mod restore;
+pub(crate) mod send;
 
 use crate::{
     admin::BUILD,
@@ -53,7 +56,7 @@ struct GroupFile {
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("cannot use {}; it must be a directory that the node's user can write", path.display())]
+    #[error("cannot use {}; it must be a directory that the user who writes the backup can write", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error("{} holds something else than a backup of metadata; name an empty directory, or one that does not exist", path.display())]
     NotEmpty { path: PathBuf },
@@ -61,6 +64,8 @@ pub enum BackupError {
     OtherCluster { path: PathBuf, found: String },
     #[error("another backup is being written to {}", path.display())]
     Busy { path: PathBuf },
+    #[error("cannot store the backup in {}; an earlier one there is unchanged", path.display())]
+    Receive { path: PathBuf, source: io::Error },
     #[error("metadata group {group} cannot be copied")]
     Group { group: GroupId, source: io::Error },
     #[error("{} holds no backup of metadata: `{MANIFEST}` is missing", path.display())]
@@ -89,33 +94,19 @@ pub struct Made {
     pub copied_bytes: u64,
 }
 
+impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
+    fn from(made: Made) -> Self {
+        let Made { at, groups, bytes, copied_bytes } = made;
+        Self { made_ms: at.0, groups: u32::try_from(groups).unwrap_or(u32::MAX), bytes, copied_bytes }
+    }
+}
+
 impl Running {
     /// Everything that was acknowledged before the call is in the backup when it returns.
     pub async fn back_up(&self, dir: &Path) -> Result<Made, BackupError> {
         let disk = Arc::clone(&self.env.disk);
-        let failed = |source| BackupError::Io { path: dir.to_owned(), source };
-        disk.create_dir_all(dir).map_err(failed)?;
-        let before = Manifest::load(&*disk, dir)?;
         let cluster = self.identity.cluster.to_string();
-        match &before {
-            Some(before) if before.cluster != cluster => {
-                return Err(BackupError::OtherCluster {
-                    path: dir.to_owned(),
-                    found: before.cluster.clone(),
-                });
-            }
-            None if disk.list_dir(dir).map_err(failed)?.iter().any(|name| !is_ours(name)) => {
-                return Err(BackupError::NotEmpty { path: dir.to_owned() });
-            }
-            Some(_) | None => {}
-        }
-        let _lock = disk.lock(&dir.join(LOCK)).map_err(|error| {
-            if error.kind() == io::ErrorKind::WouldBlock {
-                BackupError::Busy { path: dir.to_owned() }
-            } else {
-                failed(error)
-            }
-        })?;
+        let _lock = claim(&*disk, dir, &cluster)?;
         let at = self.env.clock.wall();
         let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
         let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());
@@ -126,35 +117,72 @@ impl Running {
         for name in IDENTITY {
             copy_file(&*disk, &self.data_dir.join(name), dir, name)?;
         }
-        let made = Made {
-            at,
-            groups: copies.len(),
-            bytes: copies.iter().map(|copy| copy.bytes).sum(),
-            copied_bytes: copies.iter().filter(|copy| !copy.kept).map(|copy| copy.bytes).sum(),
-        };
-        let files = copies.into_iter().map(|Copy { group, name, bytes, kept: _ }| GroupFile {
-            group: group.0,
-            file: name,
-            bytes,
-        });
-        let manifest = Manifest {
-            format_version: FORMAT_VERSION,
-            cluster,
-            node: self.identity.node.0,
-            made_ms: at.0,
-            build: BUILD.into(),
-            groups: files.collect(),
-        };
-        manifest.store(&*disk, dir)?;
-        // Those of the backup before, and what a crash left.
-        let is_old = |name: &String| {
-            name.starts_with("group-") && manifest.groups.iter().all(|group| group.file != *name)
-        };
-        for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| is_old(name)) {
-            disk.unlink(&dir.join(name)).map_err(failed)?;
-        }
-        Ok(made)
+        finish(&*disk, dir, Origin { cluster, node: self.identity.node.0, at, build: BUILD.into() }, copies)
     }
+}
+
+/// Who made a backup, and when it began.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub(crate) cluster: String,
+    pub(crate) node: u32,
+    pub(crate) at: Timestamp,
+    pub(crate) build: String,
+}
+
+/// Checks that the directory can take a backup of the cluster, and locks it until the result is dropped.
+fn claim(disk: &dyn Disk, dir: &Path, cluster: &str) -> Result<Box<dyn Send + Sync>, BackupError> {
+    let failed = |source| BackupError::Io { path: dir.to_owned(), source };
+    disk.create_dir_all(dir).map_err(failed)?;
+    match Manifest::load(disk, dir)? {
+        Some(before) if before.cluster != cluster => {
+            return Err(BackupError::OtherCluster { path: dir.to_owned(), found: before.cluster });
+        }
+        None if disk.list_dir(dir).map_err(failed)?.iter().any(|name| !is_ours(name)) => {
+            return Err(BackupError::NotEmpty { path: dir.to_owned() });
+        }
+        Some(_) | None => {}
+    }
+    match disk.lock(&dir.join(LOCK)) {
+        Ok(lock) => Ok(Box::new(lock)),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(BackupError::Busy { path: dir.to_owned() })
+        }
+        Err(error) => Err(failed(error)),
+    }
+}
+
+/// Makes the files, which are durable, the backup in the directory.
+fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Result<Made, BackupError> {
+    let failed = |source| BackupError::Io { path: dir.to_owned(), source };
+    let Origin { cluster, node, at, build } = origin;
+    let made = Made {
+        at,
+        groups: copies.len(),
+        bytes: copies.iter().map(|copy| copy.bytes).sum(),
+        copied_bytes: copies.iter().filter(|copy| !copy.kept).map(|copy| copy.bytes).sum(),
+    };
+    let files = copies.into_iter().map(|Copy { group, name, bytes, kept: _ }| GroupFile {
+        group: group.0,
+        file: name,
+        bytes,
+    });
+    let manifest = Manifest {
+        format_version: FORMAT_VERSION,
+        cluster,
+        node,
+        made_ms: at.0,
+        build,
+        groups: files.collect(),
+    };
+    manifest.store(disk, dir)?;
+    // Those of the backup before, and what a crash left.
+    let is_old =
+        |name: &String| name.starts_with("group-") && manifest.groups.iter().all(|group| group.file != *name);
+    for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| is_old(name)) {
+        disk.unlink(&dir.join(name)).map_err(failed)?;
+    }
+    Ok(made)
 }
 
 /// What a backup that was broken off leaves.
