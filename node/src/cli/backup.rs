@@ -1,28 +1,44 @@
 //! `ashlar backup metadata` and `ashlar restore metadata`.
 
-use super::{Admin, print_json, status::size};
+use super::{
+    Admin,
+    door::{Client, is_denied, is_older},
+    print_json,
+    status::size,
+};
 use crate::{
-    backup::restore::{Present, Restored, restore},
+    backup::{
+        Origin,
+        receive::{Receiver, kept_files},
+        restore::{Present, Restored, restore},
+    },
     config::Config,
 };
 use anyhow::Context;
 use ashlar_proto::admin as wire;
-use ashlar_runtime::Env;
+use ashlar_runtime::{Clock, Env, RealClock, RealDisk};
+use ashlar_types::Timestamp;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use std::path::PathBuf;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 #[derive(Subcommand)]
 pub(super) enum Backup {
-    /// Copy the metadata of the whole cluster to a directory of the node that is asked, while it runs.
+    /// Copy the metadata of the whole cluster to a directory of this machine, while the cluster runs.
     Metadata(Metadata),
 }
 
 #[derive(Args)]
 pub(super) struct Metadata {
-    /// An empty directory, one that is not there yet, or that of an earlier backup: then only what has changed is copied. The
-    /// node writes to it. What is in it opens the cluster to whoever reads it.
+    /// An empty directory, one that is not there yet, or that of an earlier backup: then only what has changed is copied.
+    /// It holds every secret key of the cluster.
     dir: PathBuf,
+    /// Have the node write the directory on its own machine, as its own user.
+    #[arg(long)]
+    on_node: bool,
     #[command(flatten)]
     admin: Admin,
 }
@@ -52,23 +68,77 @@ pub(super) struct Put {
     json: bool,
 }
 
+/// Between two lines of progress.
+const PROGRESS: Duration = Duration::from_secs(5);
+
 impl Backup {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Metadata(Metadata { dir, admin }) = self;
+        let Self::Metadata(Metadata { dir, on_node, admin }) = self;
         let dir = std::path::absolute(&dir).with_context(|| format!("{} is no path", dir.display()))?;
-        let dir = dir.to_str().with_context(|| format!("{} is not UTF-8", dir.display()))?.to_owned();
-        let reply = admin.change(wire::BackupMetadataRequest { dir: dir.clone() }).await?;
+        let mut client = admin.open_to_change().await?;
+        let received = if on_node { None } else { receive(&mut client, &dir).await? };
+        let place = if received.is_some() { "" } else { " on the node" };
+        let reply = match received {
+            Some(reply) => reply,
+            None => {
+                let dir = dir.to_str().with_context(|| format!("{} is not UTF-8", dir.display()))?;
+                client.call(wire::BackupMetadataRequest { dir: dir.to_owned() }).await?
+            }
+        };
         if admin.json {
             return print_json(&reply);
         }
         println!(
-            "{} metadata groups are in {dir}: {}, of which {} were copied now",
+            "{} metadata groups are in {}{place}: {}, of which {} were copied now",
             reply.groups,
+            dir.display(),
             size(reply.bytes),
             size(reply.copied_bytes)
         );
         Ok(())
     }
+}
+
+/// `None`: the node does not send backups to this caller.
+async fn receive(client: &mut Client, dir: &Path) -> anyhow::Result<Option<wire::BackupMetadataReply>> {
+    let begin = wire::ReceiveBackupRequest { kept: kept_files(&RealDisk, dir)?, ..Default::default() };
+    let first = match client.call(begin).await {
+        Err(error) if is_older(&error) || is_denied(&error) => {
+            eprintln!(
+                "warning: the node sends backups only to root, and only in newer builds; asking it to write {} on its \
+                 own machine",
+                dir.display()
+            );
+            return Ok(None);
+        }
+        first => first?,
+    };
+    let wire::ReceiveBackupReply { session, cluster, node, made_ms, build, .. } = first;
+    let mut receiver =
+        Receiver::new(&RealDisk, dir, Origin { cluster, node, at: Timestamp(made_ms), build })?;
+    let clock = RealClock::new();
+    let (mut bytes, mut shown) = (0, clock.monotonic());
+    loop {
+        let piece = client
+            .call(wire::ReceiveBackupRequest { session: session.clone(), ..Default::default() })
+            .await?;
+        if piece.done {
+            break;
+        }
+        if !piece.file.is_empty() {
+            bytes += receiver.write(&piece)?;
+        }
+        if clock.monotonic().saturating_sub(shown) >= PROGRESS {
+            eprintln!("received {}", size(bytes));
+            shown = clock.monotonic();
+        }
+    }
+    let made = receiver.finish()?;
+    let stored = wire::ReceiveBackupRequest { stored_ms: Some(made_ms), ..Default::default() };
+    if let Err(error) = client.call(stored).await {
+        eprintln!("warning: the backup is complete, but `backup-grace` does not count from it: {error:#}");
+    }
+    Ok(Some(made.into()))
 }
 
 impl Restore {

@@ -99,6 +99,11 @@ impl Admin {
 
     /// Has the node change something, and says first in which cluster.
     pub(super) async fn change<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
+        self.open_to_change().await?.call(request).await
+    }
+
+    /// The same for a change that takes several calls.
+    pub(super) async fn open_to_change(&self) -> anyhow::Result<Client> {
         let mut client = self.open().await?;
         // A node that belongs to no cluster has none, and some users may not ask.
         if let Ok(status) = client.call(StatusRequest {}).await
@@ -106,7 +111,7 @@ impl Admin {
         {
             eprintln!("cluster {}, by node {} at {client}", status.cluster, status.node);
         }
-        client.call(request).await
+        Ok(client)
     }
 
     async fn open(&self) -> anyhow::Result<Client> {
@@ -165,7 +170,7 @@ fn data_dir(config: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// A node that can be asked.
-enum Client {
+pub(super) enum Client {
     Socket { channel: Channel, path: PathBuf },
     Remote(Remote),
 }
@@ -195,7 +200,7 @@ impl Client {
         Ok(Self::Socket { channel, path })
     }
 
-    async fn call<C: Call>(&mut self, request: C) -> anyhow::Result<C::Reply> {
+    pub(super) async fn call<C: Call>(&mut self, request: C) -> anyhow::Result<C::Reply> {
         match self {
             Self::Socket { channel, .. } => {
                 let mut client = Grpc::new(channel.clone());
@@ -238,9 +243,20 @@ pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
 
 /// Whether a node refused because it runs a build that does not have the method.
 pub(super) fn is_older(error: &anyhow::Error) -> bool {
-    error
-        .downcast_ref::<Refused>()
-        .is_some_and(|refused| refused.code == format!("{:?}", Code::Unimplemented))
+    has_code(error, &format!("{:?}", Code::Unimplemented))
+}
+
+/// Whether the S3 port refused the method. An older build does so for a method that it does not know, unless root asks.
+pub(super) fn is_denied(error: &anyhow::Error) -> bool {
+    has_code(error, "AccessDenied")
+}
+
+pub(super) fn is_not_found(error: &anyhow::Error) -> bool {
+    has_code(error, &format!("{:?}", Code::NotFound))
+}
+
+fn has_code(error: &anyhow::Error, code: &str) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.code == code)
 }
 
 #[derive(Clone)]

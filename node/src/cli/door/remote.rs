@@ -19,7 +19,7 @@ const REGION: &str = "us-east-1";
 const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
-pub(super) struct Remote {
+pub(in crate::cli) struct Remote {
     endpoint: Endpoint,
     signer: SigV4Signer,
 }

@@ -1,0 +1,36 @@
+//! A backup of the metadata is written by the command, where its caller sees it, and only for root.
+
+use anyhow::{Context, Result, ensure};
+use ashlar_cluster_tests::{binary, dev::Dev, operator::Operator, process::Signal, story::Story};
+use tokio::process::Command;
+
+pub(crate) async fn told(story: &Story) -> Result<()> {
+    let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
+    // As with a private /tmp, this path means another directory to the node than to the command.
+    let output = Command::new(binary::ashlar()?)
+        .args(["backup", "metadata", "/proc/self/cwd/first", "--admin"])
+        .arg(&store.node()?.admin)
+        .current_dir(story.dir())
+        .output()
+        .await?;
+    ensure!(output.status.success(), "{output:?}");
+    let dir = story.dir().join("first");
+    ensure!(dir.join("backup.json").is_file(), "the command has no backup: {output:?}");
+
+    let (access_key, secret_key) = store.keys();
+    let backup = ["backup", "metadata", dir.to_str().context("a path is text")?];
+    let again = Operator::with_keys(&store, access_key, secret_key)?.json(&backup).await?;
+    ensure!(
+        again["copied_bytes"].as_u64() < again["bytes"].as_u64(),
+        "unchanged groups were sent again: {again}"
+    );
+
+    let operator = Operator::at_socket(&store)?;
+    let deputy = operator.hire(story, &store, "deputy", &["admin:*"]).await?;
+    let text = deputy.text(&backup).await?;
+    ensure!(text.contains("on the node"), "somebody else than root received the secret keys: {text}");
+    operator
+        .refused(&["backup", "metadata", story.dir().to_str().context("a path is text")?], "something else")
+        .await?;
+    store.stop(Signal::Term).await
+}
