@@ -2,13 +2,24 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "this is the one place that talks to people")]
 
-/// As that of the standard library, which panics where a reader such as `head` has seen enough.
+/// As that of the standard library, but it escapes control characters in its arguments, line breaks included, and
+/// does not panic where a reader such as `head` has seen enough. Text of several lines goes to `print_text`.
 macro_rules! println {
     () => {
-        $crate::cli::print_line(format_args!(""))
+        $crate::cli::print_line("", format_args!(""))
+    };
+    ($format:literal $($arguments:tt)*) => {
+        $crate::cli::print_line($format, format_args!($format $($arguments)*))
+    };
+}
+
+/// As that of the standard library, but it escapes control characters. Line breaks stay: errors can have several lines.
+macro_rules! eprintln {
+    () => {
+        std::eprintln!()
     };
     ($($text:tt)*) => {
-        $crate::cli::print_line(format_args!($($text)*))
+        std::eprintln!("{}", $crate::cli::escape::lines(&format!($($text)*)))
     };
 }
 
@@ -21,6 +32,7 @@ mod cluster;
 mod dev;
 mod door;
 mod drive;
+mod escape;
 mod group;
 mod key;
 mod lifecycle;
@@ -37,6 +49,7 @@ mod shell;
 mod status;
 mod upgrade;
 mod user;
+mod version;
 
 use crate::{cluster::settings::duration::parse_duration, metrics_server};
 use ashlar_runtime::RealDisk;
@@ -109,6 +122,8 @@ enum Command {
     /// Empty a drive, give up one that is gone, or look into its directory.
     #[command(subcommand)]
     Drive(drive::Drive),
+    /// Show the build of this program and the highest feature level that it understands.
+    Version(version::Version),
     /// A script for your shell that completes commands and flags.
     Completions(shell::Completions),
     /// Manual pages, for packages.
@@ -172,6 +187,7 @@ async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Audit(audit) => audit.run(),
         Command::User(user) => user.run().await,
         Command::Policy(policy) => policy.run().await,
+        Command::Version(version) => version.run(),
         Command::Completions(completions) => completions.run(),
         Command::Man(man) => man.run(),
         Command::Drive(drive) => {
@@ -237,8 +253,22 @@ fn print_changed(admin: &Admin) -> anyhow::Result<()> {
     if admin.json { print_json(&ashlar_proto::admin::Changed {}) } else { Ok(()) }
 }
 
+/// The same for a removal. With `if_exists` it is no error that there was nothing to remove.
+fn print_removed<T>(admin: &Admin, result: anyhow::Result<T>, if_exists: bool) -> anyhow::Result<()> {
+    match result {
+        Err(error) if if_exists && door::is_not_found(&error) => eprintln!("nothing changed: {error}"),
+        result => drop(result?),
+    }
+    print_changed(admin)
+}
+
+/// Prints a document or a table.
+fn print_text(text: &str) -> anyhow::Result<()> {
+    print_bytes(escape::lines(text).as_bytes())
+}
+
 fn print_json<T: serde::Serialize>(value: &T) -> anyhow::Result<()> {
-    let text = serde_json::to_string_pretty(value)? + "\n";
+    let text = escape::json(&serde_json::to_string_pretty(value)?) + "\n";
     print_bytes(text.as_bytes())
 }
 
@@ -251,7 +281,8 @@ fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 /// A full disk is no reason to go on: what was to be printed would be lost without a word.
-fn print_line(line: fmt::Arguments<'_>) {
+fn print_line(format: &str, line: fmt::Arguments<'_>) {
+    let line = escape::formatted(format, &line.to_string());
     if let Err(error) = print_bytes(format!("{line}\n").as_bytes()) {
         eprintln!("ashlar: cannot print: {error}");
         std::process::exit(1);

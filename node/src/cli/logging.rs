@@ -52,6 +52,11 @@ fn levels(wanted: &str, default: Level) -> Option<Targets> {
         return None;
     }
     let levels = if levels.default_level().is_none() { levels.with_default(default) } else { levels };
+    // The HTTP/2 library prints malformed URLs, query included, at debug level. It does so only on request.
+    let names_http2 = levels.iter().any(|(target, _)| target.starts_with("h2"));
+    let is_verbose = levels.default_level().is_some_and(|level| level >= LevelFilter::DEBUG);
+    let levels =
+        if is_verbose && !names_http2 { levels.with_target("h2", LevelFilter::INFO) } else { levels };
     let names_it = levels.iter().any(|(target, _)| target.starts_with(CHATTER));
     Some(if names_it { levels } else { quiet(levels) })
 }
@@ -75,6 +80,8 @@ mod tests {
             ("", "ashlar_node", Level::INFO, true),
             ("", "ashlar_node", Level::DEBUG, false),
             ("", "openraft::core", Level::ERROR, false),
+            ("trace", "h2::server", Level::DEBUG, false),
+            ("info,h2=debug", "h2::server", Level::DEBUG, true),
             ("WARN", "ashlar_node", Level::INFO, false),
             ("debug", "openraft::core", Level::DEBUG, true),
             ("warn,ashlar_datapath=debug", "ashlar_datapath::read", Level::DEBUG, true),

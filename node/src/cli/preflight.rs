@@ -126,7 +126,7 @@ impl Preflight {
 }
 
 fn print_text(text: &str) -> io::Result<()> {
-    match io::stdout().write_all(text.as_bytes()) {
+    match io::stdout().write_all(super::escape::lines(text).as_bytes()) {
         // `| head` has seen enough.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,

@@ -1,6 +1,6 @@
 //! `ashlar policy check`.
 
-use super::{super::door::is_older, Admin, print_bytes, print_json};
+use super::{super::door::is_older, Admin, print_json, print_text};
 use anyhow::anyhow;
 use ashlar_proto::admin::{self as wire, PolicyFinding};
 use std::{
@@ -17,7 +17,7 @@ pub(super) async fn run(admin: &Admin) -> anyhow::Result<()> {
     }
     let mut text = Vec::new();
     write(&mut text, &findings)?;
-    print_bytes(&text)
+    print_text(&String::from_utf8_lossy(&text))
 }
 
 async fn all(admin: &Admin) -> anyhow::Result<Vec<PolicyFinding>> {
