@@ -2,7 +2,11 @@
 
 mod check;
 
-use super::{Admin, print_bytes, print_changed, print_json};
+use super::{
+    Admin,
+    door::{Client, is_denied, is_older},
+    print_changed, print_json, print_removed, print_text,
+};
 use crate::text_file;
 use anyhow::{Context, anyhow};
 use ashlar_proto::admin as wire;
@@ -20,11 +24,11 @@ pub(super) enum Policy {
     /// The document of one.
     Show(Named),
     /// Remove one that no user has.
-    Delete(Named),
+    Delete(Delete),
     /// Give one to a user.
     Attach(OfUser),
     /// Take one from a user.
-    Detach(OfUser),
+    Detach(Detach),
     /// After an upgrade: which statements, also of buckets' policies, decide otherwise than in older builds, or
     /// would be refused if they were put today. Changes nothing.
     Check(List),
@@ -63,6 +67,24 @@ pub(super) struct OfUser {
     admin: Admin,
 }
 
+#[derive(Args)]
+pub(super) struct Delete {
+    #[command(flatten)]
+    named: Named,
+    /// Succeed also if there is no such policy.
+    #[arg(long)]
+    if_exists: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Detach {
+    #[command(flatten)]
+    of_user: OfUser,
+    /// Succeed also if the user does not have the policy.
+    #[arg(long)]
+    if_exists: bool,
+}
+
 impl Policy {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
@@ -90,26 +112,14 @@ impl Policy {
                 if admin.json {
                     return print_json(&policy);
                 }
-                println!("{}", policy.document.trim_end());
-                Ok(())
+                print_text(&format!("{}\n", policy.document.trim_end()))
             }
-            Self::Delete(Named { name, admin }) => {
-                admin.change(wire::DeletePolicyRequest { name }).await?;
-                print_changed(&admin)
+            Self::Delete(Delete { named: Named { name, admin }, if_exists }) => {
+                print_removed(&admin, admin.change(wire::DeletePolicyRequest { name }).await, if_exists)
             }
             Self::Check(List { admin }) => check::run(&admin).await,
-            Self::Attach(of_user) => {
-                of_user
-                    .change(|policies, name| {
-                        if !policies.contains(&name) {
-                            policies.push(name);
-                        }
-                    })
-                    .await
-            }
-            Self::Detach(of_user) => {
-                of_user.change(|policies, name| policies.retain(|policy| *policy != name)).await
-            }
+            Self::Attach(of_user) => of_user.attach().await,
+            Self::Detach(Detach { of_user, if_exists }) => of_user.detach(if_exists).await,
         }
     }
 }
@@ -119,15 +129,62 @@ async fn all(admin: &Admin) -> anyhow::Result<Vec<wire::Policy>> {
 }
 
 impl OfUser {
-    async fn change(self, change: impl FnOnce(&mut Vec<String>, String)) -> anyhow::Result<()> {
+    async fn attach(self) -> anyhow::Result<()> {
         let Self { name, user, admin } = self;
-        let users = admin.ask(wire::ListUsersRequest {}).await?.users;
-        let known = users.into_iter().find(|known| known.id == user);
-        let mut policies = known
-            .ok_or_else(|| anyhow!("there is no user {user}; `ashlar user list` shows those there are"))?
-            .policies;
-        change(&mut policies, name);
-        admin.change(wire::SetUserPoliciesRequest { user, policies }).await?;
+        let mut client = admin.open_to_change().await?;
+        let already =
+            match client.call(wire::AttachPolicyRequest { user: user.clone(), policy: name.clone() }).await {
+                Err(error) if is_older(&error) || is_denied(&error) => {
+                    !set_on_older_node(&mut client, &user, &name, true)
+                        .await
+                        .map_err(|older| best(error, older))?
+                }
+                reply => reply?.already,
+            };
+        if already {
+            eprintln!("nothing changed: {user} has the policy {name} already");
+        }
         print_changed(&admin)
     }
+
+    async fn detach(self, if_exists: bool) -> anyhow::Result<()> {
+        let Self { name, user, admin } = self;
+        let mut client = admin.open_to_change().await?;
+        match client.call(wire::DetachPolicyRequest { user: user.clone(), policy: name.clone() }).await {
+            Err(error) if is_older(&error) || is_denied(&error) => {
+                let changed = set_on_older_node(&mut client, &user, &name, false)
+                    .await
+                    .map_err(|older| best(error, older))?;
+                anyhow::ensure!(changed || if_exists, "{user} does not have the policy {name}");
+                print_changed(&admin)
+            }
+            reply => print_removed(&admin, reply, if_exists),
+        }
+    }
+}
+
+/// Of two denials, the first names the right that is meant.
+fn best(first: anyhow::Error, second: anyhow::Error) -> anyhow::Error {
+    if is_denied(&first) && is_denied(&second) { first } else { second }
+}
+
+/// Reads the user's policies and writes them back, which is all that an older node offers. Gives whether they changed.
+async fn set_on_older_node(
+    client: &mut Client,
+    user: &str,
+    name: &str,
+    attached: bool,
+) -> anyhow::Result<bool> {
+    let known =
+        client.call(wire::ListUsersRequest {}).await?.users.into_iter().find(|known| known.id == user);
+    let known =
+        known.ok_or_else(|| anyhow!("there is no user {user}; `ashlar user list` shows those there are"))?;
+    let mut policies = known.policies;
+    if policies.iter().any(|policy| policy == name) == attached {
+        return Ok(false);
+    }
+    policies.retain(|policy| policy != name);
+    policies.extend(attached.then(|| name.to_owned()));
+    client.call(wire::SetUserPoliciesRequest { user: user.to_owned(), policies }).await?;
+    Ok(true)
 }

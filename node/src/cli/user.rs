@@ -1,6 +1,6 @@
 //! `ashlar user`: who may sign requests.
 
-use super::{Admin, print_changed, print_json};
+use super::{Admin, print_changed, print_json, print_removed};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 
@@ -19,7 +19,7 @@ pub(super) enum User {
 
 #[derive(Args)]
 pub(super) struct CreateUser {
-    /// Canonical id, shown as Owner.ID.
+    /// Canonical id, shown as Owner.ID: 1 to 128 letters, digits and `+=,.@_-`.
     #[arg(long)]
     id: String,
     /// Default: the id.
@@ -49,19 +49,42 @@ pub(super) struct List {
 #[derive(Args)]
 pub(super) struct DeleteUser {
     id: String,
+    /// Succeed also if there is no such user.
+    #[arg(long)]
+    if_exists: bool,
     #[command(flatten)]
     admin: Admin,
 }
 
 #[derive(Subcommand)]
 pub(super) enum Key {
-    /// Requests signed with it are refused as soon as their node hears of it, which takes moments.
+    /// Give an existing user another access key.
+    Add(AddKey),
+    /// Delete an access key. All nodes refuse requests signed with it within moments.
     Delete(DeleteKey),
+}
+
+#[derive(Args)]
+pub(super) struct AddKey {
+    /// Id of the user.
+    #[arg(long)]
+    user: String,
+    /// Default: generated.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    access_key: String,
+    /// Default: generated.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    secret_key: String,
+    #[command(flatten)]
+    admin: Admin,
 }
 
 #[derive(Args)]
 pub(super) struct DeleteKey {
     access_key: String,
+    /// Succeed also if there is no such key.
+    #[arg(long)]
+    if_exists: bool,
     #[command(flatten)]
     admin: Admin,
 }
@@ -71,13 +94,13 @@ impl User {
         match self {
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
-            Self::Delete(DeleteUser { id, admin }) => {
-                admin.change(wire::DeleteUserRequest { id }).await?;
-                print_changed(&admin)
-            }
-            Self::Key(Key::Delete(DeleteKey { access_key: id, admin })) => {
-                admin.change(wire::DeleteAccessKeyRequest { id }).await?;
-                print_changed(&admin)
+            Self::Delete(command) => command.run().await,
+            Self::Key(Key::Add(AddKey { user, access_key, secret_key, admin })) => print_key(
+                &admin,
+                &admin.change(wire::AddAccessKeyRequest { user, access_key, secret_key }).await?,
+            ),
+            Self::Key(Key::Delete(DeleteKey { access_key: id, if_exists, admin })) => {
+                print_removed(&admin, admin.change(wire::DeleteAccessKeyRequest { id }).await, if_exists)
             }
         }
     }
@@ -87,14 +110,33 @@ impl CreateUser {
     async fn run(self) -> anyhow::Result<()> {
         let Self { id, display_name, email, access_key, secret_key, restore, admin } = self;
         let request = wire::CreateUserRequest { id, display_name, email, access_key, secret_key, restore };
-        let reply = admin.change(request).await?;
-        if admin.json {
-            return print_json(&reply);
+        print_key(&admin, &admin.change(request).await?)
+    }
+}
+
+fn print_key(admin: &Admin, reply: &wire::CreateUserReply) -> anyhow::Result<()> {
+    if admin.json {
+        return print_json(reply);
+    }
+    println!("user        {}", reply.id);
+    println!("access key  {}", reply.access_key);
+    println!("secret key  {}    (shown once)", reply.secret_key);
+    Ok(())
+}
+
+impl DeleteUser {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { id, if_exists, admin } = self;
+        if let Err(error) = admin.change(wire::DeleteUserRequest { id: id.clone() }).await {
+            // The node answers a missing user with the same code as one that owns buckets.
+            if !if_exists
+                || admin.ask(wire::ListUsersRequest {}).await?.users.iter().any(|user| user.id == id)
+            {
+                return Err(error);
+            }
+            eprintln!("nothing changed: {error}");
         }
-        println!("user        {}", reply.id);
-        println!("access key  {}", reply.access_key);
-        println!("secret key  {}    (shown once)", reply.secret_key);
-        Ok(())
+        print_changed(&admin)
     }
 }
 
