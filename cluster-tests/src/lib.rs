@@ -23,6 +23,7 @@ pub mod files;
 pub mod history;
 pub mod ledger;
 pub mod node;
+pub mod operator;
 pub mod ports;
 pub mod process;
 pub mod proxy;

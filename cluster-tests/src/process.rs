@@ -60,6 +60,8 @@ impl Process {
         let child = Command::new(binary::ashlar()?)
             .args(args)
             .env("RUST_BACKTRACE", "1")
+            // Without it only root may read /proc/PID/fd, by which a proxy tells whose connection it has.
+            .env("ASHLAR_CORE_DUMPS", "1")
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
             .stderr(file)

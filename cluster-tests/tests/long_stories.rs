@@ -10,18 +10,22 @@ mod stories {
     pub(crate) mod copied;
     pub(crate) mod destroyed_drive;
     pub(crate) mod dev_again;
+    pub(crate) mod escaped;
     pub(crate) mod full;
     pub(crate) mod given_up;
     pub(crate) mod grown;
     pub(crate) mod idle_clients;
     pub(crate) mod killed_leaders;
+    pub(crate) mod long_names;
     pub(crate) mod long_read;
     pub(crate) mod lost_disk;
     pub(crate) mod lost_majority;
     pub(crate) mod margins;
     pub(crate) mod measured;
     pub(crate) mod memory;
+    pub(crate) mod mistyped;
     pub(crate) mod moved_since;
+    pub(crate) mod new_store;
     pub(crate) mod no_space;
     pub(crate) mod old_metadata;
     pub(crate) mod one_way;
@@ -30,9 +34,11 @@ mod stories {
     pub(crate) mod package;
     pub(crate) mod power_cut;
     pub(crate) mod race;
+    pub(crate) mod received_backup;
     pub(crate) mod renumbered;
     pub(crate) mod replaced_drive;
     pub(crate) mod restored;
+    pub(crate) mod rights;
     pub(crate) mod service_manager;
     pub(crate) mod starting;
     pub(crate) mod strangers;
@@ -43,6 +49,12 @@ mod stories {
 }
 
 ashlar_cluster_tests::stories! {
+    control_characters_do_not_reach_the_terminal: escaped,
+    no_long_name_stops_the_cluster: long_names,
+    mistyped_removals_fail_and_concurrent_changes_all_count: mistyped,
+    a_new_store_keeps_locks_at_once: new_store,
+    a_backup_is_written_where_its_caller_sees_it: received_backup,
+    a_right_gives_no_more_than_it_names: rights,
     killing_each_leader_loses_and_repeats_nothing: killed_leaders,
     suspended_leaders_wake_to_a_group_that_went_on: suspended,
     a_leader_cut_off_in_one_direction_is_replaced: one_way,
