@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 use tempfile::TempDir;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 
 /// A cluster of six fills a small machine: two at a time would only time each other out.
 static TURN: Semaphore = Semaphore::const_new(1);
@@ -47,10 +47,13 @@ pub async fn tell(program: &'static str, name: &'static str, plot: impl AsyncFnO
         panic!("{name}: {error:#}");
     }
     let story = Story::new(program, name);
+    let began = Instant::now();
     let told = match Box::pin(tokio::time::timeout(STORY_WITHIN, plot(&story))).await {
         Ok(told) => told,
         Err(_) => Err(anyhow!("it did not end within {STORY_WITHIN:?}")),
     };
+    // Past the test harness, as in `skip`. `.ci/run` collects these lines.
+    let _ = writeln!(std::io::stderr(), "TIME {:.0} s: story {name}", began.elapsed().as_secs_f64());
     if let Err(error) = told {
         // Dropping the story tells the rest.
         panic!("{name}: {error:#}");

@@ -3,3 +3,4 @@
 mod arrows;
 mod floors;
 mod links;
+mod switches;
