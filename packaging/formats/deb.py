@@ -15,11 +15,11 @@ ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 LIBRARIES = {"libgcc_s.so.1": "libgcc-s1"}
 
 
-def build(tree: Tree, binary: Binary, scripts: Path, version: str, date: int, preset: int) -> Made:
+def build(tree: Tree, binary: Binary, scripts: Path, version: str, feature_level: int | None, date: int, preset: int) -> Made:
     """`scripts` has the maintainer scripts; `preset` is that of xz, 0 to 9."""
     architecture = ARCHITECTURES[binary.machine]
     control = Tree.read(scripts)
-    control.add("control", describe(tree, binary, version, architecture).encode())
+    control.add("control", describe(tree, binary, version, feature_level, architecture).encode())
     control.add("conffiles", lines(f"/{path}" for path, _ in tree.files() if path.startswith("etc/")))
     control.add("md5sums", lines(f"{hashlib.md5(file.content).hexdigest()}  {path}" for path, file in tree.files()))
     members = {
@@ -34,13 +34,15 @@ def build(tree: Tree, binary: Binary, scripts: Path, version: str, date: int, pr
     return Made(f"ashlar_{version}_{architecture}.deb", content)
 
 
-def describe(tree: Tree, binary: Binary, version: str, architecture: str) -> str:
+def describe(tree: Tree, binary: Binary, version: str, feature_level: int | None, architecture: str) -> str:
     kib = sum(-(-len(file.content) // 1024) for _, file in tree.files()) + len(tree.folders())
     depends = [LIBRARIES[name] for name in binary.libraries if name in LIBRARIES]
     if binary.glibc is not None:
         depends.append(f"libc6 (>= {binary.glibc})")
     # Has useradd.
     depends.append("passwd")
+    # The playbooks read it, to refuse a build that cannot run in the cluster.
+    understood = "" if feature_level is None else f"Ashlar-Feature-Level: {feature_level}\n"
     return f"""\
 Package: ashlar
 Version: {version}
@@ -50,7 +52,7 @@ Installed-Size: {kib}
 Depends: {", ".join(sorted(depends))}
 Section: net
 Priority: optional
-Description: S3-compatible object store for clusters of machines that you own
+{understood}Description: S3-compatible object store for clusters of machines that you own
  Objects are erasure-coded over the drives of all nodes. Each node is one
  process: this package has its binary, its systemd unit and a configuration
  to be completed. It starts no node by itself.

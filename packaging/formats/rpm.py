@@ -4,6 +4,7 @@ from pathlib import Path
 
 from .binary import Binary, run
 from .tree import Made, Tree
+from .version import ordered
 
 # Owned by the package, made by nobody else.
 DATA_DIR = "%dir %attr(0750, ashlar, ashlar) /var/lib/ashlar"
@@ -14,8 +15,7 @@ def build(tree: Tree, binary: Binary, spec: Path, version: str, date: int, level
     """`spec` is the head of the specification, with the scripts; the list of files is made here."""
     # Fedora and its relatives look for completions of zsh elsewhere.
     tree = Tree({path.replace("zsh/vendor-completions", "zsh/site-functions"): file for path, file in tree.files()})
-    # What comes after the number of a release is ordered by rpm as by dpkg, but may have no dash.
-    version = version.replace("-", "~")
+    version = ordered(version)
     with tempfile.TemporaryDirectory() as top:
         folder = Path(top)
         tree.write(folder / "root")

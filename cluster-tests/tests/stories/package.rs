@@ -54,10 +54,20 @@ END
     exec chroot --userspec ashlar:ashlar root ashlar server --config /etc/ashlar/node.toml
 "#;
 
-/// `$1` is a package; ends with what its binary says of its version.
+/// `$1` is a package, which has to replace the released 0.1.0. Prints its feature level.
+const DEB_IS_LATER: &str = r#"
+    dpkg --compare-versions "$(dpkg-deb --field "$1" Version)" gt 0.1.0 &&
+        dpkg-deb --field "$1" Ashlar-Feature-Level
+"#;
+
+/// `$1` is a package, which has to replace the released 0.1.0; ends with what its binary says of its version.
 const UNPACK: &str = r#"
     set -e
-    rpm -qp "$1" >/dev/null 2>&1
+    version=$(rpm -qp --queryformat '%{VERSION}' "$1")
+    if [ "$(rpm --eval "%{lua:print(rpm.vercmp('$version', '0.1.0'))}")" != 1 ]; then
+        echo "$version does not sort after 0.1.0" >&2
+        exit 1
+    fi
     cd "$(dirname "$1")" && rpm2cpio "$1" | cpio --extract --make-directories --quiet
     test -f etc/ashlar/node.toml && test -f usr/lib/systemd/system/ashlar.service
     exec usr/bin/ashlar --version
@@ -78,6 +88,10 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let package = pack("deb", &story.dir().join("first")).await?;
     let again = pack("deb", &story.dir().join("second")).await?;
     ensure!(std::fs::read(&package)? == std::fs::read(&again)?, "two runs made different packages");
+    let sorted = Command::new("sh").args(["-c", DEB_IS_LATER, "sh"]).arg(&package).output().await?;
+    ensure!(sorted.status.success(), "{} does not sort after 0.1.0: {sorted:?}", package.display());
+    let build: serde_json::Value = serde_json::from_slice(&cli::run(["version", "--json"]).await?.stdout)?;
+    let level: u64 = String::from_utf8(sorted.stdout)?.trim().parse().context("no feature level")?;
 
     let (s3, rpc) = (Port::free()?, Port::free()?);
     let log = story.dir().join("node.log");
@@ -101,6 +115,11 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     })
     .await?;
     cli::admin(&admin, &["cluster", "bootstrap", "--groups", "1"]).await?;
+    let raised = cli::admin(&admin, &["upgrade", "finalize"]).await?;
+    ensure!(
+        build["feature_level"] == level && raised["feature_level"] == level,
+        "the package names feature level {level}, its binary {build}, its node {raised}"
+    );
 
     let access = Access::new(&cli::text(&init, "access_key")?, &cli::text(&init, "secret_key")?);
     let client = access.patient(&format!("http://{}", s3.address()));
