@@ -1,5 +1,8 @@
 ---
 # Two nodes copy the metadata of the cluster each night, and once now.
+- name: Require hosts
+  ansible.builtin.import_playbook: require-hosts.yml
+
 - name: Back up the metadata
   hosts: ashlar
   become: true

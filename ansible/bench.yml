@@ -1,6 +1,11 @@
 ---
 # The machines of the group `ashlar_clients` load the cluster together, and their runs are added up:
 # `-e "ashlar_bench='--mix get --size 1MiB --time 2m'"`. Keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+- name: Require hosts
+  ansible.builtin.import_playbook: require-hosts.yml
+  vars:
+    ashlar_group: ashlar_clients
+
 - name: Load the cluster from several machines
   hosts: ashlar_clients
   gather_facts: false

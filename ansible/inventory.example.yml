@@ -1,7 +1,7 @@
 ---
 ashlar:
   vars:
-    ashlar_package: /home/me/ashlar_0.1.0_amd64.deb
+    ashlar_package: /home/me/ashlar_0.1.0.20270104093000.g1a2b3c4d5e6f_amd64.deb
   hosts:
     n1.example.net:
       ashlar_drives:

@@ -1,5 +1,8 @@
 ---
 # Restarts one node after the other, each when the cluster can do without it.
+- name: Require hosts
+  ansible.builtin.import_playbook: require-hosts.yml
+
 - name: Restart one node after the other
   hosts: ashlar
   become: true

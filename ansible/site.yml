@@ -1,5 +1,8 @@
 ---
 # From an inventory to a cluster that takes data. May be run at any time: it changes what differs from the inventory, and nothing else.
+- name: Require hosts
+  ansible.builtin.import_playbook: require-hosts.yml
+
 - name: Make each host a node, and the nodes a cluster
   hosts: ashlar
   become: true
@@ -20,3 +23,14 @@
         name: ashlar
         tasks_from: restart
       when: ashlar_outdated
+
+- name: Name the hosts that have another build than the package
+  hosts: ashlar
+  gather_facts: false
+  tasks:
+    - name: Say that the package was not installed
+      ansible.builtin.debug:
+        msg: >-
+          {{ inventory_hostname }} keeps its build, version {{ ashlar_builds.installed.version }}: site.yml installs only on new hosts.
+          upgrade.yml installs `ashlar_package`, version {{ ashlar_builds.package.version }}.
+      when: ashlar_binary.stat.exists and ashlar_builds is defined and ashlar_builds.installed != ashlar_builds.package

@@ -4,6 +4,9 @@
 # Debian package: a path on the machine where Ansible runs, or a URL. Needed where no package is installed yet.
 ashlar_package: ""
 
+# The feature level of the cluster, for going back to an older package while no node runs; 0: the nodes are asked.
+ashlar_feature_level: 0
+
 # Of each host: `{ device: /dev/disk/by-id/... }` or `{ path: /srv/prepared/ashlar }`, both with `capacity` if not the whole
 # device is to be used.
 ashlar_drives: []

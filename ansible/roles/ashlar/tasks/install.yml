@@ -1,15 +1,31 @@
 ---
+# Makes the build of `ashlar_package` the installed one, be it newer or older. Needs `ashlar_builds`.
 - name: Copy the package
   ansible.builtin.copy:
     src: "{{ ashlar_package }}"
     dest: /var/cache/ashlar.deb
     mode: "0644"
-  register: ashlar_copied
-  when: ashlar_package is not match("https?://")
+  when: not ashlar_package_is_url
 
+- name: Download the package
+  ansible.builtin.get_url:
+    url: "{{ ashlar_package }}"
+    dest: /var/cache/ashlar.deb
+    mode: "0644"
+    force: true
+  when: ashlar_package_is_url
+
+# A check has no file to look into.
 - name: Install the package
   ansible.builtin.apt:
-    deb: "{{ ashlar_package if ashlar_package is match('https?://') else '/var/cache/ashlar.deb' }}"
+    deb: /var/cache/ashlar.deb
+    allow_downgrade: true
   register: ashlar_installed
-  # A check has no file to look into.
-  when: not (ansible_check_mode and ashlar_copied is changed)
+  when: not ansible_check_mode
+
+# The module does nothing when dpkg lists the version already, whichever program is in the package.
+- name: Install it over a package of the same version
+  ansible.builtin.command:
+    argv: [dpkg, --force-confdef, --force-confold, --install, /var/cache/ashlar.deb]
+  changed_when: true
+  when: not ansible_check_mode and ashlar_installed is not changed

@@ -2,6 +2,23 @@
 - name: Look at the host
   ansible.builtin.import_tasks: preflight.yml
 
+- name: Read the package
+  when: ashlar_package | length > 0
+  block:
+    - name: Read the package
+      ansible.builtin.import_tasks: package.yml
+  rescue:
+    # A host that has the program does not need the package.
+    - name: Require the package for a new host
+      ansible.builtin.assert:
+        that: ashlar_binary.stat.exists
+        fail_msg: "{{ ashlar_package }} cannot be read as a package of Ashlar; the error is above. Nothing was changed."
+        quiet: true
+
+- name: Compare the package with the feature level
+  ansible.builtin.import_tasks: level.yml
+  when: not (ansible_play_hosts | map("extract", hostvars, ["ashlar_binary", "stat", "exists"]) is all)
+
 - name: Install the package
   ansible.builtin.import_tasks: install.yml
   when: not ashlar_binary.stat.exists
@@ -11,6 +28,10 @@
 
 - name: Configure and start the node
   ansible.builtin.import_tasks: node.yml
+
+- name: Check the build of a new node
+  ansible.builtin.import_tasks: running.yml
+  when: not ashlar_binary.stat.exists and not ansible_check_mode
 
 - name: Form the cluster
   ansible.builtin.import_tasks: cluster.yml

@@ -13,5 +13,4 @@
     ashlar_outdated: "{{ ashlar_newer.stdout | default('') | length > 0 or would_be }}"
   vars:
     # In a check the files are as they were.
-    would_be: "{{ ansible_check_mode and ashlar_binary.stat.exists and (results | selectattr('changed', 'defined') | selectattr('changed') | length > 0) }}"
-    results: "{{ [ashlar_configured | default({}), ashlar_copied | default({}), ashlar_installed | default({})] }}"
+    would_be: "{{ ansible_check_mode and ashlar_binary.stat.exists and ashlar_configured.changed | default(false) }}"

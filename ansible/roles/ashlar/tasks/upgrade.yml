@@ -1,22 +1,21 @@
 ---
-- name: Look for the program
-  ansible.builtin.stat:
-    path: /usr/bin/ashlar
-    get_checksum: false
-  register: ashlar_binary
-
-- name: Require a node and a package
-  ansible.builtin.assert:
-    that: ashlar_binary.stat.exists and ashlar_package | length > 0
-    fail_msg: "{{ 'Set `ashlar_package` to the newer package.' if ashlar_binary.stat.exists else 'There is no node yet: run site.yml.' }}"
-    quiet: true
-
+# Needs plan.yml.
 - name: Install the package
-  ansible.builtin.import_tasks: install.yml
+  ansible.builtin.include_tasks: install.yml
+  when: ashlar_package_differs
 
 - name: Look whether the node has to restart
-  ansible.builtin.import_tasks: outdated.yml
+  ansible.builtin.include_tasks: outdated.yml
+  when: not ashlar_package_differs and ashlar_builds.running == ashlar_builds.package.sha256
+
+- name: Note whether this run changes the node
+  ansible.builtin.set_fact:
+    ashlar_upgraded: "{{ ashlar_package_differs or ashlar_builds.running != ashlar_builds.package.sha256 or ashlar_outdated }}"
 
 - name: Restart the node
   ansible.builtin.include_tasks: restart.yml
-  when: ashlar_outdated
+  when: ashlar_upgraded
+
+- name: Check its build before the next node stops
+  ansible.builtin.include_tasks: running.yml
+  when: ashlar_upgraded and not ansible_check_mode

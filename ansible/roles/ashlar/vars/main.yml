@@ -15,6 +15,10 @@ ashlar_blank: "{{ ashlar_found | dict2items | selectattr('value', 'equalto', [])
 ashlar_new_mount: "{{ ashlar_mounts_dir }}/{{ ashlar_blank | first | basename }}"
 # Set by what puts a device in the place of another.
 ashlar_replacing: false
+# Set by what replaces the package of hosts that have one.
+ashlar_upgrading: false
+ashlar_package_is_url: "{{ ashlar_package is match('https?://') }}"
+ashlar_package_differs: "{{ ashlar_builds.installed != ashlar_builds.package }}"
 # Where a host that is to be removed is, and the nodes there.
 ashlar_gone_at: "{{ hostvars[ashlar_gone].ansible_host | default(ashlar_gone) }}:{{ ashlar_rpc_listen.split(':') | last }}"
 ashlar_gone_nodes: "{{ (ashlar_status.stdout | from_json).nodes | selectattr('rpc', 'equalto', ashlar_gone_at) | list }}"
