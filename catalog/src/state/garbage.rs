@@ -15,7 +15,9 @@ use crate::{
     tables,
 };
 use ashlar_kv::{KvRead, Table};
-use ashlar_types::{Blob, Chunk, ChunkId, DriveId, Interval, PgId, ShardId, ShardOwner, SlotIndex};
+use ashlar_types::{
+    Blob, Chunk, ChunkId, DriveId, Interval, PgId, ShardId, ShardOwner, SlotIndex, manifest::slot_numbers,
+};
 use bytes::Bytes;
 
 /// The placement group of chunks of which one shard is garbage: there is none of this number, so that only the drive
@@ -38,7 +40,7 @@ pub(super) fn one_shard(blob: &Blob, shard: ShardId, drive: DriveId) -> Blob {
 pub(super) fn left_shards(blob: &Blob) -> impl Iterator<Item = (ShardId, DriveId)> {
     blob.chunks.iter().zip(0_u32..).filter(|(chunk, _)| chunk.pg == NO_PG).flat_map(|(chunk, index)| {
         let id = ChunkId { blob: blob.id, index };
-        let slots = chunk.slots.iter().zip(0_u8..);
+        let slots = chunk.slots.iter().zip(slot_numbers());
         slots.filter_map(move |(drive, slot)| Some((ShardId { chunk: id, slot: SlotIndex(slot) }, (*drive)?)))
     })
 }
@@ -49,7 +51,7 @@ impl Apply<'_> {
         for (chunk, index) in blob.chunks.iter().zip(0u32..) {
             let id = ChunkId { blob: blob.id, index };
             self.remove(Table::Reverse, tables::reverse(chunk.pg, owner, id));
-            for (_, slot) in chunk.slots.iter().zip(0u8..) {
+            for (_, slot) in chunk.slots.iter().zip(slot_numbers()) {
                 self.set_repair(id, SlotIndex(slot), None)?;
             }
         }
