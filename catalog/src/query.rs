@@ -184,6 +184,9 @@ pub enum Query {
     },
     /// The blobs that a transfer is about.
     Transferred(Transfer),
+    /// Partition group: the size of its garbage. To be asked once the cluster map has reached
+    /// [`FEATURE_LEVEL_GUARDS`](crate::command::FEATURE_LEVEL_GUARDS), like all below.
+    GarbageSize,
 }
 
 impl Query {
@@ -207,6 +210,7 @@ impl Query {
             | Self::Settings
             | Self::Ages { .. }
             | Self::Transferred(_)
+            | Self::GarbageSize
             | Self::GroupState => false,
             Self::Buckets { .. }
             | Self::BucketRows
@@ -282,7 +286,13 @@ pub enum Answer {
     KeyVersions(Vec<KeyVersions>),
     Transfers(Vec<Transfer>),
     Transferred(Transferred),
+    /// `None` while there are garbage rows from before the group began to count their size.
+    GarbageSize(Option<GarbageSize>),
 }
+
+/// The blobs of all garbage rows by profile: the length of each times its number of shards. A shard is a k-th of
+/// its blob, so divided by the profile's k this is the space on drives.
+pub type GarbageSize = BTreeMap<ProfileId, u64>;
 
 /// A version as its transfer sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -380,6 +390,10 @@ pub struct Work {
     /// Chunks with a slot of either kind.
     pub repair_chunks: u64,
     pub garbage_rows: u64,
+    /// Space on drives that the garbage rows stand for; `None`: not known. It is no part of the answer to
+    /// [`Query::Work`]: the node computes it from [`GarbageSize`] and the profiles of its map.
+    #[serde(skip)]
+    pub garbage_bytes: Option<u64>,
     pub oldest_garbage: Option<Timestamp>,
     /// Everything written before crowded slots had rows was looked at. Until then what is whole is not known.
     pub walked: bool,

@@ -101,6 +101,7 @@ fn questions() -> Vec<(Query, &'static str)> {
             "032401ac020002",
         ),
         (Query::Transferred(transfer()), "0325 000507016b02"),
+        (Query::GarbageSize, "0326"),
     ]
 }
 
@@ -130,6 +131,7 @@ fn answers() -> Vec<(Answer, &'static str)> {
         worst_missing: 3,
         repair_chunks: 4,
         garbage_rows: 5,
+        garbage_bytes: None,
         oldest_garbage: Some(Timestamp(300)),
         walked: true,
         exact: false,
@@ -177,6 +179,7 @@ fn answers() -> Vec<(Answer, &'static str)> {
         (Answer::GroupState(state), "030f0102ac0204"),
         (Answer::Transfers(vec![transfer()]), "032401 000507016b02"),
         (Answer::Transferred(Transferred { class: StorageClass::Glacier, entries: vec![] }), "03250600"),
+        (Answer::GarbageSize(Some(BTreeMap::from([(ProfileId(2), 300)]))), "0326 01 01 02ac02"),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
@@ -214,8 +217,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=37).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 38]);
+    assert_eq!(tags, (0..=38).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 39]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

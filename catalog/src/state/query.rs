@@ -11,7 +11,7 @@ use crate::{
         self,
         record::{
             BucketRecord, CounterRecord, GroupRecord, ManifestRecord, ObjectRecord, PartRecord,
-            SettingsRecord, Stored, UploadRecord, VersionRecord,
+            SettingsRecord, Stored, UploadRecord, VersionRecord, WorkRecord,
         },
     },
 };
@@ -102,6 +102,10 @@ impl<'a> Reader<'a> {
             ),
             Query::GroupState => Answer::GroupState(group_state(&self.group()?)),
             Query::Work => Answer::Work(self.work()?),
+            Query::GarbageSize => {
+                let work: Option<WorkRecord> = self.record(Table::Meta, tables::WORK)?;
+                Answer::GarbageSize(work.and_then(|work| work.garbage_size()))
+            }
             Query::GarbageAfter { before, after, limit } => {
                 Answer::GarbagePage(self.garbage_page(*before, *after, *limit)?)
             }

@@ -7,13 +7,15 @@
 //! Invariant (`verify` checks it in tests): the numbers equal a recount of the rows before `repairs_uncounted` and
 //! `garbage_uncounted`.
 
+mod size;
+
 use super::{
     StateError,
     apply::{Apply, Halt},
     decode, for_each, record,
 };
 use crate::{
-    command::{GarbageId, Walk},
+    command::{FEATURE_LEVEL_GUARDS, GarbageId, Walk},
     query::{RepairReason, Work},
     tables::{
         self,
@@ -129,6 +131,7 @@ impl WorkRecord {
             worst_missing: self.chunks.last_key_value().map_or(0, |(missing, _)| *missing),
             repair_chunks: self.chunks.values().sum(),
             garbage_rows: self.garbage_rows,
+            garbage_bytes: None,
             oldest_garbage: None,
             walked: self.is_counted() && self.walk == Walk::Ended,
             exact: self.is_counted(),
@@ -190,6 +193,11 @@ impl Apply<'_> {
         {
             work.garbage_rows += 1;
         }
+        if let Some(work) = &mut self.work
+            && self.group.feature_level >= FEATURE_LEVEL_GUARDS
+        {
+            work.add_garbage_size(id, blobs);
+        }
         self.put(Table::Gc, row, blobs);
     }
 
@@ -203,6 +211,9 @@ impl Apply<'_> {
         let found: Option<GarbageRecord> = record(&self.tables, Table::Gc, &row)?;
         if found.is_some() && is_counted(work.garbage_uncounted.as_ref(), &row) {
             work.garbage_rows -= 1;
+        }
+        if let Some(blobs) = &found {
+            work.subtract_garbage_size(id, blobs);
         }
         self.remove(Table::Gc, row);
         Ok(found)

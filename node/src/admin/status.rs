@@ -1,5 +1,7 @@
 //! `ashlar status`: the cluster as this node sees it.
 
+mod free_space;
+
 use crate::{
     node::Shared,
     running::Running,
@@ -95,6 +97,7 @@ fn of(running: &Running) -> wire::StatusReply {
         feature_level: map.feature_level,
         metadata: running.copies.told(running.env.clock.monotonic()),
         verdict: Some(verdict_to_wire(running, verdict)),
+        free_bytes: free_space::estimate(running, &map),
     }
 }
 
@@ -123,10 +126,10 @@ fn with_end(work: wire::Work, running: &Running) -> wire::Work {
 
 fn work_to_wire(work: Work) -> wire::Work {
     wire::Work {
-        garbage_bytes: None,
         missing_shards: work.missing_slots,
         crowded_shards: work.crowded_slots,
         garbage_rows: work.garbage_rows,
+        garbage_bytes: work.garbage_bytes,
         walked: work.walked,
         exact: work.exact,
         ..wire::Work::default()

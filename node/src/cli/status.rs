@@ -2,7 +2,7 @@
 
 pub(super) use crate::size::show_size as size;
 
-use super::{Admin, print_json};
+use super::{Admin, escape, print_json};
 use crate::{cluster::settings::duration::show_duration, tls::Outlook, verdict::Level};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
@@ -64,7 +64,7 @@ impl Status {
             let mut text = Vec::new();
             if self.check { write_verdict(&mut text, &reply) } else { write_all(&mut text, &reply) }?;
             // `status | head` has seen enough.
-            let _: Reader = say(&text)?;
+            let _: Reader = say(&escaped(&text))?;
         }
         Ok(if self.check { ExitCode::from(exit_code(level(&reply))) } else { ExitCode::SUCCESS })
     }
@@ -85,6 +85,9 @@ impl Status {
                 // It may be restarting: whoever watches wants to see it come back.
                 Err(error) => writeln!(text, "NO ANSWER: {error:#}")?,
             }
+            if !self.admin.json {
+                text = escaped(&text);
+            }
             if is_terminal && !self.admin.json {
                 // The size may change while it runs.
                 let size = rustix::termios::tcgetwinsize(io::stdout()).ok();
@@ -104,6 +107,11 @@ impl Status {
 enum Reader {
     There,
     Gone,
+}
+
+/// Without control characters but line breaks.
+fn escaped(text: &[u8]) -> Vec<u8> {
+    escape::lines(&String::from_utf8_lossy(text)).into_owned().into_bytes()
 }
 
 /// Prints it in one go, so that a screen does not flicker.
@@ -164,7 +172,7 @@ fn line(status: &wire::StatusReply) -> &str {
 fn write_verdict(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()> {
     writeln!(out, "{}", line(status))?;
     for warning in &status.warnings {
-        writeln!(out, "warning: {warning}")?;
+        writeln!(out, "warning: {}", escape::line(warning))?;
     }
     Ok(())
 }
@@ -208,13 +216,13 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     writeln!(out, "\nNODE  STATE     CERTIFICATE UNTIL   RACK/ZONE       S3")?;
     for node in &status.nodes {
         let state = if node.up { node.state.as_str() } else { "DOWN" };
-        let labels = format!("{}/{}", node.rack, node.zone);
+        let labels = format!("{}/{}", escape::line(&node.rack), escape::line(&node.zone));
         let until = match (node.certificate_expires_ms, node.certificate.as_str()) {
             (None, _) => "-".to_owned(),
             (Some(expires_ms), "ok") => Outlook::day(expires_ms),
             (Some(expires_ms), state) => format!("{} {}", Outlook::day(expires_ms), state.to_uppercase()),
         };
-        writeln!(out, "{:<5} {state:<9} {until:<19} {labels:<15} {}", node.id, node.s3)?;
+        writeln!(out, "{:<5} {state:<9} {until:<19} {labels:<15} {}", node.id, escape::line(&node.s3))?;
     }
     let label = if status.drives.iter().all(|drive| drive.label.is_empty()) { "" } else { "  LABEL" };
     writeln!(out, "\nDRIVE NODE  STATE        USED        CAPACITY    SHARDS    PG SLOTS{label}")?;
@@ -228,7 +236,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
             size(drive.capacity_bytes),
             drive.shards,
             drive.slots,
-            drive.label
+            escape::line(&drive.label)
         );
         writeln!(out, "{}", line.trim_end())?;
     }
@@ -253,6 +261,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     writeln!(out)?;
     for wire::Profile { name, domain, label, classes, .. } in &status.profiles {
         let on = if label.is_empty() { "" } else { " on " };
+        let label = escape::line(label);
         let classes: String = classes.iter().flat_map(|class| [", ", class]).collect();
         writeln!(out, "profile {name}{on}{label} over {domain}s{classes}")?;
     }
@@ -263,7 +272,19 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
         size(status.used_bytes),
         size(status.capacity_bytes)
     )?;
+    if let Some(garbage) = garbage(status) {
+        writeln!(out, "{garbage}")?;
+    }
     Ok(())
+}
+
+/// The part of the used space that waits to be freed.
+fn garbage(status: &wire::StatusReply) -> Option<String> {
+    let work = status.verdict.as_ref()?.work.as_ref().filter(|work| work.garbage_rows > 0)?;
+    Some(match work.garbage_bytes {
+        Some(bytes) => format!("{} of deleted data waits to be freed", size(bytes)),
+        None => "deleted data waits to be freed; its size is not known yet".to_owned(),
+    })
 }
 
 fn list(nodes: &[u32]) -> String {
@@ -341,6 +362,21 @@ mod tests {
             told,
             "repair: 90000 shards are to be made again or moved; 310 a second, about 5min to go"
         );
+    }
+
+    #[test]
+    fn space_that_waits_to_be_freed_is_shown() {
+        let of = |garbage_rows, garbage_bytes| {
+            let work = wire::Work { garbage_rows, garbage_bytes, ..Default::default() };
+            let verdict = wire::Verdict { work: Some(work), ..Default::default() };
+            let mut text = Vec::new();
+            write_all(&mut text, &wire::StatusReply { verdict: Some(verdict), ..Default::default() })
+                .unwrap();
+            String::from_utf8(text).unwrap()
+        };
+        assert!(!of(0, Some(0)).contains("freed"));
+        assert!(of(3, Some(300 << 20)).ends_with("300 MiB of deleted data waits to be freed\n"));
+        assert!(of(3, None).ends_with("its size is not known yet\n"));
     }
 
     #[test]

@@ -5,8 +5,9 @@ use crate::{
     admin::{keys, status::certificate},
     backup::grace::BackupGrace,
     running::Running,
+    shards::health::DriveHealth,
     tls::Outlook,
-    work::sum,
+    work::{self, sum},
 };
 use ashlar_catalog::{command::FEATURE_LEVEL, query::Work};
 use ashlar_placement::{ClusterMap, NodeState};
@@ -49,6 +50,20 @@ pub enum DriveSeen {
     Failed,
 }
 
+impl DriveSeen {
+    pub(crate) fn of(health: DriveHealth) -> Self {
+        let is_nearly_full = health.capacity_bytes > 0
+            && u128::from(health.used_bytes) * 100
+                >= u128::from(health.capacity_bytes) * u128::from(NEARLY_FULL_PERCENT);
+        match health.condition {
+            DriveCondition::Ok if is_nearly_full => Self::NearlyFull,
+            DriveCondition::Ok => Self::Good,
+            DriveCondition::Full => Self::Full,
+            DriveCondition::Failed | DriveCondition::Unspecified => Self::Failed,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSeen {
     pub is_led: bool,
@@ -62,19 +77,7 @@ impl Seen {
     pub fn by(running: &Running) -> Self {
         let map = running.map.borrow().clone();
         let health = &running.health;
-        let drive = |id: &DriveId| {
-            let seen = health.drive(*id)?;
-            let is_nearly_full = seen.capacity_bytes > 0
-                && u128::from(seen.used_bytes) * 100
-                    >= u128::from(seen.capacity_bytes) * u128::from(NEARLY_FULL_PERCENT);
-            let seen = match seen.condition {
-                DriveCondition::Ok if is_nearly_full => DriveSeen::NearlyFull,
-                DriveCondition::Ok => DriveSeen::Good,
-                DriveCondition::Full => DriveSeen::Full,
-                DriveCondition::Failed | DriveCondition::Unspecified => DriveSeen::Failed,
-            };
-            Some((*id, seen))
-        };
+        let drive = |id: &DriveId| Some((*id, DriveSeen::of(health.drive(*id)?)));
         let short = health.short();
         let group = |id: &GroupId| {
             let leader = health.group(*id).and_then(|view| view.leader);
@@ -149,8 +152,9 @@ impl Seen {
     /// All groups together; `None` while one that holds data has not said.
     pub(super) fn work(&self) -> Option<Work> {
         let with_data = self.map.groups.keys().filter(|id| **id != GroupId::SYSTEM);
-        let all = Work { walked: true, exact: true, ..Work::default() };
-        with_data.map(|id| self.groups.get(id)?.work).try_fold(all, |all, work| Some(sum(all, work?)))
+        with_data
+            .map(|id| self.groups.get(id)?.work)
+            .try_fold(work::none(), |all, work| Some(sum(all, work?)))
     }
 }
 

@@ -15,6 +15,7 @@ const WALKED: Work = Work {
     worst_missing: 0,
     repair_chunks: 0,
     garbage_rows: 0,
+    garbage_bytes: None,
     oldest_garbage: None,
     walked: true,
     exact: true,

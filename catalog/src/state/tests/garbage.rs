@@ -2,7 +2,9 @@
 
 use super::fixture::{BUCKET, GROUP, Group, blob, completion, if_absent, key, of_blob};
 use crate::{
-    command::{Command, Done, Entry, FillSlot, PartitionCommand, PutVersion, Refusal},
+    command::{
+        Command, Done, Entry, FEATURE_LEVEL_SETTINGS, FillSlot, PartitionCommand, PutVersion, Refusal,
+    },
     query::{Answer, Query},
 };
 use ashlar_types::{
@@ -85,6 +87,36 @@ fn garbage_is_listed_by_age_and_goes_when_it_is_done() {
     group.run(done.clone()).unwrap();
     group.run(done).unwrap();
     assert_eq!(group.garbage(), [vec![BlobId(2)], vec![BlobId(7), BlobId(8)]]);
+}
+
+fn garbage_size(group: &Group) -> Option<u64> {
+    let Answer::GarbageSize(size) = group.query(Query::GarbageSize) else { panic!("no size answer") };
+    size.map(|size| size.values().sum())
+}
+
+fn collect_oldest(group: &mut Group) {
+    let Answer::Garbage(rows) = group.query(Query::Garbage { before: Timestamp(u64::MAX), limit: 1 }) else {
+        panic!("no garbage answer")
+    };
+    // The second time changes nothing.
+    group.run(PartitionCommand::GarbageDone { rows: vec![rows[0].id; 2] }).unwrap();
+}
+
+#[test]
+fn the_size_of_garbage_is_known_once_the_rows_of_older_levels_are_gone() {
+    let mut group = Group::new(Versioning::Unversioned);
+    group.run_any(Command::SetFeatureLevel { level: FEATURE_LEVEL_SETTINGS }).unwrap();
+    group.put_blob("a", &blob(1, 10_000_000, ACKED));
+    group.put_blob("a", &blob(2, 20_000, ACKED));
+    assert_eq!(garbage_size(&group), None, "level 4 writes the rows that its release wrote");
+    group.raise();
+    group.put_blob("a", &blob(3, 50_000, SHORT));
+    group.delete("a", None).unwrap();
+    assert_eq!(garbage_size(&group), None);
+    for size in [3 * 20_000 + 2 * 50_000, 2 * 50_000, 0] {
+        collect_oldest(&mut group);
+        assert_eq!(garbage_size(&group), Some(size));
+    }
 }
 
 fn fill(owner: ShardOwner, blob: u64, interval: u64, drive: u32) -> PartitionCommand {

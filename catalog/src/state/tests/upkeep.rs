@@ -219,6 +219,7 @@ fn rows_from_before_the_level_are_counted_step_by_step() {
         worst_missing: 2,
         repair_chunks: 8,
         garbage_rows: 4,
+        garbage_bytes: None,
         oldest_garbage: group.work().oldest_garbage,
         walked: false,
         exact: true,
