@@ -4,6 +4,11 @@
 //! are out for good, or no longer in the map, hold nothing that anybody will read: what is on them is reconciled if
 //! they ever come back.
 
+mod early;
+
+pub(crate) use early::HOLD_AFTER;
+pub use early::{EARLY_GRACE, HoldsTaken};
+
 use crate::{
     left_rows::LeftRows,
     refusal::propose_error,
@@ -37,17 +42,26 @@ impl ObjectStore {
     /// One pass over all rows that have been garbage for longer than `grace`, a page at a time. Returns how many rows are
     /// done; rows whose drives do not answer stay, and hold up no others.
     pub async fn collect_garbage(&self, group: GroupId, grace: Duration) -> Result<usize, ObjectError> {
-        let core = &self.0;
-        let Answer::GroupState(state) = core.query(group, Query::GroupState).await? else {
+        let Some(before) = earlier(self.group_clock(group).await?, grace) else { return Ok(0) };
+        self.collect_until(group, before).await
+    }
+
+    async fn group_clock(&self, group: GroupId) -> Result<Timestamp, ObjectError> {
+        let Answer::GroupState(state) = self.0.query(group, Query::GroupState).await? else {
             return Err(WRONG_ANSWER);
         };
-        let grace = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
-        let Some(before) = state.clock.0.checked_sub(grace).map(Timestamp) else { return Ok(0) };
+        Ok(state.clock)
+    }
+
+    /// One pass over the rows that are not younger than `before`, oldest first.
+    async fn collect_until(&self, group: GroupId, before: Timestamp) -> Result<usize, ObjectError> {
+        let core = &self.0;
         let mut left = self.left_rows(group);
         // An older release answers from the oldest row on: there rows that were left are passed over one by one.
         let begin = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP { left.through } else { None };
         let (mut done, mut looked_at, mut after) = (0, 0, begin);
-        loop {
+        // A pass with a shorter grace may have gone further than this one goes.
+        while after.is_none_or(|after| after.since <= before) {
             let page = self.garbage_page(group, before, after, looked_at).await?;
             looked_at += page.rows.len();
             if let Some(last) = page.rows.last() {
@@ -71,7 +85,10 @@ impl ObjectStore {
         let core = &self.0;
         let left = core.left_rows.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
         let left = left.filter(|left| {
-            left.passes < PASSES_BETWEEN_ALL && !left.away.iter().any(|drive| core.shards.answers(*drive))
+            // Where no drive was away, only rows that a reader held were left, and it may be done.
+            !left.away.is_empty()
+                && left.passes < PASSES_BETWEEN_ALL
+                && !left.away.iter().any(|drive| core.shards.answers(*drive))
         });
         left.map(|left| LeftRows { passes: left.passes + 1, ..left }).unwrap_or_default()
     }
@@ -140,13 +157,22 @@ impl ObjectStore {
             !rows.is_empty()
         };
         if is_waiting {
-            let ticked =
-                core.metadata.propose(group, None, Command::Nothing, core.settings.request_deadline).await;
-            // What an empty command answers is of no interest, only that it was stamped and applied.
-            let _ = ticked.map_err(propose_error)?;
+            self.tick(group, core.settings.request_deadline).await?;
         }
         Ok(())
     }
+
+    /// Commits an empty command.
+    async fn tick(&self, group: GroupId, deadline: Duration) -> Result<(), ObjectError> {
+        let ticked = self.0.metadata.propose(group, None, Command::Nothing, deadline).await;
+        // What an empty command answers is of no interest, only that it was stamped and applied.
+        ticked.map(drop).map_err(propose_error)
+    }
+}
+
+/// `None`: before the clock began.
+fn earlier(clock: Timestamp, by: Duration) -> Option<Timestamp> {
+    clock.0.checked_sub(u64::try_from(by.as_millis()).ok()?).map(Timestamp)
 }
 
 fn shards_by_drive(map: &ClusterMap, rows: &[GarbageRow]) -> BTreeMap<DriveId, Vec<ShardId>> {

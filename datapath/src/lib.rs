@@ -39,6 +39,7 @@ pub use books::Compared;
 pub use crowding::WalkStep;
 pub use displaced::Displaced;
 pub use explain::{ExplainedChunk, ExplainedEntry, ExplainedSlot, ExplainedSource, Explanation, SlotState};
+pub use garbage::{EARLY_GRACE, HoldsTaken};
 pub use give_way::Background;
 pub use needed::Needed;
 pub use refusal::{object_error, propose_error, query_error};

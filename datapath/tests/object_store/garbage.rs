@@ -1,11 +1,12 @@
 //! What nothing names any more goes away, and nothing else does.
 
 use crate::world::{Choice, GROUP, World, collect as collect_body, ms, profile, settle, world};
-use ashlar_catalog::command::{Command, PartitionCommand};
+use ashlar_catalog::command::{Command, FEATURE_LEVEL_SETTINGS, PartitionCommand};
+use ashlar_datapath::{EARLY_GRACE, HoldsTaken};
 use ashlar_placement::DriveState;
 use ashlar_types::{DriveId, service::Selection};
-use futures_util::StreamExt;
-use std::time::Duration;
+use futures_util::{FutureExt, StreamExt};
+use std::{pin::pin, time::Duration};
 
 const GRACE: Duration = Duration::from_secs(3600);
 
@@ -122,6 +123,97 @@ async fn what_is_being_read_stays_however_long_that_takes() {
     assert_eq!((collect(&world).await, world.drives.shards()), (1, vec![]));
 }
 
+/// Both clocks go on.
+async fn pass(world: &World, time: Duration) {
+    settle().await;
+    world.metadata.pass(time);
+    world.clock.advance(time);
+    settle().await;
+}
+
+/// Lets time pass until running reads have taken their holds; `meanwhile` runs after that wait has begun.
+async fn holds_taken(world: &World, meanwhile: impl Future<Output = ()>) -> HoldsTaken {
+    pass(world, ms(1)).await;
+    let mut waiting = pin!(world.store.wait_for_holds(GROUP));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    meanwhile.await;
+    for _ in 0..EARLY_GRACE.as_secs() {
+        pass(world, ms(1000)).await;
+        if let Some(taken) = waiting.as_mut().now_or_never() {
+            return taken.unwrap().unwrap();
+        }
+    }
+    panic!("the wait for holds does not end");
+}
+
+fn holds_proposed(world: &World) -> usize {
+    let is_hold =
+        |command: &&Command| matches!(command, Command::Partition(PartitionCommand::HoldBlobs { .. }));
+    world.metadata.proposals.borrow().iter().filter(is_hold).count()
+}
+
+#[tokio::test]
+async fn early_collection_spares_a_slow_download_of_a_deleted_object() {
+    let world = world();
+    world.metadata.raise_level();
+    let bytes = world.bytes(200_000);
+    world.put("read", &bytes).await.unwrap();
+    let of_read = world.drives.shards();
+    world.put("unread", &world.bytes(50_000)).await.unwrap();
+    let mut body = world.open("read", Selection::Whole).await.unwrap().body.unwrap();
+    let first = body.next().await.unwrap().unwrap();
+    world.delete("read").await;
+    world.delete("unread").await;
+    // For longer than the first hold lasts.
+    for round in 0..8 {
+        let taken = holds_taken(&world, async {}).await;
+        assert_eq!(world.store.collect_garbage_early(taken).await.unwrap(), usize::from(round == 0));
+        assert_eq!(world.drives.shards(), of_read);
+    }
+    assert!(holds_proposed(&world) <= 5, "{} holds in 80 seconds", holds_proposed(&world));
+    assert_eq!([first, collect_body(body).await.unwrap()].concat(), bytes);
+    let taken = holds_taken(&world, async {}).await;
+    assert_eq!((world.store.collect_garbage_early(taken).await.unwrap(), world.drives.shards()), (1, vec![]));
+}
+
+#[tokio::test]
+async fn early_collection_leaves_what_was_deleted_during_its_wait_and_what_backups_name() {
+    let world = world();
+    world.metadata.raise_level();
+    for key in ["oldest", "older", "late"] {
+        world.put(key, &world.bytes(20_000)).await.unwrap();
+    }
+    world.delete("oldest").await;
+    pass(&world, ms(5000)).await;
+    world.delete("older").await;
+    let taken = holds_taken(&world, world.delete("late")).await;
+    let early = async |taken| world.store.collect_garbage_early(taken).await.unwrap();
+    assert_eq!(early(taken.older_than(EARLY_GRACE + ms(6000))).await, 0);
+    assert_eq!(early(taken.older_than(EARLY_GRACE + ms(4000))).await, 1);
+    assert_eq!((early(taken).await, world.garbage_rows()), (1, 1));
+    assert_eq!(collect(&world).await, 0);
+}
+
+#[tokio::test]
+async fn the_full_grace_holds_while_a_node_of_the_release_before_may_run() {
+    let world = world();
+    world.metadata.raise_level();
+    world.metadata.set_map(|map| map.feature_level = FEATURE_LEVEL_SETTINGS);
+    assert!(matches!(world.store.wait_for_holds(GROUP).now_or_never(), Some(Ok(None))));
+}
+
+#[tokio::test]
+async fn a_short_read_commits_nothing() {
+    let world = world();
+    world.metadata.raise_level();
+    world.put("k", &world.bytes(200_000)).await.unwrap();
+    let body = world.open("k", Selection::Whole).await.unwrap().body.unwrap();
+    pass(&world, ms(1900)).await;
+    collect_body(body).await.unwrap();
+    pass(&world, ms(1900)).await;
+    assert_eq!(holds_proposed(&world), 0);
+}
+
 #[tokio::test]
 async fn a_read_renews_its_hold_now_and_then_whatever_the_grace() {
     let world = world();
@@ -135,9 +227,7 @@ async fn a_read_renews_its_hold_now_and_then_whatever_the_grace() {
         world.clock.advance(ms(100));
     }
     settle().await;
-    let is_hold =
-        |command: &&Command| matches!(command, Command::Partition(PartitionCommand::HoldBlobs { .. }));
-    assert_eq!(world.metadata.proposals.borrow().iter().filter(is_hold).count(), 1);
+    assert_eq!(holds_proposed(&world), 1);
 }
 
 #[tokio::test]

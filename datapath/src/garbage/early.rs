@@ -1,0 +1,83 @@
+//! Collecting garbage before the read grace ends, for a store that is short of space.
+//!
+//! The node decides when, and what backups need (`node/src/housekeeping/garbage.rs`). This module keeps running reads whole:
+//!
+//! ```text
+//! tick, read the group clock: T      a tick every second, each one committed      collect rows older than T
+//!             |------------------------------ EARLY_GRACE ------------------------------|
+//! reads of those rows began before:  they end, or ask for a hold after HOLD_AFTER
+//! ```
+//!
+//! Why no read loses its bytes:
+//!  1. Stamps never go back, so a row older than T was applied before T was read. Lookups are linearizable: one that
+//!     begins later does not find the row's blobs. Only reads that were running at T matter. No two clocks are compared.
+//!  2. Every read of this release asks for its hold at the age of [`HOLD_AFTER`], and repeats a request that fails. It does
+//!     so at every feature level that has holds and whatever the space, so no gateway has to learn anything in time.
+//!     Reads of the release before wait for a quarter of the read grace. Nothing is collected early below
+//!     [`FEATURE_LEVEL_GUARDS`], and no node of that release runs at this level.
+//!  3. The wait is counted in commits, not in time. While the group has no leader or no majority, no reader can take a hold,
+//!     and no tick counts either. A slow tick ends the attempt, because holds may have run out meanwhile.
+//!  4. Pages of garbage are read after the wait, and leave out every row with a blob that is held.
+//!
+//! One assumption remains: a gateway reaches a working group within the wait, and again before its hold runs out. A read on
+//! a gateway that is suspended or cut off for longer ends with an error. It never returns wrong bytes: blob ids are not used
+//! twice, and every unit is verified.
+
+use super::earlier;
+use crate::store::ObjectStore;
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_types::{GroupId, ObjectError, Timestamp};
+use std::time::Duration;
+
+/// A read asks for its hold at this age, or after a quarter of the read grace if that is sooner.
+pub(crate) const HOLD_AFTER: Duration = Duration::from_secs(2);
+/// How long running reads are given to take their holds. Early collection gains nothing on a read grace this short.
+pub const EARLY_GRACE: Duration = HOLD_AFTER.saturating_mul(5);
+const TICKS: u32 = 10;
+const TICK_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Proof that every read of a group's garbage up to some time has ended or holds its blobs.
+#[derive(Clone, Copy, Debug)]
+pub struct HoldsTaken {
+    group: GroupId,
+    /// The youngest garbage that may go.
+    through: Timestamp,
+    /// The group clock when the wait ended.
+    ended: Timestamp,
+}
+
+impl HoldsTaken {
+    /// Leaves out garbage from this time on.
+    pub fn before(self, time: Timestamp) -> Self {
+        Self { through: self.through.min(Timestamp(time.0.saturating_sub(1))), ..self }
+    }
+
+    /// Leaves out garbage that is younger than this now.
+    pub fn older_than(self, age: Duration) -> Self {
+        Self { through: self.through.min(earlier(self.ended, age).unwrap_or(Timestamp(0))), ..self }
+    }
+}
+
+impl ObjectStore {
+    /// Takes at least [`EARLY_GRACE`]. `None`, at once: a node of the release before may run, so the full grace holds.
+    /// Cancel-safe.
+    pub async fn wait_for_holds(&self, group: GroupId) -> Result<Option<HoldsTaken>, ObjectError> {
+        if self.0.map().feature_level < FEATURE_LEVEL_GUARDS {
+            return Ok(None);
+        }
+        self.tick(group, TICK_DEADLINE).await?;
+        let began = self.group_clock(group).await?;
+        for _ in 0..TICKS {
+            self.0.env.clock.sleep(EARLY_GRACE / TICKS).await;
+            self.tick(group, TICK_DEADLINE).await?;
+        }
+        let ended = self.group_clock(group).await?;
+        // Later entries may have the very stamp that was read.
+        Ok(Some(HoldsTaken { group, through: began, ended }.before(began)))
+    }
+
+    /// One pass like [`Self::collect_garbage`], whatever the read grace. Two passes over one group must not overlap.
+    pub async fn collect_garbage_early(&self, taken: HoldsTaken) -> Result<usize, ObjectError> {
+        self.collect_until(taken.group, taken.through).await
+    }
+}
