@@ -3,6 +3,7 @@
 //! slots off drives that are to be left, reads its drives again, compares what they have with what metadata names, and keeps its health view of itself fresh.
 
 mod books;
+mod garbage;
 mod levels;
 mod moves;
 mod older_maps;
@@ -22,7 +23,7 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_runtime::{ClockExt, TaskSet};
+use ashlar_runtime::TaskSet;
 use ashlar_types::{GroupId, ObjectError};
 use std::{sync::Arc, time::Duration};
 
@@ -30,10 +31,6 @@ use std::{sync::Arc, time::Duration};
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two looks at what Prometheus is told of the cluster: it asks about as often.
 const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
-/// Garbage is looked for this many times within the grace it is kept.
-const GARBAGE_LOOKS_PER_GRACE: u32 = 4;
-const GARBAGE_INTERVAL_MIN: Duration = Duration::from_millis(250);
-const GARBAGE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 const LEVEL_DEADLINE: Duration = Duration::from_secs(10);
 /// After each step of a look at many shards, also where no client is.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
@@ -66,26 +63,7 @@ pub fn start(running: &Arc<Running>, tasks: &TaskSet) {
         }
     }));
 
-    let node = Arc::downgrade(running);
-    let clock = Arc::clone(&env.clock);
-    tasks.push(env.tasks.spawn("garbage", async move {
-        while let Some(running) = node.upgrade() {
-            let mut map = running.map.clone();
-            let grace_ms = map.borrow_and_update().read_grace_ms;
-            let grace = Duration::from_millis(grace_ms);
-            collect(&running, grace).await;
-            drop(running);
-            let interval =
-                (grace / GARBAGE_LOOKS_PER_GRACE).clamp(GARBAGE_INTERVAL_MIN, GARBAGE_INTERVAL_MAX);
-            // A new cluster gets its grace after its first node has begun to look.
-            let other_grace = async {
-                if map.wait_for(|map| map.read_grace_ms != grace_ms).await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            };
-            let _ = clock.timeout(interval, other_grace).await;
-        }
-    }));
+    tasks.push(env.tasks.spawn("garbage", garbage::keep(Arc::downgrade(running))));
 
     let times = running.times;
     let node = Arc::downgrade(running);
@@ -189,23 +167,5 @@ async fn repair_group(running: &Running, group: GroupId, least: usize) {
     }
     if repaired > 0 {
         tracing::info!(group = group.0, shards = repaired, "missing shards were made again");
-    }
-}
-
-/// Until nothing is due in any group that this node leads.
-async fn collect(running: &Running, grace: Duration) {
-    for group in groups(running).into_iter().filter(|group| *group != GroupId::SYSTEM) {
-        while running.leads(group) {
-            // A copy of the metadata that is restored must not name what is gone.
-            let Some(grace) = running.copies.grace(grace, running.env.clock.monotonic()) else { return };
-            match running.store.collect_garbage(group, grace).await {
-                Ok(0) => break,
-                Ok(rows) => tracing::debug!(group = group.0, rows, "garbage collected"),
-                Err(error) => {
-                    tracing::debug!(group = group.0, %error, "garbage stays for the next pass");
-                    break;
-                }
-            }
-        }
     }
 }

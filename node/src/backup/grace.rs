@@ -46,6 +46,12 @@ impl BackupGrace {
         replaced.plus(self.grace) < self.newest.map_or(now, |newest| newest.min(now))
     }
 
+    /// The read grace keeps a backup complete for that long after it began. Collecting garbage early must not shorten this:
+    /// garbage from the returned time on is still needed.
+    pub(crate) fn needs_garbage_from(&self, read_grace: Duration, now: Timestamp) -> Option<Timestamp> {
+        self.newest.filter(|newest| now < newest.plus(read_grace))
+    }
+
     pub(crate) fn warning(&self, now: Timestamp) -> Option<Warning> {
         let days = now.0.saturating_sub(self.newest?.0) / DAY_MS;
         (days >= FORGOTTEN_DAYS).then(|| Warning {
@@ -93,6 +99,18 @@ mod tests {
             BackupGrace::of(&Upkeep::default()).is_none(),
             "a node that has just started releases nothing"
         );
+    }
+
+    #[test]
+    fn a_backup_needs_later_garbage_for_one_read_grace() {
+        let read_grace = Duration::from_millis(2 * DAY_MS);
+        let needs = |grace, newest: Option<u64>, now| {
+            BackupGrace::new(grace, newest.map(day)).needs_garbage_from(read_grace, day(now))
+        };
+        assert_eq!(needs(DEFAULT, Some(10), 11), Some(day(10)));
+        assert_eq!(needs(DEFAULT, Some(10), 12), None);
+        assert_eq!(needs(DEFAULT, None, 11), None);
+        assert_eq!(needs(Duration::ZERO, Some(10), 11), None);
     }
 
     #[test]

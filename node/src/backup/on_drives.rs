@@ -3,18 +3,21 @@
 //! A restored copy must not name shards that are gone: garbage is deleted once a copy was made that does not name it any more.
 
 use crate::running::Running;
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::{ClockExt, sync::Mutex};
 use ashlar_types::DriveId;
 use std::{
     path::PathBuf,
     sync::{Arc, PoisonError, Weak},
     time::Duration,
 };
+use tokio::sync::Notify;
 
 const DIR: &str = "metadata-copy";
 const DRIVES: usize = 2;
 /// Between two copies: so many times what the last one took.
 const PAUSE_FACTOR: u32 = 50;
+/// The same when garbage of a store that is short of space waits for the next one.
+const PAUSE_FACTOR_ASKED: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// Older ones are a reason to look.
@@ -39,15 +42,18 @@ enum State {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DriveCopies(Mutex<State>);
+pub(crate) struct DriveCopies {
+    state: Mutex<State>,
+    asked: Arc<Notify>,
+}
 
 impl DriveCopies {
     fn state(&self) -> State {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn set(&self, state: State) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
     /// How long garbage is kept, which is asked to be kept for `grace`. Where no copy can be made that is all. `None`: all of it,
@@ -57,6 +63,23 @@ impl DriveCopies {
             State::Unknown => None,
             State::Made { at, .. } => Some(grace.max(now.saturating_sub(at))),
             State::NotNeeded | State::NoOtherDevice | State::Failed(_) => Some(grace),
+        }
+    }
+
+    /// How long garbage is kept when space is short: the age of the copy that may name it. `None`: for the full grace, because
+    /// the drives may have a copy of any age.
+    pub(crate) fn needed_for(&self, now: Duration) -> Option<Duration> {
+        match self.state() {
+            State::Unknown | State::Failed(_) => None,
+            State::Made { at, .. } => Some(now.saturating_sub(at)),
+            State::NotNeeded | State::NoOtherDevice => Some(Duration::ZERO),
+        }
+    }
+
+    /// Has the next copy made soon, if the node has one that keeps garbage.
+    pub(crate) fn ask_for_one(&self) {
+        if matches!(self.state(), State::Made { .. }) {
+            self.asked.notify_one();
         }
     }
 
@@ -98,9 +121,14 @@ pub(crate) async fn keep(node: Weak<Running>) {
         let begun = clock.monotonic();
         let state = running.copy_to_drives(begun).await;
         running.copies.set(state);
+        let asked = Arc::clone(&running.copies.asked);
         drop(running);
         let took = clock.monotonic().saturating_sub(begun);
-        clock.sleep((took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        let pause = (took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        let least = (took * PAUSE_FACTOR_ASKED).min(pause);
+        clock.sleep(least).await;
+        // Asked for or not, the next copy follows.
+        let _ = clock.timeout(pause - least, asked.notified()).await;
     }
 }
 
@@ -151,6 +179,26 @@ impl Running {
                 tracing::warn!(drive = id.0, %error, "an old copy of metadata stays on the drive");
             }
             store.set_kept(0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lack_of_space_frees_nothing_that_a_copy_may_name() {
+        let seconds = Duration::from_secs;
+        for (state, needed) in [
+            (State::Unknown, None),
+            (State::Failed("no space".into()), None),
+            (State::Made { at: seconds(70), drives: vec![DriveId(1)] }, Some(seconds(30))),
+            (State::NotNeeded, Some(Duration::ZERO)),
+        ] {
+            let copies = DriveCopies::default();
+            copies.set(state.clone());
+            assert_eq!(copies.needed_for(seconds(100)), needed, "{state:?}");
         }
     }
 }

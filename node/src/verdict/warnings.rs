@@ -1,6 +1,7 @@
 //! What an operator is warned of, each with what to do.
 
 use super::{DriveSeen, Seen, Standing, Warning};
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{DriveState, NodeState};
 use ashlar_types::NodeId;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ pub(super) fn of(seen: &Seen, standing: &Standing) -> Vec<Warning> {
     let mut warnings = Vec::new();
     groups(seen, &mut warnings);
     space(seen, &mut warnings);
-    writes(standing, &mut warnings);
+    writes(seen, standing, &mut warnings);
     classes(seen, &mut warnings);
     nodes(seen, &mut warnings);
     drives(seen, standing, &mut warnings);
@@ -66,14 +67,19 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
 }
 
-fn writes(standing: &Standing, warnings: &mut Vec<Warning>) {
+fn writes(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
     let Standing { taking, full, needed, .. } = standing;
     if standing.is_full() {
         warnings.push(warning(
             format!(
                 "the store is full: {full} drives take no new shards, {taking} do, a write needs {needed}"
             ),
-            "delete objects or add nodes; deleted bytes are kept for the `read-grace` of `ashlar cluster settings`",
+            if seen.map.feature_level >= FEATURE_LEVEL_GUARDS {
+                "delete objects or add nodes; deleted data is freed within a minute, unless a download or a backup of the \
+                 metadata from within the `read-grace` needs it"
+            } else {
+                "delete objects or add nodes; deleted bytes are kept for the `read-grace` of `ashlar cluster settings`"
+            },
         ));
     } else if taking < needed {
         warnings.push(warning(
