@@ -6,6 +6,7 @@ use crate::{
     place::{Place, encoded},
     plan::{Operation, Plan},
     samples::Sample,
+    space::Allowance,
 };
 use ashlar_runtime::Clock;
 use bytes::Bytes;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     /// Objects in each place that are there before the run, for clients to read.
     pub(crate) objects: u64,
     pub(crate) content: Content,
+    pub(crate) allowance: Allowance,
     pub(crate) clock: Arc<dyn Clock>,
     /// When counting begins.
     pub(crate) counts_from: Duration,
@@ -81,10 +83,25 @@ impl Client {
                     due
                 }
             };
-            if began >= end || *stop.borrow() {
+            if began >= end || *stop.borrow() || shared.allowance.is_used_up() {
                 break;
             }
             let operation = self.choose();
+            if matches!(operation, Operation::Put | Operation::Multipart) {
+                let len = shared.len(&self.place.own(self.number, self.written));
+                if began >= shared.counts_from {
+                    if !shared.allowance.take(len) {
+                        break;
+                    }
+                } else if !shared.allowance.take_for_warm_up(len) {
+                    // Where a rate is asked for, the request is left out: later ones stay on time.
+                    if shared.plan.rate.is_none() {
+                        let ahead = shared.counts_from.saturating_sub(began);
+                        select(clock.sleep(ahead), pin!(stop.wait_for(|stop| *stop))).await;
+                    }
+                    continue;
+                }
+            }
             // Also when the run is over meanwhile: a write that is given up could come after all has been removed.
             let brought = self.ask(operation).await;
             let now = clock.monotonic();
@@ -224,8 +241,11 @@ impl Client {
 impl Shared {
     /// All of the object's bytes, the same each time.
     pub(crate) fn object(&self, key: &str) -> Bytes {
-        let len = self.plan.sizes.pick(Random::new(self.content.number(key)).next());
-        self.content.of(key, len)
+        self.content.of(key, self.len(key))
+    }
+
+    fn len(&self, key: &str) -> u64 {
+        self.content.len(key, &self.plan.sizes)
     }
 
     /// When the next request has to begin; `None`: at once.

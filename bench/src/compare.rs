@@ -106,6 +106,7 @@ pub(crate) mod tests {
             endpoints: Vec::new(),
             plan,
             is_cut_short: false,
+            write_limit_after_seconds: None,
             operations: vec![row],
             machines: Vec::new(),
             servers: Vec::new(),

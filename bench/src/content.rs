@@ -1,5 +1,6 @@
 //! Bytes of objects: they do not compress, and follow from the seed, so that what is read can be compared.
 
+use crate::plan::Weighted;
 use bytes::Bytes;
 
 /// Objects begin at so many places of the same bytes.
@@ -39,6 +40,11 @@ impl Content {
     /// A number that belongs to a key.
     pub(crate) fn number(&self, key: &str) -> u64 {
         key.bytes().fold(self.seed, |sum, byte| Random::new(sum ^ u64::from(byte)).next())
+    }
+
+    /// Which of the sizes the object of a key has.
+    pub(crate) fn len(&self, key: &str, sizes: &Weighted<u64>) -> u64 {
+        sizes.pick(Random::new(self.number(key)).next())
     }
 
     pub(crate) fn of(&self, key: &str, len: u64) -> Bytes {

@@ -19,6 +19,7 @@ mod report;
 mod run;
 mod samples;
 mod servers;
+mod space;
 mod table;
 
 pub use compare::{Difference, compare};
@@ -31,4 +32,5 @@ pub use report::{Latency, Report, Row, Second};
 pub use run::{RunError, Running, run};
 pub use samples::Progress;
 pub use servers::{Drive, Server};
+pub use space::{LoadBytes, NoRoom, Sizing, Space};
 pub use table::table;

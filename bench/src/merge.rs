@@ -46,6 +46,8 @@ pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
         }
         merged.machines.extend(report.machines.clone());
         merged.is_cut_short |= report.is_cut_short;
+        let limits = merged.write_limit_after_seconds.into_iter().chain(report.write_limit_after_seconds);
+        merged.write_limit_after_seconds = limits.min_by(f64::total_cmp);
         merged.plan.clients += report.plan.clients;
         merged.plan.rate = merged.plan.rate.zip(report.plan.rate).map(|(a, b)| a + b);
     }

@@ -177,6 +177,11 @@ impl Plan {
         self.mix.items().any(Operation::reads)
     }
 
+    /// A client that has nothing to delete writes an object first.
+    pub(crate) fn writes(&self) -> bool {
+        self.mix.items().any(|operation| !operation.reads())
+    }
+
     pub(crate) fn longest(&self) -> u64 {
         self.sizes.items().max().unwrap_or(1)
     }

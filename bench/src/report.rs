@@ -17,6 +17,9 @@ pub struct Report {
     pub plan: Plan,
     /// The run ended before its time.
     pub is_cut_short: bool,
+    /// The run had written all that it may, and ended after so many seconds. Rates are those of that time.
+    #[serde(default)]
+    pub write_limit_after_seconds: Option<f64>,
     pub operations: Vec<Row>,
     /// Those that the clients ran on, as far as they say.
     pub machines: Vec<Machine>,
@@ -26,6 +29,22 @@ pub struct Report {
     pub bottleneck: String,
     /// Objects that could not be removed afterwards, and where.
     pub left: Option<String>,
+}
+
+impl Report {
+    /// Why the run has measured nothing; `None` if a request succeeded, or the user stopped it before any ended.
+    pub fn failure(&self) -> Option<String> {
+        if self.operations.iter().any(|row| row.requests > 0) {
+            return None;
+        }
+        let errors = || self.operations.iter().flat_map(|row| &row.errors);
+        let failed: u64 = errors().map(|(_, count)| count).sum();
+        match errors().max_by_key(|(_, count)| **count) {
+            Some((most, _)) => Some(format!("all {failed} requests failed, most of them with: {most}")),
+            None if self.is_cut_short => None,
+            None => Some("no request ended within the time that is counted".to_owned()),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -60,4 +79,22 @@ pub struct Second {
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub errors: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::compare::tests::report;
+
+    #[test]
+    fn a_run_without_a_successful_request_has_failed() {
+        let mut report = report(1000, 1);
+        report.operations[0].errors = [("503 SlowDown".into(), 2), ("507 StorageFull".into(), 7)].into();
+        assert_eq!(report.failure(), None);
+        report.operations[0].requests = 0;
+        assert_eq!(report.failure().unwrap(), "all 9 requests failed, most of them with: 507 StorageFull");
+        report.operations.clear();
+        assert!(report.failure().unwrap().starts_with("no request ended"));
+        report.is_cut_short = true;
+        assert_eq!(report.failure(), None);
+    }
 }

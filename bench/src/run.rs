@@ -1,6 +1,6 @@
 //! A run from its bucket to its report.
 //!
-//! Lifecycle: a place is made -> objects for readers are written -> clients work -> all is removed, also after an error or when the
+//! Lifecycle: the data is sized -> a place is made -> objects for readers are written -> clients work -> all is removed, also after an error or when the
 //! run is stopped.
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
     report::Report,
     samples::{Progress, Samples},
     servers::{Server, Watched},
+    space::{Allowance, NoRoom, Sizing, Space},
 };
 use ashlar_runtime::{Env, RngExt, TaskHandle};
 use bytes::Bytes;
@@ -44,6 +45,8 @@ const WATCHED_EVERY: Duration = Duration::from_secs(1);
 pub enum RunError {
     #[error(transparent)]
     Plan(#[from] PlanError),
+    #[error(transparent)]
+    NoRoom(#[from] NoRoom),
     #[error("there is no address to send requests to")]
     NoEndpoint,
     #[error("{at} does not take a bucket: {why}")]
@@ -64,15 +67,23 @@ pub struct Running<'a> {
     pub signer: Arc<dyn Signer>,
     /// Once it says `true`, the run ends, and removes what it wrote.
     pub stop: watch::Receiver<bool>,
+    /// Called before anything is written.
+    pub announce: &'a (dyn Fn(&Plan, Space, Sizing) + Sync),
     /// Called once a second.
     pub progress: &'a (dyn Fn(&Progress) + Sync),
 }
 
-pub async fn run(running: &Running<'_>, plan: Plan) -> Result<Report, RunError> {
+pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<Report, RunError> {
     plan.check()?;
     let first = running.endpoints.first().ok_or(RunError::NoEndpoint)?;
     let places = Place::all(plan.bucket.as_deref(), plan.buckets, running.env.rng.u64());
-    let objects = if plan.reads() { plan.objects.div_ceil(places.len() as u64).max(1) } else { 0 };
+    let content = Content::new(plan.seed, plan.longest());
+    let sizing = size(&plan, space, &places, &content)?;
+    (running.announce)(&plan, space, sizing);
+    let objects = sizing.objects / places.len() as u64;
+    if plan.reads() {
+        plan.objects = plan.objects.min(sizing.objects);
+    }
     let making = places.iter().map(async |place| {
         make_place(running, first, place).await?;
         Ok(Written { place: place.clone(), shared: objects, own: Vec::new() })
@@ -85,7 +96,8 @@ pub async fn run(running: &Running<'_>, plan: Plan) -> Result<Report, RunError> 
         return Err(error);
     }
     let shared = Shared {
-        content: Content::new(plan.seed, plan.longest()),
+        content,
+        allowance: Allowance::of(sizing.load),
         plan,
         places,
         objects,
@@ -110,18 +122,27 @@ pub async fn run(running: &Running<'_>, plan: Plan) -> Result<Report, RunError> 
     let is_cut_short = *running.stop.borrow();
     let left = clean(running, written).await;
     let plan = shared.plan.clone();
+    let lasted = shared.allowance.is_used_up().then(|| samples.lasted());
     Ok(Report {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         counts_from_ms,
         endpoints: running.endpoints.iter().map(|endpoint| endpoint.host.to_string()).collect(),
         is_cut_short,
-        operations: samples.rows(),
+        write_limit_after_seconds: lasted.map(|lasted| lasted.as_secs_f64()),
+        operations: samples.rows(lasted),
         bottleneck: bottleneck(machine.as_ref(), &servers, &plan),
         machines: machine.into_iter().collect(),
         servers,
         plan,
         left,
     })
+}
+
+fn size(plan: &Plan, space: Space, places: &[Place], content: &Content) -> Result<Sizing, NoRoom> {
+    let buckets = places.len() as u64;
+    let wanted = if plan.reads() { plan.objects.div_ceil(buckets).max(1) } else { 0 };
+    let round = |number| places.iter().map(|place| content.len(&place.shared(number), &plan.sizes)).sum();
+    space.size(plan, buckets, (0..wanted).map(round))
 }
 
 impl Running<'_> {

@@ -39,6 +39,8 @@ pub struct Progress {
 
 pub(crate) struct Samples {
     seconds: usize,
+    /// When the last request that counts ended.
+    last: Duration,
     by_operation: BTreeMap<Operation, Gathered>,
 }
 
@@ -62,7 +64,7 @@ struct Open {
 impl Samples {
     pub(crate) fn new(time: Duration) -> Self {
         let seconds = usize::try_from(time.as_secs()).unwrap_or(usize::MAX);
-        Self { seconds, by_operation: BTreeMap::new() }
+        Self { seconds, last: Duration::ZERO, by_operation: BTreeMap::new() }
     }
 
     /// What ended after the run's time is left out, as is what began before it and ended then.
@@ -71,6 +73,7 @@ impl Samples {
         if second >= self.seconds {
             return;
         }
+        self.last = self.last.max(sample.ended);
         let seconds = self.seconds;
         let gathered = self.by_operation.entry(sample.operation).or_insert_with(|| Gathered::new(seconds));
         let open = gathered.open.entry(second).or_default();
@@ -113,12 +116,20 @@ impl Samples {
         }
     }
 
-    pub(crate) fn rows(self) -> Vec<Row> {
-        let seconds = self.seconds as f64;
+    /// From the beginning of counting to the end of the last request.
+    pub(crate) fn lasted(&self) -> Duration {
+        self.last.max(Duration::from_micros(1))
+    }
+
+    /// `lasted`: for a run that ended before its time, and whose rates are to be right all the same.
+    pub(crate) fn rows(self, lasted: Option<Duration>) -> Vec<Row> {
+        let seconds = lasted.map_or(self.seconds as f64, |lasted| lasted.as_secs_f64());
+        let begun = lasted.and_then(|lasted| usize::try_from(lasted.as_secs() + 1).ok());
         let row = |(operation, mut gathered): (Operation, Gathered)| {
             for (at, open) in std::mem::take(&mut gathered.open) {
                 gathered.close(at, open);
             }
+            gathered.series.truncate(begun.unwrap_or(usize::MAX));
             let requests = gathered.latencies.len();
             Row {
                 operation,
@@ -215,7 +226,7 @@ mod tests {
                 failure: (number % 100 == 7).then(|| "503 SlowDown".to_owned()),
             });
         }
-        let rows = samples.rows();
+        let rows = samples.rows(None);
         let [row] = &rows[..] else { panic!("{rows:?}") };
         // The last 90 ended too late.
         assert_eq!((row.requests, row.errors["503 SlowDown"]), (900, 10));

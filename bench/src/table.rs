@@ -68,6 +68,12 @@ pub fn table(report: &Report) -> String {
     if report.is_cut_short {
         text.push_str("The run was stopped before its time: rates are too low.\n");
     }
+    if let Some(seconds) = report.write_limit_after_seconds {
+        let _ = writeln!(
+            text,
+            "The run reached its write limit after {seconds:.1} s: rates are those of that time."
+        );
+    }
     if let Some(left) = &report.left {
         let _ = writeln!(text, "{left}");
     }

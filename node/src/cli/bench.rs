@@ -1,11 +1,13 @@
 //! `ashlar bench`: loads any S3 store as programs do, and says what limits it.
 
-use super::{Hangup, Signals, dev, door, print_json};
+mod space;
+
+use super::{Hangup, Signals, dev, door, print_json, print_text};
 use crate::{cluster::settings::duration::parse_duration, size::parse_size, text_file};
 use anyhow::{Context, anyhow, bail};
 use ashlar_bench::{
-    Difference, Endpoint, Operation, Plan, Progress, Report, Running, Signer, Weighted, compare, merge, page,
-    run, table,
+    Difference, Endpoint, Operation, Plan, Progress, Report, RunError, Running, Signer, Space, Weighted,
+    compare, merge, page, run, table,
 };
 use ashlar_runtime::{Env, TaskHandle};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
@@ -113,9 +115,12 @@ struct Load {
     /// Runs before that, and is not counted. Default: 3s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "mix")]
     warm_up: Option<Duration>,
-    /// Written before the run, for requests that read.
-    #[arg(long, value_name = "N", default_value_t = OBJECTS, requires = "mix")]
-    objects: u64,
+    /// Written before the run, for requests that read. Default: 1000, or as many as the write limit allows.
+    #[arg(long, value_name = "N", requires = "mix")]
+    objects: Option<u64>,
+    /// What each load may write; it ends early when it has. Default: half of the free space, where the store tells it.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    write_limit: Option<u64>,
     /// Of uploads in parts. Default: 16 MiB.
     #[arg(long, value_name = "SIZE", requires = "mix")]
     part_size: Option<String>,
@@ -165,7 +170,7 @@ impl Bench {
                 let documents = files.iter().map(|file| read(file)).collect::<anyhow::Result<Vec<_>>>()?;
                 let runs = merged(&documents)?;
                 if !json {
-                    runs.iter().for_each(print_run);
+                    runs.iter().try_for_each(print_run)?;
                 }
                 keep(runs, html.as_deref(), json)
             }
@@ -178,7 +183,9 @@ impl Load {
     async fn run(self) -> anyhow::Result<()> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         let is_here = self.endpoint.is_empty() && first(&ENDPOINT_VARIABLES, &variable).is_none();
-        let endpoints = self.endpoints(&variable)?;
+        let urls = self.urls(&variable);
+        let endpoints =
+            urls.iter().map(|url| endpoint(url, &variable)).collect::<anyhow::Result<Vec<_>>>()?;
         let plans = self.plans(endpoints.len())?;
         for plan in &plans {
             plan.check()?;
@@ -200,12 +207,16 @@ impl Load {
         let (stopping, stop) = watch::channel(false);
         let _signals = stop_on_signal(&env, stopping)?;
         let is_watched = io::stderr().is_terminal();
+        let keys = Arc::new(Keys(signer));
         let running = Running {
             env: &env,
             endpoints,
             metrics,
-            signer: Arc::new(Keys(signer)),
+            signer: Arc::clone(&keys) as Arc<dyn Signer>,
             stop,
+            announce: &|plan, space, sizing| {
+                eprintln!("{}: {}", heading(plan), space::announcement(space, sizing))
+            },
             progress: &|progress| {
                 if is_watched {
                     show(progress);
@@ -217,19 +228,26 @@ impl Load {
             if *running.stop.borrow() {
                 break;
             }
-            let report = run(&running, plan).await;
+            // What earlier loads have deleted may still take space.
+            let free = space::free(&urls, &keys.0).await;
+            let space =
+                Space { free, write_limit: self.write_limit, objects_are_fixed: self.objects.is_some() };
+            let report = run(&running, plan, space).await;
             if is_watched {
                 eprint!("\r\x1b[K");
             }
+            if let Err(RunError::NoRoom(no_room)) = report {
+                bail!("{}", space::refusal(space, no_room));
+            }
             let report = report?;
             if !self.json {
-                print_run(&report);
+                print_run(&report)?;
             }
             runs.push(report);
         }
-        let left: Vec<String> = runs.iter().filter_map(|run| run.left.clone()).collect();
+        let problems: Vec<String> = runs.iter().flat_map(problems).collect();
         keep(runs, self.html.as_deref(), self.json)?;
-        if left.is_empty() { Ok(()) } else { bail!("{}", left.join("; ")) }
+        if problems.is_empty() { Ok(()) } else { bail!("{}", problems.join("; ")) }
     }
 
     /// `endpoints`: how many the run has.
@@ -285,7 +303,7 @@ impl Load {
             rate: self.rate,
             warm_up: self.warm_up.unwrap_or(Duration::from_secs(3)),
             time: self.time.unwrap_or(Duration::from_secs(30)),
-            objects: self.objects,
+            objects: self.objects.unwrap_or(OBJECTS),
             verify: self.verify,
             seed: self.seed,
             bucket: self.bucket.clone(),
@@ -293,14 +311,19 @@ impl Load {
         }
     }
 
-    fn endpoints(&self, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Vec<Endpoint>> {
-        let urls = if self.endpoint.is_empty() {
+    fn urls(&self, variable: &dyn Fn(&str) -> Option<OsString>) -> Vec<String> {
+        if self.endpoint.is_empty() {
             vec![first(&ENDPOINT_VARIABLES, variable).unwrap_or_else(|| ENDPOINT.to_owned())]
         } else {
             self.endpoint.clone()
-        };
-        urls.iter().map(|url| endpoint(url, variable)).collect()
+        }
     }
+}
+
+/// What makes the command fail after it has printed the run.
+fn problems(run: &Report) -> impl Iterator<Item = String> + use<> {
+    let failure = run.failure().map(|failure| format!("{}: {failure}", heading(&run.plan)));
+    failure.into_iter().chain(run.left.clone())
 }
 
 fn first(names: &[&str], variable: &dyn Fn(&str) -> Option<OsString>) -> Option<String> {
@@ -357,9 +380,8 @@ fn show(progress: &Progress) {
     let _ = write!(io::stderr(), "\r\x1b[K{line}");
 }
 
-fn print_run(report: &Report) {
-    println!("{}", heading(&report.plan));
-    println!("{}", table(report));
+fn print_run(report: &Report) -> anyhow::Result<()> {
+    print_text(&format!("{}\n{}\n", heading(&report.plan), table(report)))
 }
 
 fn keep(runs: Vec<Report>, html: Option<&Path>, json: bool) -> anyhow::Result<()> {
