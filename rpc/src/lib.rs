@@ -4,7 +4,9 @@
 //! bring generated clients ([`Peers::service`] is what they are made from), servers ([`Routes`]), or the payloads and
 //! handlers of small calls ([`Peers::call`], [`Routes::calls`]). Streams of large messages go by [`payload`].
 //! Invariants:
-//!  - both ends announce the same frame size and windows, so that bulk bodies travel in large frames;
+//!  - both ends announce the same frame size, so that bulk bodies travel in large frames;
+//!  - a stream that is not read does not stop others: answers come over [`Class::Fetch`], and senders of bulk bodies keep
+//!    to a [`SendWindow`];
 //!  - a call of another cluster, of a node that cannot prove who it is, or of an incompatible version is refused before
 //!    it reaches a service, and both sides say so;
 //!  - a call that is meant for one node is refused by every other one, whatever address it was sent to;
@@ -24,6 +26,7 @@ mod server;
 mod target;
 mod tls;
 mod tuning;
+mod window;
 
 pub use call::{CallHandler, Method};
 pub use connector::ConnectError;
@@ -35,4 +38,5 @@ pub use routes::Routes;
 pub use server::{BindError, bind, bind_for, serve};
 pub use target::Target;
 pub use tls::{CredentialError, Credentials, Fingerprint, cluster_name, node_name};
-pub use tuning::MAX_MESSAGE_BYTES;
+pub use tuning::{MAX_MESSAGE_BYTES, SEND_WINDOW_BYTES};
+pub use window::{InFlight, SendWindow};

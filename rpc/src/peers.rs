@@ -15,12 +15,13 @@ use crate::{
     routes::REFUSED_HEADER,
     target::Target,
     tuning::{
-        BULK_CONNECTIONS, CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT,
-        STREAM_WINDOW_BYTES,
+        BULK_CONNECTIONS, FETCH_WINDOWS, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, WINDOWS,
+        Windows,
     },
+    window::SendWindow,
 };
 use ashlar_runtime::{Env, Tasks, sync};
-use ashlar_types::NodeId;
+use ashlar_types::{DriveId, NodeId};
 use bytes::Bytes;
 use hyper::rt::Executor;
 use std::{
@@ -48,8 +49,12 @@ use tower_service::Service;
 pub enum Class {
     /// Raft, metadata, admin, small shards: never behind bulk bodies.
     Small,
-    /// Streams of shards. The number is taken modulo the connections there are; [`Peers::bulk`] counts it up.
+    /// Shards being written, and snapshots. The number is taken modulo the connections there are; [`Peers::bulk`] counts
+    /// it up.
     Bulk(u8),
+    /// Reads of shards, numbered likewise. They never queue behind bulk bodies, and an answer that is not read stops no
+    /// other. The caller must have memory for what it requests: up to 2 MiB of each answer arrive without being read.
+    Fetch(u8),
 }
 
 /// What generated clients are made from: a channel that says who calls, and that tells of refusals.
@@ -122,7 +127,9 @@ struct Shared {
     links: sync::Mutex<BTreeMap<Target, Arc<Link>>>,
     /// Nodes that are somewhere else than they are asked for.
     moved: sync::Mutex<BTreeMap<Target, Arc<str>>>,
+    windows: sync::Mutex<BTreeMap<DriveId, Arc<SendWindow>>>,
     next_bulk: AtomicU8,
+    next_fetch: AtomicU8,
 }
 
 impl Peers {
@@ -135,7 +142,9 @@ impl Peers {
             channels: sync::Mutex::default(),
             links: sync::Mutex::default(),
             moved: sync::Mutex::default(),
+            windows: sync::Mutex::default(),
             next_bulk: AtomicU8::new(0),
+            next_fetch: AtomicU8::new(0),
         }))
     }
 
@@ -156,12 +165,13 @@ impl Peers {
 
     /// The channel to a node at `host:port`. Calls on it carry no identity: see [`Self::service`].
     pub fn channel(&self, address: &str, class: Class) -> Channel {
-        let class = match class {
-            Class::Small => Class::Small,
-            Class::Bulk(number) => Class::Bulk(number % BULK_CONNECTIONS),
+        let (class, windows) = match class {
+            Class::Small => (Class::Small, WINDOWS),
+            Class::Bulk(number) => (Class::Bulk(number % BULK_CONNECTIONS), WINDOWS),
+            Class::Fetch(number) => (Class::Fetch(number % BULK_CONNECTIONS), FETCH_WINDOWS),
         };
         let mut channels = self.0.channels.lock().unwrap_or_else(sync_poison);
-        channels.entry((address.to_owned(), class)).or_insert_with(|| self.open(address)).clone()
+        channels.entry((address.to_owned(), class)).or_insert_with(|| self.open(address, windows)).clone()
     }
 
     /// For generated clients: `MetadataServiceClient::new(peers.service(target, Class::Small))`.
@@ -231,6 +241,16 @@ impl Peers {
         self.service(target, Class::Bulk(self.0.next_bulk.fetch_add(1, Ordering::Relaxed)))
     }
 
+    /// The next connection for fetches in turn.
+    pub fn fetch(&self, target: impl Into<Target>) -> PeerService {
+        self.service(target, Class::Fetch(self.0.next_fetch.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// The window that all streams of this node to a drive of another node share.
+    pub fn send_window(&self, drive: DriveId) -> Arc<SendWindow> {
+        Arc::clone(self.0.windows.lock().unwrap_or_else(sync_poison).entry(drive).or_default())
+    }
+
     /// For clients made from a channel: `XClient::with_interceptor(peers.channel(..), peers.stamp())`.
     pub fn stamp(&self) -> Stamp {
         Stamp(Arc::clone(&self.0))
@@ -242,14 +262,17 @@ impl Peers {
         self.0.links.lock().unwrap_or_else(sync_poison).retain(|known, _| *known.address != *address);
     }
 
-    fn open(&self, address: &str) -> Channel {
+    fn open(&self, address: &str, windows: Windows) -> Channel {
         // An address that makes no URI makes a channel to nowhere: calls on it fail as those to any dead peer do.
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid:1"));
         endpoint
             .max_frame_size(FRAME_BYTES)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(windows.stream_bytes)
+            .initial_connection_window_size(windows.connection_bytes)
+            // Frames that arrive for a call that was cancelled a while ago count as errors, and h2 would close the
+            // connection after 1024 of them in its lifetime.
+            .http2_max_local_error_reset_streams(None)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)

@@ -8,11 +8,11 @@ use crate::{
     routes::Host,
     tls::Proven,
     tuning::{
-        CONCURRENT_STREAMS, CONNECTION_WINDOW_BYTES, DRAIN_LIMIT, FRAME_BYTES, HANDSHAKE_TIMEOUT,
-        KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+        CONCURRENT_STREAMS, DRAIN_LIMIT, FRAME_BYTES, HANDSHAKE_TIMEOUT, KEEP_ALIVE_INTERVAL,
+        KEEP_ALIVE_TIMEOUT, MEMBER_WINDOWS, WINDOWS,
     },
 };
-use ashlar_runtime::{ClockExt, Connection, Env, Listener, TaskSet};
+use ashlar_runtime::{ClockExt, Connection, Env, Listener, TaskSet, Tasks};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::{convert::Infallible, future::Future, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
@@ -107,16 +107,7 @@ async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: Soc
         let (host, routes) = (host.clone(), routes.clone());
         async move { Ok::<_, Infallible>(routes.answer(&host, peer, proven, request.map(Body::new)).await) }
     });
-    let serving = http2::Builder::new(TaskExecutor(tasks))
-        .timer(TokioTimer::new())
-        .auto_date_header(false)
-        .max_frame_size(FRAME_BYTES)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .max_concurrent_streams(CONCURRENT_STREAMS)
-        .serve_connection(TokioIo::new(connection), service);
+    let serving = http2_settings(tasks, proven).serve_connection(TokioIo::new(connection), service);
     let mut serving = pin!(serving);
     let closing = async move {
         // The guard that the wait returns must not live on.
@@ -133,6 +124,31 @@ async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: Soc
         // The peer went away or broke the protocol; its calls have failed there.
         tracing::debug!(%error, "a connection of a node ended");
     }
+}
+
+fn http2_settings(tasks: Tasks, proven: Proven) -> http2::Builder<TaskExecutor> {
+    let mut settings = http2::Builder::new(TaskExecutor(tasks));
+    let windows = match proven {
+        Proven::NoCertificate => WINDOWS,
+        Proven::Plain | Proven::Node(..) => {
+            // A gateway cancels hundreds of calls at once when its clients leave. h2 would take more than 20 for an attack,
+            // and close the connection with all other calls on it.
+            settings
+                .max_pending_accept_reset_streams(CONCURRENT_STREAMS as usize)
+                .max_local_error_reset_streams(None);
+            MEMBER_WINDOWS
+        }
+    };
+    settings
+        .timer(TokioTimer::new())
+        .auto_date_header(false)
+        .max_frame_size(FRAME_BYTES)
+        .initial_stream_window_size(windows.stream_bytes)
+        .initial_connection_window_size(windows.connection_bytes)
+        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .max_concurrent_streams(CONCURRENT_STREAMS);
+    settings
 }
 
 /// The connection, and what its other end has proven.

@@ -2,12 +2,36 @@
 
 use std::time::Duration;
 
+const MIB: u32 = 1024 * 1024;
+
 /// The 16 KiB default frame halves the throughput of bulk bodies; the receiver announces it, so both ends set it.
 pub(crate) const FRAME_BYTES: u32 = 256 * 1024;
 
-/// Larger windows gain nothing for bulk and cost small calls latency.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Flow-control windows that one end of a connection announces.
+///
+/// Received bytes count against both until the application reads them, so streams that are not read stop all others of
+/// their connection once they fill its window.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Windows {
+    pub(crate) stream_bytes: u32,
+    pub(crate) connection_bytes: u32,
+}
+
+/// For bodies that are read as they arrive. Larger windows gain nothing for bulk and cost small calls latency.
+pub(crate) const WINDOWS: Windows = Windows { stream_bytes: 2 * MIB, connection_bytes: 4 * MIB };
+
+/// For answers on [`Class::Fetch`](crate::Class::Fetch). Callers reserve memory for what they request, so the connection
+/// window limits nothing and unread answers cannot fill it.
+pub(crate) const FETCH_WINDOWS: Windows = Windows { connection_bytes: 1024 * MIB, ..WINDOWS };
+
+/// For requests of nodes, which limit their bulk bodies with a [`SendWindow`](crate::SendWindow) for each destination.
+/// Three stalled destinations still leave room on the connection. The stream window is twice a send window because h2
+/// delays its window updates: a body that waited for one could not be ended, and would keep its bytes on the server.
+pub(crate) const MEMBER_WINDOWS: Windows =
+    Windows { stream_bytes: 2 * SEND_WINDOW_BYTES, connection_bytes: 4 * SEND_WINDOW_BYTES };
+
+/// The largest [`SendWindow`](crate::SendWindow): 8 ms of a drive that writes 250 MB/s.
+pub const SEND_WINDOW_BYTES: u32 = 2 * MIB;
 
 /// A peer that vanished without closing its sockets is noticed after the sum of both.
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,7 +46,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes that are read from a secured connection at once, and that wait encrypted to be written.
 pub(crate) const TLS_BUFFER_BYTES: usize = 256 * 1024;
 
-/// Connections for bulk bodies to each peer, so that one busy flow-control window does not stall the next body.
+/// Connections to each peer for bulk bodies, and as many for fetches: one task encrypts all bytes of a connection.
 pub(crate) const BULK_CONNECTIONS: u8 = 2;
 
 /// Calls in flight on one connection before the peer has to wait.
