@@ -5,4 +5,5 @@ pub mod drives;
 pub mod endpoint;
 pub mod health;
 pub mod service;
+pub(crate) mod shares;
 pub mod wire;

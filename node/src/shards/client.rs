@@ -14,7 +14,7 @@ use ashlar_proto::{
     shard::{self as wire, shard_service_client::ShardServiceClient},
 };
 use ashlar_rpc::{
-    Class, MAX_MESSAGE_BYTES, PeerService, Peers, Target,
+    Class, InFlight, MAX_MESSAGE_BYTES, PeerService, Peers, SendWindow, Target,
     payload::{self, Messages, Parts},
     request as request_within,
 };
@@ -58,6 +58,7 @@ enum Place {
 enum Size {
     Small,
     Bulk,
+    Fetch,
 }
 
 /// Position of a shard on its drive, for `explain`.
@@ -83,6 +84,7 @@ impl ShardClient {
         let service = match size {
             Size::Small => self.peers.service(target, Class::Small),
             Size::Bulk => self.peers.bulk(target),
+            Size::Fetch => self.peers.fetch(target),
         };
         Ok(Place::There(node, service))
     }
@@ -182,7 +184,7 @@ impl ShardIo for ShardClient {
         shard: ShardId,
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
-        match self.place(drive, Size::Bulk)? {
+        match self.place(drive, Size::Fetch)? {
             Place::Here(store) => {
                 let mut source = LocalSource { store, shard, left: units, ready: VecDeque::new() };
                 source.fill().await?;
@@ -329,6 +331,10 @@ fn small_calls(service: PeerService) -> ShardServiceClient<PeerService> {
 /// own; this end only fills the queue.
 struct RemoteSink {
     frames: mpsc::Sender<PutFrame>,
+    /// `None` for a node of an earlier release, which does not confirm units.
+    window: Option<Arc<SendWindow>>,
+    /// The part of the window that each unit holds, for the task to drop. The window limits how many there are.
+    unconfirmed: mpsc::UnboundedSender<InFlight>,
     result: oneshot::Receiver<Result<(), ShardError>>,
     env: Env,
     /// Aborts the call, and so the shard, when the sink is dropped.
@@ -350,26 +356,43 @@ impl RemoteSink {
         let frames_sent = ReceiverStream::new(stream).map(|frame| Ok(convert::put_parts(frame)));
         let mut replies: Messages<wire::PutReply> =
             client.exchange(node, service, endpoint::PUT, frames_sent).await?;
-        let opened = match client.env.clock.timeout(WRITE_TIMEOUT, replies.next()).await {
-            Ok(Some(Ok(reply))) if reply.stage() == wire::PutStage::Opened => Ok(()),
+        let window_bytes = match client.env.clock.timeout(WRITE_TIMEOUT, replies.next()).await {
+            Ok(Some(Ok(reply))) if reply.stage() == wire::PutStage::Opened => Ok(reply.window_bytes),
             Ok(Some(Err(status))) => client.remember(node, Err(convert::error_from_wire(&status))),
             Ok(Some(Ok(_)) | None) | Err(_) => Err(ShardError::Unreachable),
-        };
-        opened?;
-        let health = client.health.clone();
+        }?;
+        let window = (window_bytes > 0).then(|| client.peers.send_window(drive));
+        if let Some(window) = &window {
+            window.resize(window_bytes);
+        }
+        let (unconfirmed, in_flight) = mpsc::unbounded_channel();
+        let (health, resized) = (client.health.clone(), window.clone());
         let call = client.env.tasks.spawn("shard-put", async move {
-            let outcome = match replies.next().await {
-                Some(Ok(reply)) if reply.stage() == wire::PutStage::Committed => Ok(()),
-                Some(Ok(_)) | None => Err(ShardError::Unreachable),
-                Some(Err(status)) => Err(convert::error_from_wire(&status)),
-            };
+            let outcome = follow_replies(replies, resized.as_deref(), in_flight).await;
             if matches!(outcome, Err(ShardError::Unreachable)) {
                 health.mark_down(node);
             }
             // The sink may be gone; then nobody asks.
             let _ = done.send(outcome);
         });
-        Ok(Self { frames, result, env: client.env.clone(), _call: call })
+        Ok(Self { frames, window, unconfirmed, result, env: client.env.clone(), _call: call })
+    }
+
+    /// Waits for room in the drive's window and in the queue. `false`: the call has ended.
+    async fn send(&self, unit: Unit) -> bool {
+        let mut confirm = false;
+        if let Some(window) = &self.window {
+            let in_flight = tokio::select! {
+                biased;
+                in_flight = window.admit(unit.bytes.len() as u64) => in_flight,
+                () = self.unconfirmed.closed() => return false,
+            };
+            confirm = in_flight.needs_confirmation();
+            if self.unconfirmed.send(in_flight).is_err() {
+                return false;
+            }
+        }
+        self.frames.send(PutFrame::Unit { unit, confirm }).await.is_ok()
     }
 
     /// The call has ended while frames were still to come: its own error says why.
@@ -381,12 +404,37 @@ impl RemoteSink {
     }
 }
 
+/// Reads the replies to a put up to its outcome, and returns confirmed units to the window.
+async fn follow_replies(
+    mut replies: Messages<wire::PutReply>,
+    window: Option<&SendWindow>,
+    mut in_flight: mpsc::UnboundedReceiver<InFlight>,
+) -> Result<(), ShardError> {
+    let mut confirmed_units = 0;
+    loop {
+        let reply = replies.next().await.ok_or(ShardError::Unreachable)?;
+        let reply = reply.map_err(|status| convert::error_from_wire(&status))?;
+        match (reply.stage(), window) {
+            (wire::PutStage::Committed, _) => return Ok(()),
+            (wire::PutStage::Taken, Some(window)) => {
+                window.resize(reply.window_bytes);
+                while confirmed_units < reply.taken_units && in_flight.try_recv().is_ok() {
+                    confirmed_units += 1;
+                }
+            }
+            (wire::PutStage::Taken | wire::PutStage::Opened | wire::PutStage::Unspecified, _) => {
+                return Err(ShardError::Unreachable);
+            }
+        }
+    }
+}
+
 #[async_trait]
 impl ShardSink for RemoteSink {
     async fn append(&mut self, unit: Unit) -> Result<(), ShardError> {
-        match self.env.clock.timeout(WRITE_TIMEOUT, self.frames.send(PutFrame::Unit(unit))).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(self.failure().await),
+        match self.env.clock.timeout(WRITE_TIMEOUT, self.send(unit)).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(self.failure().await),
             Err(_) => Err(ShardError::Unreachable),
         }
     }

@@ -2,13 +2,16 @@
 //!
 //! It answers Put and Get itself, because the generated service copies their payload, and leaves the other methods to that one.
 
-use super::{service::ShardService, wire as convert};
+use super::{
+    service::{Payloads, ShardService},
+    wire as convert,
+};
 use ashlar_proto::shard::{
     self as wire,
     shard_service_server::{SERVICE_NAME, ShardServiceServer},
 };
 use ashlar_rpc::{
-    MAX_MESSAGE_BYTES,
+    Caller, MAX_MESSAGE_BYTES,
     payload::{Messages, Parts, answer},
 };
 use futures_util::StreamExt;
@@ -27,7 +30,7 @@ pub const PUT: &str = "/ashlar.shard.v1.ShardService/Put";
 
 #[derive(Clone)]
 pub struct ShardEndpoint {
-    service: Arc<ShardService>,
+    payloads: Arc<Payloads>,
     small: ShardServiceServer<ShardService>,
 }
 
@@ -37,7 +40,7 @@ impl ShardEndpoint {
         let small = ShardServiceServer::from_arc(Arc::clone(&service))
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        Self { service, small }
+        Self { payloads: Arc::new(Payloads::new(service)), small }
     }
 }
 
@@ -55,14 +58,15 @@ impl Service<http::Request<Body>> for ShardEndpoint {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let service = Arc::clone(&self.service);
+        let payloads = Arc::clone(&self.payloads);
         match request.uri().path() {
             GET => Box::pin(async move {
-                Ok(get(&service, request.into_body()).await.unwrap_or_else(Status::into_http))
+                Ok(get(&payloads, request.into_body()).await.unwrap_or_else(Status::into_http))
             }),
             PUT => Box::pin(async move {
+                let caller = request.extensions().get::<Caller>().map(|caller| caller.0);
                 let frames = Messages::of_request(request.into_body());
-                let replies = service.write(frames).await;
+                let replies = payloads.write(caller, frames).await;
                 Ok(replies.map_or_else(Status::into_http, |replies| {
                     answer(replies.map(|reply| reply.map(|reply| Parts::whole(&reply))))
                 }))
@@ -72,7 +76,7 @@ impl Service<http::Request<Body>> for ShardEndpoint {
     }
 }
 
-async fn get(service: &ShardService, body: Body) -> Result<http::Response<Body>, Status> {
+async fn get(payloads: &Payloads, body: Body) -> Result<http::Response<Body>, Status> {
     let mut messages = Messages::<wire::GetRequest>::of_request(body);
     let request = messages.next().await.transpose()?;
     let request = request.ok_or_else(|| Status::invalid_argument("a get has one message"))?;
@@ -80,6 +84,6 @@ async fn get(service: &ShardService, body: Body) -> Result<http::Response<Body>,
     if messages.next().await.is_some() {
         return Err(Status::invalid_argument("a get has one message"));
     }
-    let units = service.read(request).await?;
+    let units = payloads.read(request).await?;
     Ok(answer(units.map(|unit| unit.map(convert::unit_parts))))
 }

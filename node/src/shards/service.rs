@@ -1,10 +1,11 @@
 //! The gRPC shard service: this node's drives for its peers.
 //!
-//! Owns no state but the drives and the node's map. Back pressure is HTTP/2's: a put reads the next unit only after
-//! the drive's queue took the last, a get reads ahead by a few units.
+//! A put reads the next unit only after the drive's queue took the last, and confirms what it has read, so that its
+//! caller keeps to a send window. A get reads ahead by a few units. Neither keeps memory for a caller that does not go on.
 
 use crate::shards::{
     drives::{Drives, shard_error},
+    shares::{DriveShare, Memory, OpenPut, SharedBudget, Transit, in_transit_bytes},
     wire as convert,
 };
 use ashlar_datapath::{ShardError, Unit};
@@ -12,23 +13,28 @@ use ashlar_placement::ClusterMap;
 use ashlar_proto::shard::{
     self as wire, put_frame::Frame, shard_service_server::ShardService as ShardServiceTrait,
 };
-use ashlar_runtime::{ByteBudget, ClockExt, Env, Reservation};
-use ashlar_storage::{ShardUnit, ShardWriter};
-use ashlar_types::{DriveId, ShardMeta};
+use ashlar_runtime::{ByteBudget, ClockExt, Env};
+use ashlar_storage::{DriveStore, ShardUnit, ShardWriter, UnitRead};
+use ashlar_types::{DriveId, NodeId, ShardId, ShardMeta};
 use futures_util::{Stream, StreamExt};
-use std::{collections::VecDeque, sync::Arc, time::Duration};
-use tokio::sync::{mpsc, watch};
+use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
+use tokio::sync::{
+    mpsc::{self, error::TrySendError},
+    watch,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Units that a get reads ahead of the wire: one on its way, one ready.
-const READ_AHEAD_UNITS: usize = 2;
+/// Units that a get has ready for the wire: one batch, so that a short get needs no task.
+const READ_AHEAD_UNITS: usize = READ_BATCH_UNITS as usize;
 /// A sender that is silent for longer leaves nothing in memory here.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// A caller that pauses for longer loses the memory that it holds here: a reader always, a sender when others need it.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Units read from the drive by one call.
 pub(crate) const READ_BATCH_UNITS: u32 = 4;
-/// A batch of stripe units of the usual length.
-const BATCH_BYTES: u64 = 256 << 10;
+/// A stripe unit of the usual length.
+const UNIT_BYTES: u64 = 64 << 10;
 
 pub struct ShardService {
     pub drives: Drives,
@@ -65,13 +71,13 @@ pub fn check_open(map: &ClusterMap, drive: DriveId, meta: &ShardMeta) -> Result<
 /// Memory of the units that a writer may still hold.
 #[derive(Default)]
 struct Gathered {
-    units: VecDeque<Reservation>,
+    units: VecDeque<Memory>,
     bytes: u64,
 }
 
 impl Gathered {
     /// Gives back the memory of the oldest units: the drive has them by now.
-    fn add(&mut self, unit: Reservation) {
+    fn add(&mut self, unit: Memory) {
         self.bytes += unit.bytes();
         self.units.push_back(unit);
         while self.bytes > GATHERED_MAX
@@ -86,81 +92,223 @@ fn refuse(error: ShardError) -> Status {
     convert::error_to_wire(&error)
 }
 
-/// Units up to Commit, each handed on only after the drive's queue took the one before. Without Commit nothing is kept.
-///
-/// Memory is taken unit by unit, in turn. A writer that has to wait for it first writes out what it has gathered, and so does
-/// one whose sender is silent: what is held then needs nothing of this budget to be given back.
-async fn write_frames(
-    env: &Env,
-    budget: &ByteBudget,
-    mut frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send,
-    mut writer: ShardWriter,
-) -> Result<(), Status> {
-    let refused = |error| refuse(shard_error(error));
-    let mut gathered = Gathered::default();
-    loop {
-        let frame = match env.clock.timeout(SILENCE_MAX, frames.next()).await {
-            Ok(frame) => frame,
-            Err(_) if gathered.bytes > 0 => {
-                writer.rest().await.map_err(refused)?;
-                gathered = Gathered::default();
-                continue;
-            }
-            Err(_) => frames.next().await,
+type PutReplies = mpsc::Sender<Result<wire::PutReply, Status>>;
+
+/// A shard that arrives from another node.
+struct Put {
+    env: Env,
+    writer: ShardWriter,
+    share: DriveShare,
+    gathered: Gathered,
+    open: OpenPut,
+    taken_units: u32,
+}
+
+impl Put {
+    /// Writes the shard, and answers as it goes. Without Commit nothing is kept.
+    async fn run(
+        mut self,
+        frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send,
+        replies: PutReplies,
+    ) {
+        let received = tokio::select! {
+            biased;
+            received = self.receive(frames, &replies) => received,
+            // Unread frames of a caller that gave up would fill the connection's window until a slow drive gets to them.
+            () = replies.closed() => return,
         };
-        match frame.transpose()?.and_then(|frame| frame.frame) {
-            Some(Frame::Unit(unit)) => {
-                let Unit { bytes, sum } = convert::unit_from_wire(unit)?;
-                let len = bytes.len() as u64;
-                let memory = match budget.try_reserve(len) {
-                    Ok(memory) => memory,
-                    Err(_) => {
-                        writer.rest().await.map_err(refused)?;
-                        gathered = Gathered::default();
-                        budget.reserve(len).await.map_err(|_| refuse(ShardError::Busy))?
-                    }
+        let committed = self.reply(wire::PutStage::Committed);
+        let outcome = match received {
+            Ok(()) => self.writer.commit().await.map_err(|error| refuse(shard_error(error))),
+            Err(status) => Err(status),
+        };
+        // The caller may be gone.
+        let _ = replies.send(outcome.map(|()| committed)).await;
+    }
+
+    fn reply(&self, stage: wire::PutStage) -> wire::PutReply {
+        wire::PutReply {
+            stage: stage.into(),
+            window_bytes: self.open.window_bytes(),
+            taken_units: self.taken_units,
+        }
+    }
+
+    /// Units up to Commit, each handed on only after the drive's queue took the one before.
+    async fn receive(
+        &mut self,
+        mut frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send,
+        replies: &PutReplies,
+    ) -> Result<(), Status> {
+        // A caller that is gone is noticed by `run`.
+        let _ = replies.send(Ok(self.reply(wire::PutStage::Opened))).await;
+        loop {
+            let wire::PutFrame { frame, confirm } = self.next_frame(&mut frames).await?.unwrap_or_default();
+            let Unit { bytes, sum } = match frame {
+                Some(Frame::Unit(unit)) => convert::unit_from_wire(unit)?,
+                Some(Frame::Commit(wire::Commit {})) => return Ok(()),
+                // The caller gave up: dropping the writer leaves nothing.
+                None => return Err(Status::cancelled("the stream ended without Commit")),
+                Some(Frame::Open(_)) => return Err(Status::invalid_argument("a put has one Open")),
+            };
+            let memory = self.memory(bytes.len() as u64).await?;
+            self.taken_units = self.taken_units.saturating_add(1);
+            if confirm {
+                let _ = replies.send(Ok(self.reply(wire::PutStage::Taken))).await;
+            }
+            self.writer.append(ShardUnit { bytes, sum }).await.map_err(|error| refuse(shard_error(error)))?;
+            self.gathered.add(memory);
+        }
+    }
+
+    /// Writes out what was gathered while the sender is silent. That is done early when memory is short: the sender may
+    /// be waiting for its send window, which is held by puts that wait for this memory.
+    async fn next_frame(
+        &mut self,
+        frames: &mut (impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send),
+    ) -> Result<Option<wire::PutFrame>, Status> {
+        let mut silence = Duration::ZERO;
+        while self.gathered.bytes > 0 {
+            if let Ok(frame) = self.env.clock.timeout(PAUSE_MAX, frames.next()).await {
+                return frame.transpose();
+            }
+            silence += PAUSE_MAX;
+            if silence >= SILENCE_MAX || self.share.lacks(UNIT_BYTES) {
+                self.rest().await?;
+            }
+        }
+        frames.next().await.transpose()
+    }
+
+    /// Memory is taken unit by unit, in turn. A writer that has to wait for it first writes out what it has gathered: what
+    /// is held then needs nothing of this budget to be given back.
+    async fn memory(&mut self, bytes: u64) -> Result<Memory, Status> {
+        if let Some(memory) = self.share.try_reserve(bytes) {
+            return Ok(memory);
+        }
+        self.rest().await?;
+        self.share.reserve(bytes).await.map_err(refuse)
+    }
+
+    async fn rest(&mut self) -> Result<(), Status> {
+        self.writer.rest().await.map_err(|error| refuse(shard_error(error)))?;
+        self.gathered = Gathered::default();
+        Ok(())
+    }
+}
+
+type UnitSender = mpsc::Sender<Result<Unit, Status>>;
+
+/// Units of a shard on their way to another node.
+struct Get {
+    env: Env,
+    store: DriveStore,
+    share: DriveShare,
+    shard: ShardId,
+    /// Not sent yet.
+    left: Range<u32>,
+    /// The first units of `left`, with their memory. A get that waits for memory holds none.
+    batch: Option<(VecDeque<UnitRead>, Memory)>,
+}
+
+impl Get {
+    async fn read_batch(&mut self) -> Result<(), ShardError> {
+        let end = self.left.start.saturating_add(READ_BATCH_UNITS).min(self.left.end);
+        let memory = self.share.reserve(u64::from(end.saturating_sub(self.left.start)) * UNIT_BYTES).await?;
+        let units = self.store.read(self.shard, self.left.start..end).await.map_err(shard_error)?;
+        self.batch = Some((units.into(), memory));
+        Ok(())
+    }
+
+    /// Sends units of the batch while there is room, and drops the batch after its last. `false`: the get is over.
+    fn send_ready(&mut self, units: &UnitSender) -> bool {
+        while let Some((batch, _)) = &mut self.batch
+            && !batch.is_empty()
+        {
+            let room = match units.try_reserve() {
+                Ok(room) => room,
+                Err(TrySendError::Full(())) => return true,
+                Err(TrySendError::Closed(())) => return false,
+            };
+            let UnitRead { bytes, sum } = batch.pop_front().expect("the batch is not empty");
+            room.send(Ok(Unit { bytes, sum }));
+            self.left.start += 1;
+        }
+        self.batch = None;
+        !self.left.is_empty()
+    }
+
+    /// Gateways of this release request only what fits their stream window. One that requests a whole shard stops reading
+    /// when its client is slow; its batch is then dropped, and read again when it goes on.
+    async fn run(mut self, units: UnitSender) {
+        loop {
+            if self.batch.is_none() {
+                let read = tokio::select! {
+                    biased;
+                    read = self.read_batch() => read,
+                    () = units.closed() => return,
                 };
-                writer.append(ShardUnit { bytes, sum }).await.map_err(refused)?;
-                gathered.add(memory);
+                if let Err(error) = read {
+                    // The caller may be gone.
+                    let _ = units.send(Err(refuse(error))).await;
+                    return;
+                }
+            } else if self.env.clock.timeout(PAUSE_MAX, units.reserve()).await.is_err() {
+                self.batch = None;
+                if units.reserve().await.is_err() {
+                    return;
+                }
             }
-            Some(Frame::Commit(wire::Commit {})) => {
-                return writer.commit().await.map_err(|error| refuse(shard_error(error)));
+            if !self.send_ready(&units) {
+                return;
             }
-            // The caller gave up: dropping the writer leaves nothing.
-            None => return Err(Status::cancelled("the stream ended without Commit")),
-            Some(Frame::Open(_)) => return Err(Status::invalid_argument("a put has one Open")),
         }
     }
 }
 
-impl ShardService {
+/// The two calls of a [`ShardService`] that move payload, with the memory that they share.
+pub(super) struct Payloads {
+    service: Arc<ShardService>,
+    writes: SharedBudget,
+    reads: SharedBudget,
+    transit: Arc<Transit>,
+}
+
+impl Payloads {
+    pub(super) fn new(service: Arc<ShardService>) -> Self {
+        Self {
+            writes: SharedBudget::new(service.writes.clone()),
+            reads: SharedBudget::new(service.reads.clone()),
+            transit: Transit::new(in_transit_bytes(&service.writes)),
+            service,
+        }
+    }
+
     /// Writes the shard that the frames have; the replies tell how far it is.
     pub(super) async fn write(
         &self,
+        caller: Option<NodeId>,
         mut frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send + 'static,
     ) -> Result<ReceiverStream<Result<wire::PutReply, Status>>, Status> {
-        let Some(wire::PutFrame { frame: Some(Frame::Open(open)) }) = frames.next().await.transpose()? else {
+        let Some(Frame::Open(open)) = frames.next().await.transpose()?.and_then(|first| first.frame) else {
             return Err(Status::invalid_argument("a put begins with Open"));
         };
+        let ShardService { drives, map, env, .. } = &*self.service;
         let drive = DriveId(open.drive);
         let meta = convert::meta(&open.meta)?;
-        check_open(&self.map.borrow(), drive, &meta).map_err(refuse)?;
-        let store = self.drives.get(drive).map_err(refuse)?;
-        let writer = store.put(meta).await.map_err(|error| refuse(shard_error(error)))?;
-        // Room for both replies: the task never waits for the caller to read them.
+        check_open(&map.borrow(), drive, &meta).map_err(refuse)?;
+        let store = drives.get(drive).map_err(refuse)?;
+        let put = Put {
+            env: env.clone(),
+            writer: store.put(meta).await.map_err(|error| refuse(shard_error(error)))?,
+            share: self.writes.of(drive),
+            gathered: Gathered::default(),
+            open: self.transit.open(caller, drive),
+            taken_units: 0,
+        };
         let (replies, stream) = mpsc::channel(2);
-        let reply = |stage: wire::PutStage| Ok(wire::PutReply { stage: stage.into() });
-        let (env, budget) = (self.env.clone(), self.writes.clone());
-        self.env
-            .tasks
-            .spawn("shard-put", async move {
-                // A caller that is gone has dropped its frames as well, which ends the writing.
-                let _ = replies.send(reply(wire::PutStage::Opened)).await;
-                let written = write_frames(&env, &budget, frames, writer).await;
-                let _ = replies.send(written.and_then(|()| reply(wire::PutStage::Committed))).await;
-            })
-            // Ends with its frames.
-            .detach();
+        // Ends with its call.
+        env.tasks.spawn("shard-put", put.run(frames, replies)).detach();
         Ok(ReceiverStream::new(stream))
     }
 
@@ -169,53 +317,23 @@ impl ShardService {
         &self,
         request: wire::GetRequest,
     ) -> Result<ReceiverStream<Result<Unit, Status>>, Status> {
-        let shard = convert::shard_id(&request.shard)?;
-        let store = self.drives.get(DriveId(request.drive)).map_err(refuse)?;
-        // The first batch is read before the answer begins, so that a missing shard is an error and not a stream.
-        let mut next = request.first_unit;
-        let end = request.end_unit;
-        let budget = self.reads.clone();
-        // Held while its units wait for the reader. A read that waits for memory holds no batch.
-        let read = async move |store: &ashlar_storage::DriveStore, from: u32| {
-            let memory = budget.reserve(BATCH_BYTES).await.map_err(|_| ShardError::Busy)?;
-            let to = from.saturating_add(READ_BATCH_UNITS).min(end);
-            store.read(shard, from..to).await.map_err(shard_error).map(|units| (units, memory))
+        let ShardService { drives, env, .. } = &*self.service;
+        let drive = DriveId(request.drive);
+        let mut get = Get {
+            env: env.clone(),
+            shard: convert::shard_id(&request.shard)?,
+            store: drives.get(drive).map_err(refuse)?,
+            share: self.reads.of(drive),
+            left: request.first_unit..request.end_unit,
+            batch: None,
         };
-        let first = read(&store, next).await.map_err(refuse)?;
+        // The first batch is read before the answer begins, so that a missing shard is an error and not a stream.
+        get.read_batch().await.map_err(refuse)?;
         let (units, stream) = mpsc::channel(READ_AHEAD_UNITS);
-        self.env
-            .tasks
-            .spawn("shard-get", async move {
-                let mut batch = first;
-                loop {
-                    let (read_units, memory) = batch;
-                    if read_units.is_empty() {
-                        return;
-                    }
-                    for unit in read_units {
-                        next = next.saturating_add(1);
-                        let unit = Unit { bytes: unit.bytes, sum: unit.sum };
-                        if units.send(Ok(unit)).await.is_err() {
-                            // The reader has what it wants.
-                            return;
-                        }
-                    }
-                    drop(memory);
-                    if next >= end {
-                        return;
-                    }
-                    batch = match read(&store, next).await {
-                        Ok(batch) => batch,
-                        Err(error) => {
-                            // Nobody may be listening any more.
-                            let _ = units.send(Err(convert::error_to_wire(&error))).await;
-                            return;
-                        }
-                    };
-                }
-            })
-            // Ends with its stream: sending fails as soon as the call is gone.
-            .detach();
+        if get.send_ready(&units) {
+            // Ends with its call.
+            env.tasks.spawn("shard-get", get.run(units)).detach();
+        }
         Ok(ReceiverStream::new(stream))
     }
 }

@@ -61,16 +61,18 @@ pub fn unit_parts(unit: Unit) -> Parts {
 
 /// The same within the frame of a put.
 pub fn put_parts(frame: PutFrame) -> Parts {
+    let whole = |frame| Parts::whole(&wire::PutFrame { frame: Some(frame), confirm: false });
     match frame {
-        PutFrame::Unit(unit) => {
+        PutFrame::Unit { unit, confirm } => {
             let Parts { head: inner, payload, tail } = unit_parts(unit);
-            let mut head = BytesMut::new();
+            // Fields may come in any order.
+            let mut head = BytesMut::from(&wire::PutFrame { frame: None, confirm }.encode_to_vec()[..]);
             put_field(&mut head, 2, inner.len() + payload.len() + tail.len());
             head.put(inner);
             Parts { head: head.freeze(), payload, tail }
         }
-        PutFrame::Open(open) => Parts::whole(&wire::PutFrame { frame: Some(Frame::Open(open)) }),
-        PutFrame::Commit => Parts::whole(&wire::PutFrame { frame: Some(Frame::Commit(wire::Commit {})) }),
+        PutFrame::Open(open) => whole(Frame::Open(open)),
+        PutFrame::Commit => whole(Frame::Commit(wire::Commit {})),
     }
 }
 
@@ -78,7 +80,11 @@ pub fn put_parts(frame: PutFrame) -> Parts {
 #[derive(Debug)]
 pub enum PutFrame {
     Open(wire::Open),
-    Unit(Unit),
+    /// `confirm` asks the server to say when it has taken the unit.
+    Unit {
+        unit: Unit,
+        confirm: bool,
+    },
     Commit,
 }
 
@@ -185,8 +191,11 @@ mod tests {
             let unit = Unit { bytes: vec![9; len as usize].into(), sum };
             let whole = unit_to_wire(unit.clone());
             assert_eq!(wire::Unit::decode(&joined(unit_parts(unit.clone()))[..]).unwrap(), whole);
-            let frame = wire::PutFrame { frame: Some(Frame::Unit(whole)) };
-            assert_eq!(wire::PutFrame::decode(&joined(put_parts(PutFrame::Unit(unit)))[..]).unwrap(), frame);
+            for confirm in [false, true] {
+                let frame = wire::PutFrame { frame: Some(Frame::Unit(whole.clone())), confirm };
+                let parts = put_parts(PutFrame::Unit { unit: unit.clone(), confirm });
+                assert_eq!(wire::PutFrame::decode(&joined(parts)[..]).unwrap(), frame);
+            }
         }
     }
 
