@@ -23,6 +23,7 @@ use ring::{
     hkdf::{HKDF_SHA256, Salt},
     hmac,
 };
+use zeroize::{Zeroize, Zeroizing};
 
 pub(crate) const SALT: usize = 32;
 pub(crate) const SEGMENT: usize = (64 << 10) - TAG;
@@ -38,6 +39,12 @@ pub(crate) struct DataKey {
     hides_md5: bool,
 }
 
+impl Drop for DataKey {
+    fn drop(&mut self) {
+        self.key.zeroize();
+    }
+}
+
 impl DataKey {
     /// For a new version, with what is kept of it.
     pub(crate) fn new(
@@ -51,9 +58,10 @@ impl DataKey {
             SealWith::Store => keyring.current()?,
             SealWith::Named(chosen) => keyring.chosen(chosen)?,
         };
-        let mut data = [0; KEY_LEN];
-        rng.fill(&mut data);
-        Ok(Some((Self::by(&by, data), wrapped(rng, key, by, &data))))
+        let mut data = Self::by(&by, [0; KEY_LEN]);
+        rng.fill(&mut data.key);
+        let seal = wrapped(rng, key, by, &data.key);
+        Ok(Some((data, seal)))
     }
 
     /// The same key of a version, encrypted with the store's newest one. `None`: it is so already, or a client's.
@@ -70,8 +78,7 @@ impl DataKey {
         if by == seal.by {
             return Ok(None);
         }
-        let Self { key: data, .. } = Self::of(keyring, seal, None)?;
-        Ok(Some(wrapped(rng, key, by, &data)))
+        Ok(Some(wrapped(rng, key, by, &Self::of(keyring, seal, None)?.key)))
     }
 
     /// Of a version that is there.
@@ -90,7 +97,7 @@ impl DataKey {
         };
         let at = seal.wrapped_key.len().saturating_sub(SALT);
         let (wrapped, salt) = seal.wrapped_key.split_at(at);
-        let mut data = wrapped.to_vec();
+        let mut data = Zeroizing::new(wrapped.to_vec());
         let opened = derived(key, salt, b"ashlar data key")
             .open_in_place(nonce(0, true), context(&seal.by), &mut data)
             .map_err(|_| refusal)?;

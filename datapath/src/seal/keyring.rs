@@ -216,6 +216,7 @@ fn kept(keys: impl IntoIterator<Item: Borrow<StoreKey>>) -> Vec<Kept> {
 }
 
 /// The name in an ARN or an alias, as tools write them: `arn:aws:kms:us-east-1:111122223333:key/NAME`.
+/// Policies remove the same prefixes (`bare` in `s3api/src/headers/encryption.rs`); a spelling known only here would pass a Deny.
 fn bare(id: &str) -> &str {
     let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
     resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
