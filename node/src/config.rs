@@ -2,6 +2,8 @@
 //!
 //! Cluster-wide settings are not here: they live in the cluster map.
 
+pub mod core_dumps;
+
 use crate::{
     housekeeping::Times,
     s3::{

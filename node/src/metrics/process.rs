@@ -7,11 +7,27 @@ use ashlar_preflight::{
 use metrics::{counter, gauge};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
-    fs,
+    fs::{self, File},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 const KIB: f64 = 1024.0;
+
+static IO_COUNTERS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/io").ok());
+
+/// Once a process has forbidden core dumps, it can still read this file, but only root can open it.
+pub(crate) fn open_io_counters() {
+    LazyLock::force(&IO_COUNTERS);
+}
+
+fn io_counters() -> Option<String> {
+    // Seven lines with a number each.
+    let mut text = [0; 512];
+    let len = IO_COUNTERS.as_ref()?.read_at(&mut text, 0).ok()?;
+    Some(String::from_utf8_lossy(text.get(..len)?).into_owned())
+}
 
 /// As of now: recorded whenever somebody asks for the metrics.
 /// `process_cpu_microseconds_total`: processor time of all its threads.
@@ -25,7 +41,7 @@ pub(crate) fn record() {
     if let Ok(processors) = std::thread::available_parallelism() {
         gauge!("process_processors").set(processors.get() as f64);
     }
-    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let io = io_counters().unwrap_or_default();
     if let Some(bytes) = field(&io, "read_bytes:") {
         counter!("process_read_bytes_total").absolute(bytes);
     }
