@@ -177,7 +177,7 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         with Store(ashlar, folder, server) as store:
             until("status to ask for a backup of the new key", READY_SECONDS, lambda: "key backup" in str(store.say("status")["warnings"]))
             rewrapped = rewrap_under_load(store, written)
-        program(operator, ashlar, "key", "erase", keys, "--yes")
+            program(operator, ashlar, "key", "erase", keys, "--yes", "--admin", store.admin)
         with Store(ashlar, folder, server) as store:
             client = unlocked(store)
             program(operator, "vault", "operator", "seal")

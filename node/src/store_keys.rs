@@ -1,29 +1,34 @@
 //! `key_file`: the keys with which the store encrypts objects, a line each in Base64, after a name if clients choose it by one. The
 //! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase, which a person or Vault keeps.
 
+mod edit;
 mod fingerprints;
 mod keeper;
 mod of_nodes;
+mod replace;
 mod report;
 mod sealed;
 mod vault;
 
+pub(crate) use edit::{Edit, Plan};
 pub(crate) use fingerprints::{Fingerprint, Fingerprints};
 pub(crate) use keeper::{Keeper, Secret};
 pub(crate) use of_nodes::{KeysOfNodes, NodeKeys};
+pub(crate) use replace::Former;
 pub(crate) use report::KeyReport;
 pub(crate) use vault::{TransitKey, Vault};
 
-use crate::{cluster::identity::write_durably, config::VaultConfig, text_file};
+use crate::{config::VaultConfig, text_file};
 use ashlar_datapath::{Keyring, StoreKey};
-use ashlar_runtime::{Disk, OpenMode, Rng, RngExt, rng::RealRng};
+use ashlar_runtime::{Disk, Rng, RngExt, rng::RealRng};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use replace::replace;
 use sealed::SealError;
 use std::{
-    fs, io,
-    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    io,
     path::{Path, PathBuf},
 };
+use zeroize::Zeroizing;
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
@@ -53,6 +58,10 @@ pub enum KeyFileError {
     Passphrase(#[source] io::Error),
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
+    #[error("{} was changed while this command ran, and is left as it is; run the command again", path.display())]
+    Changed { path: PathBuf },
+    #[error("{} was replaced, but the former file could not be overwritten", path.display())]
+    NotOverwritten { path: PathBuf, source: io::Error },
 }
 
 /// Begins the name of something that systemd hands to the service, decrypted if need be: `LoadCredentialEncrypted=`.
@@ -73,55 +82,63 @@ const NAME_MAX_LEN: usize = 2048;
 /// What a key file says, and with which passphrase it is encrypted.
 #[derive(Default)]
 struct Opened {
-    text: String,
+    text: Zeroizing<String>,
     secret: Option<Secret>,
+    /// Digest of the file as it was read. `None`: there was none.
+    stored: Option<[u8; 32]>,
 }
 
-fn text_of(path: &Path) -> Result<String, KeyFileError> {
-    text_file::read(path).map_err(|source| KeyFileError::Read { path: path.to_owned(), source })
+/// The outcome of a command that has written a key file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Saved {
+    pub(crate) keys: usize,
+    pub(crate) former: Former,
+}
+
+fn text_of(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    text_file::read_secret(path).map_err(|source| KeyFileError::Read { path: path.to_owned(), source })
 }
 
 async fn opened(path: &Path, keeper: &dyn Keeper) -> Result<Opened, KeyFileError> {
     let text = text_of(path)?;
+    let stored = Some(digest(&text));
     if !sealed::is_sealed(&text) {
-        return Ok(Opened { text, secret: None });
+        return Ok(Opened { text, secret: None, stored });
     }
     let secret = keeper.recall(&text).await.map_err(KeyFileError::Passphrase)?;
-    Ok(Opened { text: decrypted(path, text, &secret.passphrase)?, secret: Some(secret) })
+    Ok(Opened { text: decrypted(path, text, &secret.passphrase)?, secret: Some(secret), stored })
 }
 
-fn decrypted(path: &Path, text: String, passphrase: &str) -> Result<String, KeyFileError> {
+fn decrypted(
+    path: &Path,
+    text: Zeroizing<String>,
+    passphrase: &str,
+) -> Result<Zeroizing<String>, KeyFileError> {
     if !sealed::is_sealed(&text) {
         return Ok(text);
     }
     sealed::open(passphrase, &text).map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })
 }
 
-/// Keeps owner and mode: root changes the file, and the user of the service reads it. Durable on return.
-fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), KeyFileError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let (temporary, failed) =
-        (Path::new(&temporary), |source| KeyFileError::Write { path: path.to_owned(), source });
-    if let Ok(before) = fs::metadata(path) {
-        disk.open(temporary, OpenMode::Create).map_err(failed)?;
-        chown(temporary, Some(before.uid()), Some(before.gid())).map_err(failed)?;
-        // The owner must be able to write it below.
-        fs::set_permissions(temporary, fs::Permissions::from_mode(before.mode() | 0o200)).map_err(failed)?;
-    }
-    write_durably(disk, temporary, path, text.as_bytes()).map_err(failed)
+/// In one allocation: a string that grows leaves copies of its keys behind.
+fn joined(lines: &[&str]) -> Zeroizing<String> {
+    Zeroizing::new(lines.iter().flat_map(|line| [*line, "\n"]).collect::<Vec<_>>().concat())
 }
 
 impl Opened {
     /// Encrypted if it has a secret. Durable on return.
-    fn save(&self, disk: &dyn Disk, rng: &dyn Rng, path: &Path) -> Result<(), KeyFileError> {
-        let Some(Secret { passphrase, receipt }) = &self.secret else { return write(disk, path, &self.text) };
+    fn save(&self, disk: &dyn Disk, rng: &dyn Rng, path: &Path) -> Result<Former, KeyFileError> {
+        let Some(Secret { passphrase, receipt }) = &self.secret else {
+            return replace(disk, path, self.stored, &self.text, |read| read == *self.text);
+        };
         let mut text = sealed::seal(rng, passphrase, &self.text)
             .map_err(|source| KeyFileError::Sealed { path: path.to_owned(), source })?;
         text += &Fingerprints::of(&Keyring::new(&parse(path, &self.text)?)).to_comment();
         text.push('\n');
         text.extend(receipt.iter().flat_map(|line| [line, "\n"]));
-        write(disk, path, &text)
+        let opens =
+            |read: &str| read == text && sealed::open(passphrase, read).is_ok_and(|keys| keys == self.text);
+        replace(disk, path, self.stored, &text, opens)
     }
 }
 
@@ -131,12 +148,15 @@ pub(crate) fn transit_key(path: &Path) -> Option<TransitKey> {
 }
 
 /// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since agents replace it.
-pub(crate) async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<String>, KeyFileError> {
+pub(crate) async fn ask_vault(
+    path: &Path,
+    config: &VaultConfig,
+) -> Result<Option<Zeroizing<String>>, KeyFileError> {
     let text = text_of(&located(path)?)?;
     let Some((key, _)) = vault::receipt(&text) else { return Ok(None) };
     let token = config.token_file.as_deref().map(located).transpose()?;
-    let token =
-        token.map(|path| text_file::read(&path).map_err(|source| KeyFileError::Token { path, source }));
+    let token = token
+        .map(|path| text_file::read_secret(&path).map_err(|source| KeyFileError::Token { path, source }));
     let vault = Vault { key, token: token.transpose()?, ca_file: config.ca_file.clone() };
     Ok(Some(vault.recall(&text).await.map_err(KeyFileError::Passphrase)?.passphrase))
 }
@@ -179,12 +199,11 @@ pub(crate) async fn seal(
     path: &Path,
     old: &dyn Keeper,
     new: &dyn Keeper,
-) -> Result<usize, KeyFileError> {
-    let Opened { text, .. } = opened(path, old).await?;
-    let keys = some_keys(path, &text)?.len();
-    Opened { text, secret: Some(new.choose().await.map_err(KeyFileError::Passphrase)?) }
-        .save(disk, rng, path)?;
-    Ok(keys)
+) -> Result<Saved, KeyFileError> {
+    let file = opened(path, old).await?;
+    let keys = some_keys(path, &file.text)?.len();
+    let secret = Some(new.choose().await.map_err(KeyFileError::Passphrase)?);
+    Ok(Saved { keys, former: Opened { secret, ..file }.save(disk, rng, path)? })
 }
 
 /// Adds a key behind the others, or makes the file. Gives how many of its name, or without one, there are then. Durable on return.
@@ -194,68 +213,23 @@ pub(crate) async fn add(
     path: &Path,
     name: Option<&str>,
     keeper: &dyn Keeper,
-) -> Result<usize, KeyFileError> {
+) -> Result<Saved, KeyFileError> {
     if let Some(name) = name.filter(|name| !is_name(name)) {
         return Err(KeyFileError::Name { name: name.to_owned() });
     }
-    let Opened { mut text, secret } = match opened(path, keeper).await {
+    let file = match opened(path, keeper).await {
         Err(KeyFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             Opened::default()
         }
         found => found?,
     };
-    let known = parse(path, &text)?.iter().filter(|known| known.name.as_deref() == name).count();
-    let mut key = [0; 32];
-    rng.fill(&mut key);
-    if !text.is_empty() && !text.ends_with('\n') {
-        text.push('\n');
-    }
-    if let Some(name) = name {
-        text += name;
-        text.push(' ');
-    }
-    text += &STANDARD.encode(key);
-    text.push('\n');
-    Opened { text, secret }.save(disk, rng, path)?;
-    Ok(known + 1)
-}
-
-/// A change of the keys that have one name, or none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Edit {
-    /// The last becomes the first, and so encrypts.
-    Promote,
-    /// All but the first go.
-    EraseOld,
-    EraseAll,
-}
-
-/// Changes a file, which an editor cannot where it lies encrypted. Gives how many keys of the name are left. Durable on return.
-pub(crate) async fn edit(
-    disk: &dyn Disk,
-    rng: &dyn Rng,
-    path: &Path,
-    name: Option<&str>,
-    edit: Edit,
-    keeper: &dyn Keeper,
-) -> Result<usize, KeyFileError> {
-    let Opened { text, secret } = opened(path, keeper).await?;
-    let is_meant = |line: &&str| key_of(line.trim()).is_some_and(|key| key.name.as_deref() == name);
-    let (mut meant, others): (Vec<&str>, Vec<&str>) = text.lines().partition(is_meant);
-    match edit {
-        _ if meant.is_empty() => {
-            return Err(KeyFileError::NoSuchKey { path: path.to_owned(), name: name.map(str::to_owned) });
-        }
-        Edit::Promote => meant.rotate_right(1),
-        Edit::EraseOld => meant.truncate(1),
-        Edit::EraseAll => meant.clear(),
-    }
-    let text: String = others.iter().chain(&meant).flat_map(|line| [line, "\n"]).collect();
-    if parse(path, &text)?.is_empty() {
-        return Err(KeyFileError::LastKeys { path: path.to_owned() });
-    }
-    Opened { text, secret }.save(disk, rng, path)?;
-    Ok(meant.len())
+    let known = parse(path, &file.text)?.iter().filter(|known| known.name.as_deref() == name).count();
+    let mut key = Zeroizing::new([0; 32]);
+    rng.fill(&mut *key);
+    let key = Zeroizing::new(STANDARD.encode(key.as_slice()));
+    let line = Zeroizing::new(name.into_iter().chain([key.as_str()]).collect::<Vec<_>>().join(" "));
+    let text = joined(&file.text.lines().chain([line.as_str()]).collect::<Vec<_>>());
+    Ok(Saved { keys: known + 1, former: Opened { text, ..file }.save(disk, rng, path)? })
 }
 
 /// Copies the keys to a file that is not there yet, encrypted if they are, and tells the mark of what the copy has. Durable on return.
@@ -266,14 +240,15 @@ pub(crate) async fn copy(
     keeper: &dyn Keeper,
 ) -> Result<String, KeyFileError> {
     let from = &located(from)?;
-    let Opened { text, secret } = opened(from, keeper).await?;
+    let Opened { text, secret, .. } = opened(from, keeper).await?;
     some_keys(from, &text)?;
     let not_written = |source| KeyFileError::Write { path: to.to_owned(), source };
     if to.exists() {
         return Err(not_written(io::ErrorKind::AlreadyExists.into()));
     }
     let to = std::path::absolute(to).map_err(not_written)?;
-    write(disk, &to, &text_of(from)?)?;
+    let stored = text_of(from)?;
+    replace(disk, &to, None, &stored, |read| read == *stored)?;
     let keys = read_sealed(&to, &secret.map(|secret| secret.passphrase).unwrap_or_default())?;
     Keyring::new(&keys).mark().ok_or(KeyFileError::Empty { path: to })
 }
@@ -287,9 +262,12 @@ fn some_keys(path: &Path, text: &str) -> Result<Vec<StoreKey>, KeyFileError> {
 fn parse(path: &Path, text: &str) -> Result<Vec<StoreKey>, KeyFileError> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));
-    lines
-        .map(|(line, text)| key_of(text).ok_or_else(|| KeyFileError::Line { path: path.to_owned(), line }))
-        .collect()
+    // With room for all: a vector that grows leaves copies of its keys behind.
+    let mut keys = Vec::with_capacity(lines.clone().count());
+    for (line, text) in lines {
+        keys.push(key_of(text).ok_or_else(|| KeyFileError::Line { path: path.to_owned(), line })?);
+    }
+    Ok(keys)
 }
 
 fn key_of(line: &str) -> Option<StoreKey> {
@@ -297,7 +275,7 @@ fn key_of(line: &str) -> Option<StoreKey> {
         Some((name, key)) => (Some(name), key.trim_start()),
         None => (None, line),
     };
-    let key = STANDARD.decode(key).ok()?.try_into().ok()?;
+    let key = Zeroizing::new(STANDARD.decode(key).ok()?).as_slice().try_into().ok()?;
     name.is_none_or(is_name).then(|| StoreKey { name: name.map(str::to_owned), key })
 }
 
@@ -310,9 +288,14 @@ fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
     use ashlar_runtime::RealDisk;
+    use std::{
+        fs,
+        io::Read,
+        os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    };
 
     /// Says one passphrase, or none.
-    struct Says(Option<&'static str>);
+    pub(super) struct Says(pub(super) Option<&'static str>);
 
     #[async_trait::async_trait]
     impl Keeper for Says {
@@ -321,7 +304,8 @@ mod tests {
         }
 
         async fn choose(&self) -> io::Result<Secret> {
-            Ok(Secret { passphrase: self.0.ok_or(io::ErrorKind::Unsupported)?.into(), receipt: None })
+            let passphrase = self.0.ok_or(io::ErrorKind::Unsupported)?.to_owned();
+            Ok(Secret { passphrase: passphrase.into(), receipt: None })
         }
     }
 
@@ -332,7 +316,10 @@ mod tests {
         let (first, second) = (&Says(Some("first one")), &Says(Some("second one")));
         add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap();
         let open = read(&path).unwrap();
-        assert_eq!(seal(&RealDisk, &RealRng, &path, &Says(None), first).await.unwrap(), 1);
+        let (mut former, mut blocks) = (fs::File::open(&path).unwrap(), Vec::new());
+        assert_eq!(seal(&RealDisk, &RealRng, &path, &Says(None), first).await.unwrap().keys, 1);
+        former.read_to_end(&mut blocks).unwrap();
+        assert_eq!(blocks, [0; 45], "the open file was not overwritten");
         assert!(read(&path).unwrap().is_locked());
         assert_eq!(Keyring::new(read_sealed(&path, "first one").unwrap()).mark(), open.mark());
         assert!(read_sealed(&path, "second one").is_err());
@@ -361,24 +348,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_of_one_name_are_promoted_and_erased() {
+    async fn a_node_sees_without_the_passphrase_what_its_sealed_file_has_now() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("keys");
-        let [one, two, three] = [1, 2, 3].map(|byte| STANDARD.encode([byte; 32]));
-        fs::write(&path, format!("{one}\r\nphotos {two}\r\n{three}")).unwrap();
-        for (name, change, is_done, left) in [
-            (None, Edit::Promote, true, &[2, 3, 1][..]),
-            (Some("fotos"), Edit::EraseAll, false, &[2, 3, 1]),
-            (None, Edit::EraseOld, true, &[2, 3]),
-            (Some("photos"), Edit::EraseAll, true, &[3]),
-            (None, Edit::EraseAll, false, &[3]),
-        ] {
-            assert_eq!(edit(&RealDisk, &RealRng, &path, name, change, &Says(None)).await.is_ok(), is_done);
-            assert_eq!(
-                read_sealed(&path, "").unwrap().iter().map(|known| known.key[0]).collect::<Vec<_>>(),
-                left
-            );
+        let (path, says) = (dir.path().join("keys"), &Says(Some("first one")));
+        for _ in 0..2 {
+            add(&RealDisk, &RealRng, &path, None, says).await.unwrap();
         }
+        let keyring = read(&path).unwrap();
+        let file = || KeyReport::of(&keyring).unwrap().file;
+        let running = Fingerprints::of(&keyring);
+        seal(&RealDisk, &RealRng, &path, says, says).await.unwrap();
+        assert_eq!(file(), Ok(running.clone()));
+        Plan::new(&path, None, Edit::Promote, says).await.unwrap().save(&RealDisk, &RealRng).unwrap();
+        let promoted = file().unwrap();
+        assert!(promoted.all == running.all && promoted.encrypting.is_disjoint(&running.encrypting));
+
+        // As an earlier build writes it.
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(&promoted.to_comment(), "")).unwrap();
+        assert!(file().unwrap_err().contains("without fingerprints"));
+        let restarted = read(&path).unwrap();
+        assert_eq!(KeyReport::of(&restarted), None);
+        unlock(&restarted, &path, "first one").unwrap();
+        assert_eq!(KeyReport::of(&restarted).unwrap().file, Ok(promoted));
     }
 
     #[tokio::test]
@@ -386,12 +377,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         assert!(matches!(read(&path), Err(KeyFileError::Read { .. })));
-        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 1);
+        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap().keys, 1);
         let first = fs::read_to_string(&path).unwrap();
         // As people save it.
         fs::write(&path, format!("\u{feff}# of 2026\r\n{}", first.trim())).unwrap();
-        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap(), 2);
-        assert_eq!(add(&RealDisk, &RealRng, &path, Some("photos"), &Says(None)).await.unwrap(), 1);
+        assert_eq!(add(&RealDisk, &RealRng, &path, None, &Says(None)).await.unwrap().keys, 2);
+        assert_eq!(add(&RealDisk, &RealRng, &path, Some("photos"), &Says(None)).await.unwrap().keys, 1);
         for name in ["", "two words", "#photos"] {
             assert!(add(&RealDisk, &RealRng, &path, Some(name), &Says(None)).await.is_err(), "{name}");
         }

@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::oneshot;
+use zeroize::Zeroizing;
 
 /// Name of the setting with the mark of the keys of which there is a copy.
 const COPIED: &str = "copied-keys";
@@ -46,7 +47,11 @@ pub(crate) async fn copied(running: &Running, mark: String) -> Result<(), FormEr
 }
 
 /// Gives this node the keys of its file, if it lies encrypted with that passphrase.
-pub(crate) async fn unlock(running: &Running, passphrase: String) -> Result<(), KeyFileError> {
+pub(crate) async fn unlock(
+    running: &Running,
+    passphrase: impl Into<Zeroizing<String>>,
+) -> Result<(), KeyFileError> {
+    let passphrase = passphrase.into();
     let keyring = running.store.keyring().clone();
     let Some(path) = running.key_file.clone().filter(|_| keyring.is_locked()) else { return Ok(()) };
     let (sender, opened) = oneshot::channel();

@@ -1,16 +1,16 @@
 //! `ashlar key`: keys with which the store encrypts objects.
 
-use super::{Admin, passphrase, print_changed, print_json, retire};
-use crate::store_keys::{self, Edit, TransitKey};
+mod rotation;
+
+use super::{Admin, passphrase, print_changed, print_json};
+use crate::store_keys::{self, Former, Saved, TransitKey};
 use anyhow::{Context, bail, ensure};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{RealDisk, rng::RealRng};
 use clap::{Args, Subcommand};
+use rotation::{Erase, Promote, Rewrap};
 use serde::Serialize;
-use std::path::PathBuf;
-
-/// Objects between two lines that say how far it is.
-const TOLD_EVERY: u64 = 100_000;
+use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(super) enum Key {
@@ -24,34 +24,10 @@ pub(super) enum Key {
     Unlock(Unlock),
     /// Encrypt the keys of all objects with the newest keys of the store, so that older ones are needed no more. Objects stay as they are.
     Rewrap(Rewrap),
-    /// Make the last key of the file, which `key new` has added, the one that encrypts.
-    Promote(Chosen),
-    /// Take the keys that encrypt no more out of the file. Objects that still need one are lost.
+    /// Make the key that `key new` has added the one that encrypts. A second run changes nothing.
+    Promote(Promote),
+    /// Take the keys that encrypt no more out of the file, once the cluster has shown that nothing needs them.
     Erase(Erase),
-}
-
-#[derive(Args)]
-pub(super) struct Chosen {
-    #[arg(default_value = "/etc/ashlar/keys")]
-    file: PathBuf,
-    /// The keys of this name. Default: those without one.
-    #[arg(long)]
-    name: Option<String>,
-    /// Print one JSON document.
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Args)]
-pub(super) struct Erase {
-    #[command(flatten)]
-    keys: Chosen,
-    /// The key that encrypts too, and with it all objects of the name.
-    #[arg(long, requires = "name")]
-    all: bool,
-    /// Do not ask.
-    #[arg(long, short)]
-    yes: bool,
 }
 
 #[derive(Args)]
@@ -93,12 +69,6 @@ pub(super) struct Backup {
     admin: Admin,
 }
 
-#[derive(Args)]
-pub(super) struct Rewrap {
-    #[command(flatten)]
-    admin: Admin,
-}
-
 #[derive(Serialize)]
 struct Added {
     file: PathBuf,
@@ -114,7 +84,7 @@ impl Key {
             Self::Backup(backup) => backup.run().await,
             Self::Seal(seal) => seal.run().await,
             Self::Unlock(unlock) => unlock.run().await,
-            Self::Promote(keys) => keys.edit(Edit::Promote, "run `ashlar key rewrap`").await,
+            Self::Promote(promote) => promote.run().await,
             Self::Erase(erase) => erase.run().await,
             Self::Rewrap(rewrap) => rewrap.run().await,
         }
@@ -125,9 +95,10 @@ impl New {
     async fn run(self) -> anyhow::Result<()> {
         let Self { file, name, json } = self;
         let file = std::path::absolute(file)?;
-        let keys =
+        let Saved { keys, former } =
             store_keys::add(&RealDisk, &RealRng, &file, name.as_deref(), &*passphrase::keeper_of(&file))
                 .await?;
+        warn_of(former, &file);
         if json {
             return print_json(&Added { file, name, keys });
         }
@@ -149,37 +120,6 @@ impl New {
     }
 }
 
-impl Chosen {
-    async fn edit(self, edit: Edit, next: &str) -> anyhow::Result<()> {
-        let Self { file, name, json } = self;
-        let file = std::path::absolute(file)?;
-        let keeper = passphrase::keeper_of(&file);
-        let keys = store_keys::edit(&RealDisk, &RealRng, &file, name.as_deref(), edit, &*keeper).await?;
-        if json {
-            return print_json(&Added { file, name, keys });
-        }
-        println!("Copy {} to all nodes and restart them, then {next}.", file.display());
-        Ok(())
-    }
-}
-
-impl Erase {
-    async fn run(self) -> anyhow::Result<()> {
-        let (edit, harm) = if self.all {
-            (
-                Edit::EraseAll,
-                "all objects that are encrypted with a key of this name become unreadable, locked ones too",
-            )
-        } else {
-            (Edit::EraseOld, "objects that `ashlar key rewrap` has not given the first key become unreadable")
-        };
-        if !self.yes {
-            retire::ask(harm)?;
-        }
-        self.keys.edit(edit, "run `ashlar key backup`. Earlier backups still have the erased keys").await
-    }
-}
-
 impl Seal {
     async fn run(self) -> anyhow::Result<()> {
         let Self { file, vault, json } = self;
@@ -191,7 +131,7 @@ impl Seal {
             "After each start of a node run `ashlar key unlock` there: it serves no encrypted objects before."
         };
         let file = std::path::absolute(file)?;
-        let keys = store_keys::seal(
+        let Saved { keys, former } = store_keys::seal(
             &RealDisk,
             &RealRng,
             &file,
@@ -199,6 +139,7 @@ impl Seal {
             &*passphrase::keeper(vault),
         )
         .await?;
+        warn_of(former, &file);
         if json {
             return print_json(&Added { file, name: None, keys });
         }
@@ -211,7 +152,8 @@ impl Seal {
 impl Unlock {
     async fn run(self) -> anyhow::Result<()> {
         let Self { admin } = self;
-        admin.change(wire::UnlockKeysRequest { passphrase: passphrase::known()? }).await?;
+        let passphrase = std::mem::take(&mut *passphrase::known()?);
+        admin.change(wire::UnlockKeysRequest { passphrase }).await?;
         if !admin.json {
             println!("The node has its keys. `ashlar status` names others whose keys are locked.");
         }
@@ -262,37 +204,11 @@ impl Backup {
     }
 }
 
-impl Rewrap {
-    async fn run(self) -> anyhow::Result<()> {
-        let Self { admin } = self;
-        let mut all = wire::RewrapKeysReply::default();
-        for bucket in admin.ask(wire::ListBucketsRequest {}).await?.buckets {
-            let mut after = String::new();
-            loop {
-                let page = admin.ask(wire::RewrapKeysRequest { bucket: bucket.name.clone(), after }).await?;
-                let before = all.looked_at;
-                all.looked_at += page.looked_at;
-                all.rewrapped += page.rewrapped;
-                all.uploads += page.uploads;
-                if all.looked_at / TOLD_EVERY > before / TOLD_EVERY {
-                    eprintln!("{} versions were looked at, now in bucket {}", all.looked_at, bucket.name);
-                }
-                after = page.next;
-                if after.is_empty() {
-                    break;
-                }
-            }
-        }
-        if admin.json {
-            return print_json(&all);
-        }
-        let wire::RewrapKeysReply { looked_at, rewrapped, uploads, .. } = all;
-        println!("{rewrapped} of {looked_at} versions had an older key");
-        if uploads > 0 {
-            println!("{uploads} open uploads still need one: complete or abort them, and run this again");
-        } else {
-            println!("No object needs a key behind the first of its name any more.");
-        }
-        Ok(())
+fn warn_of(former: Former, file: &Path) {
+    if former == Former::StillLinked {
+        eprintln!(
+            "warning: the former {} was not overwritten, because it has another hard link, which still has its keys",
+            file.display()
+        );
     }
 }

@@ -4,12 +4,17 @@ use crate::store_keys::{self, Keeper, Secret, TransitKey, Vault};
 use async_trait::async_trait;
 use std::{
     env,
-    io::{self, IsTerminal, stdin},
+    fs::File,
+    io::{self, IsTerminal, Read, stdin},
+    os::fd::AsFd,
     path::{Path, PathBuf},
 };
+use zeroize::Zeroizing;
 
 /// Shorter ones are found by trying.
 const LEN_MIN: usize = 12;
+/// A buffer that grows leaves a copy behind.
+const LINE_CAPACITY: usize = 4096;
 
 struct Person;
 
@@ -34,18 +39,18 @@ pub(super) fn keeper(key: Option<TransitKey>) -> Box<dyn Keeper> {
     let Some(key) = key else { return Box::new(Person) };
     Box::new(Vault {
         key,
-        token: env::var("VAULT_TOKEN").ok(),
+        token: env::var("VAULT_TOKEN").ok().map(Zeroizing::new),
         ca_file: env::var_os("VAULT_CACERT").map(PathBuf::from),
     })
 }
 
 /// That with which keys lie encrypted.
-pub(super) fn known() -> io::Result<String> {
+pub(super) fn known() -> io::Result<Zeroizing<String>> {
     said("Passphrase of the keys: ")
 }
 
 /// One for keys that are to lie encrypted, typed twice by people.
-fn new() -> io::Result<String> {
+fn new() -> io::Result<Zeroizing<String>> {
     let passphrase = said("New passphrase: ")?;
     if passphrase.chars().count() < LEN_MIN {
         return Err(io::Error::other(format!("it needs {LEN_MIN} characters: take a few words")));
@@ -56,15 +61,19 @@ fn new() -> io::Result<String> {
     Ok(passphrase)
 }
 
-fn said(prompt: &str) -> io::Result<String> {
+fn said(prompt: &str) -> io::Result<Zeroizing<String>> {
     if stdin().is_terminal() {
-        return rpassword::prompt_password(prompt);
+        return rpassword::prompt_password(prompt).map(Zeroizing::new);
     }
-    let mut line = String::new();
-    stdin().read_line(&mut line)?;
-    let line = line.trim_end_matches(['\r', '\n']);
+    // Past the buffer of `Stdin`, which cannot be wiped, and byte by byte, since another passphrase may follow.
+    let mut input = File::from(stdin().as_fd().try_clone_to_owned()?);
+    let (mut line, mut byte) = (Zeroizing::new(Vec::with_capacity(LINE_CAPACITY)), [0]);
+    while input.read(&mut byte)? == 1 && byte != *b"\n" {
+        line.extend(byte);
+    }
+    let line = str::from_utf8(&line).map_err(io::Error::other)?.trim_end_matches('\r');
     if line.is_empty() {
         return Err(io::Error::other("standard input has none"));
     }
-    Ok(line.to_owned())
+    Ok(Zeroizing::new(line.to_owned()))
 }

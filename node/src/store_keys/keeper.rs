@@ -2,10 +2,11 @@
 
 use async_trait::async_trait;
 use std::io;
+use zeroize::Zeroizing;
 
 /// The passphrase of a key file.
 pub(crate) struct Secret {
-    pub(crate) passphrase: String,
+    pub(crate) passphrase: Zeroizing<String>,
     /// A line that stands in the file in the open, for which the keeper gives the passphrase again. A person needs none.
     pub(crate) receipt: Option<String>,
 }

@@ -2,10 +2,11 @@
 //!
 //! The file is text. Its first line that is no comment has seven words: `passphrase argon2id MEMORY_KIB PASSES LANES SALT BYTES`.
 
-use argon2::{Algorithm, Argon2, Params, Version};
+use argon2::{Algorithm, Argon2, Block, Params, Version};
 use ashlar_runtime::Rng;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use zeroize::{Zeroize, Zeroizing};
 
 const COMMENT: &str = "# Keys of an Ashlar store, encrypted. `ashlar key unlock` opens them for a node that runs, unless Vault is named below.";
 const KIND: [&str; 2] = ["passphrase", "argon2id"];
@@ -37,17 +38,17 @@ pub(super) fn is_sealed(text: &str) -> bool {
 pub(super) fn seal(rng: &dyn Rng, passphrase: &str, text: &str) -> Result<String, SealError> {
     let mut salt = [0; SALT];
     rng.fill(&mut salt);
-    let mut bytes = text.as_bytes().to_vec();
+    let mut bytes = Zeroizing::new(text.as_bytes().to_vec());
     key(passphrase, COST, &salt)?
-        .seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes)
+        .seal_in_place_append_tag(nonce(), Aad::empty(), &mut *bytes)
         .map_err(|_| SealError::Damaged)?;
     let [memory, passes, lanes] = COST;
-    let (kind, salt, bytes) = (KIND.join(" "), STANDARD.encode(salt), STANDARD.encode(bytes));
+    let (kind, salt, bytes) = (KIND.join(" "), STANDARD.encode(salt), STANDARD.encode(bytes.as_slice()));
     Ok(format!("{COMMENT}\n{kind} {memory} {passes} {lanes} {salt} {bytes}\n"))
 }
 
 /// The text as it was.
-pub(super) fn open(passphrase: &str, text: &str) -> Result<String, SealError> {
+pub(super) fn open(passphrase: &str, text: &str) -> Result<Zeroizing<String>, SealError> {
     let words: Vec<&str> =
         line(text).ok_or(SealError::Damaged)?.split_whitespace().skip(KIND.len()).collect();
     let [memory, passes, lanes, salt, bytes] = words[..] else { return Err(SealError::Damaged) };
@@ -56,19 +57,28 @@ pub(super) fn open(passphrase: &str, text: &str) -> Result<String, SealError> {
         *cost = word.parse().ok().filter(|cost| *cost <= max).ok_or(SealError::Damaged)?;
     }
     let decode = |word| STANDARD.decode(word).map_err(|_| SealError::Damaged);
-    let (salt, mut bytes) = (decode(salt)?, decode(bytes)?);
+    let (salt, mut bytes) = (decode(salt)?, Zeroizing::new(decode(bytes)?));
     let opened = key(passphrase, cost, &salt)?.open_in_place(nonce(), Aad::empty(), &mut bytes);
     let opened = opened.map_err(|_| SealError::OtherPassphrase)?;
-    String::from_utf8(opened.to_vec()).map_err(|_| SealError::Damaged)
+    str::from_utf8(opened).map(|text| Zeroizing::new(text.to_owned())).map_err(|_| SealError::Damaged)
 }
 
 fn key(passphrase: &str, [memory, passes, lanes]: [u32; 3], salt: &[u8]) -> Result<LessSafeKey, SealError> {
-    let mut key = [0; 32];
+    let mut key = Zeroizing::new([0; 32]);
     let params = Params::new(memory, passes, lanes, Some(key.len())).map_err(|_| SealError::Damaged)?;
-    Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
-        .hash_password_into(passphrase.as_bytes(), salt, &mut key)
-        .map_err(|_| SealError::Damaged)?;
-    let key = UnboundKey::new(&AES_256_GCM, &key).expect("the length is that of the algorithm");
+    // The key follows from the last blocks, and the library does not wipe those that it allocates.
+    let mut blocks = vec![Block::new(); params.block_count()];
+    let hashed = Argon2::new(Algorithm::Argon2id, Version::V0x13, params).hash_password_into_with_memory(
+        passphrase.as_bytes(),
+        salt,
+        &mut *key,
+        &mut blocks,
+    );
+    for block in &mut blocks {
+        block.as_mut().zeroize();
+    }
+    hashed.map_err(|_| SealError::Damaged)?;
+    let key = UnboundKey::new(&AES_256_GCM, &*key).expect("the length is that of the algorithm");
     Ok(LessSafeKey::new(key))
 }
 
@@ -88,9 +98,9 @@ mod tests {
         let sealed = seal(&RealRng, "correct horse", text).unwrap();
         assert!(is_sealed(&sealed) && !sealed.contains("photos"));
         assert_ne!(seal(&RealRng, "correct horse", text).unwrap(), sealed);
-        assert_eq!(open("correct horse", &sealed).as_deref(), Ok(text));
+        assert_eq!(*open("correct horse", &sealed).unwrap(), text);
         // As an editor saves it.
-        assert_eq!(open("correct horse", &sealed.replace('\n', "\r\n")).as_deref(), Ok(text));
+        assert_eq!(*open("correct horse", &sealed.replace('\n', "\r\n")).unwrap(), text);
         assert_eq!(open("Correct horse", &sealed), Err(SealError::OtherPassphrase));
         assert_eq!(open("correct horse", &sealed.replace("65536", "4294967295")), Err(SealError::Damaged));
         let end = sealed.len() - 6;

@@ -12,6 +12,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use http_body_util::Full;
 use serde_json::{Value, json};
 use std::{io, path::PathBuf, time::Duration};
+use zeroize::Zeroizing;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
@@ -26,7 +27,7 @@ pub(crate) struct TransitKey {
 pub(crate) struct Vault {
     pub(crate) key: TransitKey,
     /// `None`: an agent between adds one.
-    pub(crate) token: Option<String>,
+    pub(crate) token: Option<Zeroizing<String>>,
     /// `None`: the certificates of the system.
     pub(crate) ca_file: Option<PathBuf>,
 }
@@ -43,7 +44,7 @@ pub(super) fn receipt(file: &str) -> Option<(TransitKey, &str)> {
 
 impl Vault {
     /// Gives one field of the answer's data.
-    async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<String> {
+    async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<Zeroizing<String>> {
         let TransitKey { url, path } = &self.key;
         let (mount, name) = path.trim_matches('/').rsplit_once('/').with_context(|| {
             format!("`{path}` is no key of Vault: write MOUNT/KEY, for example transit/ashlar")
@@ -59,9 +60,10 @@ impl Vault {
             .body(Full::from(document.to_string()))
             .context("the token or the key's name cannot be sent")?;
         let response = endpoint.ask(request, ANSWER_LIMIT).await?;
-        let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-        if let Some(value) = answer["data"][field].as_str().filter(|_| response.status().is_success()) {
-            return Ok(value.to_owned());
+        let mut answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let value = answer.pointer_mut(&format!("/data/{field}")).map(Value::take);
+        if let Some(Value::String(value)) = value.filter(|_| response.status().is_success()) {
+            return Ok(Zeroizing::new(value));
         }
         let errors = answer["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let errors = errors.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
@@ -85,10 +87,11 @@ impl Vault {
     }
 
     async fn generate(&self) -> anyhow::Result<Secret> {
-        let mut random = [0; 32];
-        RealRng.fill(&mut random);
-        let passphrase = STANDARD.encode(random);
-        let ciphertext = self.ask("encrypt", json!({ "plaintext": passphrase }), "ciphertext").await?;
+        let mut random = Zeroizing::new([0; 32]);
+        RealRng.fill(&mut *random);
+        let passphrase = Zeroizing::new(STANDARD.encode(random.as_slice()));
+        let ciphertext =
+            self.ask("encrypt", json!({ "plaintext": passphrase.as_str() }), "ciphertext").await?;
         // The way back is tried before the only readable copy of the keys is replaced.
         let secret = self.decrypt(&ciphertext).await?;
         ensure!(secret.passphrase == passphrase, "Vault does not give back what it has encrypted");
