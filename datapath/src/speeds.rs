@@ -77,6 +77,21 @@ impl Speeds {
         }
     }
 
+    /// A write went on without the drive. That is evidence enough: until it is avoided, each write that uses it holds its
+    /// rows for a second. Two fast answers undo it.
+    pub(crate) fn left_behind(&self, drive: DriveId, now: Duration) {
+        let mut known = self.known();
+        let slow = (known.all.0.unwrap_or_default() * SLOW).max(SLOW_MIN.as_secs_f64()) * 2.0;
+        let median = &mut known.drives.entry(drive).or_default().0;
+        *median = Some(median.unwrap_or_default().max(slow));
+        known.slow.insert(drive, now);
+    }
+
+    /// Whether the drive was slow when it last answered, however long ago.
+    pub(crate) fn was_slow(&self, drive: DriveId) -> bool {
+        self.known().slow.contains_key(&drive)
+    }
+
     /// Drives in whose place others are to be asked.
     pub(crate) fn slow(&self, now: Duration) -> BTreeSet<DriveId> {
         let known = self.known();
@@ -118,6 +133,17 @@ mod tests {
         assert_eq!(speeds.slow(ASKED_AGAIN + MS), BTreeSet::from([sick]));
         answers(5, MS);
         assert!(speeds.slow(MS).is_empty(), "forgiven");
+    }
+
+    #[test]
+    fn a_drive_that_was_left_behind_is_avoided_at_once_and_forgiven_soon() {
+        let (speeds, sick) = (Speeds::default(), DriveId(7));
+        (0..8).for_each(|drive| speeds.felt(DriveId(drive), MS, Duration::ZERO));
+        speeds.left_behind(sick, MS);
+        assert_eq!(speeds.slow(MS), BTreeSet::from([sick]));
+        assert!(speeds.slow(ASKED_AGAIN + MS).is_empty() && speeds.was_slow(sick));
+        (0..2).for_each(|_| speeds.felt(sick, MS, MS));
+        assert!(!speeds.was_slow(sick));
     }
 
     #[test]

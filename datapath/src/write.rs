@@ -62,8 +62,13 @@ pub(crate) async fn write(
 ) -> Result<Body, ObjectError> {
     let coding = Coding::of(core, target.profile)?;
     if intake.len().is_none_or(|len| len <= target.inline_max) {
-        // The bytes, and the copy of them in the commit.
-        let _memory = core.turn(&core.settings.memory.writes, 2 * target.inline_max).await?;
+        // The bytes, and the copy of them in the commit. They need no drive, so they do not queue behind rows that wait for
+        // one while there is other memory.
+        let (memory, len) = (&core.settings.memory, 2 * target.inline_max);
+        let _memory = match memory.writes.try_reserve(len).or_else(|_| memory.gathering.try_reserve(len)) {
+            Ok(at_once) => at_once,
+            Err(_) => core.turn(&memory.writes, len).await?,
+        };
         if let Some(bytes) = head(&mut intake, target.inline_max).await? {
             return inline(part_number, bytes, &intake, expected);
         }

@@ -204,7 +204,8 @@ impl FanOut {
         let queue = settings.queue_units.max(settings.replay_rows);
         let index = self.slots[slot].index;
         self.touched.push((drive, ShardId { chunk: self.chunk(), slot: index }));
-        self.slots[slot].stream = Some(SlotStream::start(&self.core.env.tasks, drive, sink, queue));
+        let copies = self.core.writing.was_slow(drive).then(|| settings.memory.gathering.clone());
+        self.slots[slot].stream = Some(SlotStream::start(&self.core.env.tasks, drive, sink, queue, copies));
     }
 
     /// Gives each slot its unit of the next row, in order. Returns when all have taken theirs, but for those that
@@ -344,7 +345,10 @@ impl FanOut {
                     Ok(SlotEnd::Failed(error)) => error,
                     Ok(SlotEnd::Committed | SlotEnd::Cancelled) | Err(_) => ShardError::Unreachable,
                 },
-                Loss::Slow => ShardError::Busy,
+                Loss::Slow => {
+                    self.core.writing.left_behind(stream.drive, self.core.now());
+                    ShardError::Busy
+                }
             };
             tracing::warn!(drive = %stream.drive, chunk = %self.chunk(), %error, "a slot was lost while writing");
             refused.insert(stream.drive, error);
@@ -469,6 +473,7 @@ impl FanOut {
                 (SlotProgress::Done(_), Some(stream)) => slots.push(Some(stream.drive)),
                 (SlotProgress::Waiting(_), Some(stream)) => {
                     self.core.metrics.stragglers.increment(1);
+                    self.core.writing.left_behind(stream.drive, self.core.now());
                     late.push(LateSlot { shard: ShardId { chunk, slot: slot.index }, stream });
                     slots.push(None);
                 }

@@ -5,8 +5,9 @@
 //! Lifecycle: open -send*-> (commit -> ended) or (dropped or cancelled -> ended without a shard).
 
 use crate::shard_io::{ShardError, ShardSink, Unit};
-use ashlar_runtime::{TaskHandle, Tasks};
+use ashlar_runtime::{ByteBudget, Reservation, TaskHandle, Tasks};
 use ashlar_types::DriveId;
+use bytes::Bytes;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -25,6 +26,8 @@ pub(crate) struct SlotStream {
     pub(crate) drive: DriveId,
     /// `None` once all units are sent.
     units: Option<mpsc::Sender<Unit>>,
+    /// For a slow drive: the memory in which it gets copies of its units.
+    copies: Option<ByteBudget>,
     commit: Option<oneshot::Sender<()>>,
     rest: Arc<Notify>,
     /// The drive has taken a unit. Closed with the task.
@@ -36,7 +39,13 @@ pub(crate) struct SlotStream {
 }
 
 impl SlotStream {
-    pub(crate) fn start(tasks: &Tasks, drive: DriveId, sink: Box<dyn ShardSink>, queue_units: usize) -> Self {
+    pub(crate) fn start(
+        tasks: &Tasks,
+        drive: DriveId,
+        sink: Box<dyn ShardSink>,
+        queue_units: usize,
+        copies: Option<ByteBudget>,
+    ) -> Self {
         let (units, queue) = mpsc::channel(queue_units.max(1));
         let (commit, committed) = oneshot::channel();
         let (done, ended) = oneshot::channel();
@@ -48,11 +57,25 @@ impl SlotStream {
             // Nobody listens when the write was abandoned.
             let _ = done.send(end);
         });
-        Self { drive, units: Some(units), commit: Some(commit), rest, proven, ended, end: None, _task: task }
+        Self {
+            drive,
+            units: Some(units),
+            copies,
+            commit: Some(commit),
+            rest,
+            proven,
+            ended,
+            end: None,
+            _task: task,
+        }
     }
 
     /// Waits for room. `false`: the stream has ended, its drive failed. Cancel-safe: the unit is then not sent.
     pub(crate) async fn send(&self, unit: Unit) -> bool {
+        let unit = match &self.copies {
+            Some(budget) => detached(unit, budget),
+            None => unit,
+        };
         match &self.units {
             Some(units) => units.send(unit).await.is_ok(),
             None => false,
@@ -92,6 +115,30 @@ impl SlotStream {
         // The task sends before it ends, unless it was aborted with its runtime.
         let end = (&mut self.ended).await.unwrap_or(SlotEnd::Failed(ShardError::Unreachable));
         self.end.insert(end).clone()
+    }
+}
+
+/// A unit keeps its whole row in the memory that all writes wait for, for as long as its drive takes. A copy does not. Half
+/// of the budget is left to slow clients.
+fn detached(unit: Unit, budget: &ByteBudget) -> Unit {
+    if budget.available() < budget.limit() / 2 {
+        return unit;
+    }
+    let Ok(memory) = budget.try_reserve(unit.bytes.len() as u64) else { return unit };
+    Unit {
+        bytes: Bytes::from_owner(CountedCopy { bytes: unit.bytes.to_vec(), _memory: memory }),
+        sum: unit.sum,
+    }
+}
+
+struct CountedCopy {
+    bytes: Vec<u8>,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for CountedCopy {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
