@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub(crate) filled_slots: Counter,
     pub(crate) rebuilt_slots: Counter,
     pub(crate) turns_waited: Counter,
+    pub(crate) discarded_read_bytes: Counter,
     pub(crate) abandoned_writes: Counter,
     pub(crate) hedged_stripes: Counter,
     pub(crate) degraded_stripes: Counter,
@@ -74,6 +75,11 @@ impl Metrics {
                 "datapath_turns_waited_total",
                 Unit::Count,
                 "Rows for which a request had to wait in turn",
+            ),
+            discarded_read_bytes: count(
+                "datapath_discarded_read_bytes_total",
+                Unit::Bytes,
+                "Bytes that were read again because there was no memory to keep them for a client that paused",
             ),
             abandoned_writes: count(
                 "datapath_abandoned_writes_total",

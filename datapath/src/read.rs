@@ -7,19 +7,23 @@
 //! Invariants:
 //!  - a byte is handed out only after the CRC of its unit was verified in this process; a reconstructed one, after the CRC
 //!    that a parity unit carries for it;
-//!  - the last bytes of a whole object go out only after its CRC-64/NVME was found right.
+//!  - the last bytes of a whole object go out only after its CRC-64/NVME was found right;
+//!  - units are requested only when there is memory for them, and a slow client holds none that others wait for.
 
 mod chunk;
+mod client_rate;
 mod drives;
 mod get;
 mod hold;
 mod inline;
 mod judge;
 mod opening;
+mod outbox;
 mod pace;
 mod plan;
 mod rebuild;
 mod select;
+mod span;
 mod stream;
 mod stripe;
 

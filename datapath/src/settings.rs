@@ -20,10 +20,16 @@ pub enum TagHashing {
 pub struct Memory {
     /// Rows being written. A write takes the memory of a row before it reads the bytes.
     pub writes: ByteBudget,
-    /// Bytes of slow clients that do not make a row yet.
+    /// Bytes of slow clients that do not make a row yet, and units that wait for slow drives. Never waited for.
     pub gathering: ByteBudget,
-    /// Rows being read. Apart, so that a copy can hold what it reads while it waits to write.
+    /// Rows being read, and units requested ahead of them. Apart, so that a copy can hold what it reads while it waits to
+    /// write. A client that pauses does not keep any of it.
     pub reads: ByteBudget,
+    /// Rows that wait for slow clients. Never waited for: without it a slow client is served one unit at a time.
+    pub slow_reads: ByteBudget,
+    /// Rows being read for slow clients, until the drives have answered. Apart, so that slow clients take turns among
+    /// themselves, and only so many of their requests are before those of others at drives and processors.
+    pub slow_fetches: ByteBudget,
 }
 
 /// Immutable once the store is made.
@@ -37,8 +43,8 @@ pub struct Settings {
     /// Longest wait of a request for its turn before it is refused with `SlowDown`. Default 45 s: clients give up after
     /// a minute without progress, and then send everything again.
     pub turn_deadline: Duration,
-    /// How long a client may take to fill a row before its bytes are gathered elsewhere. Default 100 ms: a quarter of a
-    /// mebibyte at 20 Mbit/s.
+    /// How long a client may take to fill a row, or to take one, before its bytes move to the memory for slow clients.
+    /// Default 100 ms: a quarter of a mebibyte at 20 Mbit/s.
     pub fill_max: Duration,
     /// How long a client may be silent before its request gives back what it holds on drives. Default 1 s.
     pub silence_max: Duration,

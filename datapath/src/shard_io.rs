@@ -47,7 +47,8 @@ pub trait ShardIo: Send + Sync + 'static {
     /// leaves nothing.
     async fn put(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError>;
 
-    /// Units of one shard, each verified by the drive. The stream is bounded: a slow reader holds the drive back.
+    /// Units of one shard, each verified by the drive. Up to 2 MiB of them arrive without being read: a caller that may
+    /// pause requests only as many as it has memory for.
     async fn get(
         &self,
         drive: DriveId,

@@ -36,9 +36,7 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    /// Of what is left, an eighth for rows being written, a tenth for bytes of slow clients, a twelfth for rows being read, a
-    /// sixteenth for documents; a fifth for shards, a third for
-    /// connections, a twelfth for tables.
+    /// Divides what is left after the base. `docs/operations/memory.md` lists the shares.
     pub fn of(memory_limit: u64) -> Self {
         let payload = memory_limit.saturating_sub(BASE_BYTES);
         let connections = (payload / 3 / CONNECTION_BYTES).clamp(1, CONNECTIONS_MAX);
@@ -47,10 +45,12 @@ impl Budgets {
                 writes: ByteBudget::new(payload / 8),
                 gathering: ByteBudget::new(payload / 10),
                 reads: ByteBudget::new(payload / 12),
+                slow_reads: ByteBudget::new(payload / 24),
+                slow_fetches: ByteBudget::new(payload / 60),
             },
             documents: ByteBudget::new(payload / 16),
-            shard_writes: ByteBudget::new(payload / 10),
-            shard_reads: ByteBudget::new(payload / 10),
+            shard_writes: ByteBudget::new(payload / 12),
+            shard_reads: ByteBudget::new(payload / 24),
             connections: usize::try_from(connections).expect("at most CONNECTIONS_MAX"),
             tables: FjallMemory::new(FjallOptions::within(tables_bytes(payload))),
         }
@@ -64,11 +64,11 @@ fn tables_bytes(payload: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::MEMORY_LIMIT_MIN;
+    use crate::{config::MEMORY_LIMIT_MIN, shards::shares::in_transit_bytes};
 
     #[test]
     fn the_shares_never_exceed_the_limit() {
-        for limit in [MEMORY_LIMIT_MIN, 1 << 30, 4 << 30, 64 << 30] {
+        for limit in (MEMORY_LIMIT_MIN..=8 << 30).step_by(16 << 20).chain([64 << 30]) {
             let budgets = Budgets::of(limit);
             let connections = u64::try_from(budgets.connections).unwrap() * CONNECTION_BYTES;
             // The least of them is in the base.
@@ -78,8 +78,11 @@ mod tests {
                 + budgets.requests.writes.limit()
                 + budgets.requests.gathering.limit()
                 + budgets.requests.reads.limit()
+                + budgets.requests.slow_reads.limit()
+                + budgets.requests.slow_fetches.limit()
                 + budgets.documents.limit()
                 + budgets.shard_writes.limit()
+                + in_transit_bytes(&budgets.shard_writes)
                 + budgets.shard_reads.limit()
                 + connections;
             assert!(sum <= limit, "{sum} of {limit}");

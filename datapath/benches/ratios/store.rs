@@ -58,6 +58,8 @@ impl Bench {
             writes: ByteBudget::new(1 << 30),
             gathering: ByteBudget::new(1 << 30),
             reads: ByteBudget::new(1 << 30),
+            slow_reads: ByteBudget::new(1 << 30),
+            slow_fetches: ByteBudget::new(1 << 30),
         });
         let drives = Drives::default();
         let store = ObjectStore::new(Env::real(), metadata, Arc::new(drives.clone()), settings);

@@ -6,11 +6,12 @@
 use super::{
     drives::{Suspects, candidates},
     plan::ChunkRange,
+    span::{Reach, Spans, Wanted},
 };
 use crate::{
     coding::Coding,
     report::{Damaged, Subject, report},
-    shard_io::{ShardError, ShardSource, Unit},
+    shard_io::{ShardError, Unit},
     store::Core,
 };
 use ashlar_erasure::SlotSet;
@@ -20,12 +21,16 @@ use std::{sync::Arc, time::Duration};
 
 /// Corrupt units of one shard after which it is not asked first any more.
 const CORRUPT_MAX: u32 = 2;
+/// Rows that are requested at a time unless the caller says otherwise. Few, because a repair holds them while it waits for
+/// the drive that it writes to.
+const SPAN_ROWS: u64 = 8;
 
 pub(crate) struct ChunkReader {
     pub(crate) core: Arc<Core>,
     pub(crate) coding: Coding,
     pub(crate) chunk: ChunkId,
     pub(crate) range: ChunkRange,
+    pub(super) reach: Reach,
     subject: Subject,
     placed: Chunk,
     slots: Vec<SlotReader>,
@@ -36,7 +41,7 @@ pub(crate) struct ChunkReader {
 struct SlotReader {
     drives: Vec<DriveId>,
     standing: Standing,
-    open: Option<OpenSource>,
+    open: Option<Spans>,
     corrupt: u32,
 }
 
@@ -48,13 +53,6 @@ enum Standing {
     Suspect,
     /// There is no such shard.
     Absent,
-}
-
-struct OpenSource {
-    source: Box<dyn ShardSource>,
-    next_unit: u32,
-    /// Where the stream was asked to end: past it the shard may well go on.
-    end_unit: u32,
 }
 
 /// Why a slot gave no unit.
@@ -70,7 +68,7 @@ enum Fault {
 /// What a fetch brings back.
 pub(crate) struct Fetched {
     pub(crate) slot: u8,
-    open: Option<OpenSource>,
+    open: Option<Spans>,
     outcome: Result<Unit, Fault>,
     pub(crate) latency: Duration,
 }
@@ -119,6 +117,7 @@ impl ChunkReader {
             coding: coding.clone(),
             chunk: ChunkId { blob: blob.id, index: range.index },
             range,
+            reach: Reach::Rows(SPAN_ROWS),
             subject: subject.clone(),
             placed,
             slots,
@@ -172,18 +171,22 @@ impl ChunkReader {
         // Every stripe has parity.
         let to_the_end =
             helper || stripe == last || last_slots.contains(slot) || slot >= self.coding.geometry.k();
-        let end = if to_the_end { last + 1 } else { last };
-        let shard = ShardId { chunk: self.chunk, slot: SlotIndex(slot) };
+        let wanted = Wanted {
+            shard: ShardId { chunk: self.chunk, slot: SlotIndex(slot) },
+            end_unit: if to_the_end { last + 1 } else { last },
+            unit_bytes: self.coding.profile.stripe_unit().into(),
+            reach: self.reach,
+        };
         let expected_len = self.coding.geometry.unit_data_len(self.range.chunk_len, stripe, slot);
         let core = Arc::clone(&self.core);
         let reader = &mut self.slots[usize::from(slot)];
         let drives = reader.drives.clone();
-        let open = reader.open.take().filter(|open| open.next_unit == stripe && stripe < open.end_unit);
+        let open = reader.open.take().filter(|open| open.next_unit() == stripe);
         async move {
             let started = core.now();
             let (open, outcome) = match open {
-                Some(open) => continue_source(open, expected_len).await,
-                None => open_any(&core, shard, &drives, stripe..end, expected_len).await,
+                Some(open) => continue_source(&core, open, wanted, expected_len).await,
+                None => open_any(&core, &drives, wanted, stripe, expected_len).await,
             };
             Fetched { slot, open, outcome, latency: core.now().saturating_sub(started) }
         }
@@ -248,7 +251,7 @@ impl ChunkReader {
         suspects.add(&reader.drives);
     }
 
-    /// Closes all streams: drives hold nothing ready while the client is slow or the read waits for memory.
+    /// Closes all streams: nothing is held for the read while it waits for memory.
     pub(crate) fn rest(&mut self) {
         self.slots.iter_mut().for_each(|slot| slot.open = None);
     }
@@ -266,16 +269,15 @@ impl ChunkReader {
 /// Opens the shard on the first drive that has it and takes its first unit.
 async fn open_any(
     core: &Core,
-    shard: ShardId,
     drives: &[DriveId],
-    units: std::ops::Range<u32>,
+    wanted: Wanted,
+    first_unit: u32,
     expected_len: u32,
-) -> (Option<OpenSource>, Result<Unit, Fault>) {
+) -> (Option<Spans>, Result<Unit, Fault>) {
     let mut fault = Fault::Missing;
     for drive in drives {
-        let (next_unit, end_unit) = (units.start, units.end);
-        let found = match core.shards.get(*drive, shard, units.clone()).await {
-            Ok(source) => continue_source(OpenSource { source, next_unit, end_unit }, expected_len).await,
+        let found = match Spans::open(core, *drive, wanted, first_unit).await {
+            Ok(open) => continue_source(core, open, wanted, expected_len).await,
             Err(error) => (None, Err(fault_of(&error))),
         };
         match found {
@@ -288,12 +290,13 @@ async fn open_any(
 }
 
 async fn continue_source(
-    mut open: OpenSource,
+    core: &Core,
+    mut open: Spans,
+    wanted: Wanted,
     expected_len: u32,
-) -> (Option<OpenSource>, Result<Unit, Fault>) {
-    match open.source.next().await {
-        Ok(Some(unit)) if has_len(&unit, expected_len) && (open.source.verifies() || is_intact(&unit)) => {
-            open.next_unit += 1;
+) -> (Option<Spans>, Result<Unit, Fault>) {
+    match open.next(core, wanted).await {
+        Ok(Some(unit)) if has_len(&unit, expected_len) && (open.verifies() || is_intact(&unit)) => {
             (Some(open), Ok(unit))
         }
         Ok(Some(_)) => (None, Err(Fault::Corrupt)),

@@ -19,6 +19,10 @@ impl Pace {
         Self { min, factor, recent: Vec::with_capacity(WINDOW), next: 0 }
     }
 
+    pub(crate) fn set_min(&mut self, min: Duration) {
+        self.min = min;
+    }
+
     pub(crate) fn record(&mut self, latency: Duration) {
         match self.recent.get_mut(self.next) {
             Some(oldest) => *oldest = latency,

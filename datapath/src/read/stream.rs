@@ -1,70 +1,74 @@
-//! The bytes of a read in order, fetched ahead of the client.
+//! The bytes of a read in order, fetched at the pace of its client.
 //!
-//! Owns the task that fetches, the memory of its rows, and the comparison of what was read with the CRCs of entries and of
-//! the whole. The last row is held back until the CRCs are found right, so that bytes of a whole object that does not match
-//! are never complete. Memory is taken row by row, in turn with other reads, and given back when the client has the bytes.
+//! Owns the task that fetches, and the comparison of what was read with the CRCs of entries and of the whole. The last row
+//! goes out only after the CRCs are found right, so that bytes of a whole object that does not match are never complete.
+//!
+//! A read is a series of runs, each of which begins when the client asks for bytes. A run for a fast client stays ahead of
+//! it, and takes memory row by row in turn with other reads. It ends when the client pauses or becomes slow; what it has read
+//! ahead then moves to the memory for slow clients, or is dropped and read again. A run for a slow client reads a few rows,
+//! or one unit, and ends. So a slow client never holds what fast ones wait for.
 
 use super::{
     chunk::ChunkReader,
+    drives::Suspects,
     hold::Hold,
     inline::entry_bytes,
-    plan::{ReadPlan, Section, chunk_ranges},
+    outbox::{Held, Outbox, Position, Row},
+    plan::{ChunkRange, ReadPlan, Section, chunk_ranges},
+    span::Reach,
     stripe::{Experience, Piece},
 };
 use crate::{coding::Coding, give_way::Felt, store::Core};
 use ashlar_hashing::combine_crc64nvme;
-use ashlar_runtime::{ClockExt, Reservation, TaskHandle};
+use ashlar_runtime::{Reservation, TaskHandle};
 use ashlar_types::{Blob, ByteRange, ExtentSource, ObjectError, ReadStream};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use std::{
     collections::VecDeque,
-    pin::{Pin, pin},
+    future::poll_fn,
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
-use tokio::sync::mpsc;
 
-/// What a read hands to its client at a time, with the memory it takes until the client has it.
-struct ReadRow {
-    pieces: Vec<Bytes>,
-    /// `None` for bytes that came with the metadata.
-    memory: Option<Reservation>,
-}
+/// Rows of a run for a slow client: what a drive reads with one call.
+const SLOW_RUN_ROWS: u64 = 4;
+/// A read forgets after this time which drives were slow. A slow download lasts hours, and would else reconstruct the units
+/// of every drive that was late once.
+const SUSPECTS_AGE_MAX: Duration = Duration::from_secs(10);
 
-type Rows = mpsc::Sender<Result<ReadRow, ObjectError>>;
+const INTERRUPTED: ObjectError = ObjectError::Internal("a read was interrupted");
 
 /// Returns once the first bytes are verified.
 pub(crate) async fn open_stream(core: &Arc<Core>, plan: ReadPlan) -> Result<ReadStream, ObjectError> {
     if plan.is_inline() {
         return inline_stream(core, &plan);
     }
-    let left = plan.range.len();
-    let (sender, mut rows) = mpsc::channel(core.settings.read_ahead_rows.max(1));
-    let task = core.env.tasks.spawn("object-read", produce(Arc::clone(core), plan, sender));
-    let ReadRow { pieces, memory } = rows.recv().await.unwrap_or(Err(INTERRUPTED))?;
-    Ok(Box::pin(ObjectStream {
+    let (left, outbox) = (plan.range.len(), Arc::new(Outbox::default()));
+    let reading = Reading {
         core: Arc::clone(core),
-        pieces: pieces.into(),
-        memory,
-        rows,
-        left,
-        _task: task,
-    }))
+        outbox: Arc::clone(&outbox),
+        position: Position::default(),
+        experience: Experience::new(core),
+        suspects_since: core.now(),
+    };
+    let task = core.env.tasks.spawn("object-read", reading.produce(plan));
+    poll_fn(|context| outbox.poll_ready(context)).await?;
+    Ok(Box::pin(ObjectStream { core: Arc::clone(core), outbox, left, _task: task }))
 }
-
-const INTERRUPTED: ObjectError = ObjectError::Internal("a read was interrupted");
 
 /// Bytes that are in memory already.
 fn inline_stream(core: &Core, plan: &ReadPlan) -> Result<ReadStream, ObjectError> {
-    let mut whole = Crc::default();
+    let mut whole = 0;
     let mut pieces = Vec::new();
     for section in plan.sections() {
         let piece = inline_piece(plan, &section)?;
-        whole.add(piece.crc64, piece.bytes.len() as u64);
+        whole = combine_crc64nvme(whole, piece.crc64, piece.bytes.len() as u64);
         pieces.push(Ok(piece.bytes));
     }
-    whole.check(plan.whole_crc64)?;
+    check_crc(whole, plan.whole_crc64)?;
     core.metrics.get_bytes.increment(plan.range.len());
     Ok(Box::pin(stream::iter(pieces)))
 }
@@ -83,176 +87,249 @@ fn inline_piece(plan: &ReadPlan, section: &Section<'_>) -> Result<Piece, ObjectE
     Ok(Piece { bytes, crc64 })
 }
 
-/// A running CRC-64/NVME of pieces in order.
-#[derive(Default)]
-struct Crc(u64);
-
-impl Crc {
-    fn add(&mut self, crc64: u64, len: u64) {
-        self.0 = combine_crc64nvme(self.0, crc64, len);
-    }
-
-    /// `expected` is `None` when only a part was read.
-    fn check(&self, expected: Option<u64>) -> Result<(), ObjectError> {
-        match expected {
-            Some(expected) if expected != self.0 => {
-                tracing::error!(expected, found = self.0, "bytes read do not match their checksum");
-                Err(ObjectError::Unreadable)
-            }
-            Some(_) | None => Ok(()),
+/// `expected` is `None` when only a part was read.
+fn check_crc(found: u64, expected: Option<u64>) -> Result<(), ObjectError> {
+    match expected {
+        Some(expected) if expected != found => {
+            tracing::error!(expected, found, "bytes read do not match their checksum");
+            Err(ObjectError::Unreadable)
         }
+        Some(_) | None => Ok(()),
     }
 }
 
-/// What a read hands out. The last row is held back until the CRCs are found right.
-struct Output {
-    rows: Rows,
-    /// Bytes still to be read.
-    left: u64,
-    held: Option<ReadRow>,
-    whole: Crc,
+/// The task of a read.
+struct Reading {
+    core: Arc<Core>,
+    outbox: Arc<Outbox>,
+    /// After the last row that was put into the outbox.
+    position: Position,
+    experience: Experience,
+    suspects_since: Duration,
 }
 
-/// The client has gone, or the read has failed: both end it.
-enum Ended {
-    ClientGone,
-    Failed(ObjectError),
+/// A section among the bytes of its read.
+struct Placed<'a> {
+    plan: &'a ReadPlan,
+    section: Section<'a>,
+    /// Offset in the read at which the section ends.
+    end: u64,
 }
 
-impl From<ObjectError> for Ended {
-    fn from(error: ObjectError) -> Self {
-        Self::Failed(error)
-    }
+/// The section that holds the byte at `offset` of a read, and those after it.
+fn sections_from(plan: &ReadPlan, offset: u64) -> impl Iterator<Item = Placed<'_>> {
+    let placed = plan.sections().scan(0, move |end, section| {
+        *end += section.range.len();
+        Some(Placed { plan, section, end: *end })
+    });
+    placed.skip_while(move |placed| placed.end <= offset)
 }
 
-impl Output {
-    /// Takes a verified row. Returns it if it may go to the client now.
-    fn verified(
-        &mut self,
-        pieces: Vec<Piece>,
-        memory: Option<Reservation>,
-        entry: &mut Crc,
-    ) -> Option<ReadRow> {
-        for piece in &pieces {
-            let len = piece.bytes.len() as u64;
-            entry.add(piece.crc64, len);
-            self.whole.add(piece.crc64, len);
-            self.left = self.left.saturating_sub(len);
+impl Placed<'_> {
+    /// The chunks of the section's blob, from the byte at `offset` of the read on. `start`: of the entry in the blob.
+    fn chunks(
+        &self,
+        coding: &Coding,
+        blob: &Blob,
+        start: u64,
+        offset: u64,
+    ) -> Result<impl Iterator<Item = ChunkRange> + use<>, ObjectError> {
+        let end = start + self.section.range.end;
+        if end > blob.len {
+            return Err(ObjectError::Internal("an entry reaches past its blob"));
         }
-        let row = ReadRow { pieces: pieces.into_iter().map(|piece| piece.bytes).collect(), memory };
-        if self.left > 0 {
-            return Some(row);
-        }
-        self.held = Some(row);
-        None
-    }
-
-    async fn send(&self, row: ReadRow) -> Result<(), Ended> {
-        self.rows.send(Ok(row)).await.map_err(|_| Ended::ClientGone)
-    }
-
-    async fn finish(mut self, whole_crc64: Option<u64>) -> Result<(), Ended> {
-        self.whole.check(whole_crc64)?;
-        match self.held.take() {
-            Some(row) => self.send(row).await,
-            None => Ok(()),
-        }
+        let range = ByteRange { start: end - (self.end - offset), end };
+        Ok(chunk_ranges(blob.len, coding.profile.chunk_size(), range))
     }
 }
 
-async fn produce(core: Arc<Core>, plan: ReadPlan, rows: Rows) {
-    let output = Output { rows: rows.clone(), left: plan.range.len(), held: None, whole: Crc::default() };
-    let mut hold = Hold::new(&core, plan.subject.group, plan.blobs());
-    let ended = tokio::select! {
-        biased;
-        ended = read(&core, &plan, output) => ended,
-        never = hold.keep() => match never {},
-    };
-    match ended {
-        Ok(()) | Err(Ended::ClientGone) => {}
-        Err(Ended::Failed(error)) => {
+impl Reading {
+    async fn produce(mut self, plan: ReadPlan) {
+        let mut hold = Hold::new(&self.core, plan.subject.group, plan.blobs());
+        let ended = tokio::select! {
+            biased;
+            ended = self.read(&plan) => ended,
+            never = hold.keep() => match never {},
+        };
+        if let Err(error) = ended {
             tracing::warn!(key = %plan.subject.key, %error, "a read failed");
-            // The client may have gone as well.
-            let _ = rows.send(Err(error)).await;
+            self.outbox.end(error);
         }
     }
-}
 
-async fn read(core: &Arc<Core>, plan: &ReadPlan, mut output: Output) -> Result<(), Ended> {
-    let mut experience = Experience::new(core);
-    for section in plan.sections() {
-        let mut crc = Crc::default();
-        match &section.entry.source {
-            ExtentSource::Inline { .. } => {
-                let piece = inline_piece(plan, &section)?;
-                if let Some(row) = output.verified(vec![piece], None, &mut crc) {
-                    output.send(row).await?;
-                }
+    async fn read(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
+        let (core, outbox) = (Arc::clone(&self.core), Arc::clone(&self.outbox));
+        while self.position.offset < plan.range.len() {
+            outbox.until_asked().await;
+            if core.now().saturating_sub(self.suspects_since) > SUSPECTS_AGE_MAX {
+                (self.experience.suspects, self.suspects_since) = (Suspects::default(), core.now());
             }
-            ExtentSource::Blob { blob, offset } => {
-                let range =
-                    ByteRange { start: offset + section.range.start, end: offset + section.range.end };
-                read_blob(core, plan, blob, range, &mut output, &mut crc, &mut experience).await?;
+            if outbox.rate().lead_bytes().is_none() {
+                // A slow client does not notice a late drive, and asking others adds load where drives are late from load.
+                self.experience.pace.set_min(core.settings.hedge_most);
+                self.slow_run(plan).await?;
+                continue;
             }
-        }
-        crc.check(section.is_whole().then_some(section.entry.crc64))?;
-    }
-    output.finish(plan.whole_crc64).await
-}
-
-async fn read_blob(
-    core: &Arc<Core>,
-    plan: &ReadPlan,
-    blob: &Blob,
-    range: ByteRange,
-    output: &mut Output,
-    crc: &mut Crc,
-    experience: &mut Experience,
-) -> Result<(), Ended> {
-    let coding = Coding::of(core, blob.profile)?;
-    if range.end > blob.len {
-        return Err(ObjectError::Internal("an entry reaches past its blob").into());
-    }
-    for chunk in chunk_ranges(blob.len, coding.profile.chunk_size(), range) {
-        let mut reader = ChunkReader::new(core, &coding, &plan.subject, blob, chunk, &experience.suspects)?;
-        let row_len = coding.coded_len(chunk.chunk_len);
-        for stripe in reader.stripes() {
-            let mut memory = match core.settings.memory.reads.try_reserve(row_len) {
-                Ok(memory) => memory,
-                Err(_) => {
-                    // What other nodes hold ready for this read is given back before it waits for its turn.
-                    reader.rest();
-                    core.turn(&core.settings.memory.reads, row_len).await?
-                }
+            self.experience.pace.set_min(core.reading.patience(core.settings.hedge_most));
+            let run = async {
+                let ended = self.fast_run(plan).await;
+                outbox.until_rows(0).await;
+                ended
             };
-            let began = core.now();
-            let pieces = reader.read_stripe(stripe, experience).await?;
-            if plan.has_client {
-                core.felt(Felt::Row, began);
+            tokio::select! {
+                biased;
+                ended = run => ended?,
+                () = until_paused(&core, &outbox) => self.set_aside(),
             }
-            memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
-            let Some(row) = output.verified(pieces, Some(memory), crc) else { continue };
-            let mut sending = pin!(output.send(row));
-            match core.env.clock.timeout(core.settings.silence_max, sending.as_mut()).await {
-                Ok(sent) => sent?,
-                Err(_) => {
-                    // The client is slow.
-                    reader.rest();
-                    sending.await?;
+        }
+        Ok(())
+    }
+
+    fn set_aside(&mut self) {
+        if let Some(again) = self.outbox.set_aside(&self.core.settings.memory.slow_reads) {
+            self.core.metrics.discarded_read_bytes.increment(self.position.offset - again.offset);
+            self.position = again;
+        }
+    }
+
+    /// Reads to the end, or until the client is slow. Cancel-safe.
+    async fn fast_run(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
+        // Besides the row that the client is taking.
+        let rows_max = self.core.settings.read_ahead_rows + 1;
+        for placed in sections_from(plan, self.position.offset) {
+            let ExtentSource::Blob { blob, offset } = &placed.section.entry.source else {
+                self.outbox.until_rows(rows_max).await;
+                self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted)?;
+                continue;
+            };
+            let coding = Coding::of(&self.core, blob.profile)?;
+            for chunk in placed.chunks(&coding, blob, *offset, self.position.offset)? {
+                let suspects = &self.experience.suspects;
+                let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
+                for stripe in reader.stripes() {
+                    self.outbox.until_rows(rows_max).await;
+                    let Some(lead_bytes) = self.outbox.rate().lead_bytes() else { return Ok(()) };
+                    reader.reach = Reach::Rows(lead_bytes / coding.profile.row_len());
+                    let mut memory = row_memory(&self.core, &mut reader).await?;
+                    let pieces = self.read_row(plan, &mut reader, stripe).await?;
+                    memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
+                    self.push(&placed, pieces, Held::Reads { _memory: memory })?;
                 }
             }
         }
+        Ok(())
     }
-    Ok(())
+
+    /// Reads a few rows if the memory for slow clients has room for them, else the rest of one unit.
+    async fn slow_run(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
+        const PAST_THE_END: ObjectError = ObjectError::Internal("a read went past its end");
+        let placed = sections_from(plan, self.position.offset).next().ok_or(PAST_THE_END)?;
+        let ExtentSource::Blob { blob, offset } = &placed.section.entry.source else {
+            return self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted);
+        };
+        let coding = Coding::of(&self.core, blob.profile)?;
+        let mut chunk =
+            placed.chunks(&coding, blob, *offset, self.position.offset)?.next().ok_or(PAST_THE_END)?;
+        let row_len = coding.profile.row_len();
+        let memory =
+            self.core.settings.memory.slow_reads.try_reserve(SLOW_RUN_ROWS * row_len).ok().map(Arc::new);
+        let ByteRange { start, end } = chunk.range;
+        chunk.range.end = match memory {
+            Some(_) => end.min((start / row_len + SLOW_RUN_ROWS) * row_len),
+            None => {
+                let first = coding.geometry.locate(chunk.chunk_len, start, end).next().ok_or(PAST_THE_END)?;
+                start + u64::from(first.len)
+            }
+        };
+        let suspects = &self.experience.suspects;
+        let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
+        reader.reach = Reach::All;
+        // One turn serves all rows: they are requested together.
+        let core = Arc::clone(&self.core);
+        let _turn = core.turn(&core.settings.memory.slow_fetches, coding.coded_len(chunk.chunk_len)).await?;
+        for stripe in reader.stripes() {
+            let pieces = self.read_row(plan, &mut reader, stripe).await?;
+            self.push(&placed, pieces, memory.clone().map_or(Held::Uncounted, Held::SlowReads))?;
+        }
+        Ok(())
+    }
+
+    async fn read_row(
+        &mut self,
+        plan: &ReadPlan,
+        reader: &mut ChunkReader,
+        stripe: u32,
+    ) -> Result<Vec<Piece>, ObjectError> {
+        let began = self.core.now();
+        let pieces = reader.read_stripe(stripe, &mut self.experience).await?;
+        if plan.has_client {
+            self.core.felt(Felt::Row, began);
+        }
+        Ok(pieces)
+    }
+
+    /// Hands out the next row, unless it completes an entry or the whole and their CRC is wrong.
+    fn push(&mut self, placed: &Placed<'_>, read: Vec<Piece>, held: Held) -> Result<(), ObjectError> {
+        let mut position = self.position;
+        let mut pieces = VecDeque::with_capacity(read.len());
+        for Piece { bytes, crc64 } in read {
+            let len = bytes.len() as u64;
+            pieces.push_back((position, bytes));
+            position = Position {
+                offset: position.offset + len,
+                whole_crc64: combine_crc64nvme(position.whole_crc64, crc64, len),
+                entry_crc64: combine_crc64nvme(position.entry_crc64, crc64, len),
+            };
+        }
+        if position.offset == placed.end {
+            let expected = placed.section.is_whole().then_some(placed.section.entry.crc64);
+            check_crc(std::mem::take(&mut position.entry_crc64), expected)?;
+        }
+        if position.offset == placed.plan.range.len() {
+            check_crc(position.whole_crc64, placed.plan.whole_crc64)?;
+        }
+        self.position = position;
+        self.outbox.push(Row { pieces, held }, self.core.now());
+        Ok(())
+    }
+}
+
+/// A client never waits for a task that was aborted or has panicked.
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.outbox.end(INTERRUPTED);
+    }
+}
+
+/// Memory for all units of the next row of a fast run.
+async fn row_memory(core: &Core, reader: &mut ChunkReader) -> Result<Reservation, ObjectError> {
+    let (budget, row_len) = (&core.settings.memory.reads, reader.coding.coded_len(reader.range.chunk_len));
+    if let Ok(memory) = budget.try_reserve(row_len) {
+        return Ok(memory);
+    }
+    // What was requested ahead is given back before the read waits for its turn.
+    reader.rest();
+    core.turn(budget, row_len).await
+}
+
+/// Waits until the client has left a row waiting for too long. It gets more time while most memory is free.
+async fn until_paused(core: &Core, outbox: &Outbox) {
+    let settings = &core.settings;
+    loop {
+        let waited = outbox.waiting_since().map_or(Duration::ZERO, |since| core.now().saturating_sub(since));
+        let is_short = settings.memory.reads.available() < settings.memory.reads.limit() / 2;
+        if waited >= if is_short { settings.fill_max } else { settings.silence_max } {
+            return;
+        }
+        let early = settings.fill_max.saturating_sub(waited);
+        core.env.clock.sleep(if early.is_zero() { settings.fill_max } else { early }).await;
+    }
 }
 
 /// Dropping it ends the read and gives its memory back.
 struct ObjectStream {
     core: Arc<Core>,
-    pieces: VecDeque<Bytes>,
-    /// Of the pieces.
-    memory: Option<Reservation>,
-    rows: mpsc::Receiver<Result<ReadRow, ObjectError>>,
+    outbox: Arc<Outbox>,
     /// Bytes still to be handed out: a read that ends before is an error, never a short answer.
     left: u64,
     _task: TaskHandle,
@@ -262,31 +339,17 @@ impl Stream for ObjectStream {
     type Item = Result<Bytes, ObjectError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(bytes) = self.pieces.pop_front() {
+        if self.left == 0 {
+            return Poll::Ready(None);
+        }
+        let piece = ready!(self.outbox.poll_piece(context, self.core.now()));
+        match &piece {
+            Ok(bytes) => {
                 self.left = self.left.saturating_sub(bytes.len() as u64);
                 self.core.metrics.get_bytes.increment(bytes.len() as u64);
-                if self.pieces.is_empty() {
-                    self.memory = None;
-                }
-                return Poll::Ready(Some(Ok(bytes)));
             }
-            if self.left == 0 {
-                return Poll::Ready(None);
-            }
-            match ready!(self.rows.poll_recv(context)) {
-                Some(Ok(ReadRow { pieces, memory })) => {
-                    (self.pieces, self.memory) = (pieces.into(), memory);
-                }
-                Some(Err(error)) => {
-                    self.left = 0;
-                    return Poll::Ready(Some(Err(error)));
-                }
-                None => {
-                    self.left = 0;
-                    return Poll::Ready(Some(Err(INTERRUPTED)));
-                }
-            }
+            Err(_) => self.left = 0,
         }
+        Poll::Ready(Some(piece))
     }
 }

@@ -38,6 +38,7 @@ pub struct World {
     pub memory: ByteBudget,
     pub gathering: ByteBudget,
     pub reads: ByteBudget,
+    pub slow_reads: ByteBudget,
     pub bucket: Arc<BucketInfo>,
     pub profile: Profile,
 }
@@ -110,11 +111,13 @@ impl World {
             net: Arc::new(RealNet),
         };
         let memory = ByteBudget::new(choice.memory);
-        let [gathering, reads] = [(); 2].map(|()| ByteBudget::new(choice.memory));
+        let [gathering, reads, slow_reads] = [(); 3].map(|()| ByteBudget::new(choice.memory));
         let mut settings = Settings::new(Memory {
             writes: memory.clone(),
             gathering: gathering.clone(),
             reads: reads.clone(),
+            slow_reads: slow_reads.clone(),
+            slow_fetches: ByteBudget::new(choice.memory),
         });
         (choice.tune)(&mut settings);
         let store = ObjectStore::new(env, metadata.clone(), Arc::new(drives.clone()), settings);
@@ -127,6 +130,7 @@ impl World {
             memory,
             gathering,
             reads,
+            slow_reads,
             bucket,
             profile: choice.profile,
         }
@@ -215,6 +219,7 @@ impl World {
                 || taken(&self.memory)
                 || taken(&self.gathering)
                 || taken(&self.reads)
+                || taken(&self.slow_reads)
             {
                 tokio::task::yield_now().await;
             }

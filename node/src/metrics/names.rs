@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 84] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 85] = [
     ("s3_requests_total", Counter, "Requests answered"),
     ("s3_request_seconds", Histogram, "From the head of a request to the end of its response"),
     ("s3_request_bytes_total", Counter, "Bytes of bodies, as they went over the wire"),
@@ -55,6 +55,11 @@ pub(crate) const METRICS: [(&str, Kind, &str); 84] = [
     ),
     ("datapath_row_bytes", Gauge, "Memory of what is being written"),
     ("datapath_turns_waited_total", Counter, "Times that a request had to wait for memory"),
+    (
+        "datapath_discarded_read_bytes_total",
+        Counter,
+        "Bytes that were read again because there was no memory to keep them for a client that paused",
+    ),
     ("datapath_handoffs_total", Counter, "Shards that another drive took than the one planned"),
     ("datapath_stragglers_total", Counter, "Shards that a write did not wait for"),
     ("datapath_short_commits_total", Counter, "Writes that were acknowledged with fewer than all shards"),
