@@ -72,6 +72,7 @@ struct Drive {
     opens: usize,
     commits: usize,
     gets: usize,
+    requested: usize,
     handed_out: usize,
 }
 
@@ -178,6 +179,11 @@ impl Drives {
         self.lock().values().map(|drive| drive.gets).sum()
     }
 
+    /// Units that readers have asked all drives for. A drive of another node sends them whether or not they are read.
+    pub fn requested(&self) -> usize {
+        self.lock().values().map(|drive| drive.requested).sum()
+    }
+
     /// Units given to readers so far.
     pub fn handed_out(&self, drive: DriveId) -> usize {
         self.lock()[&drive].handed_out
@@ -230,7 +236,10 @@ impl ShardIo for Drives {
         shard: ShardId,
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
-        self.change(drive, |drive| drive.gets += 1);
+        self.change(drive, |drive| {
+            drive.gets += 1;
+            drive.requested += units.len();
+        });
         self.until_faults(drive, |faults| !faults.holds_get).await;
         self.faults(drive).check()?;
         let stored = self.shard(drive, shard).ok_or(ShardError::NotFound)?;

@@ -19,6 +19,8 @@ mod repair;
 mod round_trips;
 mod sealed;
 mod sealed_model;
+mod slow_clients;
+mod slow_drive;
 mod tags;
 mod world;
 mod writing;
