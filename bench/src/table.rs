@@ -87,7 +87,7 @@ fn servers(text: &mut String, report: &Report) {
     let (cores, written) = (all(|server| server.cores), all(|server| server.written_mib_per_second));
     let (rate, mib) = (sum(|row| row.rate), sum(|row| row.mib_per_second));
     let _ = write!(text, "store: {} processors busy", short(cores));
-    if mib >= rate * LARGE_MIB {
+    if mib > 0.0 && mib >= rate * LARGE_MIB {
         let _ = write!(text, ", {} s a GiB", short(cores / mib * 1024.0));
     } else if rate > 0.0 {
         let _ = write!(text, ", {} us a request", short(cores / rate * 1e6));
