@@ -8,13 +8,16 @@ mod stories {
     pub(crate) mod archived;
     pub(crate) mod busy;
     pub(crate) mod copied;
+    pub(crate) mod core_dumps;
     pub(crate) mod destroyed_drive;
     pub(crate) mod dev_again;
     pub(crate) mod escaped;
+    pub(crate) mod expiry_race;
     pub(crate) mod full;
     pub(crate) mod given_up;
     pub(crate) mod grown;
     pub(crate) mod idle_clients;
+    pub(crate) mod key_rotation;
     pub(crate) mod killed_leaders;
     pub(crate) mod long_names;
     pub(crate) mod long_read;
@@ -40,6 +43,7 @@ mod stories {
     pub(crate) mod restored;
     pub(crate) mod rights;
     pub(crate) mod service_manager;
+    pub(crate) mod short_of_space;
     pub(crate) mod starting;
     pub(crate) mod strangers;
     pub(crate) mod suspended;
@@ -49,6 +53,10 @@ mod stories {
 }
 
 ashlar_cluster_tests::stories! {
+    a_key_is_erased_only_when_nothing_needs_it: key_rotation,
+    an_aborted_process_dumps_no_core: core_dumps,
+    a_rule_spares_what_changed_at_the_last_moment: expiry_race,
+    a_full_store_frees_deleted_objects_but_not_a_download: short_of_space,
     control_characters_do_not_reach_the_terminal: escaped,
     no_long_name_stops_the_cluster: long_names,
     mistyped_removals_fail_and_concurrent_changes_all_count: mistyped,
