@@ -2,5 +2,6 @@
 
 mod certificates;
 mod drive_inspect;
+mod isolation;
 mod shard_contract;
 mod shards;
