@@ -3,8 +3,9 @@
 use crate::{
     client::{Ask, Client, Signer},
     clock::settle,
+    http2,
 };
-use ashlar_runtime::{Connection, Listener};
+use ashlar_runtime::{Clock, Connection, Listener};
 use ashlar_s3api::{ConnectionLimits, S3Config};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -344,4 +345,35 @@ async fn a_client_that_connects_as_the_server_stops_is_answered() {
     client.clock.advance(Duration::from_secs(1)).await;
     running.join().await;
     assert!(ended(&mut silent).await);
+}
+
+#[tokio::test]
+async fn a_long_copy_is_finished_and_its_result_sent_over_both_versions_of_http() {
+    for is_http2 in [false, true] {
+        let server = serve(ConnectionLimits::default()).await;
+        let client = &server.client;
+        client.put_object("/bucket/source", "hello").await;
+        client.backend.copies_wait_for(client.clock.sleep(Duration::from_secs(17)));
+        let copy = client.put("/bucket/copy").header("x-amz-copy-source", "/bucket/source");
+        let mut stream = server.connect().await;
+        let answer = async {
+            if is_http2 {
+                let response = http2::speak(stream).await.send_request(http2::request(copy)).await.unwrap();
+                return http2::whole(response).await.1.to_vec();
+            }
+            stream.write_all(&bytes(copy, "connection: close\r\n").await.0).await.unwrap();
+            let mut answer = Vec::new();
+            stream.read_to_end(&mut answer).await.unwrap();
+            answer
+        };
+        let time_passes = async {
+            for _ in 0..20 {
+                client.clock.advance(Duration::from_secs(1)).await;
+            }
+        };
+        let answer = String::from_utf8(tokio::join!(answer, time_passes).0).unwrap();
+        assert!(answer.contains("</CopyObjectResult>"), "{answer}");
+        assert_eq!(client.get("/bucket/copy").ok().await.text(), "hello");
+        server.stop().await;
+    }
 }

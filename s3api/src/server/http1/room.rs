@@ -201,8 +201,9 @@ impl Body for RoomBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        let of_body = self.body.size_hint().lower();
-        SizeHint::with_exact(of_body + self.rest.len() as u64)
+        // An unknown length has to stay unknown: hyper drops a body of exactly 0 bytes, and with it a long copy.
+        let of_body = self.body.size_hint().exact();
+        of_body.map_or_else(SizeHint::default, |len| SizeHint::with_exact(len + self.rest.len() as u64))
     }
 }
 
