@@ -194,8 +194,13 @@ impl Shared {
             (Operation::DeleteObjects, ..) if request.may_delete_something() => Ok(Permit::of_nothing()),
             (_, Some(bucket), Some(key)) => {
                 // Before the version is read: who may do nothing is not told what is wrong with it.
-                if let Some(permit) = request.permit(&rights, None)? {
-                    return Ok(permit);
+                match request.permit(&rights, None) {
+                    Ok(Some(permit)) => return Ok(permit),
+                    Ok(None) => {}
+                    Err(refusal) => {
+                        let wanted = Wanted { rights: &rights, bucket: &bucket.info, key, version: None };
+                        return Err(Box::pin(self.absence(request, &wanted)).await.unwrap_or(refusal));
+                    }
                 }
                 let version = version::asked(request.query)?;
                 self.permit_on_key(request, &Wanted { rights: &rights, bucket: &bucket.info, key, version })
@@ -203,6 +208,17 @@ impl Shared {
             }
             _ => request.permit(&rights, None)?.ok_or_else(denied),
         }
+    }
+
+    /// The answer to a refused read of a key that does not exist, for a sender who may list it: 404, as in S3 and as
+    /// where ACLs are in force. `None`: the refusal stands.
+    async fn absence(&self, request: &Request<'_>, wanted: &Wanted<'_>) -> Option<S3Error> {
+        let reads = matches!(request.operation, Operation::GetObject | Operation::HeadObject);
+        if !reads || request.version.is_some() || request.denies(Action::GetObject) || !request.may_list() {
+            return None;
+        }
+        let error = self.look_up(wanted).await.err().filter(tells_of_keys)?;
+        Some(hide(request, wanted, error))
     }
 
     /// The permit for rights on one key, which is looked at if the decision hangs on what is there.

@@ -544,3 +544,22 @@ async fn a_key_that_is_not_there_is_refused_to_those_who_may_not_list() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_user_who_may_list_a_key_but_not_read_it_learns_that_it_is_absent() {
+    for ownership in ["ObjectWriter", "BucketOwnerEnforced"] {
+        let client = with_ownership(ownership).await;
+        client.put_object("/bucket/public/there", "x").await;
+        let lists = statement("Allow", "other", "ListBucket", "");
+        let lists = conditional(&lists, r#"{"StringLike":{"s3:prefix":"public/*"}}"#);
+        let denied = statement("Deny", "other", "GetObject", "/public/denied");
+        client.put("/bucket?policy").body(policy(&[lists, denied])).ok().await;
+        for (key, status) in
+            [("public/absent", 404), ("public/there", 403), ("public/denied", 403), ("absent", 403)]
+        {
+            for ask in [client.get(format!("/bucket/{key}")), client.head(format!("/bucket/{key}"))] {
+                assert_eq!(ask.signed_by(Other).refused().await.0, status, "{ownership} {key}");
+            }
+        }
+    }
+}
