@@ -175,6 +175,21 @@ impl Policy {
         })
     }
 
+    /// Whether it has a pattern of administration that matches none of these methods. A build that knows only them
+    /// cannot read it.
+    pub fn names_methods_beyond(&self, methods: &[&str]) -> bool {
+        let is_known = |pattern: &Pattern| {
+            methods
+                .iter()
+                .any(|method| document::is_good_for(pattern, &admin_action::named(method), Case::Ignored))
+        };
+        self.statements.iter().any(|statement| match &statement.actions {
+            Patterns::AnyOf(patterns) | Patterns::NoneOf(patterns) => {
+                patterns.iter().any(|pattern| pattern.is_of_administration() && !is_known(pattern))
+            }
+        })
+    }
+
     /// Whether a condition depends on the key that an object is encrypted with.
     pub(crate) fn asks_for_key_id(&self) -> bool {
         self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::is_about_key_id)
