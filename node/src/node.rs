@@ -34,7 +34,7 @@ use ashlar_placement::ClusterMap;
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Env, Listener, TaskSet};
 use ashlar_s3api::{
-    ConnectionLimits, Ownership, S3Config, S3Service,
+    ConnectionLimits, S3Config, S3Service,
     access_log::AccessLog,
     auth::{AuthConfig, Version2},
     bucket_log::BucketLog,
@@ -210,15 +210,10 @@ impl Node {
             conformance: shared.config.conformance,
             calendar: shared.config.times.calendar(),
             customer_keys_over_http: shared.config.customer_keys_over_http,
-            ownership: if shared.config.conformance { Ownership::ObjectWriter } else { Ownership::default() },
             connections: connection_limits(&shared.budgets),
             documents: shared.budgets.documents.clone(),
             auth: AuthConfig {
-                sigv2: Version2::configured(if shared.config.conformance {
-                    Some(true)
-                } else {
-                    shared.config.sigv2
-                }),
+                sigv2: Version2::configured(shared.config.sigv2),
                 domains: shared.config.s3_domain.iter().cloned().collect(),
                 ..AuthConfig::default()
             },

@@ -198,6 +198,7 @@ pub(crate) fn key_name(mut id: &str) -> &str {
     }
 }
 
+/// Has to remove what the keyring in `datapath` removes when it looks for a key.
 fn bare(id: &str) -> &str {
     let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
     resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
