@@ -1,4 +1,4 @@
-"""Lifecycle rules that must not delete: one that is taken back midway, and those that the released build has kept."""
+"""Lifecycle rules that must not delete: one that is taken back midway, and those that the first release has kept."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import urllib.parse
 
 from large import boto3_client
 from store import Failed, Store, until
-from upgrade import released_build
+from upgrade import FIRST_RELEASE, released_build
 
 OBJECTS = 200_000
 # More deleted rows than one page of a listing passes.
@@ -100,7 +100,7 @@ def kept_by_the_release(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -
     words = ["dev", "--dir", str(folder / "earlier-rules"), "--listen", f"127.0.0.1:{port}"]
     words += ["--access-key", Store.access_key, "--secret-key", Store.secret_key]
     waiting, objects = ["started", "put-again"], 5
-    with Store(released_build(folder), folder, words) as store:
+    with Store(released_build(folder, FIRST_RELEASE), folder, words) as store:
         client = boto3_client(store)
         for bucket in waiting:
             client.create_bucket(Bucket=bucket)

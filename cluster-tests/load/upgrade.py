@@ -26,6 +26,7 @@ from botocore import exceptions
 from botocore.config import Config
 
 from large import boto3_client
+from protected import KMS_KEY, Protected
 from store import Failed, Store, until
 
 Answer = TypeVar("Answer")
@@ -45,6 +46,8 @@ LENGTHS = {1 << 10: 30, 40_000: 30, 300_000: 20, 2 << 20: 14, 11 << 20: 4, 20 <<
 PART = 5 << 20
 BUCKET = "upgrade"
 RELEASES = pathlib.Path(__file__).resolve().parents[1] / "released"
+# Their binaries are in RELEASES. The first has no `upgrade finalize`, and no encryption.
+FIRST_RELEASE, LAST_RELEASE = "47e26bb", "e9e1db3"
 # Shards that a write did not wait for are finished within moments; others need a repair.
 NEXT_SECONDS = 5
 # Each leader has its replicas compared when it has led for ten minutes; they have a few seconds to answer.
@@ -77,6 +80,8 @@ class Cluster:
         self.stores: dict[int, Store] = {}
         self.clients: dict[int, Any] = {}
         self.starts = 0
+        # Further lines of each node's configuration.
+        self.settings = ""
         # Counts up when a node is stopped and when all are there again, so it is odd while a node restarts.
         self.period = 0
         # When each restart began and ended.
@@ -106,8 +111,15 @@ class Cluster:
         (folder / "node.toml").write_text(
             f'data_dir = "{self.folder}/{node}"\ndrives = [{drives}]\ns3_listen = "127.0.0.1:{port}"\n'
             f'rpc_listen = "127.0.0.1:{port + 1}"\nmetrics_listen = "127.0.0.1:{port + 2}"\nmemory_limit = "512 MiB"\n'
+            + self.settings
         )
         self.stores[node] = Store(ashlar, folder, ["server", "--config", str(folder / "node.toml")])
+
+    def make_keys(self, ashlar: pathlib.Path) -> None:
+        self.folder.mkdir(parents=True)
+        for name in ([], ["--name", KMS_KEY]):
+            subprocess.run([ashlar, "key", "new", self.folder / "keys", *name], check=True, capture_output=True)
+        self.settings = f'key_file = "{self.folder}/keys"\ns3 = {{ customer_keys_over_http = true }}\n'
 
     def form(self, ashlar: pathlib.Path) -> None:
         for node in NODES:
@@ -284,29 +296,48 @@ class Load:
                 client.result()
 
 
-def released_build(folder: pathlib.Path) -> pathlib.Path:
-    """The binary of the last release, as it lies beside its frozen stores."""
-    packed = sorted(RELEASES.glob("*/ashlar.xz"))[-1]
-    binary = folder / "released"
+def released_build(folder: pathlib.Path, release: str) -> pathlib.Path:
+    """The binary of a release, as it lies beside its frozen stores."""
+    packed = RELEASES / release / "ashlar.xz"
+    binary = folder / f"ashlar-{release}"
     binary.write_bytes(lzma.decompress(packed.read_bytes()))
     binary.chmod(0o755)
     return binary
 
 
-def expect_next(ashlar: pathlib.Path, cluster: Cluster, node: int | None) -> None:
+def expect_next(ashlar: pathlib.Path, cluster: Cluster, node: int | None, command: str = "next") -> None:
     """`upgrade next` names the node, and says yes or what is in the way: what was written while another one was away."""
-    words = ["upgrade", "next", "--wait", f"{NEXT_SECONDS}s", "--json", "--admin", cluster.stores[1].admin]
+    words = ["upgrade", command, "--wait", f"{NEXT_SECONDS}s", "--json", "--admin", cluster.stores[1].admin]
     done = subprocess.run([ashlar, *words], capture_output=True, text=True, check=False)
     answer = json.loads(done.stdout or "{}")
     if answer.get("node", 0) != node or not (answer["may_stop"] or answer["objects"]):
-        raise Failed(f"node {node} is next, but `upgrade next` says {done.stdout}{done.stderr}")
+        raise Failed(f"node {node} is next, but `upgrade {command}` says {done.stdout}{done.stderr}")
 
 
-def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+def expect_level(cluster: Cluster, level: int) -> None:
+    found = cluster.stores[1].say("upgrade", "status")["feature_level"]
+    if found != level:
+        raise Failed(f"the cluster is at feature level {found} instead of {level}")
+
+
+def run_from_first(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
+    run(ashlar, folder, port, FIRST_RELEASE)
+
+
+def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int, release: str = LAST_RELEASE) -> None:
     began = time.monotonic()
-    released = released_build(folder)
-    with Cluster(folder / "upgrade", port) as cluster:
-        cluster.form(released)
+    released = released_build(folder, release)
+    newest = json.loads(subprocess.check_output([ashlar, "version", "--json"]))["feature_level"]
+    with Cluster(folder / f"upgrade-{release}", port) as cluster:
+        if release == FIRST_RELEASE:
+            cluster.form(released)
+            level, protected = 1, None
+        else:
+            cluster.make_keys(released)
+            cluster.form(released)
+            level = cluster.stores[1].say("upgrade", "finalize")["feature_level"]
+            walked(cluster)
+            protected = Protected(cluster)
         cluster.ask(lambda s3: s3.create_bucket(Bucket=BUCKET))
         with Load(cluster) as load:
             # It begins with the released build and ends when no node can go back to it.
@@ -314,13 +345,24 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
             for node, build in [(1, ashlar), (2, ashlar), (2, released), (2, ashlar), (3, ashlar)]:
                 upload.add(random.randbytes(PART))
                 load.check()
+                if protected:
+                    protected.go_on()
                 if build == ashlar:
-                    expect_next(ashlar, cluster, node)
+                    # While all nodes report the same build, none is next: the operator chooses the first.
+                    is_chosen = node == 1 and release != FIRST_RELEASE
+                    expect_next(ashlar, cluster, node, "check" if is_chosen else "next")
                 cluster.restart(node, build, load.go_on)
             load.check()
             expect_next(ashlar, cluster, None)
+            expect_level(cluster, level)
+            if protected:
+                protected.go_on()
             cluster.stores[1].say("upgrade", "finalize")
+            expect_level(cluster, newest)
             verdict = walked(cluster)
+            if protected:
+                protected.go_on()
+                protected.check_all()
             load.ledger["long"] = Record()
             upload.complete(load.ledger["long"])
             load.finish()
@@ -334,7 +376,7 @@ def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
         if cluster.refusals:
             raise Failed(f"{len(cluster.refusals)} requests failed with all nodes up, first {cluster.refusals[0]}")
     print(
-        f"ok upgrade: {load.writes} writes, {len(load.ledger)} keys as acknowledged through every node, "
+        f"ok upgrade from {release}, level {level} to {newest}: {load.writes} writes, {len(load.ledger)} keys as acknowledged through every node, "
         f"{cluster.failures} requests tried again, {took:.0f} s; {verdict}",
         flush=True,
     )
