@@ -6,6 +6,7 @@
 use super::{
     drives::{Suspects, candidates},
     plan::ChunkRange,
+    rebuild::union,
     span::{Reach, Spans, Wanted},
 };
 use crate::{
@@ -31,6 +32,7 @@ pub(crate) struct ChunkReader {
     pub(crate) chunk: ChunkId,
     pub(crate) range: ChunkRange,
     pub(super) reach: Reach,
+    has_slow_client: bool,
     subject: Subject,
     placed: Chunk,
     slots: Vec<SlotReader>,
@@ -49,7 +51,9 @@ struct SlotReader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Good,
-    /// Slow, down or damaged: asked when nothing else is left.
+    /// Its drive was slow for other reads: asked when nothing else is left.
+    Slow,
+    /// Late in this read, down or damaged: asked when nothing else is left.
     Suspect,
     /// There is no such shard.
     Absent,
@@ -96,9 +100,10 @@ impl ChunkReader {
                     Standing::Absent
                 } else if suspects.contains_all(&drives)
                     || !drives.iter().any(|drive| core.shards.answers(*drive))
-                    || slow.contains(&drives[0])
                 {
                     Standing::Suspect
+                } else if slow.contains(&drives[0]) {
+                    Standing::Slow
                 } else {
                     Standing::Good
                 };
@@ -118,6 +123,7 @@ impl ChunkReader {
             chunk: ChunkId { blob: blob.id, index: range.index },
             range,
             reach: Reach::Rows(SPAN_ROWS),
+            has_slow_client: false,
             subject: subject.clone(),
             placed,
             slots,
@@ -140,6 +146,15 @@ impl ChunkReader {
         }
     }
 
+    /// The range is a few rows for a slow client, and the caller has memory for them. Such a read neither uses nor reports
+    /// the speeds of drives: avoiding one takes k units for one, and with nothing requested ahead all remote drives look slow.
+    pub(super) fn serve_slow_client(&mut self) {
+        (self.reach, self.has_slow_client) = (Reach::All, true);
+        for slot in self.slots.iter_mut().filter(|slot| slot.standing == Standing::Slow) {
+            slot.standing = Standing::Good;
+        }
+    }
+
     /// Slots that are likely to answer.
     pub(crate) fn good(&self) -> SlotSet {
         self.standing(Standing::Good)
@@ -147,7 +162,7 @@ impl ChunkReader {
 
     /// Slots to ask when the good ones do not suffice.
     pub(crate) fn suspect(&self) -> SlotSet {
-        self.standing(Standing::Suspect)
+        union(self.standing(Standing::Suspect), self.standing(Standing::Slow))
     }
 
     fn standing(&self, standing: Standing) -> SlotSet {
@@ -239,7 +254,9 @@ impl ChunkReader {
 
     /// Takes note of how long a slot's drive took.
     pub(crate) fn felt(&self, slot: u8, latency: Duration) {
-        if let Some(drive) = self.slots[usize::from(slot)].drives.first() {
+        if !self.has_slow_client
+            && let Some(drive) = self.slots[usize::from(slot)].drives.first()
+        {
             self.core.reading.felt(*drive, latency, self.core.now());
         }
     }

@@ -243,7 +243,7 @@ impl Reading {
         };
         let suspects = &self.experience.suspects;
         let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
-        reader.reach = Reach::All;
+        reader.serve_slow_client();
         // One turn serves all rows: they are requested together.
         let core = Arc::clone(&self.core);
         let _turn = core.turn(&core.settings.memory.slow_fetches, coding.coded_len(chunk.chunk_len)).await?;

@@ -139,6 +139,25 @@ async fn a_drive_that_is_a_little_late_is_not_stood_in_for_when_the_client_is_sl
 }
 
 #[tokio::test]
+async fn a_slow_client_reads_from_a_drive_that_fast_ones_avoid() {
+    let world = world_with(1024, 1000);
+    world.put("k", &world.bytes(40 * UNIT)).await.unwrap();
+    let _taken = world.slow_reads.try_reserve(world.slow_reads.limit()).unwrap();
+    let (avoided, _) = world.drives.shards().into_iter().find(|(_, shard)| shard.slot.0 == 1).unwrap();
+    world.drives.fault(avoided, |faults| faults.holds_get = true);
+    while_time_passes(&world, ms(100), world.read("k")).await.unwrap();
+    world.drives.fault(avoided, |faults| faults.holds_get = false);
+
+    let mut stream = open(&world, Selection::Whole).await;
+    stream.next().await.unwrap().unwrap();
+    pause(&world).await;
+    assert_eq!(world.drives.gets_of(avoided), 1, "the fast beginning has avoided it");
+    let requested = world.drives.requested();
+    assert_eq!(collect(stream).await.unwrap().len(), 39 * UNIT);
+    assert_eq!(world.drives.requested() - requested, 39);
+}
+
+#[tokio::test]
 async fn a_read_goes_on_at_the_right_byte_wherever_its_client_pauses() {
     // Entries on drives and in the metadata, chunks that end in a short row, and a drive that is down.
     let world = world_with(1024, 2);
