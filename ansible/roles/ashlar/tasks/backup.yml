@@ -15,10 +15,21 @@
     enabled: true
     daemon_reload: true
 
-- name: Copy the metadata now
-  ansible.builtin.command:
-    argv: "{{ ['ashlar', 'backup', 'metadata', ashlar_backup_dir] + ashlar_admin }}"
-  changed_when: true
+- name: Give the folder, and what root has copied there, to the user of the job
+  ansible.builtin.file:
+    path: "{{ ashlar_backup_dir }}"
+    state: directory
+    owner: ashlar
+    group: ashlar
+    mode: u=rwX,go=
+    recurse: true
+    follow: false
+
+# Returns when the job has ended, and fails if it failed.
+- name: Run the nightly job now
+  ansible.builtin.systemd_service:
+    name: ashlar-backup.service
+    state: restarted
 
 - name: Fetch the copy
   when: ashlar_backup_to | length > 0 and inventory_hostname == groups["ashlar"][0]
