@@ -52,6 +52,15 @@ pub struct NamedKey {
     pub bucket_key: bool,
 }
 
+impl NamedKey {
+    /// The name in an alias or an ARN, as tools write them: `arn:aws:kms:us-east-1:111122223333:key/NAME`.
+    /// The keyring and policies both use it, so that no spelling finds a key and passes a Deny of it.
+    pub fn bare(id: &str) -> &str {
+        let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
+        resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
+    }
+}
+
 /// How a new version is to be encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum SealWith {

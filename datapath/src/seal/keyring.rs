@@ -174,7 +174,7 @@ impl Keyring {
     fn named(&self, chosen: &NamedKey) -> Result<&Kept, ObjectError> {
         let named =
             |name: &str| self.found(ObjectError::NoNamedKey, |known| known.name.as_deref() == Some(name));
-        named(&chosen.id).or_else(|_| named(bare(&chosen.id)))
+        named(&chosen.id).or_else(|_| named(NamedKey::bare(&chosen.id)))
     }
 
     fn used(&self, key: &Kept) -> Sealer {
@@ -213,13 +213,6 @@ fn kept(keys: impl IntoIterator<Item: Borrow<StoreKey>>) -> Vec<Kept> {
         Kept { mark: from.mark(), name: from.name.clone(), key }
     };
     keys.into_iter().map(|key| copy(key.borrow())).collect()
-}
-
-/// The name in an ARN or an alias, as tools write them: `arn:aws:kms:us-east-1:111122223333:key/NAME`.
-/// Policies remove the same prefixes (`bare` in `s3api/src/headers/encryption.rs`); a spelling known only here would pass a Deny.
-fn bare(id: &str) -> &str {
-    let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
-    resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
 }
 
 impl fmt::Debug for Keyring {

@@ -190,18 +190,12 @@ pub(crate) fn effective_key(headers: &HeaderMap, of_bucket: Option<&SealWith>) -
 /// is left: whichever key the store finds for an id has the same name by this function.
 pub(crate) fn key_name(mut id: &str) -> &str {
     loop {
-        let bare = bare(id);
+        let bare = NamedKey::bare(id);
         if bare.len() == id.len() {
             return id;
         }
         id = bare;
     }
-}
-
-/// Has to remove what the keyring in `datapath` removes when it looks for a key.
-fn bare(id: &str) -> &str {
-    let resource = if id.starts_with("arn:") { id.rsplit(':').next().unwrap_or(id) } else { id };
-    resource.strip_prefix("key/").or_else(|| resource.strip_prefix("alias/")).unwrap_or(resource)
 }
 
 /// The same JSON for the same texts, whatever their order was.
