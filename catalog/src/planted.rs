@@ -5,10 +5,7 @@
 
 /// The metadata plane's rows of the table of mutants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(debug_assertions),
-    allow(dead_code, unreachable_pub, reason = "only debug builds plant them")
-)]
+#[cfg_attr(not(debug_assertions), allow(dead_code, unreachable_pub, reason = "only debug builds plant them"))]
 #[repr(u8)]
 pub enum Plant {
     /// A vote is answered before it is durable.

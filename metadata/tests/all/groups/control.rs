@@ -1,6 +1,8 @@
 //! Stories of the controller: who votes and who leads follows from the nodes there are.
 
-use crate::groups::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, replica, role, until, versions};
+use crate::groups::cluster::{
+    Cluster, GROUP, Member, make_bucket, partition, put, replica, role, until, versions,
+};
 use ashlar_metadata::{
     MetadataConfig,
     node::{Condition, Role},

@@ -1,7 +1,9 @@
 //! Stories of replicas that come to differ: rows are changed behind the state machine's back, as a bad disk or a bug of
 //! the engine would.
 
-use crate::groups::cluster::{BUCKET, Cluster, GROUP, LIMIT, make_bucket, partition, put, role, until, versions};
+use crate::groups::cluster::{
+    BUCKET, Cluster, GROUP, LIMIT, make_bucket, partition, put, role, until, versions,
+};
 use ashlar_catalog::{MetadataApi, MetadataError, query::Query};
 use ashlar_kv::{Batch, FjallKv, FjallOptions, Kv, Table};
 use ashlar_metadata::{

@@ -1,6 +1,12 @@
 //! One client, which calls at random and writes down what it was answered.
 
 use super::group::{GROUP, Group};
+use ashlar_catalog::{
+    command::{
+        Command, CompleteUpload, CreateUpload, Done, Outcome, PartitionCommand, PutPart, PutVersion, Refusal,
+    },
+    query::{Answer, ContentWanted, Query, VersionAnswer},
+};
 use ashlar_sim::check::{
     counters::{Counted, VersionRow, recount},
     history::{
@@ -8,12 +14,6 @@ use ashlar_sim::check::{
         Operation, Outcome as Seen, Place, Reply, UploadName, UploadPage, Value, VersionName, VersionPage,
     },
     recorder::Recorder,
-};
-use ashlar_catalog::{
-    command::{
-        Command, CompleteUpload, CreateUpload, Done, Outcome, PartitionCommand, PutPart, PutVersion, Refusal,
-    },
-    query::{Answer, ContentWanted, Query, VersionAnswer},
 };
 use ashlar_types::{
     Blob, BlobId, BucketId, Chunk, CompletedPart, Content, DriveId, ETag, EtagCondition, ExtentSource,

@@ -1,13 +1,13 @@
 //! State machines in memory, and the entries they were given.
 
 use super::calls::{BUCKETS, Dice, VERSIONED, name};
-use ashlar_sim::check::replicas::Rows;
 use ashlar_catalog::{
     command::{Command, Entry, Outcome, PartitionCommand, Refusal},
     query::{Answer, Query},
     state::{RescanStep, StateMachine},
 };
 use ashlar_kv::{Batch, Direction, KeyRange, Kv, KvRead, MemKv, Table};
+use ashlar_sim::check::replicas::Rows;
 use ashlar_types::{
     BucketName, ETagPolicy, GroupId, RequestId, SessionId, Timestamp, Versioning, service::BucketInfo,
 };
