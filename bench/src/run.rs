@@ -77,9 +77,10 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
     plan.check()?;
     let first = running.endpoints.first().ok_or(RunError::NoEndpoint)?;
     let places = Place::all(plan.bucket.as_deref(), plan.buckets, running.env.rng.u64());
-    let content = Content::new(plan.seed, plan.longest());
-    let sizing = size(&plan, space, &places, &content)?;
+    // The lengths of objects follow from the seed alone. Their bytes take long to make, so a refusal comes first.
+    let sizing = size(&plan, space, &places, &Content::new(plan.seed, 0))?;
     (running.announce)(&plan, space, sizing);
+    let content = Content::new(plan.seed, plan.longest());
     let objects = sizing.objects / places.len() as u64;
     if plan.reads() {
         plan.objects = plan.objects.min(sizing.objects);

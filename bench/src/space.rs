@@ -43,7 +43,7 @@ pub enum LoadBytes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the run needs at least {needed} bytes and may write {allowed}")]
+#[error("the run needs about {needed} bytes and may write {allowed}")]
 pub struct NoRoom {
     pub needed: u64,
     pub allowed: u64,
@@ -65,11 +65,15 @@ impl Space {
             None => PREPARED_MAX,
         };
         let (mut objects, mut objects_bytes) = (0, 0_u64);
-        for round in rounds {
+        let wanted = rounds.size_hint().0 as u64;
+        for (round, count) in rounds.zip(1..) {
             let needed = objects_bytes.saturating_add(round);
             if needed <= allowed {
                 (objects, objects_bytes) = (objects + buckets, needed);
-            } else if objects == 0 || self.objects_are_fixed {
+            } else if self.objects_are_fixed {
+                // By the mean so far: there may be billions.
+                return Err(NoRoom { needed: (needed / count).saturating_mul(wanted).max(needed), allowed });
+            } else if objects == 0 {
                 return Err(NoRoom { needed, allowed });
             } else {
                 break;
@@ -171,7 +175,7 @@ mod tests {
         let fixed = |space| Space { objects_are_fixed: true, ..space };
         assert_eq!(size("get,put", fixed(free(1010))), Ok((1000, LoadBytes::AtMost(5 * LEN))));
         assert_eq!(size("get", fixed(Space::default())), Ok((1000, LoadBytes::Nothing)));
-        assert!(size("get", fixed(free(999))).is_err());
+        assert_eq!(size("get", fixed(free(9))), Err(NoRoom { needed: 1000 * LEN, allowed: 9 * LEN }));
         let limited = Space { write_limit: Some(30 * LEN), ..free(40) };
         assert_eq!(size("put", limited), Ok((0, LoadBytes::AtMost(30 * LEN))));
     }

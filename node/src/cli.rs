@@ -174,7 +174,7 @@ async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Group(group) => group.run().await,
         Command::Bench(bench) => {
             raise_open_file_limit();
-            bench.run().await
+            Box::pin(bench.run()).await
         }
         Command::Backup(backup) => backup.run().await,
         Command::Restore(restore) => {

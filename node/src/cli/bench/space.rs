@@ -45,7 +45,7 @@ pub(super) fn announcement(space: Space, sizing: Sizing) -> String {
 
 pub(super) fn refusal(space: Space, no_room: NoRoom) -> String {
     format!(
-        "nothing was written: the load needs at least {} and may write {}; {}. Lower --size or --objects, or set \
+        "nothing was written: the load needs about {} and may write {}; {}. Lower --size or --objects, or set \
          --write-limit",
         show_size(no_room.needed),
         show_size(no_room.allowed),
