@@ -59,7 +59,7 @@ mod tests;
 pub use self::{
     digest::{Marked, Rescan, RescanStep, TableDigest},
     garbage::NO_PG,
-    install::{InstallError, StateSnapshot},
+    install::{InstallError, StateSnapshot, is_whole},
 };
 pub use crate::tables::record::FLOOR_DISTANCE;
 

@@ -15,7 +15,7 @@ pub mod users;
 
 use crate::{
     admin::{explain::explain, limits::checked, status::status},
-    backup::{grace::note_backup, private_tmp},
+    backup::{Kept, grace::note_backup, private_tmp},
     cluster::{
         added_drives::AddDriveError,
         credentials::root_user,
@@ -484,7 +484,7 @@ impl AdminServiceTrait for AdminService {
             return Err(Status::invalid_argument("`dir` is an absolute path on the node that is asked"));
         }
         check_lasting(&dir)?;
-        let made = self.running()?.back_up(&dir).await;
+        let made = self.running()?.back_up(&dir, Kept::Verified).await;
         let made = made.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         note_backup(self.running()?, made.at).await;
         Ok(Response::new(made.into()))

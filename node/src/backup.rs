@@ -84,6 +84,15 @@ pub enum BackupError {
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
 
+/// The treatment of files that the directory has already, of groups that have not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
+    /// Read, and written again if they are damaged.
+    Verified,
+    /// For copies that are renewed every few seconds.
+    Trusted,
+}
+
 /// A backup that was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Made {
@@ -103,10 +112,16 @@ impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
 
 impl Running {
     /// Everything that was acknowledged before the call is in the backup when it returns.
-    pub async fn back_up(&self, dir: &Path) -> Result<Made, BackupError> {
+    pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<Made, BackupError> {
         let disk = Arc::clone(&self.env.disk);
         let cluster = self.identity.cluster.to_string();
         let _lock = claim(&*disk, dir, &cluster)?;
+        if kept == Kept::Verified {
+            let failed = |source| BackupError::Io { path: dir.to_owned(), source };
+            for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| name.starts_with("group-")) {
+                self.metadata_node.remove_if_damaged(dir.join(name)).await.map_err(failed)?;
+            }
+        }
         let at = self.env.clock.wall();
         let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
         let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());

@@ -182,6 +182,26 @@ impl StateSnapshot {
     }
 }
 
+/// Whether these are all pieces of a snapshot, unchanged.
+pub fn is_whole<E>(pieces: impl Iterator<Item = Result<Vec<u8>, E>>) -> bool {
+    let (mut rows, mut digest) = (0, blake3::Hasher::new());
+    let mut pieces = pieces.map(Result::unwrap_or_default);
+    while let Some(piece) = pieces.next() {
+        match piece.as_slice() {
+            [FORMAT_VERSION, ROWS, body @ ..] => {
+                let Some(batch) = parse_rows(body) else { return false };
+                rows += batch.changes.len() as u64;
+                digest.update(&piece);
+            }
+            [FORMAT_VERSION, END, body @ ..] => {
+                return body == end_body(rows, &digest) && pieces.next().is_none();
+            }
+            _ => return false,
+        }
+    }
+    false
+}
+
 fn end_body(rows: u64, digest: &blake3::Hasher) -> Vec<u8> {
     let mut body = rows.to_le_bytes().to_vec();
     body.extend_from_slice(digest.finalize().as_bytes());

@@ -26,6 +26,19 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     );
 
     let operator = Operator::at_socket(&store)?;
+    for flags in [&[][..], &["--on-node"]] {
+        for file in std::fs::read_dir(&dir)? {
+            let file = file?.path();
+            if file.extension().is_some_and(|extension| extension == "tables") {
+                let mut bytes = std::fs::read(&file)?;
+                let middle = bytes.len() / 2;
+                bytes[middle] ^= 1;
+                std::fs::write(&file, bytes)?;
+            }
+        }
+        let anew = operator.json(&[&backup, flags].concat()).await?;
+        ensure!(anew["copied_bytes"] == anew["bytes"], "damaged files were kept with {flags:?}: {anew}");
+    }
     let deputy = operator.hire(story, &store, "deputy", &["admin:*"]).await?;
     let text = deputy.text(&backup).await?;
     ensure!(text.contains("on the node"), "somebody else than root received the secret keys: {text}");

@@ -55,7 +55,17 @@ impl MetadataNode {
         copying.await.map_err(io::Error::other)?
     }
 
-    /// The same for a caller that writes the file elsewhere.
+    /// Removes the file of a copy if it is damaged, so that the next copy does not keep it.
+    pub async fn remove_if_damaged(&self, path: PathBuf) -> io::Result<()> {
+        let disk = Arc::clone(&self.shared.env.disk);
+        let checking = self
+            .shared
+            .query_pool
+            .run(move || if is_sound(&*disk, &path) { Ok(()) } else { disk.unlink(&path) });
+        checking.await.map_err(io::Error::other)?
+    }
+
+    /// Like `copy`, for a caller that writes the file elsewhere.
     pub async fn export(self: &Arc<Self>, group: GroupId) -> io::Result<Export> {
         // Every node has group 0, and removes spool files from its directory at the start.
         self.export_through(group, &files::dir(&self.config.dir, GroupId::SYSTEM)).await
@@ -140,6 +150,11 @@ fn write(
     disk.rename(&new, &dir.join(&name))?;
     disk.sync_dir(dir)?;
     Ok(Copy { group, name, bytes, kept: false })
+}
+
+/// Reads the file of a copy, and checks it against its digest.
+pub fn is_sound(disk: &dyn Disk, path: &Path) -> bool {
+    pieces(disk, path).is_ok_and(ashlar_catalog::state::is_whole)
 }
 
 /// Pieces of a snapshot, as a file of a copy holds them.

@@ -151,7 +151,7 @@ impl Running {
         let mut drives = Vec::new();
         let mut problem = String::new();
         for (id, dir) in targets {
-            match self.back_up(&dir).await {
+            match self.back_up(&dir, super::Kept::Trusted).await {
                 Ok(made) => {
                     drives.push(id);
                     if let Ok(store) = self.drives.get(id) {
