@@ -117,7 +117,9 @@ impl Shared {
         }
         if !self.may_administer(identity, method, connection)? {
             let user = &identity.user.id;
-            return Err(denied().message(format!("{user} needs a policy that allows admin:{method}.")));
+            return Err(denied().message(format!(
+                "{user} needs a policy that allows admin:{method}, and none that denies it."
+            )));
         }
         let adds_keys = self.may_administer(identity, "AddAccessKey", connection)?;
         Ok(if adds_keys { Caller::KeyIssuer } else { Caller::User })

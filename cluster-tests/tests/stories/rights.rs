@@ -12,7 +12,9 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     clerk.text(&["user", "create", "--id", "ann"]).await?;
     clerk.refused(&["user", "create", "--id", "ann"], "admin:AddAccessKey").await?;
     clerk.refused(&["user", "key", "add", "--user", "ann"], "admin:AddAccessKey").await?;
-    clerk.text(&["user", "delete", "ann"]).await?;
+    for _ in 0..2 {
+        clerk.text(&["user", "delete", "ann", "--if-exists"]).await?;
+    }
     clerk.refused(&["user", "create", "--id", "ann", "--restore"], "admin:AddAccessKey").await?;
 
     let deputy = root.hire(story, &store, "deputy", &["admin:*"]).await?;

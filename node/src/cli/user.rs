@@ -1,6 +1,6 @@
 //! `ashlar user`: who may sign requests.
 
-use super::{Admin, print_changed, print_json, print_removed};
+use super::{Admin, print_json, print_removed};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 
@@ -94,7 +94,9 @@ impl User {
         match self {
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
-            Self::Delete(command) => command.run().await,
+            Self::Delete(DeleteUser { id, if_exists, admin }) => {
+                print_removed(&admin, admin.change(wire::DeleteUserRequest { id }).await, if_exists)
+            }
             Self::Key(Key::Add(AddKey { user, access_key, secret_key, admin })) => print_key(
                 &admin,
                 &admin.change(wire::AddAccessKeyRequest { user, access_key, secret_key }).await?,
@@ -122,22 +124,6 @@ fn print_key(admin: &Admin, reply: &wire::CreateUserReply) -> anyhow::Result<()>
     println!("access key  {}", reply.access_key);
     println!("secret key  {}    (shown once)", reply.secret_key);
     Ok(())
-}
-
-impl DeleteUser {
-    async fn run(self) -> anyhow::Result<()> {
-        let Self { id, if_exists, admin } = self;
-        if let Err(error) = admin.change(wire::DeleteUserRequest { id: id.clone() }).await {
-            // The node answers a missing user with the same code as one that owns buckets.
-            if !if_exists
-                || admin.ask(wire::ListUsersRequest {}).await?.users.iter().any(|user| user.id == id)
-            {
-                return Err(error);
-            }
-            eprintln!("nothing changed: {error}");
-        }
-        print_changed(&admin)
-    }
 }
 
 impl List {

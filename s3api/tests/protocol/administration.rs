@@ -209,7 +209,7 @@ async fn a_right_gives_its_method_and_no_more() {
     ] {
         user.backend.set_policy(&policy(allowed, denied));
         let (code, body) =
-            send(user.post(&format!("/-/admin/{method}")).body("{}"), HERE, Security::None).await;
+            send(user.post(format!("/-/admin/{method}")).body("{}"), HERE, Security::None).await;
         let caller = (code != 403).then_some(body.as_str());
         assert_eq!(caller, expected, "{method} with {allowed} but not {denied}");
     }

@@ -125,6 +125,11 @@ impl Running {
     /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
     /// the command, once its feature level says so; until then this look is all there is.
     pub(super) async fn delete_user(&self, id: &str) -> Result<(), FormError> {
+        if self.user(id).await?.is_none() {
+            return Err(FormError::NotFound(
+                "there is no such user; `ashlar user list` shows those there are",
+            ));
+        }
         if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
             return Err(FormError::OwnsBucket { bucket: owned.name });
         }
