@@ -20,7 +20,7 @@ async fn writes_avoid_a_drive_once_one_of_them_had_to_leave_it_behind() {
         }
         world.drives.fault(SLOW, stall);
         while world.repairs().is_empty() {
-            while_time_passes(&world, ms(100), world.put("first", &bytes)).await.unwrap();
+            while_time_passes(&world, ms(100), Box::pin(world.put("first", &bytes))).await.unwrap();
         }
         // The clock stands still: a write to the slow drive would wait for ever.
         for number in 0..20 {
@@ -39,9 +39,9 @@ async fn units_that_wait_for_a_slow_drive_keep_no_rows() {
     let world = world_of(profile(4, 2, 100, 0));
     world.drives.fault(SLOW, |faults| faults.holds_commit = true);
     let bytes = world.bytes(16 * 1024 + 1);
-    while_time_passes(&world, ms(100), world.put("first", &bytes)).await.unwrap();
+    while_time_passes(&world, ms(100), Box::pin(world.put("first", &bytes))).await.unwrap();
     world.drives.fault(SLOW, |faults| faults.holds_unit = Some(3));
-    while_time_passes(&world, ms(100), world.put("second", &bytes)).await.unwrap();
+    while_time_passes(&world, ms(100), Box::pin(world.put("second", &bytes))).await.unwrap();
     settle().await;
     assert!(world.gathering.available() < world.gathering.limit(), "the late slot has its units");
     assert_eq!(world.store.live_row_bytes(), 0);
@@ -55,6 +55,6 @@ async fn a_write_that_needs_no_drive_does_not_wait_for_the_memory_of_rows() {
     let world = world_of(profile(4, 2, 100, 0));
     let _rows = world.memory.try_reserve(world.memory.limit()).unwrap();
     let bytes = world.bytes(4000);
-    while_time_passes(&world, ms(1000), world.put("k", &bytes)).await.unwrap();
+    while_time_passes(&world, ms(1000), Box::pin(world.put("k", &bytes))).await.unwrap();
     assert_eq!(world.read("k").await.unwrap(), bytes);
 }
