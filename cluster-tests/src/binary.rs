@@ -23,9 +23,20 @@ fn find_or_build() -> Result<PathBuf> {
         return Ok(path.canonicalize()?);
     }
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let mut command = Command::new(cargo);
+    // Cargo sets these for a test. The build script of `ring` watches them, so with them it and all that depends on it
+    // would be built again, and once more by the next `cargo test`.
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            command.env_remove(name);
+        }
+    }
     // Cargo itself says where the executable is, whatever the target directory and profile are. With the workspace and one
     // of its tests named, its crates get the features that `cargo test --workspace` has built them with already.
-    let output = Command::new(cargo)
+    let output = command
         .args(["build", "--workspace", "--bin", "ashlar", "--test", "stories"])
         .args(["--message-format", "json-render-diagnostics"])
         .output()
