@@ -116,7 +116,7 @@ impl Samples {
         }
     }
 
-    /// From the beginning of counting to the end of the last request.
+    /// The measured time: from the beginning of counting to the end of the last request.
     pub(crate) fn lasted(&self) -> Duration {
         self.last.max(Duration::from_micros(1))
     }

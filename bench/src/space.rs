@@ -1,4 +1,4 @@
-//! How much a run writes: it must not fill the store that it measures.
+//! Write limits of a benchmark run, so that it does not fill the store that it measures.
 //!
 //! Deleted objects keep their space for a while, so every byte that is written counts, also if the run deletes it again.
 
@@ -12,7 +12,7 @@ const PREPARED_MAX: u64 = 4 << 30;
 /// The warm-up takes at most one part in so many of what the clients may write.
 const WARM_UP_SHARE: u64 = 4;
 
-/// What is known of the store's space, and what the user has fixed.
+/// The store's free space, and the limits that the user has set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
     /// Bytes of objects that still fit.
@@ -23,7 +23,7 @@ pub struct Space {
     pub objects_are_fixed: bool,
 }
 
-/// What a run is going to write.
+/// The objects and bytes that a run is going to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizing {
     /// For readers, in all buckets together.
@@ -32,7 +32,7 @@ pub struct Sizing {
     pub load: LoadBytes,
 }
 
-/// What the clients write while they are measured.
+/// The bytes that clients write while they are measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadBytes {
     Nothing,
@@ -95,7 +95,7 @@ impl Space {
     }
 }
 
-/// What the clients of a run may still write.
+/// The remaining write allowance of a run's clients.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     limit: u64,
@@ -146,7 +146,7 @@ mod tests {
 
     const LEN: u64 = 256 << 20;
 
-    /// Of a plan with a thousand objects for readers.
+    /// The sizing of a plan with a thousand objects for readers.
     fn size(mix: &str, space: Space) -> Result<(u64, LoadBytes), NoRoom> {
         let mix = Weighted::parse(mix, |name| Operation::parse(name).ok_or("no operation")).unwrap();
         let plan = Plan { mix, sizes: Weighted::one(LEN), ..report(1000, 1).plan };

@@ -36,7 +36,7 @@ const ANOTHER_ANSWER: ObjectError = ObjectError::Internal("a metadata group gave
 /// A version whose time is over, or whose storage class is to change.
 struct Over {
     expiry: Expiry,
-    /// Of the version as the rules saw it.
+    /// Digest of the version as the rules saw it.
     fingerprint: [u8; 16],
     /// The noncurrent versions of its key that the rules keep, the newest first, as far as a rule can count them.
     kept: Arc<[Sequence]>,

@@ -76,7 +76,7 @@ pub(crate) fn covered_by(method: &str) -> Option<&'static str> {
     }
 }
 
-/// The method whose Deny holds for this one too. Whoever may not create users may not make keys for them either.
+/// The method whose Deny holds for this one too. A user who may not create users may not add keys either.
 pub(crate) fn denied_with(method: &str) -> Option<&'static str> {
     if method == "AddAccessKey" { Some("CreateUser") } else { covered_by(method) }
 }

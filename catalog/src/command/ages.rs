@@ -39,7 +39,7 @@ pub struct SeenKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenVersion {
     pub sequence: Sequence,
-    /// Of the version as the rules saw it: see [`fingerprint`].
+    /// Digest of the version as the rules saw it: see [`fingerprint`].
     pub fingerprint: [u8; 16],
     pub due: Timestamp,
     pub what: Expired,

@@ -67,7 +67,7 @@ impl IdentityService {
         self.shared.running.get().ok_or(FormError::Unformed)
     }
 
-    /// Whoever could delete root, or its keys, and create it again would be root.
+    /// Protects root: a user who could delete it, or its keys, and create it again would be root.
     fn may_change(&self, user: &str) -> Result<(), Status> {
         if user == ROOT_USER && self.caller != Caller::Root {
             return Err(Status::permission_denied(

@@ -19,7 +19,7 @@ pub trait Administration: fmt::Debug + Send + Sync + 'static {
 /// What a caller may do besides the method, for methods that need more for some of their arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Or whoever can open the admin socket.
+    /// The user root, or a caller on the admin socket.
     Root,
     /// A user who is allowed `admin:AddAccessKey`.
     KeyIssuer,

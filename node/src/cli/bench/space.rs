@@ -1,4 +1,4 @@
-//! The free space of the store that `ashlar bench` loads, and what the user is told about it.
+//! The free space of the store that `ashlar bench` loads, and the messages about it.
 
 use crate::{http_client::Endpoint, size::show_size};
 use ashlar_bench::{LoadBytes, NoRoom, Sizing, Space};
