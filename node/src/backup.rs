@@ -21,6 +21,7 @@ use crate::{
     running::Running,
 };
 use ashlar_metadata::node::copying::Copy;
+pub use ashlar_metadata::node::copying::Kept;
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -84,15 +85,6 @@ pub enum BackupError {
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
 
-/// The treatment of files that the directory has already, of groups that have not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
-    /// Read, and written again if they are damaged.
-    Verified,
-    /// For copies that are renewed every few seconds.
-    Trusted,
-}
-
 /// A backup that was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Made {
@@ -116,17 +108,11 @@ impl Running {
         let disk = Arc::clone(&self.env.disk);
         let cluster = self.identity.cluster.to_string();
         let _lock = claim(&*disk, dir, &cluster)?;
-        if kept == Kept::Verified {
-            let failed = |source| BackupError::Io { path: dir.to_owned(), source };
-            for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| name.starts_with("group-")) {
-                self.metadata_node.remove_if_damaged(dir.join(name)).await.map_err(failed)?;
-            }
-        }
         let at = self.env.clock.wall();
         let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
         let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());
         for group in groups {
-            let copy = self.metadata_node.copy(group, dir.to_owned()).await;
+            let copy = self.metadata_node.copy(group, dir.to_owned(), kept).await;
             copies.push(copy.map_err(|source| BackupError::Group { group, source })?);
         }
         for name in IDENTITY {

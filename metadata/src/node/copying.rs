@@ -34,6 +34,15 @@ pub struct Copy {
     pub kept: bool,
 }
 
+/// What a copy does with an existing file of a group that has not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
+    /// Reads it, and replaces it if it is damaged or unreadable.
+    Verified,
+    /// Keeps it unread: for copies that are renewed every few seconds.
+    Trusted,
+}
+
 /// A group as it is now, to be read piece by piece. Keeps a snapshot of its tables once the first piece was read.
 pub struct Export {
     /// Of its file in a backup.
@@ -43,26 +52,20 @@ pub struct Export {
 
 impl MetadataNode {
     /// Copies a group as it is now, with everything acknowledged before. Long calls of the disk go to a thread of their own.
-    pub async fn copy(self: &Arc<Self>, group: GroupId, dir: PathBuf) -> io::Result<Copy> {
+    /// An existing file is only ever replaced by a rename, so a copy that fails leaves an earlier backup as it was.
+    pub async fn copy(self: &Arc<Self>, group: GroupId, dir: PathBuf, kept: Kept) -> io::Result<Copy> {
         let Export { name, pieces } = self.export_through(group, &dir).await?;
         let disk = Arc::clone(&self.shared.env.disk);
         let copying = self.shared.query_pool.run(move || {
-            if let Ok(file) = disk.open(&dir.join(&name), OpenMode::Read) {
+            let path = dir.join(&name);
+            if let Ok(file) = disk.open(&path, OpenMode::Read)
+                && (kept == Kept::Trusted || is_sound(&*disk, &path))
+            {
                 return Ok(Copy { group, name, bytes: file.len()?, kept: true });
             }
             write(&*disk, &dir, group, name, pieces)
         });
         copying.await.map_err(io::Error::other)?
-    }
-
-    /// Removes the file of a copy if it is damaged, so that the next copy does not keep it.
-    pub async fn remove_if_damaged(&self, path: PathBuf) -> io::Result<()> {
-        let disk = Arc::clone(&self.shared.env.disk);
-        let checking = self
-            .shared
-            .query_pool
-            .run(move || if is_sound(&*disk, &path) { Ok(()) } else { disk.unlink(&path) });
-        checking.await.map_err(io::Error::other)?
     }
 
     /// Like `copy`, for a caller that writes the file elsewhere.
