@@ -39,14 +39,16 @@ pub(super) async fn check(admin: &Admin, node: u32, wait: Duration) -> anyhow::R
 
 pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCode> {
     let status = admin.ask(wire::StatusRequest {}).await?;
-    let nodes = match admin.ask(wire::UpgradeStatusRequest {}).await {
-        Ok(levels) => levels.nodes,
-        Err(error) if is_older(&error) => status.nodes.iter().map(unknown_build).collect(),
+    let levels = match admin.ask(wire::UpgradeStatusRequest {}).await {
+        Ok(levels) => levels,
+        Err(error) if is_older(&error) => wire::UpgradeReply {
+            nodes: status.nodes.iter().map(unknown_build).collect(),
+            ..Default::default()
+        },
         Err(error) => return Err(error),
     };
-    let Some(next) = next_of(&nodes, status.node) else {
-        let reason =
-            "all nodes run the same build: `ashlar upgrade finalize` lets the cluster use what is new in it";
+    let Some(next) = next_of(&levels.nodes, status.node) else {
+        let reason = when_all_are_alike(&levels);
         if admin.json {
             print_json(&Answer { may_stop: true, reason: reason.into(), ..Answer::default() })?;
         } else {
@@ -65,6 +67,18 @@ pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCo
         println!("install the new program there, `systemctl restart ashlar`, then ask for the next");
     }
     Ok(exit(&answer))
+}
+
+/// The next step when no node is left to upgrade, or none was upgraded yet.
+fn when_all_are_alike(levels: &wire::UpgradeReply) -> &'static str {
+    if levels.target > levels.feature_level {
+        "all nodes run the same build: `ashlar upgrade finalize` lets the cluster use what is new in it"
+    } else if levels.obstacle.is_empty() {
+        "all nodes run the same build, and there is nothing to finalize. To begin an upgrade, choose a node \
+         and run `ashlar upgrade check --wait 10min` on it"
+    } else {
+        "all nodes run the same build, but the upgrade cannot be finalized now: see `ashlar upgrade status`"
+    }
 }
 
 fn unknown_build(node: &wire::Node) -> NodeLevel {
@@ -204,6 +218,15 @@ mod tests {
         assert_eq!(next(&[node(1, "b"), node(2, "b"), node(3, "")], 2), Some(3));
         assert_eq!(next(&[node(1, ""), node(2, ""), node(3, "")], 2), Some(2));
         assert_eq!(next(&[node(1, "b"), node(2, "b")], 1), None);
+    }
+
+    #[test]
+    fn finalize_is_suggested_only_if_it_raises_the_level() {
+        let advice = |feature_level, target| {
+            when_all_are_alike(&wire::UpgradeReply { feature_level, target, ..Default::default() })
+        };
+        assert!(advice(4, 5).contains("`ashlar upgrade finalize`"));
+        assert!(advice(4, 4).contains("`ashlar upgrade check"));
     }
 
     #[test]
