@@ -583,7 +583,8 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::UnlockKeysRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let unlocked = keys::unlock(self.running()?, request.into_inner().passphrase).await;
+        let passphrase = limits::checked_passphrase(request.into_inner().passphrase)?;
+        let unlocked = keys::unlock(self.running()?, passphrase).await;
         unlocked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         Ok(Response::new(wire::Changed {}))
     }

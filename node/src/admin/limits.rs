@@ -4,6 +4,7 @@ use ashlar_catalog::command::{NAME_LEN_MAX, TEXT_LEN_MAX};
 use serde::Serialize;
 use serde_json::Value;
 use tonic::{Request, Status};
+use zeroize::Zeroizing;
 
 /// As long as the longest path.
 const OTHER_LEN_MAX: usize = 4096;
@@ -15,6 +16,15 @@ pub(super) fn checked<T: Serialize>(request: Request<T>) -> Result<T, Status> {
     let fields = serde_json::to_value(&request).map_err(|error| Status::internal(error.to_string()))?;
     check("", &fields).map_err(Status::invalid_argument)?;
     Ok(request)
+}
+
+/// The passphrase of a request, if it is not too long. Unlike `checked`, this leaves no copy of it in memory.
+pub(super) fn checked_passphrase(passphrase: String) -> Result<Zeroizing<String>, Status> {
+    let passphrase = Zeroizing::new(passphrase);
+    if passphrase.len() > TEXT_LEN_MAX {
+        return Err(Status::invalid_argument(format!("`passphrase` has more than {TEXT_LEN_MAX} bytes")));
+    }
+    Ok(passphrase)
 }
 
 fn len_max(field: &str) -> usize {
@@ -57,5 +67,6 @@ mod tests {
         assert!(policies(vec![String::new(); LIST_LEN_MAX + 1]).is_err());
         let setting = wire::SetSettingRequest { value: "v".repeat(5000), ..Default::default() };
         assert!(checked(Request::new(setting)).unwrap_err().message().starts_with("`value`"));
+        assert!(checked_passphrase("p".repeat(TEXT_LEN_MAX + 1)).is_err());
     }
 }
