@@ -2,6 +2,7 @@
 
 use crate::{
     MetadataError,
+    ask::Question,
     command::{Command, Outcome},
     query::{Answer, Query},
 };
@@ -39,3 +40,28 @@ pub trait MetadataApi: Send + Sync + 'static {
         self.query(GroupId::SYSTEM, query, deadline).await
     }
 }
+
+/// Typed queries for every [`MetadataApi`]: the answer has the type that its [`Question`] names.
+#[async_trait]
+pub trait Ask: MetadataApi {
+    /// [`MetadataApi::query`] with a typed answer.
+    async fn ask<Q: Question>(
+        &self,
+        group: GroupId,
+        question: Q,
+        deadline: Duration,
+    ) -> Result<Q::Answer, MetadataError> {
+        Q::unpack(self.query(group, question.into(), deadline).await?)
+    }
+
+    /// [`MetadataApi::local_system`] with a typed answer.
+    async fn ask_local<Q: Question>(
+        &self,
+        question: Q,
+        deadline: Duration,
+    ) -> Result<Q::Answer, MetadataError> {
+        Q::unpack(self.local_system(question.into(), deadline).await?)
+    }
+}
+
+impl<T: MetadataApi + ?Sized> Ask for T {}

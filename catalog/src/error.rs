@@ -1,6 +1,6 @@
 //! How a call to a metadata group can fail without an outcome.
 
-/// The group gave no answer. Refusals are answers: see [`crate::command::Refusal`].
+/// The group gave no usable answer. Refusals are answers: see [`crate::command::Refusal`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
     /// No leader or no quorum within the deadline; nothing was proposed, or surely not applied.
@@ -15,4 +15,10 @@ pub enum MetadataError {
     /// The engine or the log of this node's replica failed.
     #[error("metadata replica failed: {0}")]
     Failed(&'static str),
+    /// A typed question names a bucket that the group does not know. Only [`crate::Ask`] returns this.
+    #[error("no such bucket")]
+    NoSuchBucket,
+    /// The answer belongs to another query than the one that was asked, which is a bug.
+    #[error("a metadata group returned an answer of the wrong type")]
+    WrongAnswer,
 }

@@ -4,6 +4,7 @@
 //! same order on several nodes is the business of `metadata`.
 
 pub mod api;
+pub mod ask;
 pub mod command;
 pub mod encoding;
 pub mod error;
@@ -14,7 +15,7 @@ pub mod query;
 pub mod state;
 pub mod tables;
 
-pub use api::MetadataApi;
+pub use api::{Ask, MetadataApi};
 pub use error::MetadataError;
 #[cfg(debug_assertions)]
 pub use planted::{Plant, plant};

@@ -3,6 +3,8 @@
 use ashlar_catalog::{MetadataError, command::Refusal};
 use ashlar_types::ObjectError;
 
+const WRONG_ANSWER: ObjectError = ObjectError::Internal("metadata returned an answer of the wrong type");
+
 /// What the S3 front end is told of a refused command.
 pub fn object_error(refusal: Refusal) -> ObjectError {
     match refusal {
@@ -63,6 +65,8 @@ pub fn query_error(error: MetadataError) -> ObjectError {
         MetadataError::Ambiguous { .. } => ObjectError::Unavailable("metadata gave no answer"),
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Unavailable(reason),
+        MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,
+        MetadataError::WrongAnswer => WRONG_ANSWER,
     }
 }
 
@@ -73,5 +77,7 @@ pub fn propose_error(error: MetadataError) -> ObjectError {
         MetadataError::Ambiguous { .. } => ObjectError::Ambiguous("metadata gave no outcome"),
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Ambiguous(reason),
+        MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,
+        MetadataError::WrongAnswer => WRONG_ANSWER,
     }
 }

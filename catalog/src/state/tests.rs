@@ -20,6 +20,7 @@ mod objects;
 mod outbox;
 mod outcomes;
 mod owners;
+mod questions;
 mod replicas;
 mod seen;
 mod steps;

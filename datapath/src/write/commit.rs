@@ -73,8 +73,11 @@ fn settle(proposed: Result<Outcome, MetadataError>, blob: BlobWriter) -> Result<
             blob.refused();
             Err(propose_error(error))
         }
-        Err(error @ (MetadataError::Ambiguous { .. } | MetadataError::Failed(_))) => {
-            Err(propose_error(error))
-        }
+        Err(
+            error @ (MetadataError::Ambiguous { .. }
+            | MetadataError::Failed(_)
+            | MetadataError::NoSuchBucket
+            | MetadataError::WrongAnswer),
+        ) => Err(propose_error(error)),
     }
 }

@@ -183,7 +183,12 @@ impl Caller {
                     return Ok(outcome);
                 }
                 Err(MetadataError::Unavailable { .. } | MetadataError::NoSpace { .. }) => {}
-                Err(MetadataError::Ambiguous { .. } | MetadataError::Failed(_)) => maybe_done = true,
+                Err(
+                    MetadataError::Ambiguous { .. }
+                    | MetadataError::Failed(_)
+                    | MetadataError::NoSuchBucket
+                    | MetadataError::WrongAnswer,
+                ) => maybe_done = true,
             }
             if self.seed.chance(40) {
                 break;
