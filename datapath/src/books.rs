@@ -6,11 +6,12 @@
 
 use crate::{
     crowding::{QUESTIONS, crowded, next_chunks},
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
 };
 use ashlar_catalog::{
+    ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{Answer, ChunkAnswer, Query, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, ReversePosition, ReverseRow},
 };
 use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -79,8 +80,8 @@ fn is_queued(found: &ChunkAnswer, slot: SlotIndex) -> bool {
 
 async fn look(core: &Core, group: GroupId, row: ReverseRow) -> Result<Option<Looked>, ObjectError> {
     let ReversePosition { owner, chunk } = row.position;
-    let question = Query::Chunk { bucket: row.bucket, key: row.key.clone(), owner, chunk };
-    let Answer::Chunk(found) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
+    let question = ask::Chunk { bucket: row.bucket, key: row.key.clone(), owner, chunk };
+    let found = core.ask(group, question).await?;
     Ok(found.map(|found| Looked { row, found: *found }))
 }
 
@@ -114,9 +115,8 @@ pub(crate) async fn queue(
     row: &ReverseRow,
 ) -> Result<bool, ObjectError> {
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = Query::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: *id };
-    let Answer::Chunk(now) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
-    let Some(now) = now else { return Ok(false) };
+    let question = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: *id };
+    let Some(now) = core.ask(group, question).await? else { return Ok(false) };
     let stands = now.chunk.slots.get(usize::from(shard.slot.0)).copied().flatten();
     if stands != Some(drive) || is_queued(&now, shard.slot) {
         return Ok(false);

@@ -4,10 +4,11 @@
 //! The position is kept in the group, so that another leader goes on. Whoever runs the steps sees to it first that no
 //! gateway writes by an older cluster map any more: what such a one writes behind the walk would never be looked at.
 
-use crate::store::{Core, ObjectStore, WRONG_ANSWER};
+use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
+    ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{Answer, ChunkAnswer, Query, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, crowded_slots, stranded_slots};
 use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, Profile, SlotIndex};
@@ -35,7 +36,7 @@ pub enum WalkStep {
 impl ObjectStore {
     /// Whether a group's walk has ended.
     pub async fn is_walked(&self, group: GroupId) -> Result<bool, ObjectError> {
-        let Answer::Walk(state) = self.0.query(group, Query::Walk).await? else { return Err(WRONG_ANSWER) };
+        let state = self.0.ask(group, ask::Walk).await?;
         Ok(state.walk == Walk::Ended && state.counted)
     }
 
@@ -43,7 +44,7 @@ impl ObjectStore {
     /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
     pub async fn walk_crowded(&self, group: GroupId) -> Result<WalkStep, ObjectError> {
         let core = &self.0;
-        let Answer::Walk(state) = core.query(group, Query::Walk).await? else { return Err(WRONG_ANSWER) };
+        let state = core.ask(group, ask::Walk).await?;
         if state.walk == Walk::Ended && state.counted {
             return Ok(WalkStep::Ended);
         }
@@ -79,8 +80,8 @@ pub(crate) async fn next_chunks(
         if limit == 0 || looked_at == STEP_PGS {
             return Ok((rows, Walk::At { pg, after: from }));
         }
-        let question = Query::Reverse { pg, after: from, limit };
-        let Answer::Reverse(page) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
+        let question = ask::Reverse { pg, after: from, limit };
+        let page = core.ask(group, question).await?;
         let last: Option<ReversePosition> = page.last().map(|row| row.position);
         let is_full = u32::try_from(page.len()).is_ok_and(|found| found >= limit);
         rows.extend(page);
@@ -99,8 +100,8 @@ async fn judge(
     row: ReverseRow,
 ) -> Result<Option<CrowdedChunk>, ObjectError> {
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = Query::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let Answer::Chunk(found) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
+    let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
+    let found = core.ask(group, question).await?;
     let slots = found.map(|found| crowded(map, &found)).unwrap_or_default();
     Ok((!slots.is_empty()).then_some(CrowdedChunk { bucket, key, owner, chunk: id, slots }))
 }

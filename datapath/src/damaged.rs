@@ -3,11 +3,11 @@
 use crate::{
     books::queue,
     crowding::next_chunks,
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
 };
 use ashlar_catalog::{
+    ask,
     command::{PartitionCommand, Walk},
-    query::{Answer, Query},
 };
 use ashlar_placement::Slot;
 use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, PgId, ShardId, ShardMeta, SlotIndex};
@@ -18,9 +18,8 @@ impl ObjectStore {
     pub async fn report_damaged(&self, drive: DriveId, shard: ShardMeta) -> Result<bool, ObjectError> {
         let core: &Core = &self.0;
         let ShardMeta { id, pg, interval, group, owner, bucket, key, .. } = shard;
-        let question = Query::Chunk { bucket, key: key.clone(), owner, chunk: id.chunk };
-        let Answer::Chunk(found) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
-        let Some(found) = found else { return Ok(false) };
+        let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id.chunk };
+        let Some(found) = core.ask(group, question).await? else { return Ok(false) };
         let stands = found.chunk.slots.get(usize::from(id.slot.0)).copied().flatten();
         if stands != Some(drive) || found.repairs.iter().any(|(slot, _)| *slot == id.slot) {
             return Ok(false);

@@ -5,11 +5,12 @@
 
 use crate::{
     crowding::{QUESTIONS, next_chunks},
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
 };
 use ashlar_catalog::{
+    ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{Answer, Query, ReversePosition, ReverseRow},
+    query::{ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, displaced_slots};
 use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
@@ -72,9 +73,8 @@ async fn judge(
     row: ReverseRow,
 ) -> Result<(Displaced, Option<CrowdedChunk>), ObjectError> {
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = Query::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let Answer::Chunk(found) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
-    let Some(found) = found else { return Ok((Displaced::default(), None)) };
+    let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
+    let Some(found) = core.ask(group, question).await? else { return Ok((Displaced::default(), None)) };
     let mut slots = displaced_slots(map, &found.chunk);
     let displaced = Displaced {
         shards: slots.len() as u64,

@@ -2,7 +2,7 @@
 //!
 //! A sweep takes what nothing names once its write epoch is below the group's floor; so nothing may come to name it then.
 
-use crate::store::{Core, WRONG_ANSWER};
+use crate::store::{Core, WRONG_OUTCOME};
 use ashlar_catalog::command::{Done, FEATURE_LEVEL_SETTINGS, PartitionCommand, WrittenSlot};
 use ashlar_runtime::ClockExt;
 use ashlar_types::{DriveId, GroupId, ObjectError, ShardId};
@@ -42,7 +42,7 @@ async fn fill_together(
     slots: &[WrittenSlot],
 ) -> Result<Vec<Filled>, ObjectError> {
     let command = PartitionCommand::FillSlots(slots.to_vec());
-    let Done::Filled(filled) = core.propose(group, None, command).await? else { return Err(WRONG_ANSWER) };
+    let Done::Filled(filled) = core.propose(group, None, command).await? else { return Err(WRONG_OUTCOME) };
     Ok(filled.into_iter().map(|filled| if filled { Filled::Yes } else { Filled::Unwanted }).collect())
 }
 

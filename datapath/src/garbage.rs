@@ -13,11 +13,12 @@ use crate::{
     left_rows::LeftRows,
     refusal::propose_error,
     shard_io::ShardError,
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
 };
 use ashlar_catalog::{
+    ask,
     command::{Command, FEATURE_LEVEL_UPKEEP, GarbageId, PartitionCommand},
-    query::{Answer, GarbagePage, GarbageRow, Query},
+    query::{GarbagePage, GarbageRow},
 };
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_runtime::ClockExt;
@@ -47,9 +48,7 @@ impl ObjectStore {
     }
 
     async fn group_clock(&self, group: GroupId) -> Result<Timestamp, ObjectError> {
-        let Answer::GroupState(state) = self.0.query(group, Query::GroupState).await? else {
-            return Err(WRONG_ANSWER);
-        };
+        let state = self.0.ask(group, ask::GroupState).await?;
         Ok(state.clock)
     }
 
@@ -103,15 +102,12 @@ impl ObjectStore {
         let core = &self.0;
         let limit = core.settings.garbage_rows.max(1);
         if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
-            let query = Query::GarbageAfter { before, after, limit };
-            let Answer::GarbagePage(page) = core.query(group, query).await? else { return Err(WRONG_ANSWER) };
-            return Ok(page);
+            let query = ask::GarbageAfter { before, after, limit };
+            return core.ask(group, query).await;
         }
         // Rows that were left are answered again each time.
         let limit = u32::try_from(looked_at).unwrap_or(u32::MAX).saturating_add(limit).min(OLDEST_MAX);
-        let Answer::Garbage(mut rows) = core.query(group, Query::Garbage { before, limit }).await? else {
-            return Err(WRONG_ANSWER);
-        };
+        let mut rows = core.ask(group, ask::Garbage { before, limit }).await?;
         let is_all = rows.len() < usize::try_from(limit).unwrap_or(usize::MAX) || limit == OLDEST_MAX;
         rows.retain(|row| Some(row.id) > after);
         let next = if is_all { None } else { rows.last().map(|row| row.id) };
@@ -149,11 +145,11 @@ impl ObjectStore {
     async fn tick_if_waiting(&self, group: GroupId) -> Result<(), ObjectError> {
         let core = &self.0;
         let is_waiting = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
-            let Answer::Work(work) = core.query(group, Query::Work).await? else { return Err(WRONG_ANSWER) };
+            let work = core.ask(group, ask::Work).await?;
             work.garbage_rows > 0
         } else {
-            let any = Query::Garbage { before: Timestamp(u64::MAX), limit: 1 };
-            let Answer::Garbage(rows) = core.query(group, any).await? else { return Err(WRONG_ANSWER) };
+            let any = ask::Garbage { before: Timestamp(u64::MAX), limit: 1 };
+            let rows = core.ask(group, any).await?;
             !rows.is_empty()
         };
         if is_waiting {

@@ -5,11 +5,12 @@
 
 use crate::{
     crowding::{QUESTIONS, next_chunks},
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
 };
 use ashlar_catalog::{
+    ask,
     command::Walk,
-    query::{Answer, Query, ReversePosition, ReverseRow},
+    query::{ReversePosition, ReverseRow},
 };
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ObjectKey};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -51,9 +52,8 @@ async fn judge(
     is_there: &(impl Fn(DriveId) -> bool + Sync),
 ) -> Result<Option<(BucketId, ObjectKey)>, ObjectError> {
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = Query::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let Answer::Chunk(found) = core.query(group, question).await? else { return Err(WRONG_ANSWER) };
-    let Some(found) = found else { return Ok(None) };
+    let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
+    let Some(found) = core.ask(group, question).await? else { return Ok(None) };
     let k = core.map().profiles.get(&found.profile).map_or(0, |profile| usize::from(profile.k()));
     let is_bad = |slot: usize| found.repairs.iter().any(|(bad, _)| usize::from(bad.0) == slot);
     let slots = found.chunk.slots.iter().enumerate();

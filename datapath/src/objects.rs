@@ -3,11 +3,11 @@
 use crate::{
     refusal::object_error,
     seal::{DataKey, Keyring},
-    store::{ObjectStore, WRONG_ANSWER},
+    store::{ObjectStore, WRONG_OUTCOME},
 };
 use ashlar_catalog::{
+    ask,
     command::{ChangeVersion, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
-    query::{Answer, Query},
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
@@ -73,7 +73,7 @@ impl ObjectStore {
             PartitionCommand::DeleteVersions { bucket: bucket_id, keys, owner, salt }
         };
         let Done::Deleted(results) = core.propose(bucket.group, Some(request), command).await? else {
-            return Err(WRONG_ANSWER);
+            return Err(WRONG_OUTCOME);
         };
         Ok(results.into_iter().map(|result| result.map_err(object_error)).collect())
     }
@@ -89,15 +89,14 @@ impl ObjectStore {
         let change = ChangeVersion { bucket: bucket.id, key, version, seen, change };
         let command = PartitionCommand::ChangeVersion(Box::new(change));
         let Done::Changed(version_id) = core.propose(bucket.group, Some(request), command).await? else {
-            return Err(WRONG_ANSWER);
+            return Err(WRONG_OUTCOME);
         };
         Ok(version_id)
     }
 
     pub async fn list_objects(&self, bucket: &BucketInfo, query: ListQuery) -> Result<ListPage, ObjectError> {
-        let query = Query::List { bucket: bucket.id, query };
-        let Answer::List(page) = self.0.query(bucket.group, query).await? else { return Err(WRONG_ANSWER) };
-        Ok(page)
+        let query = ask::List { bucket: bucket.id, query };
+        self.0.ask(bucket.group, query).await
     }
 
     pub async fn list_versions(
@@ -105,10 +104,7 @@ impl ObjectStore {
         bucket: &BucketInfo,
         query: VersionQuery,
     ) -> Result<VersionPage, ObjectError> {
-        let query = Query::Versions { bucket: bucket.id, query };
-        let Answer::Versions(page) = self.0.query(bucket.group, query).await? else {
-            return Err(WRONG_ANSWER);
-        };
-        Ok(page)
+        let query = ask::Versions { bucket: bucket.id, query };
+        self.0.ask(bucket.group, query).await
     }
 }

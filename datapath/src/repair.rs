@@ -6,12 +6,13 @@
 
 use crate::{
     fills::{Filled, delete_unwanted, fill},
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
     write::{Rebuild, Source, Target, rebuild},
 };
 use ashlar_catalog::{
+    ask,
     command::{CrowdedChunk, FEATURE_LEVEL_UPKEEP, PartitionCommand, Walk, WalkReverse, WrittenSlot},
-    query::{Answer, ChunkAnswer, Query, RepairReason, RepairRow},
+    query::{ChunkAnswer, RepairReason, RepairRow},
 };
 use ashlar_placement::{ClusterMap, crowded_slots, displaced_slots};
 use ashlar_types::{Blob, ChunkId, DriveId, GroupId, Interval, MissingSlot, ObjectError, SlotIndex};
@@ -122,13 +123,10 @@ async fn page(
     after: Option<MissingSlot>,
 ) -> Result<Vec<(RepairReason, RepairRow)>, ObjectError> {
     if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
-        let query = Query::RepairsByReason { after, limit: PAGE };
-        let Answer::RepairsByReason(rows) = core.query(group, query).await? else { return Err(WRONG_ANSWER) };
-        return Ok(rows);
+        let query = ask::RepairsByReason { after, limit: PAGE };
+        return core.ask(group, query).await;
     }
-    let Answer::Repairs(rows) = core.query(group, Query::Repairs { after, limit: PAGE }).await? else {
-        return Err(WRONG_ANSWER);
-    };
+    let rows = core.ask(group, ask::Repairs { after, limit: PAGE }).await?;
     Ok(rows.into_iter().map(|row| (RepairReason::Missing, row)).collect())
 }
 
@@ -173,10 +171,9 @@ async fn try_to_repair(
     let RepairRow { slot, bucket, key, owner } = row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
-    let query = Query::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: slot.chunk };
-    let Answer::Chunk(found) = core.query(group, query).await? else { return Err(WRONG_ANSWER) };
+    let query = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: slot.chunk };
     // Gone since, with its row.
-    let Some(found) = found else { return Ok(None) };
+    let Some(found) = core.ask(group, query).await? else { return Ok(None) };
     let stands = found.chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
     // Its write epoch is that of the new shard, so that no sweep takes it for a forgotten one.
     let request = core.begin(group).await?;

@@ -3,10 +3,7 @@
 //! Lost drives are not reported: they are repaired by slot.
 
 use crate::store::Core;
-use ashlar_catalog::{
-    command::PartitionCommand,
-    query::{Answer, Query},
-};
+use ashlar_catalog::{ask, command::PartitionCommand};
 use ashlar_runtime::ClockExt;
 use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, ShardId, ShardOwner};
 use std::sync::Arc;
@@ -49,11 +46,11 @@ async fn tell(core: Arc<Core>, subject: Subject, damaged: Damaged) {
         return;
     };
     let (slot, key) = (damaged.slot, subject.key.clone());
-    let query = Query::Chunk { bucket: subject.bucket, key, owner, chunk: slot.chunk };
-    match core.query(subject.group, query).await {
-        Ok(Answer::Chunk(Some(_))) => {}
+    let query = ask::Chunk { bucket: subject.bucket, key, owner, chunk: slot.chunk };
+    match core.ask(subject.group, query).await {
+        Ok(Some(_)) => {}
         // The version was deleted while it was read, and its garbage is being collected: nothing is damaged.
-        Ok(_) => return,
+        Ok(None) => return,
         Err(error) => return tracing::info!(%error, "a damaged shard could not be reported"),
     }
     core.metrics.reported_slots.increment(1);

@@ -4,11 +4,11 @@
 //! write epoch of its writing, and a command from below its group's floor is refused. So the floor is read first, then the primary
 //! rows: what is older than the floor and is not named will never be.
 
-use crate::{
-    read::candidates,
-    store::{ObjectStore, WRONG_ANSWER},
+use crate::{read::candidates, store::ObjectStore};
+use ashlar_catalog::{
+    ask,
+    query::{ChunkAnswer, ContentWanted, GroupState, VersionAnswer},
 };
-use ashlar_catalog::query::{Answer, ChunkAnswer, ContentWanted, GroupState, Query, VersionAnswer};
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ShardMeta, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,13 +48,11 @@ impl ObjectStore {
         let core = &self.0;
         let mut groups = BTreeMap::new();
         for group in core.map().groups.keys().copied().filter(|group| *group != GroupId::SYSTEM) {
-            if let Ok(Answer::GroupState(state)) = core.query(group, Query::GroupState).await {
+            if let Ok(state) = core.ask(group, ask::GroupState).await {
                 groups.insert(group, state);
             }
         }
-        let Answer::Buckets(rows) = core.query(GroupId::SYSTEM, Query::BucketRows).await? else {
-            return Err(WRONG_ANSWER);
-        };
+        let rows = core.ask(GroupId::SYSTEM, ask::BucketRows).await?;
         Ok(Floors { groups, buckets: rows.iter().map(|row| row.info.id).collect() })
     }
 
@@ -103,13 +101,11 @@ impl ObjectStore {
         floors: &Floors,
     ) -> Result<Option<Box<ChunkAnswer>>, ObjectError> {
         let ShardMeta { id, group, owner, bucket, key, .. } = shard;
-        let question = Query::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: id.chunk };
-        match self.0.query(*group, question).await {
-            Ok(Answer::Chunk(found)) => Ok(found),
-            Ok(_) => Err(WRONG_ANSWER),
+        let question = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: id.chunk };
+        match self.0.ask(*group, question).await {
             // A bucket that the directory has may be on its way to its group.
             Err(ObjectError::NoSuchBucket) if !floors.buckets.contains(bucket) => Ok(None),
-            Err(error) => Err(error),
+            found => found,
         }
     }
 
@@ -117,10 +113,9 @@ impl ObjectStore {
     async fn is_latest(&self, shard: &ShardMeta) -> Result<bool, ObjectError> {
         let ShardMeta { id, group, bucket, key, .. } = shard;
         let question =
-            Query::Version { bucket: *bucket, key: key.clone(), version: None, content: ContentWanted::Yes };
-        let answer = match self.0.query(*group, question).await {
-            Ok(Answer::Version(answer)) => *answer,
-            Ok(_) => return Err(WRONG_ANSWER),
+            ask::Version { bucket: *bucket, key: key.clone(), version: None, content: ContentWanted::Yes };
+        let answer = match self.0.ask(*group, question).await {
+            Ok(answer) => *answer,
             Err(ObjectError::NoSuchBucket) => return Ok(false),
             Err(error) => return Err(error),
         };

@@ -15,9 +15,9 @@ use crate::{
     speeds::Speeds,
 };
 use ashlar_catalog::{
-    MetadataApi,
+    Ask, MetadataApi,
+    ask::Question,
     command::{Command, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
-    query::{Answer, Query},
 };
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
@@ -187,12 +187,13 @@ impl Core {
         self.metadata.begin(group).await.map_err(refusal::query_error)
     }
 
-    pub(crate) async fn query(&self, group: GroupId, query: Query) -> Result<Answer, ObjectError> {
-        match self.metadata.query(group, query, self.settings.request_deadline).await {
-            Ok(Answer::NoSuchBucket) => Err(ObjectError::NoSuchBucket),
-            Ok(answer) => Ok(answer),
-            Err(error) => Err(refusal::query_error(error)),
-        }
+    /// A linearizable query with a typed answer.
+    pub(crate) async fn ask<Q: Question>(
+        &self,
+        group: GroupId,
+        question: Q,
+    ) -> Result<Q::Answer, ObjectError> {
+        self.metadata.ask(group, question, self.settings.request_deadline).await.map_err(refusal::query_error)
     }
 
     /// Proposes a command that carries no blobs.
@@ -208,5 +209,6 @@ impl Core {
     }
 }
 
-/// An answer of another kind than the question: metadata and data path disagree about the protocol.
-pub(crate) const WRONG_ANSWER: ObjectError = ObjectError::Internal("metadata answered another question");
+/// The outcome belongs to another kind of command: metadata and the data path disagree about the protocol.
+pub(crate) const WRONG_OUTCOME: ObjectError =
+    ObjectError::Internal("metadata returned an outcome of the wrong type");

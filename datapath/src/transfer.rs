@@ -6,12 +6,13 @@
 use crate::{
     read::{ReadPlan, open_stream},
     report::Subject,
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore},
     write::{Body, Expected, Intake, Target, commit, write},
 };
 use ashlar_catalog::{
+    ask,
     command::{PartitionCommand, Transfer, TransferBlob, TransferKind},
-    query::{Answer, Query, Transferred},
+    query::Transferred,
 };
 use ashlar_types::{
     BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, StorageClass,
@@ -29,17 +30,15 @@ impl ObjectStore {
         limit: u32,
     ) -> Result<Vec<Transfer>, ObjectError> {
         // The group's clock stands still while nothing is written. It decides all the same, when a row is to end.
-        let query = Query::Transfers { kind, until: self.0.env.clock.wall(), after, limit };
-        let Answer::Transfers(rows) = self.0.query(group, query).await? else { return Err(WRONG_ANSWER) };
-        Ok(rows)
+        let query = ask::Transfers { kind, until: self.0.env.clock.wall(), after, limit };
+        self.0.ask(group, query).await
     }
 
     /// Carries a row out and ends it. Gives the bytes that were written. `ConditionalConflict`: the version has changed meanwhile,
     /// and the row stays for another look.
     pub async fn transfer(&self, group: GroupId, transfer: &Transfer) -> Result<u64, ObjectError> {
         let core = &self.0;
-        let found = core.query(group, Query::Transferred(transfer.clone())).await?;
-        let Answer::Transferred(Transferred { class, entries }) = found else { return Err(WRONG_ANSWER) };
+        let Transferred { class, entries } = core.ask(group, ask::Transferred(transfer.clone())).await?;
         let is_restore = transfer.kind == TransferKind::Restore;
         let profile = core.profile(if is_restore { StorageClass::Standard } else { class })?;
         let mut bytes = 0;

@@ -4,12 +4,12 @@
 use crate::{
     copy::open_source,
     seal::DataKey,
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore, WRONG_OUTCOME},
     write::{Body, Expected, Intake, Target, check_kept, commit, written, written_version},
 };
 use ashlar_catalog::{
+    ask,
     command::{self, BeginUpload, Done, FEATURE_LEVEL_OWNERS, PartitionCommand, PutPart},
-    query::{Answer, Query},
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
@@ -70,7 +70,7 @@ impl ObjectStore {
             PartitionCommand::CreateUpload(Box::new(upload))
         };
         let Done::Upload(upload) = core.propose(bucket.group, Some(request), command).await? else {
-            return Err(WRONG_ANSWER);
+            return Err(WRONG_OUTCOME);
         };
         Ok(*upload)
     }
@@ -92,11 +92,8 @@ impl ObjectStore {
         if core.map().feature_level < FEATURE_LEVEL_OWNERS {
             return Ok(None);
         }
-        let query = Query::Initiator { bucket: bucket.id, key: key.clone(), upload };
-        let Answer::Initiator(initiator) = core.query(bucket.group, query).await? else {
-            return Err(WRONG_ANSWER);
-        };
-        Ok(initiator)
+        let query = ask::Initiator { bucket: bucket.id, key: key.clone(), upload };
+        core.ask(bucket.group, query).await
     }
 
     pub async fn upload_part(&self, part: UploadPart) -> Result<WrittenPart, ObjectError> {
@@ -141,7 +138,7 @@ impl ObjectStore {
             size: complete.size,
         }));
         let Done::Written(written) = core.propose(bucket.group, Some(request), command).await? else {
-            return Err(WRONG_ANSWER);
+            return Err(WRONG_OUTCOME);
         };
         Ok(written_version(*written))
     }
@@ -159,14 +156,14 @@ impl ObjectStore {
 
     pub async fn list_parts(&self, list: ListParts) -> Result<PartPage, ObjectError> {
         let bucket = list.bucket;
-        let query = Query::Parts {
+        let query = ask::Parts {
             bucket: bucket.id,
             key: list.key,
             upload: list.upload,
             after: list.part_number_after,
             limit: list.max_parts,
         };
-        let Answer::Parts(page) = self.0.query(bucket.group, query).await? else { return Err(WRONG_ANSWER) };
+        let page = self.0.ask(bucket.group, query).await?;
         let page = page.ok_or(ObjectError::NoSuchUpload)?;
         Ok(PartPage { upload: page.upload, parts: page.parts, truncated: page.truncated })
     }
@@ -176,11 +173,8 @@ impl ObjectStore {
         bucket: &BucketInfo,
         query: UploadQuery,
     ) -> Result<UploadPage, ObjectError> {
-        let query = Query::Uploads { bucket: bucket.id, query };
-        let Answer::Uploads(page) = self.0.query(bucket.group, query).await? else {
-            return Err(WRONG_ANSWER);
-        };
-        Ok(page)
+        let query = ask::Uploads { bucket: bucket.id, query };
+        self.0.ask(bucket.group, query).await
     }
 }
 
@@ -190,8 +184,8 @@ async fn find_upload(
     key: &ObjectKey,
     upload: UploadId,
 ) -> Result<UploadInfo, ObjectError> {
-    let query = Query::Upload { bucket: bucket.id, key: key.clone(), upload };
-    let Answer::Upload(upload) = core.query(bucket.group, query).await? else { return Err(WRONG_ANSWER) };
+    let query = ask::Upload { bucket: bucket.id, key: key.clone(), upload };
+    let upload = core.ask(bucket.group, query).await?;
     upload.map(|upload| *upload).ok_or(ObjectError::NoSuchUpload)
 }
 
@@ -266,7 +260,7 @@ async fn put_part(
         checksum: (keep == Keep::Yes).then_some(digests.checksum),
         content,
     }));
-    let Done::Part(part) = commit(core, &target, command, blob).await? else { return Err(WRONG_ANSWER) };
+    let Done::Part(part) = commit(core, &target, command, blob).await? else { return Err(WRONG_OUTCOME) };
     core.metrics.put_bytes.increment(part.size);
     if inline {
         core.metrics.inline_puts.increment(1);

@@ -1,7 +1,10 @@
 //! The version a request names, as metadata knows it.
 
-use crate::store::{Core, WRONG_ANSWER};
-use ashlar_catalog::query::{Answer, ContentWanted, Query, VersionAnswer};
+use crate::store::Core;
+use ashlar_catalog::{
+    ask,
+    query::{ContentWanted, VersionAnswer},
+};
 use ashlar_types::{
     Content, ObjectError, ObjectKey, PartInfo, VersionId, VersionInfo, Versioning, service::BucketInfo,
 };
@@ -22,8 +25,8 @@ pub(crate) async fn find_version(
     version: Option<VersionId>,
     content: ContentWanted,
 ) -> Result<FoundVersion, ObjectError> {
-    let query = Query::Version { bucket: bucket.id, key, version, content };
-    let Answer::Version(answer) = core.query(bucket.group, query).await? else { return Err(WRONG_ANSWER) };
+    let query = ask::Version { bucket: bucket.id, key, version, content };
+    let answer = core.ask(bucket.group, query).await?;
     match *answer {
         VersionAnswer::NoSuchBucket => Err(ObjectError::NoSuchBucket),
         VersionAnswer::NoSuchKey { delete_marker } => Err(ObjectError::NoSuchKey { delete_marker }),

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     seal::DataKey,
-    store::{Core, WRONG_ANSWER},
+    store::{Core, WRONG_OUTCOME},
     version::{FoundVersion, find_version},
 };
 use ashlar_catalog::{
@@ -101,7 +101,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
     };
     let command = PartitionCommand::AppendVersion(Box::new(append));
     let Done::Written(written) = commit(core, &target, command, blob).await? else {
-        return Err(WRONG_ANSWER);
+        return Err(WRONG_OUTCOME);
     };
     core.metrics.put_bytes.increment(digests.len);
     Ok(written_version(*written))

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     seal::DataKey,
-    store::{Core, ObjectStore, WRONG_ANSWER},
+    store::{Core, ObjectStore, WRONG_OUTCOME},
 };
 use ashlar_catalog::command::{Done, PartitionCommand, PutVersion, WrittenVersion};
 use ashlar_runtime::RngExt;
@@ -114,7 +114,7 @@ pub(crate) async fn put_version(
     };
     let command = PartitionCommand::PutVersion(Box::new(version));
     let Done::Written(written) = commit(core, &target, command, blob).await? else {
-        return Err(WRONG_ANSWER);
+        return Err(WRONG_OUTCOME);
     };
     core.metrics.put_bytes.increment(written.size);
     if inline {

@@ -2,8 +2,8 @@
 
 use crate::world::{GROUP, World, body, bucket, collect, get, key, profile, put, world};
 use ashlar_catalog::{
+    ask,
     command::{AgeStep, Expired, Expiry, PartitionCommand, TransferKind},
-    query::{Answer, Query},
 };
 use ashlar_placement::{assign_class, label_drives};
 use ashlar_types::{
@@ -32,8 +32,7 @@ async fn put_cold(world: &World, name: &str, bytes: &Bytes) {
 
 fn transition(world: &World) {
     let found =
-        world.metadata.ask(&Query::KeyVersions { bucket: bucket().id, keys: vec![key("k")], before: None });
-    let Answer::KeyVersions(found) = found else { panic!("{found:?}") };
+        world.metadata.answer(ask::KeyVersions { bucket: bucket().id, keys: vec![key("k")], before: None });
     let what = Expired::Transition("STANDARD_IA".into());
     let versions =
         vec![Expiry { key: key("k"), sequence: found[0].versions[0].sequence, due: Timestamp(0), what }];

@@ -2,9 +2,9 @@
 
 use crate::world::{Choice, GROUP, World, key, profile};
 use ashlar_catalog::{
-    MetadataApi,
+    MetadataApi, ask,
     command::{CrowdedChunk, FillSlot, PartitionCommand, Walk, WalkReverse},
-    query::{Answer, ContentWanted, Query, RepairReason, VersionAnswer, Work},
+    query::{ContentWanted, RepairReason, VersionAnswer, Work},
 };
 use ashlar_datapath::WalkStep;
 use ashlar_placement::crowded_slots;
@@ -12,22 +12,21 @@ use ashlar_types::{Blob, ChunkId, DriveId, FailureDomain, NodeId, ShardId, SlotI
 use std::time::Duration;
 
 fn work(world: &World) -> Work {
-    let Answer::Work(work) = world.metadata.ask(&Query::Work) else { panic!("no work answer") };
-    work
+    world.metadata.answer(ask::Work)
 }
 
 /// Slots that are queued for this reason, in order.
 fn queued(world: &World, reason: RepairReason) -> Vec<ShardId> {
-    let all = Query::RepairsByReason { after: None, limit: 10_000 };
-    let Answer::RepairsByReason(rows) = world.metadata.ask(&all) else { panic!("no repairs answer") };
+    let all = ask::RepairsByReason { after: None, limit: 10_000 };
+    let rows = world.metadata.answer(all);
     let slots = rows.iter().filter(|(because, _)| *because == reason).map(|(_, row)| row.slot);
     slots.map(|slot| ShardId { chunk: slot.chunk, slot: slot.slot }).collect()
 }
 
 fn blobs(world: &World, name: &str) -> Vec<Blob> {
     let (bucket, key) = (world.bucket.id, key(name));
-    let question = Query::Version { bucket, key, version: None, content: ContentWanted::Yes };
-    let Answer::Version(answer) = world.metadata.ask(&question) else { panic!("no version answer") };
+    let question = ask::Version { bucket, key, version: None, content: ContentWanted::Yes };
+    let answer = world.metadata.answer(question);
     let VersionAnswer::Found { content: Some(content), .. } = *answer else { panic!("not found") };
     content.manifest.blobs().cloned().collect()
 }

@@ -3,6 +3,7 @@
 use crate::cluster::WATCHDOG;
 use ashlar_catalog::{
     MetadataApi, MetadataError,
+    ask::Question,
     command::{Command, Done, Entry, FEATURE_LEVEL, Outcome, PartitionCommand},
     query::{Answer, Query},
     state::StateMachine,
@@ -93,8 +94,8 @@ impl Metadata {
         self.state.apply(&[entry], b"").unwrap().remove(0)
     }
 
-    pub fn ask(&self, query: &Query) -> Answer {
-        self.state.query(query).unwrap()
+    pub fn answer<Q: Question>(&self, question: Q) -> Q::Answer {
+        Q::unpack(self.state.query(&question.into()).unwrap()).unwrap()
     }
 
     /// Waits until so many proposals of a kind have arrived.
@@ -167,6 +168,6 @@ impl MetadataApi for Metadata {
             return Err(MetadataError::Unavailable { group, reason: "planned" });
         }
         let earlier = self.earlier.lock().unwrap().take();
-        Ok(earlier.unwrap_or_else(|| self.ask(&query)))
+        Ok(earlier.unwrap_or_else(|| self.state.query(&query).unwrap()))
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::world::{Choice, GROUP, World, key, payload, profile, put};
 use ashlar_catalog::{
-    MetadataApi,
+    MetadataApi, ask,
     command::Walk,
-    query::{Answer, ContentWanted, Query, VersionAnswer},
+    query::{ContentWanted, VersionAnswer},
 };
 use ashlar_datapath::Displaced;
 use ashlar_placement::{DriveState, PlacementGroup, begin_moves, end_moves, is_placed_on};
@@ -92,8 +92,8 @@ async fn what_a_lost_drive_had_is_made_again() {
 /// Slots that name the drive, and have no row.
 fn forgotten(world: &World, name: &str) -> Vec<(ChunkId, SlotIndex)> {
     let (bucket, key) = (world.bucket.id, key(name));
-    let question = Query::Version { bucket, key, version: None, content: ContentWanted::Yes };
-    let Answer::Version(answer) = world.metadata.ask(&question) else { panic!("no version answer") };
+    let question = ask::Version { bucket, key, version: None, content: ContentWanted::Yes };
+    let answer = world.metadata.answer(question);
     let VersionAnswer::Found { content: Some(content), .. } = *answer else { panic!("not found") };
     let queued: Vec<_> = world.repairs().iter().map(|row| (row.slot.chunk, row.slot.slot)).collect();
     let chunks = content.manifest.blobs().flat_map(|blob| {

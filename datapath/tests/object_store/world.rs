@@ -5,10 +5,7 @@ use crate::{
     cluster::{Drives, WATCHDOG},
     metadata::Metadata,
 };
-use ashlar_catalog::{
-    command::PartitionCommand,
-    query::{Answer, Query, RepairRow},
-};
+use ashlar_catalog::{ask, command::PartitionCommand, query::RepairRow};
 use ashlar_datapath::{Memory, ObjectStore, Settings};
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState, plan_initial};
 use ashlar_runtime::{ByteBudget, Env, RealDisk, RealNet, Tasks};
@@ -194,15 +191,11 @@ impl World {
     }
 
     pub fn repairs(&self) -> Vec<RepairRow> {
-        let answer = self.metadata.ask(&Query::Repairs { after: None, limit: 1000 });
-        let Answer::Repairs(rows) = answer else { panic!("{answer:?}") };
-        rows
+        self.metadata.answer(ask::Repairs { after: None, limit: 1000 })
     }
 
     pub fn garbage_rows(&self) -> usize {
-        let answer = self.metadata.ask(&Query::Garbage { before: Timestamp(u64::MAX), limit: 1000 });
-        let Answer::Garbage(rows) = answer else { panic!("{answer:?}") };
-        rows.len()
+        self.metadata.answer(ask::Garbage { before: Timestamp(u64::MAX), limit: 1000 }).len()
     }
 
     /// Waits until no shard is left, and nothing of a write is in memory.
