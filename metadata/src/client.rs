@@ -12,7 +12,8 @@ mod turn;
 
 use crate::node::MetadataNode;
 use ashlar_catalog::{
-    MetadataApi, MetadataError,
+    Ask as _, MetadataApi, MetadataError,
+    ask::GroupState,
     command::{Command, FEATURE_LEVEL_FIRST, Outcome, Refusal},
     query::{Answer, Query},
 };
@@ -93,8 +94,7 @@ impl MetadataClient {
         if needed <= self.0.known(group).feature_level.max(FEATURE_LEVEL_FIRST) || needed > level {
             return Ok(());
         }
-        let state = self.query(group, Query::GroupState, deadline).await?;
-        if !matches!(state, Answer::GroupState(state) if state.feature_level >= level) {
+        if self.ask(group, GroupState, deadline).await?.feature_level < level {
             let raise = AskPropose::new(group, None, Command::SetFeatureLevel { level });
             // Whatever became of it, the command itself was not proposed.
             let unavailable =
@@ -117,13 +117,7 @@ impl MetadataApi for MetadataClient {
         let known = self.0.known(group).write_epoch;
         let write_epoch = match known.filter(|heard| now.saturating_sub(heard.at) < EPOCH_FRESH) {
             Some(heard) => heard.epoch,
-            None => {
-                let answer = self.query(group, Query::GroupState, BEGIN_LIMIT).await?;
-                let Answer::GroupState(state) = answer else {
-                    return Err(MetadataError::Failed("a question for the group's state got another answer"));
-                };
-                state.write_epoch
-            }
+            None => self.ask(group, GroupState, BEGIN_LIMIT).await?.write_epoch,
         };
         let sequence = self.0.sequence.fetch_add(1, Ordering::Relaxed);
         Ok(RequestId { write_epoch, session: self.0.session, sequence })

@@ -6,9 +6,8 @@ use crate::{
     world::{Host, Trace, host::CLUSTER},
 };
 use ashlar_catalog::{
-    MetadataApi,
+    Ask, MetadataApi, ask,
     command::{Command, Done, JoinNode, Outcome, SystemCommand},
-    query::{Answer, Query},
 };
 use ashlar_metadata::{MetadataClient, MetadataNode};
 use ashlar_placement::{ClusterMap, Group, Labels, Phase};
@@ -180,7 +179,7 @@ async fn change_map(
     client: &MetadataClient,
     change: &(dyn Fn(&mut ClusterMap) -> bool + Send + Sync),
 ) -> Result<(), Failure> {
-    let Answer::Map(Some(mut map)) = client.query(GroupId::SYSTEM, Query::Map, LIMIT).await? else {
+    let Some(mut map) = client.ask(GroupId::SYSTEM, ask::Map, LIMIT).await? else {
         return Err("there is no map".into());
     };
     let expected = map.epoch;

@@ -6,8 +6,9 @@ use super::{
 };
 use crate::check::history::{Operation, Outcome, Reply};
 use ashlar_catalog::{
+    ask,
     command::{Command, Done, PartitionCommand, Refusal, SystemCommand},
-    query::{Answer, BucketPhase, BucketRow, Query},
+    query::{BucketPhase, BucketRow},
 };
 use ashlar_types::{BucketName, GroupId};
 use std::sync::Arc;
@@ -54,10 +55,7 @@ impl Caller {
 
     async fn directory(&self, name: &str) -> Option<Option<BucketRow>> {
         let name = BucketName::parse(name).ok()?;
-        let Answer::Bucket(row) = self.ask(GroupId::SYSTEM, Query::Bucket { name }).await? else {
-            return None;
-        };
-        Some(row)
+        self.ask(GroupId::SYSTEM, ask::Bucket { name }).await
     }
 
     async fn create_bucket(&mut self, name: &str) -> Result<Outcome, Failed> {

@@ -9,9 +9,9 @@ use crate::{
     world::Seed,
 };
 use ashlar_catalog::{
-    MetadataApi, MetadataError,
+    Ask, MetadataApi, MetadataError,
+    ask::{self, Question},
     command::{Command, Done, PartitionCommand, Refusal, SystemCommand},
-    query::{Answer, Query},
 };
 use ashlar_runtime::Env;
 use ashlar_types::{BucketName, GroupId, RequestId, Versioning, service::BucketInfo};
@@ -200,10 +200,7 @@ impl Caller {
 
     /// Whether a command under this request is refused from now on, whenever it is applied.
     async fn is_below_floor(&self, group: GroupId, request: RequestId) -> bool {
-        match self.ask(group, Query::GroupState).await {
-            Some(Answer::GroupState(state)) => request.write_epoch < state.floor,
-            Some(_) | None => false,
-        }
+        self.ask(group, ask::GroupState).await.is_some_and(|state| request.write_epoch < state.floor)
     }
 
     /// What a refused write says, which may be that its shards are not where they belong any more.
@@ -221,8 +218,13 @@ impl Caller {
         refused(refusal).map_or_else(|| self.unexpected(call, refusal), Outcome::Done)
     }
 
-    pub(super) async fn ask(&self, group: GroupId, query: Query) -> Option<Answer> {
-        self.metadata.query(group, query, LIMIT).await.ok()
+    /// `None`: the group did not answer, or does not know the bucket.
+    pub(super) async fn ask<Q: Question>(&self, group: GroupId, question: Q) -> Option<Q::Answer> {
+        let answer = self.metadata.ask(group, question, LIMIT).await;
+        if matches!(answer, Err(MetadataError::WrongAnswer)) {
+            self.odd(format!("{} got an answer of the wrong type", std::any::type_name::<Q>()));
+        }
+        answer.ok()
     }
 
     pub(super) fn remember_version(&self, place: &crate::check::history::Place, version: &VersionName) {

@@ -9,8 +9,9 @@ use crate::check::history::{
     UploadPage, VersionPage,
 };
 use ashlar_catalog::{
+    ask,
     command::{Command, Done, PartitionCommand, PutVersion},
-    query::{Answer, ContentWanted, Query, VersionAnswer},
+    query::{ContentWanted, VersionAnswer},
 };
 use ashlar_types::{
     Content, ListEntry, ListQuery, ObjectMetadata, UploadQuery, VersionInfo, VersionQuery, VersionUid,
@@ -99,7 +100,7 @@ impl Caller {
         } else {
             None
         };
-        let query = Query::Version {
+        let query = ask::Version {
             bucket: bucket.info.id,
             key: words::key(&place.key),
             version: version.as_ref().and_then(words::version_id),
@@ -108,11 +109,7 @@ impl Caller {
         let pending = self.invoke(Operation::Get { place: place.clone(), version });
         let outcome = match self.ask(bucket.info.group, query).await {
             None => Outcome::Unknown,
-            Some(Answer::Version(answer)) => self.version_answer(&place, *answer),
-            Some(other) => {
-                self.odd(format!("a get was answered {other:?}"));
-                Outcome::Unknown
-            }
+            Some(answer) => self.version_answer(&place, *answer),
         };
         self.finish(pending, outcome);
     }
@@ -227,7 +224,7 @@ impl Caller {
                 after: after.clone(),
                 max_entries,
             };
-            let query = Query::List {
+            let query = ask::List {
                 bucket: bucket.info.id,
                 query: ListQuery {
                     prefix: prefix.clone(),
@@ -237,7 +234,7 @@ impl Caller {
                 },
             };
             let pending = self.invoke(Operation::List(call));
-            let Some(Answer::List(page)) = self.ask(bucket.info.group, query).await else {
+            let Some(page) = self.ask(bucket.info.group, query).await else {
                 self.finish(pending, Outcome::Unknown);
                 return;
             };
@@ -271,7 +268,7 @@ impl Caller {
         let max_entries = [1000, 5][self.seed.index(2)];
         let (mut key_after, mut version_after) = (String::new(), None);
         loop {
-            let query = Query::Versions {
+            let query = ask::Versions {
                 bucket: bucket.info.id,
                 query: VersionQuery {
                     prefix: prefix.clone(),
@@ -288,7 +285,7 @@ impl Caller {
                 version_after: version_after.map(words::version_name),
                 max_entries,
             });
-            let Some(Answer::Versions(page)) = self.ask(bucket.info.group, query).await else {
+            let Some(page) = self.ask(bucket.info.group, query).await else {
                 self.finish(pending, Outcome::Unknown);
                 return;
             };
@@ -332,7 +329,7 @@ impl Caller {
         let max_entries = [1000, 4][self.seed.index(2)];
         let (mut key_after, mut upload_after) = (String::new(), None);
         loop {
-            let query = Query::Uploads {
+            let query = ask::Uploads {
                 bucket: bucket.info.id,
                 query: UploadQuery {
                     prefix: String::new(),
@@ -349,7 +346,7 @@ impl Caller {
                 upload_after: upload_after.map(words::upload_name),
                 max_entries,
             });
-            let Some(Answer::Uploads(page)) = self.ask(bucket.info.group, query).await else {
+            let Some(page) = self.ask(bucket.info.group, query).await else {
                 self.finish(pending, Outcome::Unknown);
                 return;
             };

@@ -13,8 +13,8 @@ use crate::check::{
     search::Span,
 };
 use ashlar_catalog::{
+    ask,
     command::{Command, Done, PartitionCommand, PutVersion, Refusal},
-    query::{Answer, Query},
 };
 use ashlar_types::{
     GroupId, ObjectMetadata, VersionUid,
@@ -202,9 +202,7 @@ impl Caller {
     async fn count_limited(&mut self, info: &BucketInfo, bucket: usize) {
         let shared = std::sync::Arc::clone(&self.shared);
         let invoked = shared.quotas.moment();
-        let Some(Answer::Counters(counters)) =
-            self.ask(info.group, Query::Counters { bucket: info.id }).await
-        else {
+        let Some(counters) = self.ask(info.group, ask::Counters { bucket: info.id }).await else {
             return;
         };
         let call = QuotaCall::Counted { objects: counters.objects, bytes: counters.bytes };

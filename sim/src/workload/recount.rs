@@ -2,7 +2,7 @@
 
 use super::{TestBucket, caller::Caller};
 use crate::check::counters::{Counted, VersionRow, agree, recount};
-use ashlar_catalog::query::{Answer, Query};
+use ashlar_catalog::ask;
 use ashlar_types::{ListEntry, UploadId, UploadQuery, VersionQuery};
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -45,9 +45,7 @@ impl Caller {
     async fn counts(&self, bucket: &TestBucket) -> Option<(Counted, Counted)> {
         let group = bucket.info.group;
         let id = bucket.info.id;
-        let Answer::Counters(kept) = self.ask(group, Query::Counters { bucket: id }).await? else {
-            return None;
-        };
+        let kept = self.ask(group, ask::Counters { bucket: id }).await?;
         let kept = Counted {
             objects: kept.objects,
             noncurrent: kept.noncurrent,
@@ -59,8 +57,8 @@ impl Caller {
         let mut query = VersionQuery { max_entries: PAGE, ..VersionQuery::default() };
         let mut rows = Vec::new();
         loop {
-            let versions = Query::Versions { bucket: id, query: query.clone() };
-            let Answer::Versions(page) = self.ask(group, versions).await? else { return None };
+            let versions = ask::Versions { bucket: id, query: query.clone() };
+            let page = self.ask(group, versions).await?;
             rows.extend(page.entries.iter().filter_map(|entry| match entry {
                 ListEntry::Object(info) => Some(VersionRow {
                     latest: info.is_latest,
@@ -77,8 +75,8 @@ impl Caller {
         let mut query = UploadQuery { max_entries: PAGE, ..UploadQuery::default() };
         let mut uploads = Vec::new();
         loop {
-            let open = Query::Uploads { bucket: id, query: query.clone() };
-            let Answer::Uploads(page) = self.ask(group, open).await? else { return None };
+            let open = ask::Uploads { bucket: id, query: query.clone() };
+            let page = self.ask(group, open).await?;
             for upload in &page.uploads {
                 uploads.push(self.part_sizes(bucket, upload.key.clone(), upload.upload).await?);
             }
@@ -96,8 +94,8 @@ impl Caller {
         key: ashlar_types::ObjectKey,
         upload: UploadId,
     ) -> Option<Vec<u64>> {
-        let query = Query::Parts { bucket: bucket.info.id, key, upload, after: 0, limit: PAGE };
-        let Answer::Parts(parts) = self.ask(bucket.info.group, query).await? else { return None };
+        let query = ask::Parts { bucket: bucket.info.id, key, upload, after: 0, limit: PAGE };
+        let parts = self.ask(bucket.info.group, query).await?;
         Some(parts?.parts.iter().map(|part| part.size).collect())
     }
 }

@@ -2,7 +2,10 @@
 //! its repair.
 
 use super::{TestBucket, caller::Caller};
-use ashlar_catalog::query::{Answer, ContentWanted, Query, VersionAnswer};
+use ashlar_catalog::{
+    ask,
+    query::{ContentWanted, VersionAnswer},
+};
 use ashlar_types::{BlobId, GroupId, ListEntry, SlotIndex, VersionQuery};
 use std::collections::BTreeSet;
 
@@ -27,9 +30,7 @@ impl Caller {
     async fn repairs(&self, group: GroupId) -> Option<Missing> {
         let (mut found, mut after) = (Missing::new(), None);
         loop {
-            let Answer::Repairs(rows) = self.ask(group, Query::Repairs { after, limit: PAGE }).await? else {
-                return None;
-            };
+            let rows = self.ask(group, ask::Repairs { after, limit: PAGE }).await?;
             found.extend(rows.iter().map(|row| (row.slot.chunk.blob, row.slot.slot)));
             match rows.last() {
                 Some(last) => after = Some(last.slot),
@@ -43,20 +44,20 @@ impl Caller {
         let mut query = VersionQuery { max_entries: PAGE, ..VersionQuery::default() };
         let mut found = Missing::new();
         loop {
-            let versions = Query::Versions { bucket: id, query: query.clone() };
-            let Answer::Versions(page) = self.ask(group, versions).await? else { return None };
+            let versions = ask::Versions { bucket: id, query: query.clone() };
+            let page = self.ask(group, versions).await?;
             for entry in page.entries {
                 let ListEntry::Object(info) = entry else { continue };
                 if info.delete_marker {
                     continue;
                 }
-                let version = Query::Version {
+                let version = ask::Version {
                     bucket: id,
                     key: info.key.clone(),
                     version: Some(info.version_id),
                     content: ContentWanted::Yes,
                 };
-                let Answer::Version(answer) = self.ask(group, version).await? else { return None };
+                let answer = self.ask(group, version).await?;
                 let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
                 for blob in content.manifest.blobs() {
                     let slots = blob.chunks.iter().flat_map(|chunk| chunk.slots.iter().zip(0..));

@@ -5,8 +5,9 @@
 
 use super::caller::{Caller, Pace};
 use ashlar_catalog::{
+    ask,
     command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand},
-    query::{Answer, ContentWanted, GarbagePage, Query, VersionAnswer},
+    query::{ContentWanted, GarbagePage, VersionAnswer},
 };
 use ashlar_types::{BlobId, ChunkId, GroupId, ShardId, SlotIndex, Timestamp};
 use std::{
@@ -78,8 +79,8 @@ impl Caller {
             return;
         }
         let key = super::words::key(&place.key);
-        let version = Query::Version { bucket: id, key, version: None, content: ContentWanted::Yes };
-        let Some(Answer::Version(answer)) = self.ask(group, version).await else { return };
+        let version = ask::Version { bucket: id, key, version: None, content: ContentWanted::Yes };
+        let Some(answer) = self.ask(group, version).await else { return };
         let VersionAnswer::Found { content: Some(content), .. } = *answer else { return };
         let blobs: Vec<BlobId> = content.manifest.blobs().map(|blob| blob.id).collect();
         let Some(before) = self.clock_of(group).await else { return };
@@ -106,17 +107,15 @@ impl Caller {
     }
 
     async fn clock_of(&self, group: GroupId) -> Option<Timestamp> {
-        let Answer::GroupState(state) = self.ask(group, Query::GroupState).await? else { return None };
+        let state = self.ask(group, ask::GroupState).await?;
         Some(state.clock)
     }
 
     async fn garbage(&self, group: GroupId) -> Option<BTreeSet<BlobId>> {
         let (mut found, mut after) = (BTreeSet::new(), None);
         loop {
-            let question = Query::GarbageAfter { before: Timestamp(u64::MAX), after, limit: PAGE };
-            let Answer::GarbagePage(GarbagePage { rows, next }) = self.ask(group, question).await? else {
-                return None;
-            };
+            let question = ask::GarbageAfter { before: Timestamp(u64::MAX), after, limit: PAGE };
+            let GarbagePage { rows, next } = self.ask(group, question).await?;
             found.extend(rows.iter().flat_map(|row| &row.blobs).map(|blob| blob.id));
             if next.is_none() {
                 return Some(found);

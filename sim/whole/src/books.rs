@@ -3,11 +3,7 @@
 //! Each machine lists and reads its own drives; one of them walks the metadata. Whoever steps the simulation compares.
 
 use crate::cluster::Cluster;
-use ashlar_catalog::{
-    MetadataApi,
-    command::TransferKind,
-    query::{Answer, ChunkAnswer, Query},
-};
+use ashlar_catalog::{Ask, MetadataError, ask, command::TransferKind, query::ChunkAnswer};
 use ashlar_node::running::Running;
 use ashlar_placement::ClusterMap;
 use ashlar_storage::ScrubLimits;
@@ -119,10 +115,8 @@ impl Books {
     }
 
     async fn walk_group(&self, running: &Running, map: &ClusterMap, group: GroupId) -> Result<(), String> {
-        let ask = async |query| {
-            running.metadata.query(group, query, LIMIT).await.map_err(|error| error.to_string())
-        };
-        let Answer::Work(work) = ask(Query::Work).await? else { return Err("another answer".to_owned()) };
+        let (metadata, failed) = (&running.metadata, |error: MetadataError| error.to_string());
+        let work = metadata.ask(group, ask::Work, LIMIT).await.map_err(failed)?;
         if work.repair_chunks > 0 || work.garbage_rows > 0 || !work.walked {
             self.found().wrong.push(format!("group {group} has work left: {work:?}"));
         }
@@ -138,16 +132,13 @@ impl Books {
             }
             let mut after = None;
             loop {
-                let Answer::Reverse(rows) = ask(Query::Reverse { pg: *id, after, limit: PAGE }).await? else {
-                    return Err("another answer".to_owned());
-                };
+                let question = ask::Reverse { pg: *id, after, limit: PAGE };
+                let rows = metadata.ask(group, question, LIMIT).await.map_err(failed)?;
                 for row in &rows {
                     let chunk = row.position.chunk;
                     let (bucket, key, owner) = (row.bucket, row.key.clone(), row.position.owner);
-                    let Answer::Chunk(found) = ask(Query::Chunk { bucket, key, owner, chunk }).await? else {
-                        return Err("another answer".to_owned());
-                    };
-                    match found {
+                    let question = ask::Chunk { bucket, key, owner, chunk };
+                    match metadata.ask(group, question, LIMIT).await.map_err(failed)? {
                         Some(found) => self.judge(map, chunk, &found),
                         None => self.found().wrong.push(format!("{chunk} has a row and no object")),
                     }

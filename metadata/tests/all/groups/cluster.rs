@@ -1,9 +1,8 @@
 //! Several metadata nodes in one process, over real sockets and directories.
 
 use ashlar_catalog::{
-    MetadataApi,
+    Ask, MetadataApi, ask,
     command::{Command, Done, JoinNode, Outcome, PartitionCommand, PutVersion, SystemCommand},
-    query::{Answer, Counters, Query},
 };
 use ashlar_metadata::{
     MetadataClient, MetadataConfig, MetadataNode,
@@ -200,8 +199,7 @@ impl Cluster {
 
     pub(crate) async fn update_map(&self, change: impl Fn(&mut ClusterMap)) {
         let admin = Arc::clone(&self.live().next().unwrap().client);
-        let query = admin.query(GroupId::SYSTEM, Query::Map, LIMIT).await.unwrap();
-        let Answer::Map(Some(mut map)) = query else { panic!("{query:?}") };
+        let mut map = admin.ask(GroupId::SYSTEM, ask::Map, LIMIT).await.unwrap().unwrap();
         let expected = map.epoch;
         change(&mut map);
         map.epoch = MapEpoch(expected.0 + 1);
@@ -360,7 +358,6 @@ pub(crate) async fn propose_put(
 
 /// Versions that were ever put and not deleted.
 pub(crate) async fn versions(client: &MetadataClient) -> u64 {
-    let answer = client.query(GROUP, Query::Counters { bucket: BUCKET }, LIMIT).await.unwrap();
-    let Answer::Counters(Counters { objects, noncurrent, .. }) = answer else { panic!("{answer:?}") };
-    objects + noncurrent
+    let counters = client.ask(GROUP, ask::Counters { bucket: BUCKET }, LIMIT).await.unwrap();
+    counters.objects + counters.noncurrent
 }

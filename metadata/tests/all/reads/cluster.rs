@@ -2,9 +2,9 @@
 
 use crate::reads::faults::{CuttableNet, SkewedClock, Wires};
 use ashlar_catalog::{
-    MetadataApi, MetadataError,
+    Ask, MetadataApi, MetadataError, ask,
     command::{Command, Done, JoinNode, Outcome, PartitionCommand, PutVersion, SystemCommand},
-    query::{Answer, ContentWanted, Query, VersionAnswer},
+    query::{ContentWanted, VersionAnswer},
 };
 use ashlar_metadata::{
     MetadataClient, MetadataConfig, MetadataNode,
@@ -93,15 +93,13 @@ impl Member {
 
     /// What is under a key, as a linearizable read through this node has it.
     pub(crate) async fn read(&self, key: &str, limit: Duration) -> Result<Option<Found>, MetadataError> {
-        let query = Query::Version {
+        let query = ask::Version {
             bucket: BUCKET,
             key: ObjectKey::parse(key).unwrap(),
             version: None,
             content: ContentWanted::Yes,
         };
-        let Answer::Version(answer) = self.client.query(GROUP, query, limit).await? else {
-            panic!("another answer")
-        };
+        let answer = self.client.ask(GROUP, query, limit).await?;
         Ok(match *answer {
             VersionAnswer::Found { info, content, .. } => {
                 let value = String::from_utf8(content.unwrap().inline.to_vec()).unwrap();
@@ -222,8 +220,7 @@ impl Cluster {
 
     pub(crate) async fn update_map(&self, change: impl Fn(&mut ClusterMap)) {
         let first = &self.members[0];
-        let query = first.client.query(GroupId::SYSTEM, Query::Map, LIMIT).await.unwrap();
-        let Answer::Map(Some(mut map)) = query else { panic!("{query:?}") };
+        let mut map = first.client.ask(GroupId::SYSTEM, ask::Map, LIMIT).await.unwrap().unwrap();
         let expected = map.epoch;
         change(&mut map);
         map.epoch = MapEpoch(expected.0 + 1);

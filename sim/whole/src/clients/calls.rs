@@ -2,8 +2,8 @@
 
 use super::{Inner, KEYS, aside::Growing};
 use ashlar_catalog::{
-    MetadataApi,
-    query::{Answer, ContentWanted, Query, VersionAnswer},
+    Ask, ask,
+    query::{ContentWanted, VersionAnswer},
 };
 use ashlar_datapath::ObjectStore;
 use ashlar_node::running::Running;
@@ -217,8 +217,8 @@ impl Caller {
         let Some(running) = self.node.upgrade() else { return };
         let bucket = Arc::clone(&self.shared.plan().buckets[bucket]);
         let content = ContentWanted::Yes;
-        let question = Query::Version { bucket: bucket.id, key: key(&place.key), version: None, content };
-        let Ok(Answer::Version(answer)) = running.metadata.query(bucket.group, question, LIMIT).await else {
+        let question = ask::Version { bucket: bucket.id, key: key(&place.key), version: None, content };
+        let Ok(answer) = running.metadata.ask(bucket.group, question, LIMIT).await else {
             return;
         };
         let VersionAnswer::Found { content: Some(content), .. } = *answer else { return };
