@@ -78,10 +78,9 @@ use crate::{
 };
 use ashlar_kv::{Kv, KvError, KvRead, Table};
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::sync::{Arc, Mutex, RwLock};
+use ashlar_runtime::sync::{self, Arc, Mutex, RwLock, lock};
 use ashlar_types::GroupId;
 use bytes::Bytes;
-use std::sync::PoisonError;
 
 /// One replica's tables. All methods may be called from any thread; applying is serialised.
 pub struct StateMachine {
@@ -197,7 +196,7 @@ impl StateMachine {
     }
 
     fn cached(&self) -> std::sync::RwLockReadGuard<'_, Cached> {
-        self.cached.read().unwrap_or_else(PoisonError::into_inner)
+        sync::read(&self.cached)
     }
 
     /// Runs a change alone; what it leaves cached counts only if it succeeds.
@@ -205,7 +204,7 @@ impl StateMachine {
         &self,
         change: impl FnOnce(&mut Cached, &mut Recent) -> Result<T, StateError>,
     ) -> Result<T, StateError> {
-        let mut applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut applying = lock(&self.applying);
         if applying.failed {
             return Err(StateError::Failed);
         }
@@ -216,7 +215,7 @@ impl StateMachine {
         // What is written and not known to be is no reason to go on with older answers.
         self.remembered.forget();
         let done = done?;
-        *self.cached.write().unwrap_or_else(PoisonError::into_inner) = cached;
+        *sync::write(&self.cached) = cached;
         applying.failed = false;
         Ok(done)
     }

@@ -25,7 +25,7 @@ mod removed;
 use self::{generation::Generation, memory::Shared, pins::Pin};
 use super::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
 use ashlar_runtime::sync::{
-    Arc, RwLock,
+    self, Arc, RwLock,
     atomic::{AtomicBool, Ordering},
 };
 use bytes::Bytes;
@@ -34,7 +34,6 @@ use std::{
     fs::{self, File},
     io::{self, Write},
     path::{Path, PathBuf},
-    sync::PoisonError,
 };
 
 /// Memory of all stores that are opened with one [`FjallMemory`].
@@ -145,7 +144,7 @@ impl FjallKv {
     }
 
     fn generation(&self) -> Arc<Generation> {
-        Arc::clone(&self.generation.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&sync::read(&self.generation))
     }
 
     fn check(&self) -> Result<(), KvError> {
@@ -288,7 +287,7 @@ impl KvReplacement for FjallReplacement<'_> {
             self.store.failed.store(true, Ordering::Release);
         })?;
         self.next.set_abandoned(false);
-        let mut generation = self.store.generation.write().unwrap_or_else(PoisonError::into_inner);
+        let mut generation = sync::write(&self.store.generation);
         let old = std::mem::replace(&mut *generation, self.next);
         drop(generation);
         old.set_abandoned(true);

@@ -4,9 +4,9 @@
 //! the state as of the last flush, which a crash falls back to.
 
 use super::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
-use ashlar_runtime::sync::{Arc, Mutex, MutexGuard};
+use ashlar_runtime::sync::{Arc, Mutex, MutexGuard, lock};
 use bytes::Bytes;
-use std::{collections::BTreeMap, ops::Bound, sync::PoisonError};
+use std::{collections::BTreeMap, ops::Bound};
 
 type Rows = BTreeMap<(Table, Bytes), Bytes>;
 
@@ -59,7 +59,7 @@ impl MemKv {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     fn check(&self) -> Result<(), KvError> {

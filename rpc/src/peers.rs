@@ -20,7 +20,10 @@ use crate::{
     },
     window::SendWindow,
 };
-use ashlar_runtime::{Env, Tasks, sync};
+use ashlar_runtime::{
+    Env, Tasks,
+    sync::{self, lock},
+};
 use ashlar_types::{DriveId, NodeId};
 use bytes::Bytes;
 use hyper::rt::Executor;
@@ -170,14 +173,14 @@ impl Peers {
             Class::Bulk(number) => (Class::Bulk(number % BULK_CONNECTIONS), WINDOWS),
             Class::Fetch(number) => (Class::Fetch(number % BULK_CONNECTIONS), FETCH_WINDOWS),
         };
-        let mut channels = self.0.channels.lock().unwrap_or_else(sync_poison);
+        let mut channels = lock(&self.0.channels);
         channels.entry((address.to_owned(), class)).or_insert_with(|| self.open(address, windows)).clone()
     }
 
     /// For generated clients: `MetadataServiceClient::new(peers.service(target, Class::Small))`.
     pub fn service(&self, target: impl Into<Target>, class: Class) -> PeerService {
         let mut target = target.into();
-        if let Some(address) = self.0.moved.lock().unwrap_or_else(sync_poison).get(&target) {
+        if let Some(address) = lock(&self.0.moved).get(&target) {
             target.address = Arc::clone(address);
         }
         PeerService { channel: self.channel(&target.address, class), stamp: self.stamp(), target }
@@ -185,13 +188,13 @@ impl Peers {
 
     /// A node was found elsewhere: whatever is for it at the address that it is known by goes there from now on.
     pub fn found(&self, target: Target, address: &str) {
-        self.0.moved.lock().unwrap_or_else(sync_poison).insert(target.clone(), address.into());
-        self.0.links.lock().unwrap_or_else(sync_poison).remove(&target);
+        lock(&self.0.moved).insert(target.clone(), address.into());
+        lock(&self.0.links).remove(&target);
     }
 
     /// Forgets where nodes were found that are known by another address since.
     pub fn keep_found(&self, is_known: impl Fn(NodeId, &str) -> bool) {
-        let mut moved = self.0.moved.lock().unwrap_or_else(sync_poison);
+        let mut moved = lock(&self.0.moved);
         moved.retain(|target, _| target.node.is_some_and(|node| is_known(node, &target.address)));
     }
 
@@ -223,7 +226,7 @@ impl Peers {
     }
 
     fn link(&self, target: &Target) -> Arc<Link> {
-        let mut links = self.0.links.lock().unwrap_or_else(sync_poison);
+        let mut links = lock(&self.0.links);
         if let Some(link) = links.get(target)
             && !link.has_ended()
         {
@@ -248,7 +251,7 @@ impl Peers {
 
     /// The window that all streams of this node to a drive of another node share.
     pub fn send_window(&self, drive: DriveId) -> Arc<SendWindow> {
-        Arc::clone(self.0.windows.lock().unwrap_or_else(sync_poison).entry(drive).or_default())
+        Arc::clone(lock(&self.0.windows).entry(drive).or_default())
     }
 
     /// For clients made from a channel: `XClient::with_interceptor(peers.channel(..), peers.stamp())`.
@@ -258,8 +261,8 @@ impl Peers {
 
     /// Forgets the connections to an address that nobody uses any more.
     pub fn forget(&self, address: &str) {
-        self.0.channels.lock().unwrap_or_else(sync_poison).retain(|(known, _), _| known != address);
-        self.0.links.lock().unwrap_or_else(sync_poison).retain(|known, _| *known.address != *address);
+        lock(&self.0.channels).retain(|(known, _), _| known != address);
+        lock(&self.0.links).retain(|known, _| *known.address != *address);
     }
 
     fn open(&self, address: &str, windows: Windows) -> Channel {
@@ -283,10 +286,6 @@ impl Peers {
                 refusals: Arc::clone(&self.0.refusals),
             })
     }
-}
-
-fn sync_poison<T>(poisoned: std::sync::PoisonError<T>) -> T {
-    poisoned.into_inner()
 }
 
 /// Lets hyper start its connection tasks through the environment. They end with their connection.

@@ -1,11 +1,10 @@
 //! Says who was refused and why, on both sides, once in a while and not for every try.
 
-use ashlar_runtime::{Clock, sync::Mutex};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-    time::Duration,
+use ashlar_runtime::{
+    Clock,
+    sync::{Mutex, lock},
 };
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Between two lines about the same peer and reason: a node tries again several times a second.
 const EVERY: Duration = Duration::from_secs(30);
@@ -53,7 +52,7 @@ impl Refusals {
     /// How many were not told since the last one, if it is time to tell another.
     fn is_due(&self, who: String, reason: &str) -> Option<u64> {
         let now = self.clock.monotonic();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.known);
         if known.len() >= KNOWN_MAX {
             known.retain(|_, known| now.saturating_sub(known.told) < EVERY);
         }

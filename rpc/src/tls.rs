@@ -11,7 +11,10 @@
 pub(crate) mod stream;
 mod verify;
 
-use ashlar_runtime::{Clock, sync::RwLock};
+use ashlar_runtime::{
+    Clock,
+    sync::{self, RwLock},
+};
 use ashlar_types::{ClusterId, NodeId};
 use rustls::{
     CipherSuite, ClientConfig, ServerConfig,
@@ -22,11 +25,7 @@ use rustls::{
     time_provider::TimeProvider,
 };
 use sha2::{Digest, Sha256};
-use std::{
-    fmt,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 /// Ends all names in certificates; `.internal` is reserved for such use.
 const SUFFIX: &str = "ashlar.internal";
@@ -136,7 +135,7 @@ impl Tls {
         let config = tls.client_builder(verifier).with_no_client_auth();
         let name = ServerName::try_from(JOIN_NAME).expect("the name is well-formed");
         let configs = Configs { client: Some((Arc::new(finish(config)), name)), server: None };
-        *tls.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
+        *sync::write(&tls.configs) = configs;
         tls
     }
 
@@ -174,7 +173,7 @@ impl Tls {
         let name = ServerName::try_from(cluster_name(cluster)).expect("ids are well-formed in names");
         let configs =
             Configs { client: Some((Arc::new(finish(client)), name)), server: Some(Arc::new(server)) };
-        *self.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
+        *sync::write(&self.configs) = configs;
         Ok(())
     }
 
@@ -194,7 +193,7 @@ impl Tls {
     }
 
     fn configs(&self) -> Configs {
-        self.configs.read().unwrap_or_else(PoisonError::into_inner).clone()
+        sync::read(&self.configs).clone()
     }
 }
 

@@ -3,6 +3,7 @@
 //! Every task has an owner: a [`TaskHandle`] or [`TaskSet`] that joins or aborts it. A worker is a thread in
 //! production and may be a task in simulation, so it only blocks on disks and on the channels of its owner.
 
+use crate::sync::{lock, unpoisoned};
 use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
 mod block_on;
@@ -136,20 +137,19 @@ impl TaskSet {
 
     /// Adds a task and forgets those that have ended.
     pub fn push(&self, task: TaskHandle) {
-        let mut running = self.running.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut running = lock(&self.running);
         running.retain(|task| !task.is_finished());
         running.push(task);
     }
 
     /// Aborts all and forgets them.
     pub fn abort_all(&self) {
-        self.running.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
+        lock(&self.running).clear();
     }
 
     /// Waits for all tasks there are now.
     pub async fn join_all(&self) {
-        let running =
-            std::mem::take(&mut *self.running.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
+        let running = std::mem::take(&mut *lock(&self.running));
         for task in running {
             task.join().await;
         }
@@ -179,7 +179,7 @@ impl WorkerHandle {
 
     /// Blocks until the worker ends; a panic of it is resumed here.
     pub fn join(self) {
-        self.join.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)();
+        unpoisoned(self.join.into_inner())();
     }
 }
 

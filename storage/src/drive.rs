@@ -15,7 +15,7 @@ use crate::{
     sync::{
         Arc, Mutex, RwLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
-        locked,
+        locked, unpoisoned,
     },
     tables::{Fill, Segment, Tables, Use},
     wakeup::Wakeup,
@@ -26,12 +26,7 @@ use ashlar_types::{
     ShardId,
     limits::{GIB, KIB, MIB},
 };
-use std::{
-    collections::BTreeSet,
-    fmt::Debug,
-    io,
-    sync::{OnceLock, PoisonError},
-};
+use std::{collections::BTreeSet, fmt::Debug, io, sync::OnceLock};
 
 /// New shards are refused when this share of the capacity is used: what is left keeps compaction cheap.
 const WATERMARK_PERCENT: u64 = 95;
@@ -165,11 +160,13 @@ impl Drive {
     }
 
     pub(crate) fn read_tables<T>(&self, read: impl FnOnce(&Tables) -> T) -> T {
-        read(&self.tables.read().unwrap_or_else(PoisonError::into_inner))
+        let tables = unpoisoned(self.tables.read());
+        read(&tables)
     }
 
     pub(crate) fn change_tables<T>(&self, change: impl FnOnce(&mut Tables) -> T) -> T {
-        change(&mut self.tables.write().unwrap_or_else(PoisonError::into_inner))
+        let mut tables = unpoisoned(self.tables.write());
+        change(&mut tables)
     }
 
     /// A change after which the sums over the segments are not what they were.

@@ -6,6 +6,7 @@ pub(crate) use ashlar_runtime::sync::{Condvar, Mutex, MutexGuard, RwLock, atomic
 #[cfg(schedules)]
 pub(crate) use shuttle::sync::{Condvar, Mutex, MutexGuard, RwLock, atomic};
 
+pub(crate) use ashlar_runtime::sync::unpoisoned;
 pub(crate) use std::sync::Arc;
 
 /// A panic while a lock is held leaves nothing half done: all state under the locks of this crate changes in one
@@ -14,7 +15,7 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     #[cfg(not(schedules))]
     return ashlar_runtime::sync::lock(mutex);
     #[cfg(schedules)]
-    return mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    return unpoisoned(mutex.lock());
 }
 
 /// Waits for the condition to be signalled; wakes without reason too.
@@ -28,7 +29,7 @@ pub(crate) fn wait<'a, T>(
     #[cfg(schedules)]
     {
         let _ = mutex;
-        condition.wait(guard).unwrap_or_else(std::sync::PoisonError::into_inner)
+        unpoisoned(condition.wait(guard))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::{
     tables,
 };
 use ashlar_kv::{Batch, Change, Direction, KeyRange, KvRead, Table};
+use ashlar_runtime::sync::lock;
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -83,7 +84,7 @@ impl StateMachine {
             if refused.is_none() {
                 *cached = Cached::read(self.group, &*self.kv)?;
                 *recent = Recent::default();
-                *self.gaps.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Gaps::default();
+                *lock(&self.gaps) = Gaps::default();
             }
             Ok(refused)
         })

@@ -8,14 +8,13 @@ use super::{
 };
 use crate::encoding::{Row, encode_row};
 use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, Visit};
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock, unpoisoned};
 use bytes::Bytes;
 use std::{
     borrow::Cow,
     cell::Cell,
     collections::BTreeMap,
     ops::{Bound, ControlFlow},
-    sync::PoisonError,
 };
 
 pub(super) struct Overlay<'a> {
@@ -37,7 +36,7 @@ impl<'a> Overlay<'a> {
 
     pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: impl Into<Bytes>) {
         if table == Table::Versions {
-            self.gaps.lock().unwrap_or_else(PoisonError::into_inner).fill(&key);
+            lock(&self.gaps).fill(&key);
         }
         self.changes.entry(table).or_default().insert(key.into(), Some(value.into()));
     }
@@ -48,7 +47,7 @@ impl<'a> Overlay<'a> {
 
     /// A row whose key was never used before: nobody has to look for an older one.
     pub(super) fn put_first(&mut self, table: Table, key: Vec<u8>, value: impl Into<Bytes>) {
-        let read = self.read.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let read = unpoisoned(self.read.get_mut());
         read.entry(table).or_default().entry(Bytes::copy_from_slice(&key)).or_insert(None);
         self.put(table, key, value);
     }
@@ -85,7 +84,7 @@ impl<'a> Overlay<'a> {
     }
 
     fn get_below(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = lock(&self.read);
         let read = read.entry(table).or_default();
         if let Some(known) = read.get(key) {
             return Ok(known.clone());
@@ -133,7 +132,7 @@ type CountingVisit<'a> = dyn FnMut(&[u8], &[u8], u32) -> ControlFlow<()> + 'a;
 impl Overlay<'_> {
     /// Scans forward, seeks past ranges that are known to be empty, and records new ones.
     fn scan_versions(&self, range: &KeyRange, visit: &mut Visit<'_>) -> Result<(), KvError> {
-        let gaps = || self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        let gaps = || lock(&self.gaps);
         // No row lies between `empty_from` and the position; `removed` rows did.
         let (mut empty_from, mut removed) = (range.from.clone(), 0u32);
         let mut rest = range.clone();

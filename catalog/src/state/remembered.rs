@@ -3,9 +3,9 @@
 //! Group 0 changes seldom, and reading a row of it costs more than the rest of a small request's way through metadata.
 
 use crate::query::{Answer, Query};
-use ashlar_runtime::sync::RwLock;
+use ashlar_runtime::sync::{self, RwLock};
 use ashlar_types::BucketName;
-use std::{collections::HashMap, sync::PoisonError};
+use std::collections::HashMap;
 
 /// More answers are forgotten all at once. With what follows it bounds their memory: 8 MiB.
 const ANSWERS_MAX: usize = 1024;
@@ -52,14 +52,14 @@ impl Remembered {
     ) -> Result<Answer, E> {
         let Some(asked) = Asked::of(query) else { return read() };
         let before = {
-            let answers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let answers = sync::read(&self.0);
             if let Some(answer) = answers.known.get(&asked) {
                 return Ok(answer.clone());
             }
             answers.changes
         };
         let answer = read()?;
-        let mut answers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = sync::write(&self.0);
         if answers.changes == before && is_short(&answer) {
             if answers.known.len() >= ANSWERS_MAX {
                 answers.known.clear();
@@ -71,7 +71,7 @@ impl Remembered {
 
     /// To be called after the tables have changed, and before anybody hears of it.
     pub(super) fn forget(&self) {
-        let mut answers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = sync::write(&self.0);
         answers.changes += 1;
         answers.known.clear();
     }

@@ -2,8 +2,8 @@
 
 use super::stream::Place;
 use crate::block_hash::BlockHash;
-use ashlar_runtime::sync::{Mutex, MutexGuard};
-use std::{collections::VecDeque, sync::PoisonError};
+use ashlar_runtime::sync::{Mutex, MutexGuard, lock};
+use std::collections::VecDeque;
 use tokio::sync::Notify;
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl<H: BlockHash> Queue<H> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting<H>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     pub(super) fn push(&self, place: Place<H>) {

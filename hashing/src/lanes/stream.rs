@@ -6,9 +6,9 @@
 
 use super::Closed;
 use crate::{block_hash::BlockHash, framing::Block};
-use ashlar_runtime::sync::{Arc, Mutex, MutexGuard};
+use ashlar_runtime::sync::{Arc, Mutex, MutexGuard, lock};
 use bytes::Bytes;
-use std::{collections::VecDeque, sync::PoisonError};
+use std::collections::VecDeque;
 use tokio::sync::Notify;
 
 /// Pieces of one stream that wait at most, besides the one that is being hashed: the caller can prepare the next ones
@@ -58,7 +58,7 @@ impl<H: BlockHash> Stream<H> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Progress<H>> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     /// Waits until `ready` finds what it looks for.

@@ -6,10 +6,10 @@
 //! busy.
 
 use super::{FjallOptions, generation::Generation};
-use ashlar_runtime::sync::{Arc, Mutex, MutexGuard};
+use ashlar_runtime::sync::{Arc, Mutex, MutexGuard, lock};
 use lsm_tree::Cache;
 use std::{
-    sync::{Condvar, PoisonError, Weak},
+    sync::{Condvar, Weak},
     time::Duration,
 };
 
@@ -35,7 +35,7 @@ impl Shared {
     }
 
     fn stores(&self) -> MutexGuard<'_, Vec<Weak<Generation>>> {
-        self.stores.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.stores)
     }
 
     /// Counts its write buffers from now on.

@@ -7,8 +7,9 @@
 use ashlar_runtime::sync::{
     Arc, Mutex, MutexGuard,
     atomic::{AtomicU64, Ordering},
+    lock,
 };
-use std::{collections::BTreeMap, sync::PoisonError};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Pins {
@@ -26,7 +27,7 @@ pub(super) struct Pin {
 
 impl Pins {
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 
     pub(super) fn add_written(&self, bytes: u64) {

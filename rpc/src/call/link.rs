@@ -6,13 +6,16 @@
 use super::{HELLO, NotBegun, check_hello, result_of};
 use crate::{MAX_MESSAGE_BYTES, Method, PeerService, refusals::Refusals, tuning::FRAME_HEAD_BYTES};
 use ashlar_proto::call::{self as wire, call_frame, call_service_client::CallServiceClient, reply_frame};
-use ashlar_runtime::{Clock, ClockExt, Env, TaskHandle, sync::Mutex};
+use ashlar_runtime::{
+    Clock, ClockExt, Env, TaskHandle,
+    sync::{Mutex, lock},
+};
 use bytes::Bytes;
 use futures_core::Stream;
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::Pin,
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -158,7 +161,7 @@ impl Drop for Ticket<'_> {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn enqueue(

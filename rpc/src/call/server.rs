@@ -13,14 +13,17 @@ use crate::{
 use ashlar_proto::call::{
     self as wire, call_frame, call_service_server::CallService as CallServiceTrait, reply_frame,
 };
-use ashlar_runtime::{ClockExt, Env, TaskHandle, sync::Mutex};
+use ashlar_runtime::{
+    ClockExt, Env, TaskHandle,
+    sync::{Mutex, lock},
+};
 use ashlar_types::MapEpoch;
 use bytes::Bytes;
 use futures_core::Stream;
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    sync::{Arc, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -83,7 +86,7 @@ impl Stream for Replies {
 
 impl Drop for Replies {
     fn drop(&mut self) {
-        self.running.calls.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.running.calls).clear();
     }
 }
 
@@ -96,7 +99,7 @@ struct Running {
 
 impl Running {
     fn remove(&self, id: u64) -> Option<TaskHandle> {
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = lock(&self.calls);
         let call = calls.remove(&id);
         if calls.is_empty() {
             self.idle.notify_one();
@@ -105,7 +108,7 @@ impl Running {
     }
 
     fn len(&self) -> usize {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner).len()
+        lock(&self.calls).len()
     }
 }
 
@@ -171,7 +174,7 @@ impl Reader {
         let (id, caller) = (call.id, self.caller);
         let (replies, clock) = (self.replies.clone(), Arc::clone(&self.server.env.clock));
         // Held until the task is listed, so that it cannot end before.
-        let mut calls = self.running.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = lock(&self.running.calls);
         if calls.len() >= usize::try_from(CONCURRENT_STREAMS).unwrap_or(usize::MAX) {
             return Err(Status::resource_exhausted("too many calls of this node are under way"));
         }

@@ -2,10 +2,11 @@
 //! bytes of a row.
 
 use super::{ALIGN, AlignedBuf};
+use crate::sync::lock;
 use std::{
     collections::BTreeMap,
     ops::{Deref, DerefMut},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// Buffers of like lengths replace each other: four sizes between two powers of two, so that at most a quarter more is taken than asked for.
@@ -56,7 +57,7 @@ impl BufPool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Idle> {
-        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.idle)
     }
 }
 

@@ -8,12 +8,15 @@
 //! disk goes on there and never touches the new one.
 
 use super::{Disk, DiskFile, DiskUsage, OpenMode};
-use crate::sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64, atomic::Ordering};
+use crate::sync::{
+    Arc, Mutex, MutexGuard,
+    atomic::{AtomicU64, Ordering},
+    lock,
+};
 use std::{
     fmt::{self, Debug},
     io,
     path::Path,
-    sync::PoisonError,
     time::Duration,
 };
 
@@ -126,7 +129,7 @@ impl SimDisk {
     /// How a slow call passes its time; it blocks its thread unless told.
     #[must_use]
     pub fn with_delay(self, delay: impl Fn(Duration) + Send + Sync + 'static) -> Self {
-        *self.0.delay.lock().unwrap_or_else(PoisonError::into_inner) = Delay(Arc::new(delay));
+        *lock(&self.0.delay) = Delay(Arc::new(delay));
         self
     }
 
@@ -186,7 +189,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.state)
     }
 
     /// Counts a call, passes its delay and tells what goes wrong with it.
@@ -194,7 +197,7 @@ impl SimDisk {
         self.0.operations[operation as usize].fetch_add(1, Ordering::SeqCst);
         let fault = self.0.faults.due(operation, paths)?;
         if let FaultKind::Slow(delay) = fault {
-            let pass = self.0.delay.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let pass = lock(&self.0.delay).clone();
             pass.0(delay);
             return None;
         }

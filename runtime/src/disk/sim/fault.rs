@@ -2,8 +2,8 @@
 //!
 //! Silent faults of writes show at once, as if the cache had been dropped right after.
 
-use crate::sync::Mutex;
-use std::{path::Path, sync::PoisonError, time::Duration};
+use crate::sync::{Mutex, lock};
+use std::{path::Path, time::Duration};
 
 /// Kinds of calls that can go wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,7 +133,7 @@ impl Faults {
     }
 
     fn lock(&self) -> crate::sync::MutexGuard<'_, Plan> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Counts a call and tells what goes wrong with it.
