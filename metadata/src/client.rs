@@ -18,14 +18,17 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{Env, RngExt, sync::Mutex};
+use ashlar_runtime::{
+    Env, RngExt,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{GroupId, NodeId, RequestId, SessionId, WriteEpoch};
 use async_trait::async_trait;
 use attempt::{Ask, AskPropose, AskQuery};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -169,11 +172,11 @@ impl Inner {
     }
 
     fn known(&self, group: GroupId) -> Known {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&group).copied().unwrap_or_default()
+        lock(&self.known).get(&group).copied().unwrap_or_default()
     }
 
     fn learn(&self, group: GroupId, change: impl FnOnce(&mut Known)) {
-        change(self.known.lock().unwrap_or_else(PoisonError::into_inner).entry(group).or_default());
+        change(lock(&self.known).entry(group).or_default());
     }
 
     fn answered<A: Ask>(&self, group: GroupId, target: NodeId, write_epoch: WriteEpoch) {

@@ -1,10 +1,10 @@
 //! Metrics of the metadata plane: of replicas, labelled with node and group, and of the clocks that a node sees.
 
 use crate::raft::status::{Condition, GroupStatus, Role};
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_types::{GroupId, NodeId};
 use metrics::{Counter, Gauge, Histogram};
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 pub(crate) struct GroupMetrics {
     /// Seconds from a proposal at the leader to its outcome.
@@ -119,7 +119,7 @@ impl Default for Recent {
 impl Recent {
     fn record(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = lock(&self.0);
         if counts.iter().sum::<u32>() >= WEIGHT_MAX {
             counts.iter_mut().for_each(|count| *count /= 2);
         }
@@ -130,7 +130,7 @@ impl Recent {
 
     /// The upper end of the class in which so many of 100 end; none if there was nothing.
     fn quantile_us(&self, percent: u32) -> Option<u64> {
-        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = lock(&self.0);
         let all = counts.iter().sum::<u32>();
         let wanted = (all * percent).div_ceil(100).max(1);
         let mut seen = 0;

@@ -50,13 +50,16 @@ use ashlar_kv::{FjallMemory, FjallOptions, Kv};
 use ashlar_placement::{ClusterMap, Phase, map::READ_GRACE_MS};
 use ashlar_proto::metadata::metadata_service_server::MetadataServiceServer;
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Peers, Routes};
-use ashlar_runtime::{Env, Pool, TaskHandle, TaskSet, sync::Mutex};
+use ashlar_runtime::{
+    Env, Pool, TaskHandle, TaskSet,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{ClusterId, GroupId, MapEpoch, NodeId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::PathBuf,
-    sync::{Arc, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 use tokio::sync::watch;
@@ -238,7 +241,7 @@ impl MetadataNode {
         };
         let apply_pool = Pool::new(&env.tasks, "metadata-apply", config.threads, POOL_QUEUE);
         let query_pool = Pool::new(&env.tasks, "metadata-query", config.threads, POOL_QUEUE);
-        let (lock, found) = {
+        let (dir_lock, found) = {
             let (disk, dir) = (Arc::clone(&env.disk), config.dir.clone());
             let opening = apply_pool.run(move || {
                 disk.create_dir_all(&dir)?;
@@ -289,7 +292,7 @@ impl MetadataNode {
             changing: tokio::sync::Mutex::new(()),
             stopping: watch::channel(false).0,
             followers: Mutex::default(),
-            lock: Mutex::new(Some(lock)),
+            lock: Mutex::new(Some(dir_lock)),
         });
         if let Some(newest) = node.config.newest_map.clone() {
             node.set_map_hint(newest);
@@ -304,7 +307,7 @@ impl MetadataNode {
         let compare = env.tasks.spawn("metadata-digests", digests::run(Arc::downgrade(&node)));
         let rescan = env.tasks.spawn("metadata-rescan", digests::rescan(Arc::downgrade(&node)));
         let room = env.tasks.spawn("metadata-room", room::run(Arc::downgrade(&node)));
-        node.lock(&node.followers).extend([follow, control, clocks, compare, rescan, room]);
+        lock(&node.followers).extend([follow, control, clocks, compare, rescan, room]);
         Ok(node)
     }
 
@@ -343,7 +346,7 @@ impl MetadataNode {
 
     pub fn status(&self) -> Vec<GroupStatus> {
         let mut status: Vec<GroupStatus> = self.replicas().values().map(|replica| replica.status()).collect();
-        let closed = self.lock(&self.closed);
+        let closed = lock(&self.closed);
         status.extend(
             closed.iter().map(|(group, closed)| GroupStatus::closed(*group, closed.id, closed.condition)),
         );
@@ -397,7 +400,7 @@ impl MetadataNode {
     async fn stop(&self, how: Stop) {
         // Also for those that begin to listen later.
         self.stopping.send_replace(true);
-        let followers = std::mem::take(&mut *self.lock(&self.followers));
+        let followers = std::mem::take(&mut *lock(&self.followers));
         for task in followers {
             task.join().await;
         }
@@ -411,7 +414,7 @@ impl MetadataNode {
             }
         }
         self.shared.log.get().close().await;
-        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.lock) = None;
     }
 
     /// The number of this node; `None` while it is in no cluster.
@@ -439,12 +442,8 @@ impl MetadataNode {
         self.replicas().get(&group).cloned()
     }
 
-    fn lock<'a, T>(&self, mutex: &'a Mutex<T>) -> ashlar_runtime::sync::MutexGuard<'a, T> {
-        mutex.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn replicas(&self) -> ashlar_runtime::sync::MutexGuard<'_, BTreeMap<GroupId, Arc<Replica>>> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.replicas)
     }
 }
 

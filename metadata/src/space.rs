@@ -1,13 +1,10 @@
 //! Whether the device of the metadata directory has space, for log and replicas to know.
 
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock};
 use std::{
     error::Error,
     io,
-    sync::{
-        PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -29,13 +26,13 @@ impl Room {
     }
 
     pub(crate) fn was_short(&self, now: Duration) -> bool {
-        let last = *self.last_short.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *lock(&self.last_short);
         last.is_some_and(|last| now.saturating_sub(last) <= LATELY)
     }
 
     pub(crate) fn set(&self, short: bool, now: Duration) {
         if short {
-            *self.last_short.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+            *lock(&self.last_short) = Some(now);
         }
         if self.short.swap(short, Ordering::Relaxed) != short {
             if short {

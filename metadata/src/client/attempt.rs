@@ -14,12 +14,15 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_rpc::{Method, Target, never_sent};
-use ashlar_runtime::{ClockExt, sync::Mutex};
+use ashlar_runtime::{
+    ClockExt,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{GroupId, NodeId, RequestId, WriteEpoch};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 use tonic::Code;
 
 /// What came of a try.
@@ -79,7 +82,7 @@ impl Ask for AskPropose {
 
     async fn here(&self, replica: &Replica) -> Result<Outcome, Refused> {
         let proposed = self.proposal.proposed.clone();
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let read = lock(&self.read).take();
         let read = read.map_or_else(|| decode(&proposed), Ok);
         let read = read.map_err(|_| Refused::Unknown("a command cannot be read back"))?;
         replica.propose_encoded(proposed, read).await

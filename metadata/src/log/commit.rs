@@ -13,12 +13,9 @@ use crate::space::lacks_space;
 use ashlar_catalog::planted::{Plant, planted};
 use ashlar_runtime::{
     AlignedBuf, Clock,
-    sync::{Mutex, MutexGuard},
+    sync::{Mutex, MutexGuard, lock},
 };
-use std::{
-    io,
-    sync::{Arc, PoisonError},
-};
+use std::{io, sync::Arc};
 use tokio::sync::Notify;
 
 pub(super) const FAILED: &str = "the log could not be written";
@@ -63,7 +60,7 @@ impl Shared {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// What waits is still written.

@@ -12,13 +12,12 @@ use super::{
     stats::{LogStats, ReplicaLogStats},
     store::{BeforePurge, LogStore},
 };
-use ashlar_runtime::{Env, Pool, sync::RwLock};
-use ashlar_types::GroupId;
-use std::{
-    io,
-    path::Path,
-    sync::{Arc, PoisonError},
+use ashlar_runtime::{
+    Env, Pool,
+    sync::{self, RwLock},
 };
+use ashlar_types::GroupId;
+use std::{io, path::Path, sync::Arc};
 use tokio::sync::{oneshot, watch};
 
 /// Sizes of a log.
@@ -96,11 +95,11 @@ impl CurrentLog {
     }
 
     pub(crate) fn get(&self) -> NodeLog {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        sync::read(&self.0).clone()
     }
 
     pub(crate) fn set(&self, log: NodeLog) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = log;
+        *sync::write(&self.0) = log;
     }
 }
 

@@ -17,7 +17,10 @@ use ashlar_catalog::{
     encoding::{decode, encode},
     planted::{Plant, planted},
 };
-use ashlar_runtime::{Pool, TaskHandle, Tasks, sync::Mutex};
+use ashlar_runtime::{
+    Pool, TaskHandle, Tasks,
+    sync::{Mutex, lock},
+};
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
@@ -25,7 +28,7 @@ use openraft::{
 use std::{
     fmt, io,
     ops::{Bound, Range, RangeBounds, RangeInclusive},
-    sync::{Arc, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 use tokio::sync::oneshot;
 
@@ -99,11 +102,11 @@ impl LogStore {
 
     /// Makes durable what is queued and lets go of the replica, which may be opened again. Every later call fails.
     pub async fn close(&self) {
-        let purger = self.0.purger.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let purger = lock(&self.0.purger).take();
         if let Some(purger) = purger {
             purger.join().await;
         }
-        *self.0.before_purge.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.0.before_purge) = None;
         let (answer, answered) = oneshot::channel();
         {
             let mut state = self.shared().lock();
@@ -173,7 +176,7 @@ impl LogStore {
                     Some(_) | None => return Ok(()),
                 }
             };
-            let before_purge = self.0.before_purge.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let before_purge = lock(&self.0.before_purge).clone();
             let before_purge = before_purge.ok_or_else(|| io::Error::other("the log is closed"))?;
             let before_purge: BeforePurge =
                 if planted(Plant::PurgePastPersisted) { Arc::new(|| Ok(())) } else { before_purge };
@@ -196,7 +199,7 @@ impl LogStore {
 
     /// Purges while the replica goes on.
     fn purge_in_background(&self) {
-        let mut purger = self.0.purger.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut purger = lock(&self.0.purger);
         if purger.as_ref().is_some_and(|purger| !purger.is_finished()) {
             return;
         }

@@ -21,7 +21,7 @@ use crate::{
 use ashlar_catalog::state::{InstallError, StateError, StateMachine};
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_rpc::{Peers, RpcIdentity};
-use ashlar_runtime::{Env, Pool};
+use ashlar_runtime::{Env, Pool, sync::lock};
 use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use std::{io, path::Path, sync::Arc};
 use tokio::sync::watch;
@@ -64,7 +64,7 @@ impl MetadataNode {
         let _changing = self.changing.lock().await;
         let open = self.replicas().remove(&group).ok_or(ReplicaError::Lost)?;
         let (old, new) = (open.id, ReplicaId { node: open.id.node, incarnation });
-        self.lock(&self.closed).insert(group, Closed::new(old, Condition::Failed));
+        lock(&self.closed).insert(group, Closed::new(old, Condition::Failed));
         open.shut_down().await;
         drop(open);
         let dir = files::dir(&self.config.dir, group);
@@ -80,12 +80,12 @@ impl MetadataNode {
         if let Err(error) = begun {
             // As it was: the next try begins at the beginning.
             match self.open(group, old).await {
-                Ok(()) => drop(self.lock(&self.closed).remove(&group)),
+                Ok(()) => drop(lock(&self.closed).remove(&group)),
                 Err(error) => tracing::error!(%group, error = %chain(&error), "a replica stays closed"),
             }
             return Err(error);
         }
-        self.lock(&self.closed).insert(group, Closed::new(new, Condition::Failed));
+        lock(&self.closed).insert(group, Closed::new(new, Condition::Failed));
         self.shared.log.get().remove(group, old.raft_id()).await?;
         tracing::warn!(%group, incarnation = %new.incarnation, "a metadata group begins anew from the replica here");
         Ok(new)
@@ -95,7 +95,7 @@ impl MetadataNode {
     pub async fn open_anew(&self, group: GroupId, id: ReplicaId) -> Result<(), ReplicaError> {
         let _changing = self.changing.lock().await;
         self.open(group, id).await?;
-        self.lock(&self.closed).remove(&group);
+        lock(&self.closed).remove(&group);
         Ok(())
     }
 
@@ -112,7 +112,7 @@ impl MetadataNode {
             %group, incarnation = %open.id.incarnation,
             "the cluster was restored or recovered without this replica: what it holds alone is given up"
         );
-        self.lock(&self.closed).insert(group, Closed::new(open.id, Condition::Damaged));
+        lock(&self.closed).insert(group, Closed::new(open.id, Condition::Damaged));
         open.shut_down().await;
     }
 }

@@ -9,13 +9,13 @@ use crate::{
 };
 use ashlar_catalog::encoding::decode;
 use ashlar_rpc::Target;
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, sync::lock};
 use ashlar_types::{GroupId, NodeId, Timestamp};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -56,7 +56,7 @@ async fn pass(node: &MetadataNode, settings: ClockSettings, handed_over: &mut BT
     replicas.iter().for_each(|replica| replica.end_quiet());
     join_all(fellow_voters(node, &replicas, me).into_iter().map(|voter| ask(node, voter))).await;
     let now = node.shared.env.clock.monotonic();
-    node.shared.clocks.lock().unwrap_or_else(PoisonError::into_inner).expire(settings, now);
+    lock(&node.shared.clocks).expire(settings, now);
     for replica in replicas.iter().filter(|replica| replica.leads()) {
         let clocks = replica.voter_clocks();
         for (voter, skew) in clocks.0.keys().filter_map(|voter| Some((*voter, clocks.skew(*voter)?))) {
@@ -98,7 +98,7 @@ async fn ask(node: &MetadataNode, voter: NodeId) {
     let Ok(Ok(reply)) = clock.timeout(ASK_LIMIT, call).await else { return };
     let answered = clock.monotonic();
     let Ok(wall) = decode::<Timestamp>(&reply) else { return };
-    let mut clocks = node.shared.clocks.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut clocks = lock(&node.shared.clocks);
     clocks.learn(voter, wall, asked, answered);
 }
 

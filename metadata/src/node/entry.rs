@@ -7,6 +7,7 @@ use crate::raft::{
 };
 use ashlar_catalog::command::{Command, Done, SystemCommand};
 use ashlar_placement::ClusterMap;
+use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, MapEpoch, NodeId};
 use std::time::Duration;
 
@@ -78,7 +79,7 @@ impl MetadataNode {
         let taken = |taken: ashlar_rpc::IdentityTaken| StartError::AlreadyFormed(taken.cluster);
         self.shared.peers.identity().set(map.cluster, node).map_err(taken)?;
         {
-            let mut closed = self.lock(&self.closed);
+            let mut closed = lock(&self.closed);
             for (group, members) in &map.groups {
                 let mut listed = members.voters.iter().chain(&members.learners);
                 if self.replica(*group).is_none()

@@ -21,6 +21,7 @@ use ashlar_catalog::{
 };
 use ashlar_kv::KvError;
 use ashlar_placement::ClusterMap;
+use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, ReplicaId};
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -37,13 +38,13 @@ impl MetadataNode {
             }
             if self.config.newest_map.as_ref().is_some_and(|map| is_of_older_history(map, group, id)) {
                 tracing::error!(%group, incarnation = %id.incarnation, "the cluster went on without this replica: it is given up");
-                self.lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
+                lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
                 continue;
             }
             let opened = match self.is_marked(group, Mark::Reinstall).await {
                 Ok(false) => self.open(group, id).await,
                 Ok(true) => {
-                    self.lock(&self.closed).insert(group, Closed::new(id, Condition::Reinstalling));
+                    lock(&self.closed).insert(group, Closed::new(id, Condition::Reinstalling));
                     continue;
                 }
                 Err(error) => Err(ReplicaError::Io(error)),
@@ -52,7 +53,7 @@ impl MetadataNode {
             let condition = condition_after(&source);
             tracing::error!(%group, ?condition, error = %chain(&source), "a metadata replica cannot be opened");
             let starved = condition == Condition::Failed && lacks_space(&source);
-            self.lock(&self.closed).insert(group, Closed { id, condition, starved });
+            lock(&self.closed).insert(group, Closed { id, condition, starved });
             if group == GroupId::SYSTEM && !self.recall_map().await {
                 return Err(StartError::Replica { group, source });
             }
@@ -102,12 +103,12 @@ impl MetadataNode {
     ) -> Result<(), ReplicaError> {
         let _changing = self.changing.lock().await;
         let known = self.replica(group).map(|replica| replica.id);
-        let closed = self.lock(&self.closed).get(&group).map(|closed| closed.id);
+        let closed = lock(&self.closed).get(&group).map(|closed| closed.id);
         if known.or(closed).is_some_and(|known| known.incarnation >= id.incarnation) {
             return Ok(());
         }
         let lost = || {
-            self.lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
+            lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
             Err(ReplicaError::Lost)
         };
         let retired = {
@@ -128,7 +129,7 @@ impl MetadataNode {
             older.shut_down().await;
         }
         self.shared.log.get().begin(group, id.raft_id()).await?;
-        self.lock(&self.closed).remove(&group);
+        lock(&self.closed).remove(&group);
         let (disk, dir) = (Arc::clone(&self.shared.env.disk), self.config.dir.clone());
         let made = self.shared.apply_pool.run(move || files::create(&*disk, &dir, group, id)).await;
         made.map_err(io::Error::other)??;
@@ -149,7 +150,7 @@ impl MetadataNode {
         if let Some(open) = open {
             open.shut_down().await;
         }
-        self.lock(&self.closed).remove(&group);
+        lock(&self.closed).remove(&group);
         let (disk, root) = (Arc::clone(&self.shared.env.disk), self.config.dir.clone());
         let retiring = self.shared.apply_pool.run(move || files::retire(&*disk, &root, group, id));
         retiring.await.map_err(io::Error::other)??;
@@ -173,7 +174,7 @@ impl MetadataNode {
             "this replica lacks entries that it had acknowledged: its disk is older than it should be"
         };
         tracing::error!(%group, incarnation = %id.incarnation, "{why}. It votes no more");
-        self.lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
+        lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
         open.shut_down().await;
         // Without records in the log it is not opened again.
         if let Err(error) = self.shared.log.get().remove(group, id.raft_id()).await {
@@ -195,7 +196,7 @@ impl MetadataNode {
     /// Whether this node's replica of a group is not there for want of space.
     pub(crate) fn is_starved(&self, group: GroupId) -> bool {
         self.replica(group).is_some_and(|replica| replica.is_starved())
-            || self.lock(&self.closed).get(&group).is_some_and(|closed| closed.starved)
+            || lock(&self.closed).get(&group).is_some_and(|closed| closed.starved)
     }
 
     /// Opens the replicas anew that stopped, or could not be opened, for want of space; with them the log, if it was that.
@@ -211,7 +212,7 @@ impl MetadataNode {
             self.replicas().values().filter(|replica| log_starved || replica.is_starved()).cloned().collect();
         for replica in stopped {
             let (group, id) = (replica.group, replica.id);
-            self.lock(&self.closed).insert(group, Closed { id, condition: Condition::Failed, starved: true });
+            lock(&self.closed).insert(group, Closed { id, condition: Condition::Failed, starved: true });
             self.replicas().remove(&group);
             replica.shut_down().await;
         }
@@ -228,8 +229,7 @@ impl MetadataNode {
                 Err(_) => return,
             }
         }
-        let starved: Vec<_> = self
-            .lock(&self.closed)
+        let starved: Vec<_> = lock(&self.closed)
             .iter()
             .filter(|(_, closed)| closed.starved)
             .map(|(group, closed)| (*group, closed.id))
@@ -237,7 +237,7 @@ impl MetadataNode {
         for (group, id) in starved {
             match self.open(group, id).await {
                 Ok(()) => {
-                    self.lock(&self.closed).remove(&group);
+                    lock(&self.closed).remove(&group);
                 }
                 Err(error) => {
                     tracing::warn!(%group, error = %chain(&error), "a metadata replica cannot be opened anew yet");

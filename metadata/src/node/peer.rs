@@ -15,6 +15,7 @@ use ashlar_catalog::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_rpc::{CallHandler, Caller, Method, Peers, Target};
+use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -161,7 +162,7 @@ async fn answer(node: &Arc<MetadataNode>, question: Question) -> Answer {
                 suspect: replica.is_suspect(),
             }),
             None => {
-                let closed = node.lock(&node.closed).get(&group).copied();
+                let closed = lock(&node.closed).get(&group).copied();
                 let reinstalling = closed.is_some_and(|closed| closed.condition == Condition::Reinstalling);
                 if reinstalling { Answer::Reinstalling } else { Answer::NotHere }
             }

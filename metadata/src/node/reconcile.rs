@@ -22,7 +22,7 @@ use crate::{
 use ashlar_catalog::{command::Command, encoding::decode};
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_rpc::Target;
-use ashlar_runtime::{ClockExt, RngExt};
+use ashlar_runtime::{ClockExt, RngExt, sync::lock};
 use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::join_all;
 use std::{
@@ -173,7 +173,7 @@ async fn hear_of_newer_map(node: &Arc<MetadataNode>, map: &ClusterMap, memory: &
 
 /// Goes on with what was begun.
 async fn tend_closed(node: &Arc<MetadataNode>) {
-    let closed = node.lock(&node.closed).clone();
+    let closed = lock(&node.closed).clone();
     for (group, closed) in closed {
         if closed.condition == Condition::Reinstalling {
             reinstall::begin(node, group, closed.id, None).await;
@@ -184,11 +184,10 @@ async fn tend_closed(node: &Arc<MetadataNode>) {
 /// Ends replicas here that the map does not list and whose groups do not count on them any more.
 async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId) {
     let open = node.replicas().values().map(|replica| (replica.group, replica.id)).collect::<Vec<_>>();
-    let closed =
-        node.lock(&node.closed).iter().map(|(group, closed)| (*group, closed.id)).collect::<Vec<_>>();
+    let closed = lock(&node.closed).iter().map(|(group, closed)| (*group, closed.id)).collect::<Vec<_>>();
     for (id, replica) in open.into_iter().chain(closed) {
         let Some(group) = map.groups.get(&id) else { continue };
-        if listed(group, me).is_some() || node.lock(&node.reinstalling).contains(&id) {
+        if listed(group, me).is_some() || lock(&node.reinstalling).contains(&id) {
             continue;
         }
         let question = Question::Member { group: id, replica };

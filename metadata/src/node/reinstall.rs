@@ -15,7 +15,7 @@ use crate::raft::{
 use ashlar_catalog::state::{InstallError, StateError, StateMachine};
 use ashlar_proto::metadata::{FetchRequest, SnapshotPiece, metadata_service_client::MetadataServiceClient};
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Target, call_timeout, request};
-use ashlar_runtime::{ClockExt, RngExt};
+use ashlar_runtime::{ClockExt, RngExt, sync::lock};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
 use std::{io, sync::Arc, time::Duration};
 use tonic::Status;
@@ -58,14 +58,14 @@ pub(super) async fn begin(
     from: Option<NodeId>,
 ) -> bool {
     {
-        let mut going_on = node.lock(&node.reinstalling);
+        let mut going_on = lock(&node.reinstalling);
         if !going_on.insert(group) {
             return false;
         }
     }
     let begun = close(node, group, id).await;
     if !begun {
-        node.lock(&node.reinstalling).remove(&group);
+        lock(&node.reinstalling).remove(&group);
         return false;
     }
     let task = {
@@ -76,7 +76,7 @@ pub(super) async fn begin(
                 () = replace_or_pause(&node, group, id, from) => {}
                 () = async move { drop(stop.wait_for(|stop| *stop).await) } => {}
             }
-            node.lock(&node.reinstalling).remove(&group);
+            lock(&node.reinstalling).remove(&group);
         }
     };
     node.jobs.push(node.shared.env.tasks.spawn("metadata-reinstall", task));
@@ -96,7 +96,7 @@ async fn replace_or_pause(node: &Arc<MetadataNode>, group: GroupId, id: ReplicaI
 /// Marks the tables and closes the replica, if it is the one that is meant.
 async fn close(node: &MetadataNode, group: GroupId, id: ReplicaId) -> bool {
     let _changing = node.changing.lock().await;
-    let closed = node.lock(&node.closed).get(&group).copied();
+    let closed = lock(&node.closed).get(&group).copied();
     if closed.is_some_and(|closed| closed.id == id && closed.condition == Condition::Reinstalling) {
         return true;
     }
@@ -110,7 +110,7 @@ async fn close(node: &MetadataNode, group: GroupId, id: ReplicaId) -> bool {
         return false;
     }
     let open = node.replicas().remove(&group);
-    node.lock(&node.closed).insert(group, Closed::new(id, Condition::Reinstalling));
+    lock(&node.closed).insert(group, Closed::new(id, Condition::Reinstalling));
     if let Some(open) = open {
         open.shut_down().await;
     }
@@ -151,7 +151,7 @@ async fn replace(
     let unmarking =
         node.shared.apply_pool.run(move || files::unmark(&*disk, &root, group, files::Mark::Reinstall));
     unmarking.await.map_err(io::Error::other)??;
-    node.lock(&node.closed).remove(&group);
+    lock(&node.closed).remove(&group);
     if let Some(replica) = node.replica(group) {
         replica.metrics().reinstalls.increment(1);
     }

@@ -6,13 +6,10 @@
 //! the same, proposals are let through one at a time with pauses, until the member has caught up or has stopped making
 //! progress.
 
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock};
 use std::{
     collections::BTreeMap,
-    sync::{
-        PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 use tokio::sync::Semaphore;
@@ -68,7 +65,7 @@ impl CatchUp {
 
     /// Looks at the members again; `None`: the replica does not lead.
     pub(crate) fn observe(&self, now: Duration, progress: Option<&Progress>) {
-        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = lock(&self.members);
         let Some(progress) = progress else {
             members.clear();
             self.holds.store(false, Ordering::Relaxed);

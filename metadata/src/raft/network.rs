@@ -13,7 +13,10 @@ use ashlar_catalog::encoding::{decode, encode};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::metadata::{SnapshotPiece, metadata_service_client::MetadataServiceClient};
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Method, Peers, Target, request};
-use ashlar_runtime::{ClockExt, Pool, sync::Mutex};
+use ashlar_runtime::{
+    ClockExt, Pool,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{GroupId, NodeId};
 use bytes::Bytes;
 use openraft::{
@@ -26,14 +29,7 @@ use openraft::{
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    path::PathBuf,
-    pin::pin,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::Future, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
 
@@ -103,7 +99,7 @@ impl Link {
 
     /// Remembers that it has so many entries, and answers how many it has had under this vote.
     fn acknowledged(&self, vote: Vote, entries: u64) -> u64 {
-        let mut known = self.network.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.network.acknowledged);
         let known = known.entry(self.target).or_insert((vote, 0));
         if known.0 != vote {
             *known = (vote, 0);

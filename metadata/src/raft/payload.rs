@@ -7,14 +7,11 @@ use ashlar_catalog::{
     command::{Command, Entry},
     encoding::{DecodeError, decode, encode},
 };
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_types::{RequestId, Timestamp};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::{
-    fmt,
-    sync::{Arc, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 /// An [`Entry`] without its stamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +47,7 @@ impl Payload {
     /// To be applied. What was read before is given away.
     pub(crate) fn entry(&self) -> Result<Entry, DecodeError> {
         let Inner { stored: Stored { stamp, proposed }, read } = &*self.0;
-        let read = read.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let read = lock(read).take();
         let Proposed { request, command } = read.map_or_else(|| decode(proposed), Ok)?;
         Ok(Entry { request, stamp: *stamp, command })
     }

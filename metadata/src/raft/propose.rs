@@ -12,14 +12,11 @@ use ashlar_catalog::{
     command::{Command, Outcome, Refusal},
     encoding::encode,
 };
-use ashlar_runtime::{ByteBudget, Reservation};
+use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
 use ashlar_types::Timestamp;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Proposals under way at one leader: several flushes' worth.
@@ -108,7 +105,7 @@ impl Replica {
             return Err(Refused::Busy);
         }
         let term = self.raft.metrics().borrow_watched().current_term;
-        let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clock = lock(&self.clock);
         Ok(clock.stamp(term, now, applied, median))
     }
 
@@ -116,7 +113,7 @@ impl Replica {
     pub(crate) fn voter_clocks(&self) -> VoterClocks {
         let clock = &self.shared.env.clock;
         let own = Offset::of(clock.wall(), clock.monotonic());
-        let known = self.shared.clocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock(&self.shared.clocks);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let voters = metrics.membership_config.voter_ids().map(|voter| replica(voter).node);

@@ -13,12 +13,15 @@ use super::{
     types::RaftTypes,
 };
 use ashlar_catalog::command::Outcome;
-use ashlar_runtime::{Env, RngExt, TaskHandle, sync::Mutex};
+use ashlar_runtime::{
+    Env, RngExt, TaskHandle,
+    sync::{Mutex, lock},
+};
 use futures_util::{Stream, StreamExt, stream::FuturesUnordered};
 use openraft::{Raft, errors::ClientWriteError, raft::WriteResult};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -91,7 +94,7 @@ impl Drop for Ticket<'_> {
 
 impl Queue {
     fn places(&self) -> MutexGuard<'_, Places> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.places)
     }
 
     /// `None`: the replica has stopped.

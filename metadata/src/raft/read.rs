@@ -20,7 +20,7 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_rpc::Peers;
-use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle};
+use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle, sync::lock};
 use ashlar_types::{GroupId, ReplicaId};
 use openraft::{
     Raft,
@@ -28,11 +28,7 @@ use openraft::{
     errors::{LinearizableReadError, RaftError},
     raft::{AppendEntriesRequest, AppendEntriesResponse, linearizable_read::LinearizerOption},
 };
-use std::{
-    future::Future,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 
 /// Readers that wait for an index; further ones are refused as busy.
@@ -229,7 +225,7 @@ impl Replica {
         let (at, committed) = (self.shared.env.clock.monotonic(), message.leader_commit);
         let answer = self.scoped(self.raft.append_entries(message)).await.ok()?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            let mut contact = self.contact.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut contact = lock(&self.contact);
             contact.heard(at, committed.map(|id| id.index), self.applied());
         }
         Some(encode(&answer))
@@ -254,7 +250,7 @@ impl Replica {
             return alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() <= limit);
         }
         let now = self.shared.env.clock.monotonic();
-        let covered = self.contact.lock().unwrap_or_else(PoisonError::into_inner).covered(self.applied());
+        let covered = lock(&self.contact).covered(self.applied());
         covered.is_some_and(|at| now.saturating_sub(at) <= limit)
     }
 

@@ -32,7 +32,10 @@ use ashlar_catalog::{
 };
 use ashlar_kv::{Kv, KvError};
 use ashlar_rpc::{Method, Peers};
-use ashlar_runtime::{Env, Pool, RngExt, sync::Mutex};
+use ashlar_runtime::{
+    Env, Pool, RngExt,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
 use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
@@ -47,7 +50,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -464,7 +467,7 @@ impl Replica {
     /// Fills in since when things are as they are.
     fn since(&self, status: GroupStatus) -> GroupStatus {
         let now = self.shared.env.clock.monotonic();
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&self.seen);
         let follow = |known: Option<(u64, Duration)>, value: Option<u64>| {
             value.map(|value| known.filter(|(known, _)| *known == value).unwrap_or((value, now)))
         };
