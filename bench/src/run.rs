@@ -17,7 +17,7 @@ use crate::{
     servers::{Server, Watched},
     space::{Allowance, NoRoom, Sizing, Space},
 };
-use ashlar_runtime::{Env, RngExt, TaskHandle};
+use ashlar_runtime::{Env, RngExt, TaskHandle, sync::lock};
 use bytes::Bytes;
 use futures_util::{
     StreamExt,
@@ -204,7 +204,7 @@ async fn prepare(running: &Running<'_>, shared: Shared) -> Result<Arc<Shared>, F
                 let key = place.shared(object / places);
                 let (path, body) = (place.path(&key), shared.object(&key));
                 let sent = exchange.send(Method::PUT, &path, &[], body, Wanted::Len).await;
-                let mut failed = failed.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                let mut failed = lock(&failed);
                 if let Err(failure) = sent {
                     *failed = Some(failure);
                 }
@@ -217,7 +217,7 @@ async fn prepare(running: &Running<'_>, shared: Shared) -> Result<Arc<Shared>, F
     };
     let helpers = (0..HELPERS).map(helper).collect();
     running.wait_for("writing objects to read", helpers, &done, objects).await;
-    let failed = failed.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+    let failed = lock(&failed).take();
     if let Some(failure) = failed {
         return Err(failure);
     }
@@ -328,7 +328,7 @@ async fn clean_place(
                     Ok(()) => break,
                     Err(_) if tries_left > 0 => clock.sleep(WATCHED_EVERY).await,
                     Err(failure) => {
-                        *failed.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(failure);
+                        *lock(&failed) = Some(failure);
                     }
                 }
             }
@@ -337,7 +337,7 @@ async fn clean_place(
     };
     let tasks = (0..helpers).map(helper).collect();
     running.wait_for("removing what was written", tasks, done, of).await;
-    let failed = failed.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+    let failed = lock(&failed).take();
     let finished = match failed {
         Some(failure) => Err(failure),
         None => finish(&mut running.exchange(0), &written.place).await,

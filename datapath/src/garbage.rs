@@ -21,12 +21,11 @@ use ashlar_catalog::{
     query::{GarbagePage, GarbageRow},
 };
 use ashlar_placement::{ClusterMap, DriveState};
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, sync::lock};
 use ashlar_types::{Blob, Chunk, ChunkId, DriveId, GroupId, ObjectError, ShardId, SlotIndex, Timestamp};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::PoisonError,
     time::Duration,
 };
 
@@ -72,7 +71,7 @@ impl ObjectStore {
                 break;
             }
         }
-        core.left_rows.lock().unwrap_or_else(PoisonError::into_inner).insert(group, left);
+        lock(&core.left_rows).insert(group, left);
         if looked_at == 0 {
             self.tick_if_waiting(group).await?;
         }
@@ -82,7 +81,7 @@ impl ObjectStore {
     /// What the next pass may begin behind.
     fn left_rows(&self, group: GroupId) -> LeftRows {
         let core = &self.0;
-        let left = core.left_rows.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        let left = lock(&core.left_rows).remove(&group);
         let left = left.filter(|left| {
             // Where no drive was away, only rows that a reader held were left, and it may be done.
             !left.away.is_empty()

@@ -4,8 +4,8 @@
 //! is too far above, background work rests longer after each step; where it is not, less and less. There is a floor, so that the
 //! work ends. Whether clients or background work are the cause is not asked: a busy node leaves more to its clients.
 
-use ashlar_runtime::sync::Mutex;
-use std::{collections::VecDeque, sync::PoisonError, time::Duration};
+use ashlar_runtime::sync::{Mutex, lock};
+use std::{collections::VecDeque, time::Duration};
 
 /// What operators say of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl GiveWay {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut lock(&self.0))
     }
 }
 

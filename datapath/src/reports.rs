@@ -1,8 +1,8 @@
 //! Damaged slots that metadata has heard of lately: each is reported once, and a bad drive does not drown writes.
 
-use ashlar_runtime::sync::Mutex;
+use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_types::{ChunkId, SlotIndex};
-use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Slots remembered; beyond, those told longest ago are told again.
 const REMEMBERED_MAX: usize = 4096;
@@ -27,7 +27,7 @@ impl Reporter {
 
     /// Whether to report the slot now; remembers that it was.
     pub(crate) fn admit(&self, slot: (ChunkId, SlotIndex), now: Duration) -> bool {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if state.told.get(&slot).is_some_and(|told| now.saturating_sub(*told) < self.again) {
             return false;
         }

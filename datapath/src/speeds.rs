@@ -4,10 +4,11 @@
 //! are asked in the place of a drive that takes several times as long as usual. Now and then it is asked all the same, so that it is
 //! forgiven.
 
+use ashlar_runtime::sync::lock;
 use ashlar_types::DriveId;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -62,7 +63,7 @@ impl Median {
 
 impl Speeds {
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// A drive answered after so long, or has not answered for so long.

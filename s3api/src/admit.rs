@@ -24,13 +24,14 @@ use crate::{
     table::Operation,
     target::{Query, Resource},
 };
+use ashlar_runtime::sync::lock;
 use ashlar_types::{
     BucketName, CustomerKey, ObjectError, ObjectKey, ReadCondition, UploadId, UploadInfo, VersionId,
     VersionInfo, Versioning,
     service::{BucketInfo, GetObject, ListParts, PolicyDocument, Selection},
 };
 use http::HeaderMap;
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// Policies of users that are kept in memory at a time.
 const POLICIES_MAX: usize = 1024;
@@ -307,7 +308,7 @@ impl Shared {
     }
 
     fn policy(&self, document: &PolicyDocument) -> S3Result<Arc<Policy>> {
-        let mut known = self.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.policies);
         if let Some(policy) = known.get(&document.revision) {
             return Ok(Arc::clone(policy));
         }

@@ -12,7 +12,7 @@ use crate::{
     answer::SERVER, backend::Health, http_date, incoming::Incoming, metrics, response_body::ResponseBody,
     shared::Shared, target::bucket_of_host,
 };
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, sync::lock};
 use ashlar_types::{BucketName, ObjectError};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request::Parts};
@@ -115,7 +115,7 @@ impl Shared {
     async fn is_free(&self, name: &'static str) -> Option<bool> {
         let bucket = BucketName::parse(name).expect("a valid name");
         let asked = self.env.clock.timeout(BUCKET_TIME_MAX, self.backend.bucket(&bucket)).await;
-        let mut free = self.free_names.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut free = lock(&self.free_names);
         match asked {
             Ok(Ok(_)) => {
                 free.remove(name);

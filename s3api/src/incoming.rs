@@ -2,13 +2,13 @@
 //!
 //! Reading the first byte is what makes the server send `100 Continue`, so nothing here reads before it is asked to.
 
-use ashlar_runtime::{Clock, ClockExt};
+use ashlar_runtime::{Clock, ClockExt, sync::lock};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll},
     time::Duration,
 };
@@ -52,7 +52,7 @@ impl Incoming {
 
     /// No panic can happen while the lock is held that leaves the state half-changed.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Bytes that were read, as they came over the wire.

@@ -1,10 +1,11 @@
 //! Metrics of the S3 front end. Label values come from the operation table and from statuses, never from clients.
 
 use crate::table::{Operation, TABLE};
+use ashlar_runtime::sync::lock;
 use metrics::{Counter, Histogram, counter, gauge, histogram};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -78,7 +79,7 @@ impl RequestMetrics {
         of_operation.seconds.record(duration.as_secs_f64());
         of_operation.received.increment(bytes.received);
         of_operation.sent.increment(bytes.sent);
-        let mut requests = of_operation.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = lock(&of_operation.requests);
         let of_status = requests.entry(status).or_insert_with(|| {
             let status = status.to_string();
             counter!(REQUESTS, "node" => Arc::clone(&self.node), "operation" => name, "status" => status)

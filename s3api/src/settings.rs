@@ -14,6 +14,7 @@ pub(crate) mod payment;
 pub(crate) mod public_access;
 pub(crate) mod tagging;
 
+use ashlar_runtime::sync::lock;
 pub(crate) use cors::Cors;
 pub(crate) use encryption::Encryption;
 pub(crate) use lifecycle::Lifecycle;
@@ -39,7 +40,7 @@ use ashlar_types::{
 };
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 /// A document of one subresource.
@@ -235,13 +236,13 @@ impl SettingsCache {
         if bucket.settings.0 == 0 {
             return Ok(Arc::clone(&self.unset));
         }
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&bucket.id).cloned();
+        let known = lock(&self.known).get(&bucket.id).cloned();
         if let Some(known) = known.filter(|known| known.kept.revision >= bucket.settings) {
             return Ok(known);
         }
         let kept = backend.settings(bucket).await?;
         let settings = Arc::new(self.read(bucket, kept));
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.known);
         if known.len() >= KEPT_MAX {
             known.clear();
         }

@@ -1,13 +1,14 @@
 //! Drives that keep the units of their first shards in memory, as they were handed over, and drop all others.
 
 use ashlar_datapath::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
+use ashlar_runtime::sync::lock;
 use ashlar_types::{DriveId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -48,14 +49,14 @@ impl ShardIo for Drives {
         shard: ShardId,
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
-        let shards = self.0.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let shards = lock(&self.0.shards);
         let found = shards.get(&(drive, shard)).ok_or(ShardError::NotFound)?;
         let end = found.len().min(units.end as usize);
         Ok(Box::new(Source(found[(units.start as usize).min(end)..end].iter().cloned().collect())))
     }
 
     async fn delete(&self, drive: DriveId, deleted: Vec<ShardId>) -> Result<(), ShardError> {
-        let mut shards = self.0.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = lock(&self.0.shards);
         deleted.iter().for_each(|shard| drop(shards.remove(&(drive, *shard))));
         Ok(())
     }
@@ -92,7 +93,7 @@ impl ShardSink for Sink {
 
     async fn commit(self: Box<Self>) -> Result<(), ShardError> {
         if !self.units.is_empty() {
-            let mut shards = self.drives.0.shards.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shards = lock(&self.drives.0.shards);
             shards.insert(self.shard, self.units);
         }
         Ok(())

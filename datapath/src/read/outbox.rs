@@ -4,12 +4,12 @@
 //! from a client that has paused.
 
 use super::client_rate::ClientRate;
-use ashlar_runtime::{ByteBudget, Reservation};
+use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
 use ashlar_types::ObjectError;
 use bytes::Bytes;
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -65,7 +65,7 @@ struct State {
 
 impl Outbox {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Changes the state and wakes the client.

@@ -6,9 +6,10 @@ use crate::{
     store::Core,
 };
 use ashlar_hashing::crc64nvme;
+use ashlar_runtime::sync::lock;
 use ashlar_types::{BodyFrame, ExtentSource, ManifestEntry, ObjectError, seal::SALT_LEN};
 use futures_util::stream;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// What the client sent, once all of it is there.
 type Plain = Arc<Mutex<Option<(Digests, Vec<(String, String)>)>>>;
@@ -31,7 +32,7 @@ pub(crate) async fn write_sealed(
     let frames = digested(intake, Digester::new(core, expected), Arc::clone(&plain));
     let sealed = Intake::sealing(frames, len, Segments::new(key.of_piece(&salt, part_number, offset)));
     let mut body = write(core, target, part_number, sealed, &Expected::of_kept()).await?;
-    let plain = plain.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let plain = lock(&plain).take();
     let (digests, trailers) = plain.ok_or(ObjectError::Internal("a body ended before it was digested"))?;
     expected.verify(&digests, &trailers)?;
     let content = &mut body.content;
@@ -55,8 +56,7 @@ fn digested(intake: Intake, digester: Digester, plain: Plain) -> Frames {
         let bytes = intake.next(usize::MAX).await?;
         if bytes.is_empty() {
             let digests = digester.finish().await?;
-            *plain.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some((digests, intake.trailers().to_vec()));
+            *lock(&plain) = Some((digests, intake.trailers().to_vec()));
             return Ok(None);
         }
         digester.take(bytes.clone()).await?;

@@ -1,11 +1,11 @@
 //! Hyper's timer on the clock of the environment.
 
-use ashlar_runtime::Clock;
+use ashlar_runtime::{Clock, sync::unpoisoned};
 use hyper::rt::{Sleep, Timer};
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -49,7 +49,7 @@ impl Future for ClockSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(cx)
+        unpoisoned(self.0.get_mut()).as_mut().poll(cx)
     }
 }
 

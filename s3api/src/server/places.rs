@@ -5,11 +5,14 @@
 
 use crate::config::ConnectionLimits;
 use crate::metrics;
-use ashlar_runtime::{Clock, ClockExt};
+use ashlar_runtime::{
+    Clock, ClockExt,
+    sync::{lock, unpoisoned},
+};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -59,7 +62,7 @@ impl Places {
 
     /// No panic can happen while the lock is held that leaves the state half-changed.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Waits for a place of a new connection, and calls others for it. Cancel-safe.
@@ -136,7 +139,7 @@ impl Place {
         let mut state = self.places.state();
         let further = further.min(self.places.open_max.saturating_sub(state.taken));
         state.taken += further;
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) += further;
+        *lock(&self.held) += further;
     }
 
     /// Nothing is asked on the connection since then, until the answer is dropped.
@@ -162,7 +165,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let held = *self.held.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let held = *unpoisoned(self.held.get_mut());
         self.places.state().taken -= held;
         self.places.changed.notify_one();
     }

@@ -4,7 +4,7 @@
 //! connections stay as they are; sessions of the certificate before are not resumed.
 
 use super::read_ahead::ReadAhead;
-use ashlar_runtime::Clock;
+use ashlar_runtime::{Clock, sync};
 use ashlar_types::Timestamp;
 use rustls::{
     CertificateError as Rejected, Error, InconsistentKeys, RootCertStore, ServerConfig,
@@ -19,7 +19,7 @@ use rustls::{
 };
 use std::{
     fmt,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -123,7 +123,7 @@ impl S3Tls {
 
     /// New connections are shown this one from now on.
     pub fn replace(&self, certificate: ServerCertificate) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = certificate;
+        *sync::write(&self.0) = certificate;
     }
 
     /// The caller sets the deadline.
@@ -131,7 +131,7 @@ impl S3Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).config);
+        let config = Arc::clone(&sync::read(&self.0).config);
         let stream = ReadAhead::new(stream, SMALL_BUFFER_LEN, BUFFER_LEN);
         TlsAcceptor::from(config)
             .accept_with(stream, |connection| connection.set_buffer_limit(Some(BUFFER_LEN)))

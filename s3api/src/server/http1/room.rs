@@ -11,14 +11,14 @@ use crate::{
     response_body::ResponseBody,
     server::{places::Places, read_ahead::ReadAhead},
 };
-use ashlar_runtime::{Clock, Connection};
+use ashlar_runtime::{Clock, Connection, sync::lock};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
@@ -84,7 +84,7 @@ impl Room {
 
     /// No panic can happen while the lock is held that leaves the state half-changed.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// A request has come.

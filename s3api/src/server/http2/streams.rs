@@ -5,12 +5,12 @@
 //! client asks for more.
 
 use crate::{connection::ResponseError, response_body::ResponseBody};
-use ashlar_runtime::Clock;
+use ashlar_runtime::{Clock, sync::lock};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -37,10 +37,6 @@ struct Response {
     offered: Option<Duration>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Streams {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         let state = State { running: 0, quiet_since: clock.monotonic(), responses: Vec::new() };
@@ -49,13 +45,13 @@ impl Streams {
 
     /// A request has come.
     pub(super) fn begin(&self) -> Running {
-        locked(&self.0.state).running += 1;
+        lock(&self.0.state).running += 1;
         Running(Arc::clone(&self.0))
     }
 
     /// For how long there has been no request.
     pub(super) fn idle(&self) -> Duration {
-        let state = locked(&self.0.state);
+        let state = lock(&self.0.state);
         if state.running > 0 {
             return Duration::ZERO;
         }
@@ -66,12 +62,12 @@ impl Streams {
     pub(super) fn give_up(&self, limit: Duration) {
         let now = self.0.clock.monotonic();
         let responses: Vec<_> = {
-            let mut state = locked(&self.0.state);
+            let mut state = lock(&self.0.state);
             state.responses.retain(|response| response.strong_count() > 0);
             state.responses.iter().filter_map(Weak::upgrade).collect()
         };
         for response in responses {
-            let mut response = locked(&response);
+            let mut response = lock(&response);
             if response.offered.is_some_and(|since| now.saturating_sub(since) >= limit) {
                 response.held = None;
             }
@@ -87,7 +83,7 @@ impl Running {
         let shared = Arc::clone(&self.0);
         let offered = Some(shared.clock.monotonic());
         let response = Arc::new(Mutex::new(Response { held: Some((body, self)), offered }));
-        locked(&shared.state).responses.push(Arc::downgrade(&response));
+        lock(&shared.state).responses.push(Arc::downgrade(&response));
         WatchedBody { response, clock: Arc::clone(&shared.clock) }
     }
 }
@@ -95,7 +91,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         let now = self.0.clock.monotonic();
-        let mut state = locked(&self.0.state);
+        let mut state = lock(&self.0.state);
         state.running -= 1;
         state.quiet_since = now;
     }
@@ -115,7 +111,7 @@ impl Body for WatchedBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseError>>> {
-        let mut response = locked(&self.response);
+        let mut response = lock(&self.response);
         response.offered = None;
         let Some((body, _)) = &mut response.held else {
             return Poll::Ready(Some(Err(ResponseError::NotTaken)));
@@ -126,10 +122,10 @@ impl Body for WatchedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        locked(&self.response).held.as_ref().is_some_and(|(body, _)| body.is_end_stream())
+        lock(&self.response).held.as_ref().is_some_and(|(body, _)| body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        locked(&self.response).held.as_ref().map_or_else(SizeHint::default, |(body, _)| body.size_hint())
+        lock(&self.response).held.as_ref().map_or_else(SizeHint::default, |(body, _)| body.size_hint())
     }
 }
