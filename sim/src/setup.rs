@@ -11,14 +11,14 @@ use ashlar_catalog::{
 };
 use ashlar_metadata::{MetadataClient, MetadataNode};
 use ashlar_placement::{ClusterMap, Group, Labels, Phase};
-use ashlar_runtime::{Env, TaskHandle};
+use ashlar_runtime::{Env, TaskHandle, sync::lock};
 use ashlar_types::{
     FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, Profile, ProfileId, ReplicaId, Timestamp,
 };
 use std::{
     error::Error,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -58,8 +58,7 @@ impl Setup {
     }
 
     pub(crate) fn introduce(&self, hosts: &[Arc<Host>]) {
-        *self.hosts.lock().unwrap_or_else(PoisonError::into_inner) =
-            hosts.iter().map(Arc::downgrade).collect();
+        *lock(&self.hosts) = hosts.iter().map(Arc::downgrade).collect();
     }
 
     /// All hosts are in and all groups have been given their voters.
@@ -68,11 +67,11 @@ impl Setup {
     }
 
     fn joins(&self) -> MutexGuard<'_, Vec<Join>> {
-        self.joins.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.joins)
     }
 
     fn host(&self, index: usize) -> Option<Arc<Host>> {
-        self.hosts.lock().unwrap_or_else(PoisonError::into_inner).get(index)?.upgrade()
+        lock(&self.hosts).get(index)?.upgrade()
     }
 
     /// Becomes a node of the cluster.

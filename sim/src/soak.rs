@@ -1,6 +1,7 @@
 //! Many seeds, each in a process of its own, and the ledger of what came of them.
 
 use crate::Report;
+use ashlar_runtime::sync::{lock, unpoisoned};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
@@ -9,7 +10,7 @@ use std::{
     ops::RangeInclusive,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// How to run them.
@@ -92,7 +93,7 @@ impl Soak {
                 let (next, report, commit) = (&next, report.clone(), &commit);
                 scope.spawn(move || {
                     loop {
-                        let seed = next.lock().unwrap_or_else(PoisonError::into_inner).next();
+                        let seed = lock(next).next();
                         let Some(seed) = seed else { return };
                         if report.send(self.line(seed, commit)).is_err() {
                             return;
@@ -105,11 +106,11 @@ impl Soak {
                 if let Some(ledger) = &mut ledger {
                     writeln!(ledger, "{}", serde_json::to_string(&line).map_err(io::Error::other)?)?;
                 }
-                lines.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+                lock(&lines).push(line);
             }
             Ok::<(), io::Error>(())
         })?;
-        let lines = lines.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let lines = unpoisoned(lines.into_inner());
         Ok((sums(&lines), lines))
     }
 

@@ -16,12 +16,12 @@ use crate::{
 };
 use ashlar_catalog::MetadataApi;
 use ashlar_metadata::MetadataClient;
-use ashlar_runtime::{Env, TaskHandle};
+use ashlar_runtime::{Env, TaskHandle, sync::lock};
 use ashlar_types::{ETag, GroupId, service::BucketInfo};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -192,18 +192,18 @@ impl Workload {
     }
 
     pub fn is_completing(&self) -> bool {
-        !self.0.counts.completing.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        !lock(&self.0.counts.completing).is_empty()
     }
 
     /// Whether a Complete is under way that the death of this host, as its gateway or as the leader of its group, cuts.
     pub fn completes_by(&self, host: usize, leads: &[GroupId]) -> bool {
-        let completing = self.0.counts.completing.lock().unwrap_or_else(PoisonError::into_inner);
+        let completing = lock(&self.0.counts.completing);
         completing.values().any(|(gateway, group)| *gateway == host || leads.contains(group))
     }
 
     /// Completes of a process that is gone are not under way any more.
     pub fn forget_completes(&self, host: usize) {
-        let mut completing = self.0.counts.completing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut completing = lock(&self.0.counts.completing);
         completing.retain(|_, (gateway, _)| *gateway != host);
     }
 
@@ -243,7 +243,7 @@ impl Workload {
 
 impl Inner {
     pub(crate) fn plan(&self) -> MutexGuard<'_, Plan> {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.plan)
     }
 
     /// In every partition group one that is versioned and one that never is.

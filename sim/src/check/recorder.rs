@@ -4,8 +4,9 @@
 //! records the invocation before anything of the call can have an effect, and the return after all of it.
 
 use super::history::{Call, Client, History, Moment, Operation, Outcome};
+use ashlar_runtime::sync::lock;
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -59,7 +60,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Recorded> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.recorded)
     }
 }
 

@@ -7,10 +7,11 @@
 use super::caller::{Caller, Pace};
 use crate::{check::history::Value, world::Seed};
 use ashlar_catalog::command::{Command, FencePg, PartitionCommand, SupersededSlot};
+use ashlar_runtime::sync::lock;
 use ashlar_types::{Blob, Chunk, DriveId, GroupId, Interval, PgId, SlotIndex};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 const PGS: u32 = 2;
@@ -80,7 +81,7 @@ impl Default for Fences {
 
 impl Fences {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Where the bytes of a value went. To be asked right before the write is proposed.

@@ -8,11 +8,9 @@ use crate::check::history::{Body, Operation, Outcome, Place, Reply, UploadName, 
 use ashlar_catalog::command::{
     Command, CompleteUpload, CreateUpload, Done, PartitionCommand, PutPart, Refusal,
 };
+use ashlar_runtime::sync::lock;
 use ashlar_types::{CompletedPart, GroupId, ObjectMetadata, PieceTag, VersionUid};
-use std::{
-    sync::{PoisonError, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 /// So long a Complete that comes again is surely answered like the first; groups forget it later, by their write epochs.
 const REMEMBERED: Duration = Duration::from_secs(25);
@@ -184,13 +182,13 @@ impl Caller {
 
     fn begin_complete(&self, group: GroupId) -> u64 {
         let ticket = self.shared.counts.calls.fetch_add(1, Ordering::SeqCst);
-        let mut completing = self.shared.counts.completing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut completing = lock(&self.shared.counts.completing);
         completing.insert(ticket, (self.host, group));
         ticket
     }
 
     fn end_complete(&self, ticket: u64) {
-        let mut completing = self.shared.counts.completing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut completing = lock(&self.shared.counts.completing);
         completing.remove(&ticket);
     }
 

@@ -16,11 +16,12 @@ use ashlar_catalog::{
     ask,
     command::{Command, Done, PartitionCommand, PutVersion, Refusal},
 };
+use ashlar_runtime::sync::lock;
 use ashlar_types::{
     GroupId, ObjectMetadata, VersionUid,
     service::{BucketInfo, DeleteKey, Quota},
 };
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 const CALLS_PER_BUCKET: usize = 40;
 const KEYS: u64 = 4;
@@ -54,7 +55,7 @@ enum Turn {
 
 impl Quotas {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn turn(&self) -> Turn {

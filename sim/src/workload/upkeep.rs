@@ -9,10 +9,11 @@ use ashlar_catalog::{
     command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand},
     query::{ContentWanted, GarbagePage, VersionAnswer},
 };
+use ashlar_runtime::sync::lock;
 use ashlar_types::{BlobId, ChunkId, GroupId, ShardId, SlotIndex, Timestamp};
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -34,7 +35,7 @@ struct State {
 
 impl Upkeep {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn is_raised(&self, group: GroupId) -> bool {

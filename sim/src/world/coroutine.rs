@@ -12,6 +12,7 @@
 
 use ashlar_runtime::{
     BoxedTask,
+    sync::unpoisoned,
     task::schedule::{Schedule, schedule_by},
 };
 use std::{
@@ -22,7 +23,7 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::{
-        Arc, Condvar, Mutex, PoisonError,
+        Arc, Condvar, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker},
@@ -56,6 +57,7 @@ enum Stop {
 }
 
 struct Shared {
+    /// Never taken with `sync::lock`, which yields to the schedule that this mutex implements.
     baton: Mutex<Baton>,
     passed: Condvar,
     /// The host is gone: the thread unwinds wherever it would wait.
@@ -131,29 +133,29 @@ impl Shared {
     }
 
     fn give(&self, baton: Baton) {
-        *self.baton.lock().unwrap_or_else(PoisonError::into_inner) = baton;
+        *unpoisoned(self.baton.lock()) = baton;
         self.passed.notify_all();
     }
 
     fn await_order(&self) -> Order {
-        let mut baton = self.baton.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut baton = unpoisoned(self.baton.lock());
         loop {
             match std::mem::replace(&mut *baton, Baton::Held) {
                 Baton::Loop(order) => return order,
                 other @ (Baton::Task(_) | Baton::Held) => *baton = other,
             }
-            baton = self.passed.wait(baton).unwrap_or_else(PoisonError::into_inner);
+            baton = unpoisoned(self.passed.wait(baton));
         }
     }
 
     fn await_stop(&self) -> Stop {
-        let mut baton = self.baton.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut baton = unpoisoned(self.baton.lock());
         loop {
             match std::mem::replace(&mut *baton, Baton::Held) {
                 Baton::Task(stop) => return stop,
                 other @ (Baton::Loop(_) | Baton::Held) => *baton = other,
             }
-            baton = self.passed.wait(baton).unwrap_or_else(PoisonError::into_inner);
+            baton = unpoisoned(self.passed.wait(baton));
         }
     }
 

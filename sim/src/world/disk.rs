@@ -1,7 +1,7 @@
 //! The disk of a host: a `SimDisk` whose calls take time and which fails when the host is down.
 
 use super::{coroutine, rng::Seed};
-use ashlar_runtime::{Disk, DiskFile, DiskUsage, OpenMode, SimDisk};
+use ashlar_runtime::{Disk, DiskFile, DiskUsage, OpenMode, SimDisk, sync::lock};
 use ashlar_types::GroupId;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -9,7 +9,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -50,12 +50,12 @@ impl HostDisk {
     }
 
     pub(crate) fn recent_writes(&self) -> Vec<(PathBuf, u64, usize)> {
-        self.pace.recent.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        lock(&self.pace.recent).iter().cloned().collect()
     }
 
     /// A group of which a snapshot is being received.
     pub(crate) fn receives(&self) -> Option<GroupId> {
-        let incoming = self.pace.incoming.lock().unwrap_or_else(PoisonError::into_inner);
+        let incoming = lock(&self.pace.incoming);
         let dir = incoming.first()?.parent()?.file_name()?.to_str()?;
         dir.strip_prefix("group-")?.parse().ok().map(GroupId)
     }
@@ -77,16 +77,16 @@ impl Pace {
     }
 
     fn micros(&self, from: u64, to: u64) -> Duration {
-        let mut seed = self.seed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seed = lock(&self.seed);
         Duration::from_micros(seed.between(from, to))
     }
 
     fn incoming(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.incoming)
     }
 
     fn written(&self, path: &Path, offset: u64, len: usize) {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = lock(&self.recent);
         if recent.len() == RECENT {
             recent.pop_front();
         }
@@ -97,7 +97,7 @@ impl Pace {
 
     /// Mostly a few milliseconds; one in a hundred is a device that collects its garbage.
     fn sync(&self) -> io::Result<()> {
-        let slow = self.seed.lock().unwrap_or_else(PoisonError::into_inner).chance(1);
+        let slow = lock(&self.seed).chance(1);
         coroutine::pass(if slow { self.micros(50_000, 400_000) } else { self.micros(300, 8_000) });
         self.alive()
     }

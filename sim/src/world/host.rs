@@ -24,6 +24,7 @@ use ashlar_rpc::{Peers, RpcIdentity, serve};
 use ashlar_runtime::{
     Disk, Env, SimDisk, TaskHandle, Tasks,
     disk::sim::{DiskImage, Fault, FaultKind, FaultOn, Operation, Survivors},
+    sync::lock,
 };
 use ashlar_types::{ClusterId, GroupId, MapEpoch, NodeId};
 use std::{
@@ -31,7 +32,7 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -135,7 +136,7 @@ impl Host {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub fn is_up(&self) -> bool {
@@ -163,7 +164,7 @@ impl Host {
     /// The node as it runs now. Not to be kept.
     pub fn node(&self) -> Option<Arc<MetadataNode>> {
         let life = self.state().life.clone()?;
-        life.node.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+        lock(&life.node).upgrade()
     }
 
     /// All rows of its replica of a group.
@@ -178,7 +179,7 @@ impl Host {
 
     pub fn order(&self, order: Order) {
         if let Some(life) = &self.state().life {
-            life.orders.lock().unwrap_or_else(PoisonError::into_inner).push(order);
+            lock(&life.orders).push(order);
         }
     }
 
@@ -239,7 +240,7 @@ impl Host {
     /// Puts the copy back while it is down. `false`: there is none that is old.
     pub(crate) fn put_back(&self) -> bool {
         let mut state = self.state();
-        let now = state.ages.lock().unwrap_or_else(PoisonError::into_inner).last().copied();
+        let now = lock(&state.ages).last().copied();
         let is_old = |backup: &Backup| {
             now.is_some_and(|now| now.log == backup.age.log && now.batch > backup.age.batch + OLD_BATCHES)
         };
@@ -252,7 +253,7 @@ impl Host {
     fn is_behind(&self) -> IsBehind {
         let ages = Arc::clone(&self.state().ages);
         Arc::new(move |age| {
-            let ages = ages.lock().unwrap_or_else(PoisonError::into_inner);
+            let ages = lock(&ages);
             let Some((last, former)) = ages.split_last() else { return false };
             (last.log == age.log && last.batch > age.batch)
                 || former.iter().any(|former| former.log == age.log)
@@ -261,7 +262,7 @@ impl Host {
 
     fn keep_age(&self, age: LogAge) {
         let state = self.state();
-        let mut ages = state.ages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ages = lock(&state.ages);
         match ages.last_mut() {
             Some(last) if last.log == age.log => *last = age,
             Some(_) | None => ages.push(age),
@@ -389,8 +390,8 @@ impl Host {
             })
         };
         let client = MetadataClient::new(Arc::clone(&node));
-        *life.node.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&node);
-        *life.client.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&client);
+        *lock(&life.node) = Arc::downgrade(&node);
+        *lock(&life.client) = Arc::downgrade(&client);
         if number.is_none() {
             let number = self.shared.setup.enter(&self, &env, &node, &client).await?;
             self.state().number = Some(number);
@@ -408,7 +409,7 @@ impl Host {
             }
             self.keep_map(&known.borrow());
             self.keep_age(node.log_age());
-            let orders = std::mem::take(&mut *life.orders.lock().unwrap_or_else(PoisonError::into_inner));
+            let orders = std::mem::take(&mut *lock(&life.orders));
             for order in orders {
                 match order {
                     Order::ChangeMap(change) => {

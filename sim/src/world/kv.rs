@@ -6,7 +6,7 @@
 use super::rng::Seed;
 use crate::check::replicas::Rows;
 use ashlar_kv::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, MemKv, Table, Visit};
-use ashlar_runtime::{Disk, OpenMode, SimDisk};
+use ashlar_runtime::{Disk, OpenMode, SimDisk, sync::lock};
 use bytes::Bytes;
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use std::{
     ops::ControlFlow,
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -48,7 +48,7 @@ pub(crate) struct Copied(BTreeMap<u64, MemKv>);
 impl Stores {
     /// All stores as they are now.
     pub(crate) fn copy(&self) -> Result<Copied, KvError> {
-        let stores = self.0.stores.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let stores = lock(&self.0.stores).clone();
         let copy = |(number, store): (u64, MemKv)| {
             let (copied, mut batch) = (MemKv::new(), Batch::default());
             for table in Table::ALL {
@@ -66,14 +66,14 @@ impl Stores {
 
     /// They are as they were, while the host is down.
     pub(crate) fn put_back(&self, Copied(copied): Copied) {
-        *self.0.stores.lock().unwrap_or_else(PoisonError::into_inner) = copied;
+        *lock(&self.0.stores) = copied;
     }
 
     /// The store of the directory that holds `path`; a new one if there is none.
     pub fn open(&self, disk: &SimDisk, path: &Path) -> Result<Arc<dyn Kv>, KvError> {
         let failed = |source| KvError::Io { step: "open", source };
         let number = self.number(disk, path).map_err(failed)?;
-        let mut stores = self.0.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stores = lock(&self.0.stores);
         let kv = stores.entry(number).or_default().clone();
         Ok(Arc::new(CountedKv { kv, stores: Arc::clone(&self.0) }))
     }
@@ -87,7 +87,7 @@ impl Stores {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let number = {
-                    let stores = self.0.stores.lock().unwrap_or_else(PoisonError::into_inner);
+                    let stores = lock(&self.0.stores);
                     stores.keys().next_back().map_or(1, |last| last + 1)
                 };
                 let file = disk.open(path, OpenMode::CreateNew)?;
@@ -105,7 +105,7 @@ impl Stores {
     /// All rows of the store of a directory.
     pub(crate) fn rows(&self, disk: &SimDisk, path: &Path) -> Option<Rows> {
         let number = self.number(disk, path).ok()?;
-        let store = self.0.stores.lock().unwrap_or_else(PoisonError::into_inner).get(&number)?.clone();
+        let store = lock(&self.0.stores).get(&number)?.clone();
         let mut rows = Rows::new();
         for table in Table::ALL {
             let mut visit = |key: &[u8], value: &[u8]| {
@@ -119,7 +119,7 @@ impl Stores {
 
     /// A power cut: of what was not flushed, some of the first batches survive.
     pub fn cut_power(&self, seed: &mut Seed) {
-        for store in self.0.stores.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        for store in lock(&self.0.stores).values() {
             let batches = store.unpersisted();
             store.crash_keeping(match seed.below(3) {
                 0 => 0,
@@ -131,7 +131,7 @@ impl Stores {
 
     /// The process is gone, the machine is not: the page cache holds what was written.
     pub fn kill(&self) {
-        for store in self.0.stores.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        for store in lock(&self.0.stores).values() {
             store.crash_keeping(store.unpersisted());
         }
     }

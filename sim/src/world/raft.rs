@@ -2,10 +2,11 @@
 
 use crate::check::raft::{At, Ballot, Group, Observed};
 use ashlar_metadata::node::{self, LogPosition, RaftStep, RaftWatch};
+use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, NodeId, ReplicaId};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// Beyond them a run tells nothing new.
@@ -33,7 +34,7 @@ impl RaftJudge {
     }
 
     fn judged(&self) -> MutexGuard<'_, Judged> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn observe(&self, group: GroupId, replica: ReplicaId, step: RaftStep) {

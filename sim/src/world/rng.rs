@@ -1,7 +1,7 @@
 //! Randomness from the seed: SplitMix64, because a seed must mean the same run in every release.
 
-use ashlar_runtime::Rng;
-use std::sync::{Mutex, PoisonError};
+use ashlar_runtime::{Rng, sync::lock};
+use std::sync::Mutex;
 
 /// A stream of numbers; the same for the same seed. Forks are streams of their own.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ impl SimRng {
 
 impl Rng for SimRng {
     fn fill(&self, out: &mut [u8]) {
-        let mut seed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seed = lock(&self.0);
         for chunk in out.chunks_mut(8) {
             chunk.copy_from_slice(&seed.number().to_le_bytes()[..chunk.len()]);
         }

@@ -1,9 +1,10 @@
 //! What happened, as one hash: the same seed gives the same hash, or something depends on more than the seed.
 
 use super::clock::SimTime;
+use ashlar_runtime::sync::lock;
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 /// Cheap to clone; all clones are one trace.
@@ -50,16 +51,16 @@ impl Trace {
         head[..8].copy_from_slice(&self.0.time.millis().to_le_bytes());
         head[8..16].copy_from_slice(&(host as u64).to_le_bytes());
         head[16..].copy_from_slice(&(bytes.len() as u64).to_le_bytes());
-        let mut hasher = self.0.hasher.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hasher = lock(&self.0.hasher);
         hasher.update(&head).update(bytes);
     }
 
     fn mix(&self, bytes: &[u8]) {
-        self.0.hasher.lock().unwrap_or_else(PoisonError::into_inner).update(bytes);
+        lock(&self.0.hasher).update(bytes);
     }
 
     pub fn hash(&self) -> String {
-        let hash = self.0.hasher.lock().unwrap_or_else(PoisonError::into_inner).finalize();
+        let hash = lock(&self.0.hasher).finalize();
         hash.to_hex()[..32].to_owned()
     }
 }

@@ -2,10 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
-use std::{
-    process::Command,
-    sync::{Mutex, PoisonError},
-};
+use ashlar_runtime::sync::lock;
+use std::{process::Command, sync::Mutex};
 
 /// Bug, seed, and a word of the rule that it breaks.
 const KILLED: [(&str, u64, &str); 8] = [
@@ -60,7 +58,7 @@ fn planted_bugs_are_caught_by_seeds_that_pass_without() {
         for _ in 0..JOBS {
             scope.spawn(|| {
                 loop {
-                    let bug = next.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let bug = lock(&next).next();
                     let Some((plant, seed, rule)) = bug else { return };
                     wrong.lock().unwrap().extend(survives(plant, seed, rule));
                 }

@@ -6,11 +6,12 @@ use crate::cluster::Cluster;
 use ashlar_catalog::{Ask, MetadataError, ask, command::TransferKind, query::ChunkAnswer};
 use ashlar_node::running::Running;
 use ashlar_placement::ClusterMap;
+use ashlar_runtime::sync::lock;
 use ashlar_storage::ScrubLimits;
 use ashlar_types::{DriveId, GroupId, ShardId, SlotIndex};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -48,7 +49,7 @@ pub struct Verdict {
 
 impl Books {
     fn found(&self) -> MutexGuard<'_, Found> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Asks all machines that run.

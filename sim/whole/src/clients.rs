@@ -5,7 +5,7 @@
 
 use crate::content::{bytes_of, len_of, part_len, tag_of};
 use ashlar_node::running::Running;
-use ashlar_runtime::TaskHandle;
+use ashlar_runtime::{TaskHandle, sync::lock};
 use ashlar_sim::{
     check::{
         history::{Body, Client, Place, Value, VersionName},
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -158,7 +158,7 @@ impl Clients {
 
 impl Inner {
     pub(crate) fn plan(&self) -> MutexGuard<'_, Plan> {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.plan)
     }
 
     pub(crate) fn is_open(&self) -> bool {

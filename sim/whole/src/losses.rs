@@ -11,13 +11,14 @@ use ashlar_placement::DriveState;
 use ashlar_runtime::{
     Disk, OpenMode, SimDisk,
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
+    sync::lock,
 };
 use ashlar_sim::world::{Seed, Trace};
 use ashlar_types::DriveId;
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -192,7 +193,7 @@ impl Loss {
 
     /// Takes out the drive that is called empty.
     fn pull(&self, cluster: &Cluster) {
-        let mut drained = self.drained.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut drained = lock(&self.drained);
         let Some((id, path)) = &*drained else { return };
         let is_empty = cluster.machines.iter().filter_map(|machine| machine.running()).any(|running| {
             let map = running.map.borrow();
@@ -307,7 +308,7 @@ async fn drain(running: Arc<Running>, waiting: Arc<Mutex<Option<(DriveId, PathBu
         if drained.is_ok()
             && let Some(path) = known.and_then(|drive| drive.path.clone())
         {
-            *waiting.lock().unwrap_or_else(PoisonError::into_inner) = Some((first, path));
+            *lock(&waiting) = Some((first, path));
         }
         trace.event(format_args!(
             "drive {first} is drained: {:?}",

@@ -14,7 +14,7 @@ use ashlar_node::{
 };
 use ashlar_placement::Labels;
 use ashlar_rpc::RpcIdentity;
-use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors};
+use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors, sync::lock};
 use ashlar_sim::world::{
     Seed,
     clock::{SimClock, Skew},
@@ -29,7 +29,7 @@ use std::{
     error::Error,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -116,7 +116,7 @@ impl Machine {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Why its last process ended by itself, told once.
@@ -127,7 +127,7 @@ impl Machine {
     /// The node as it runs now. Not to be kept.
     pub fn running(&self) -> Option<Arc<Running>> {
         let life = self.state().life.clone()?;
-        life.running.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+        lock(&life.running).upgrade()
     }
 
     pub fn drives(&self) -> Vec<Disks> {
@@ -160,7 +160,7 @@ impl Machine {
 
     pub fn order(&self, order: Order) {
         if let Some(life) = &self.state().life {
-            life.orders.lock().unwrap_or_else(PoisonError::into_inner).push(order);
+            lock(&life.orders).push(order);
         }
     }
 
@@ -275,7 +275,7 @@ impl Machine {
         let budgets = Budgets::of(MEMORY);
         let running =
             Running::start(&config, &env, &budgets, secured, self.metadata(), identity, listener).await?;
-        *life.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&running);
+        *lock(&life.running) = Arc::downgrade(&running);
         let mut owned = Vec::new();
         if self.index == 0 {
             owned.push(
@@ -290,7 +290,7 @@ impl Machine {
                 () = life.stop.notified() => break,
                 () = env.clock.sleep(ORDERS_POLL) => {}
             }
-            let orders = std::mem::take(&mut *life.orders.lock().unwrap_or_else(PoisonError::into_inner));
+            let orders = std::mem::take(&mut *lock(&life.orders));
             for order in orders {
                 owned.push(env.tasks.spawn("order", order(Arc::clone(&running))));
             }

@@ -1,12 +1,12 @@
 //! The file systems of a machine: each path belongs to the device that is mounted nearest above it.
 
-use ashlar_runtime::{Disk, DiskFile, DiskUsage, OpenMode};
+use ashlar_runtime::{Disk, DiskFile, DiskUsage, OpenMode, sync};
 use ashlar_sim::world::disk::HostDisk;
 use std::{
     fmt::Debug,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
 };
 
 /// Cheap to clone; all clones are one machine's.
@@ -16,18 +16,18 @@ pub struct Mounts(Arc<RwLock<Vec<(PathBuf, HostDisk)>>>);
 impl Mounts {
     /// Takes the place of what was mounted there.
     pub fn mount(&self, at: &Path, disk: HostDisk) {
-        let mut mounted = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut mounted = sync::write(&self.0);
         mounted.retain(|(path, _)| path != at);
         mounted.push((at.to_owned(), disk));
     }
 
     /// Nothing of the process reaches any of them from here on.
     pub fn die(&self) {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).iter().for_each(|(_, disk)| disk.die());
+        sync::read(&self.0).iter().for_each(|(_, disk)| disk.die());
     }
 
     fn at(&self, path: &Path) -> io::Result<HostDisk> {
-        let mounted = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let mounted = sync::read(&self.0);
         let above = mounted.iter().filter(|(at, _)| path.starts_with(at));
         let nearest = above.max_by_key(|(at, _)| at.components().count());
         nearest.map(|(_, disk)| disk.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())

@@ -19,7 +19,7 @@ use ashlar_node::{
     tls::Certificates,
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
-use ashlar_runtime::{ClockExt, Env, RngExt};
+use ashlar_runtime::{ClockExt, Env, RngExt, sync::lock};
 use ashlar_s3api::expiry::ExpiryRules;
 use ashlar_storage::{DriveIdentity, DriveStore, FormatOptions};
 use ashlar_types::{
@@ -30,7 +30,7 @@ use std::{
     collections::BTreeMap,
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -65,7 +65,7 @@ impl Operator {
     }
 
     fn joins(&self) -> MutexGuard<'_, BTreeMap<usize, Join>> {
-        self.joins.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.joins)
     }
 
     /// Formats the drives and becomes a member.

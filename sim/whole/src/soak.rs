@@ -1,6 +1,7 @@
 //! Many seeds, each in a process of its own, and what came of them together.
 
 use crate::Report;
+use ashlar_runtime::sync::{lock, unpoisoned};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
@@ -9,7 +10,7 @@ use std::{
     ops::RangeInclusive,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// What many seeds came to.
@@ -41,21 +42,21 @@ pub fn soak(
         for _ in 0..jobs {
             scope.spawn(|| {
                 loop {
-                    let seed = next.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let seed = lock(&next).next();
                     let Some(seed) = seed else { return };
                     let report = run(program, seed, rounds);
-                    if let Some(ledger) = &mut *ledger.lock().unwrap_or_else(PoisonError::into_inner)
+                    if let Some(ledger) = &mut *lock(&ledger)
                         && let Ok(report) = &report
                     {
                         // The sums have it as well.
                         let _ = serde_json::to_string(report).map(|line| writeln!(ledger, "{line}"));
                     }
-                    sums.lock().unwrap_or_else(PoisonError::into_inner).add(seed, report);
+                    lock(&sums).add(seed, report);
                 }
             });
         }
     });
-    Ok(sums.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(unpoisoned(sums.into_inner()))
 }
 
 /// One seed in a fresh process; else its last words.
