@@ -5,10 +5,10 @@
 //! acknowledged content, or one of unknown outcome, and nothing else. An unknown write stays possible after a later
 //! acknowledged one: nothing bounds when a request that its client gave up on takes effect.
 
-use crate::{client::Sent, content::Content};
+use crate::{client::Sent, content::Content, sync::lock};
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub enum Violation {
 
 impl Ledger {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Object, Record>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub fn acked(&self, bucket: &str, key: &str, content: Content) {

@@ -31,6 +31,7 @@ pub mod random;
 pub mod released;
 pub mod status;
 pub mod story;
+pub mod sync;
 pub mod tree;
 pub mod tunnel;
 pub mod until;

@@ -7,12 +7,12 @@
 //! Who opened a connection is found by its socket: the kernel tells the inode of a port, and the inode is open in one
 //! process.
 
-use crate::ports::Port;
+use crate::{ports::Port, sync::lock};
 use anyhow::{Context, Result};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -54,13 +54,13 @@ impl Links {
 
     /// Connections that this process opens from now on are those of `node`.
     pub fn is_node(&self, pid: u32, node: u32) {
-        self.0.pids.lock().unwrap_or_else(PoisonError::into_inner).insert(pid, node);
+        lock(&self.0.pids).insert(pid, node);
     }
 
     /// The node that a connection from this address comes from; `None` for anyone else, whom no cut concerns.
     fn node_at(&self, address: SocketAddr) -> Option<u32> {
         let inode = socket_inode(&std::fs::read_to_string("/proc/net/tcp").ok()?, address.port())?;
-        let pids = self.0.pids.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let pids = lock(&self.0.pids).clone();
         pids.into_iter().find(|(pid, _)| holds_socket(*pid, inode)).map(|(_, node)| node)
     }
 }

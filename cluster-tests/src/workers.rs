@@ -1,9 +1,10 @@
 //! Many at a time, but not all at once.
 
+use crate::sync::lock;
 use anyhow::Result;
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use tokio::task::JoinSet;
 
@@ -20,7 +21,7 @@ where
         let (queue, work) = (Arc::clone(&queue), work.clone());
         workers.spawn(async move {
             loop {
-                let next = queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+                let next = lock(&queue).pop_front();
                 match next {
                     Some(item) => work(item).await?,
                     None => return anyhow::Ok(()),

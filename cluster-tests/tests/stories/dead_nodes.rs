@@ -9,6 +9,7 @@ use ashlar_cluster_tests::{
     ledger::Ledger,
     random::Random,
     story::Story,
+    sync::lock,
     until::{Probe, pause, until},
     workers,
 };
@@ -16,7 +17,7 @@ use aws_sdk_s3::Client;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -76,7 +77,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ensure!(living.len() == 4, "{living:?} are alive");
     read_all(&progress.ledger, &living, &cluster).await?;
 
-    let begun = progress.begun_while_dead.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let begun = lock(&progress.begun_while_dead).clone();
     ensure!(!begun.is_empty(), "no object in shards was written while nodes were dead");
     for (key, witness) in begun.iter().zip(living.iter().cycle()).take(EXPLAINED) {
         check_placement(&cluster, *witness, key, &dead).await?;
@@ -116,7 +117,7 @@ async fn upload(
         progress.ledger.acked(BUCKET, &key, content);
         progress.acked.fetch_add(1, Ordering::SeqCst);
         if dead && content.len > INLINE_MAX {
-            progress.begun_while_dead.lock().unwrap_or_else(PoisonError::into_inner).push(key);
+            lock(&progress.begun_while_dead).push(key);
         }
     }
     Ok(())
