@@ -11,7 +11,6 @@
 //!  - each call has a deadline, on both sides; a call that nobody waits for is withdrawn;
 //!  - what waits on either side is bounded, and more is refused at once rather than queued.
 
-pub(crate) mod link;
 pub(crate) mod server;
 
 use crate::{Caller, MapEpochs};
@@ -36,20 +35,6 @@ pub trait CallHandler: Send + Sync {
         payload: Bytes,
         limit: Duration,
     ) -> Result<Bytes, Status>;
-}
-
-/// Newest and oldest version of what nodes say to each other. Raised by a change that an older node would not read.
-pub(crate) const HELLO: wire::Hello = wire::Hello { protocol: 1, protocol_oldest: 1 };
-
-/// Whether the other side's versions and ours overlap.
-pub(crate) fn check_hello(theirs: wire::Hello) -> Result<(), Status> {
-    if theirs.protocol >= HELLO.protocol_oldest && HELLO.protocol >= theirs.protocol_oldest {
-        return Ok(());
-    }
-    Err(Status::failed_precondition(format!(
-        "the peer speaks versions {} to {} of the protocol, this node {} to {}",
-        theirs.protocol_oldest, theirs.protocol, HELLO.protocol_oldest, HELLO.protocol
-    )))
 }
 
 /// Why a call was surely not carried out; the source of such a status.
@@ -121,7 +106,7 @@ fn reply_of(id: u64, result: Result<Bytes, Status>) -> wire::Reply {
     }
 }
 
-fn result_of(reply: wire::Reply) -> Result<Bytes, Status> {
+pub(crate) fn result_of(reply: wire::Reply) -> Result<Bytes, Status> {
     if reply.code == 0 {
         return Ok(reply.payload);
     }
@@ -133,15 +118,6 @@ fn result_of(reply: wire::Reply) -> Result<Bytes, Status> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn versions_that_overlap_understand_each_other() {
-        let hello = |protocol, protocol_oldest| wire::Hello { protocol, protocol_oldest };
-        assert!(check_hello(HELLO).is_ok());
-        assert!(check_hello(hello(HELLO.protocol + 1, HELLO.protocol)).is_ok());
-        assert!(check_hello(hello(HELLO.protocol + 2, HELLO.protocol + 1)).is_err());
-        assert!(check_hello(hello(HELLO.protocol_oldest - 1, 0)).is_err());
-    }
 
     #[test]
     fn a_status_comes_back_as_it_was_given() {

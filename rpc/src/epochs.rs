@@ -6,6 +6,7 @@
 use ashlar_types::MapEpoch;
 use std::{fmt, future::Future, pin::Pin, sync::Arc};
 use tokio::sync::watch;
+use tonic::Status;
 
 /// The caller's map, in decimal digits.
 pub(crate) const EPOCH_HEADER: &str = "ashlar-map-epoch";
@@ -59,4 +60,12 @@ impl fmt::Debug for MapEpochs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("MapEpochs").field(&self.current()).finish()
     }
+}
+
+/// The answer to a caller whose map did not arrive here in time.
+pub(crate) fn behind(epochs: &MapEpochs, epoch: MapEpoch) -> Status {
+    let ours = epochs.current();
+    Status::unavailable(format!(
+        "this node knows the cluster map of epoch {ours}, not that of epoch {epoch} yet"
+    ))
 }

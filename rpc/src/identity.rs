@@ -6,7 +6,7 @@
 
 use crate::{
     Credentials, Fingerprint,
-    call::HELLO,
+    hello::HELLO,
     target::TARGET_HEADER,
     tls::{CredentialError, Proven, Tls},
 };

@@ -17,6 +17,7 @@ mod call;
 mod connector;
 mod deadline;
 mod epochs;
+mod hello;
 mod identity;
 pub mod payload;
 mod peers;

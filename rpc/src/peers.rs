@@ -3,12 +3,11 @@
 //! A channel connects when it is first used and again after its connection broke; calls on it fail meanwhile with
 //! `UNAVAILABLE`, they do not queue.
 
+mod link;
+
 use crate::{
     MAX_MESSAGE_BYTES, Method, RpcIdentity,
-    call::{
-        NotBegun,
-        link::{Ended, Link},
-    },
+    call::NotBegun,
     connector::Connector,
     epochs::{EPOCH_HEADER, MapEpochs},
     refusals::Refusals,
@@ -27,6 +26,7 @@ use ashlar_runtime::{
 use ashlar_types::{DriveId, NodeId};
 use bytes::Bytes;
 use hyper::rt::Executor;
+use link::{Ended, Link};
 use std::{
     collections::BTreeMap,
     future::Future,

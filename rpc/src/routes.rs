@@ -2,9 +2,10 @@
 
 use crate::{
     CallHandler, MAX_MESSAGE_BYTES, MapEpochs, RpcIdentity,
-    call::{CallTable, check_hello, server::CallServer},
+    call::{CallTable, server::CallServer},
     deadline::{TIMEOUT_HEADER, parse},
-    epochs::EPOCH_HEADER,
+    epochs::{EPOCH_HEADER, behind},
+    hello::check_hello,
     identity::{Caller, NODE_HEADER, PROTOCOL_HEADER, header},
     refusals::Refusals,
     tls::Proven,
@@ -214,14 +215,6 @@ impl Routes {
             }
         })
     }
-}
-
-/// The answer to a caller whose map did not arrive here in time.
-pub(crate) fn behind(epochs: &MapEpochs, epoch: MapEpoch) -> Status {
-    let ours = epochs.current();
-    Status::unavailable(format!(
-        "this node knows the cluster map of epoch {ours}, not that of epoch {epoch} yet"
-    ))
 }
 
 /// Whom a line in the log is about: ports change with every try.

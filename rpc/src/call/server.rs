@@ -3,11 +3,12 @@
 //! Each call is a task of its own, so that a slow one holds up no other. When the server shuts down, new calls are
 //! refused, those that run are answered, and the stream ends.
 
-use super::{CallTable, HELLO, check_hello, reply_of};
+use super::{CallTable, reply_of};
 use crate::{
     Caller, MAX_MESSAGE_BYTES,
+    epochs::behind,
+    hello::{HELLO, check_hello},
     refusals::Refusals,
-    routes::behind,
     tuning::{CONCURRENT_STREAMS, EPOCH_WAIT_MAX},
 };
 use ashlar_proto::call::{

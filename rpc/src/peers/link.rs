@@ -3,8 +3,13 @@
 //! A link is made by the first call and ends with its stream; the next call makes another one. Calls are queued here
 //! until the connection takes them, so a call that is withdrawn or runs out of time before that was never sent.
 
-use super::{HELLO, NotBegun, check_hello, result_of};
-use crate::{MAX_MESSAGE_BYTES, Method, PeerService, refusals::Refusals, tuning::FRAME_HEAD_BYTES};
+use crate::{
+    MAX_MESSAGE_BYTES, Method, PeerService,
+    call::{NotBegun, result_of},
+    hello::{HELLO, check_hello},
+    refusals::Refusals,
+    tuning::FRAME_HEAD_BYTES,
+};
 use ashlar_proto::call::{self as wire, call_frame, call_service_client::CallServiceClient, reply_frame};
 use ashlar_runtime::{
     Clock, ClockExt, Env, TaskHandle,
