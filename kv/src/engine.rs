@@ -1,0 +1,59 @@
+//! The traits that a key-value engine implements. The crate documentation states their contract.
+
+use crate::{Batch, Direction, KeyRange, KvError, Table};
+use bytes::Bytes;
+use std::ops::ControlFlow;
+
+/// Sees rows of a scan in order, until it breaks.
+pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
+
+/// A view of the tables.
+pub trait KvRead: Send + Sync {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError>;
+
+    fn scan(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), KvError>;
+
+    /// A forward scan that gives up among removed rows that are still in its way: it passes one, and then as many as
+    /// `patience` has left. `Some`: rows up to this key were seen or are gone, those after it were not looked at. A store
+    /// in which removed rows cost nothing never gives up.
+    fn scan_bounded(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        _patience: &mut u32,
+        visit: &mut Visit<'_>,
+    ) -> Result<Option<Bytes>, KvError> {
+        self.scan(table, range, Direction::Forward, visit)?;
+        Ok(None)
+    }
+}
+
+/// An engine. Reads see everything written.
+pub trait Kv: KvRead {
+    /// Atomic and ordered, not yet durable.
+    fn write(&self, batch: Batch) -> Result<(), KvError>;
+
+    /// Makes everything written so far durable.
+    fn persist(&self) -> Result<(), KvError>;
+
+    /// A view that does not change. Keeps replaced data alive: not to be held for longer than a query or a
+    /// transfer.
+    fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError>;
+
+    /// An empty store that takes the place of this one by `commit`; dropped, it leaves no trace.
+    fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError>;
+}
+
+/// The next content of a store, being loaded.
+pub trait KvReplacement {
+    fn write(&mut self, batch: Batch) -> Result<(), KvError>;
+
+    /// Makes the loaded rows durable, then the whole content of the store, durably and atomically.
+    fn commit(self: Box<Self>) -> Result<(), KvError>;
+}

@@ -1,0 +1,35 @@
+//! Errors of the key-value engine.
+
+use crate::{KEY_LEN_MAX, Table};
+
+/// Every one is final for the store that gave it: restart from what is durable.
+#[derive(Debug, thiserror::Error)]
+pub enum KvError {
+    #[error("the key-value engine failed")]
+    Engine(#[source] ::fjall::Error),
+    #[error("files of the key-value engine: {step}")]
+    Io {
+        step: &'static str,
+        #[source]
+        source: std::io::Error,
+    },
+    /// Something that had been flushed is not as it was: what follows it cannot be used.
+    #[error("the journal {journal} of the key-value engine is damaged")]
+    Damaged { journal: std::path::PathBuf },
+    /// A bug of the caller. Nothing of the batch was written.
+    #[error("a key of {table:?} has {len} bytes, the limit is {KEY_LEN_MAX}")]
+    KeyTooLong { table: Table, len: usize },
+    #[error("the store failed before and takes nothing more")]
+    Failed,
+}
+
+impl KvError {
+    /// The disk did not answer, which says nothing of what it holds. Otherwise what the store held cannot be used.
+    pub fn is_of_the_disk(&self) -> bool {
+        match self {
+            Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,
+            Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } => false,
+            Self::Io { source, .. } => source.kind() != std::io::ErrorKind::NotFound,
+        }
+    }
+}
