@@ -64,7 +64,6 @@ impl Row for Sequence {}
 impl Row for BucketName {}
 impl Row for Vec<Blob> {}
 impl Row for ashlar_placement::ClusterMap {}
-impl Row for crate::command::Outcome {}
 
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // Counting first is cheaper than growing by copies.

@@ -8,9 +8,9 @@ use crate::{
 };
 use ashlar_placement::{Node, NodeState};
 use ashlar_types::{
-    Blob, BlobId, Bypass, Chunk, ChunkId, ClusterId, ETagPolicy, EtagCondition, ExtentSource, Interval, Lock,
-    LockMode, Manifest, ManifestEntry, PgId, PieceTag, ProfileId, Retention, Revision, Seal, Sealer,
-    Sequence, SlotIndex, service::User,
+    Blob, BlobId, Bypass, Chunk, ChunkId, ClusterId, DriveId, ETagPolicy, EtagCondition, ExtentSource,
+    Interval, Lock, LockMode, Manifest, ManifestEntry, PgId, PieceTag, ProfileId, Retention, Revision, Seal,
+    Sealer, Sequence, SlotIndex, service::User,
 };
 
 const BUCKET: BucketId = BucketId(300);

@@ -1,0 +1,126 @@
+//! Outcomes of commands: the result of an applied command, or the reason why it was refused.
+
+use crate::encoding::Row;
+use ashlar_placement::ClusterMap;
+use ashlar_types::{
+    BucketName, ChecksumAlgorithm, DriveId, DriveUuid, ETag, GroupId, MapEpoch, NodeId, ObjectChecksum,
+    PartInfo, Timestamp, UploadInfo, VersionId, WriteEpoch,
+    service::{BucketInfo, Deleted},
+};
+use serde::{Deserialize, Serialize};
+
+/// What applying answers. Kept with the request id, so that a retry gets the same.
+pub type Outcome = Result<Done, Refusal>;
+
+impl Row for Outcome {}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Done {
+    Nothing,
+    Map(MapEpoch),
+    Joined {
+        node: NodeId,
+        drives: Vec<(DriveUuid, DriveId)>,
+        map: Box<ClusterMap>,
+    },
+    Bucket(BucketInfo),
+    /// More rows are left to purge.
+    Purged {
+        more: bool,
+    },
+    Written(Box<WrittenVersion>),
+    Deleted(Vec<Result<Deleted, Refusal>>),
+    Upload(Box<UploadInfo>),
+    Part(PartInfo),
+    WriteEpoch(WriteEpoch),
+    /// `None` on a bucket that was never versioned.
+    Changed(Option<VersionId>),
+    /// Answers for the slots of a `FillSlots`, in its order; `false`: nothing needs the shard.
+    Filled(Vec<bool>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrittenVersion {
+    pub etag: ETag,
+    /// `None` on a bucket that was never versioned.
+    pub version_id: Option<VersionId>,
+    pub last_modified: Timestamp,
+    pub size: u64,
+    pub checksum: Option<ObjectChecksum>,
+}
+
+/// Decided at apply: nothing was changed, but for the garbage of the refused write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Not applied, and the request's blobs are not touched: its write epoch is below the floor, or its id came with another
+    /// command before.
+    Expired,
+    MapChanged {
+        epoch: MapEpoch,
+    },
+    BadToken,
+    DriveKnownElsewhere {
+        uuid: DriveUuid,
+    },
+    NoSuchBucket,
+    BucketTaken,
+    BucketSealed,
+    BucketNotEmpty,
+    NoSuchKey {
+        delete_marker: Option<VersionId>,
+    },
+    NoSuchVersion,
+    NoSuchUpload,
+    InvalidPart {
+        part_number: u16,
+    },
+    InvalidPartOrder,
+    EntityTooSmall {
+        part_number: u16,
+    },
+    /// Also for a name that is too long for the key of a row, at any feature level: older releases decode it.
+    EntityTooLarge,
+    PreconditionFailed,
+    BadChecksum(ChecksumAlgorithm),
+    /// The upload was created for other checksums, or the size given does not match.
+    InvalidChecksum,
+    SizeMismatch,
+    /// A command for another kind of group, or of a newer feature level.
+    NotUnderstood,
+    QuotaExceeded,
+    /// Placement changed while the bytes were written, and too few of them are where they belong: write them again.
+    Retry,
+    /// It was purged, or its reservation is too old to be used.
+    BucketGone,
+    /// So many voters of the group would begin anew, under other incarnations on their nodes, that the rest could not go on.
+    GroupForgotten {
+        group: GroupId,
+    },
+    NoSuchUser,
+    NoSuchPolicy,
+    PolicyInUse,
+    /// By another user.
+    AccessKeyTaken,
+    /// The version named can be deleted, and nothing else.
+    IsDeleteMarker {
+        version_id: VersionId,
+    },
+    /// What the command was decided on is not there any more.
+    Conflict,
+    /// The first by name. From [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
+    OwnsBucket {
+        bucket: BucketName,
+    },
+    /// Objects, grants and policies may still name the id. From [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
+    UserWasDeleted,
+    /// A retention or a legal hold protects the version. This and what follows from [`FEATURE_LEVEL_SETTINGS`](super::FEATURE_LEVEL_SETTINGS) on.
+    Locked,
+    RetentionInPast,
+    NotArchived,
+    RestoreInProgress,
+    /// This and what follows from [`FEATURE_LEVEL_GUARDS`](super::FEATURE_LEVEL_GUARDS) on.
+    UserExists,
+    NoSuchAccessKey,
+    PolicyAttached,
+    PolicyNotAttached,
+}
