@@ -11,12 +11,13 @@ mod outcome;
 mod transfers;
 mod upkeep;
 
+pub use crate::values::Walk;
 pub use ages::{AgeStep, Expired, Expiry, Looked, SeenKey, SeenVersion, fingerprint};
 pub use limits::{NAME_LEN_MAX, TEXT_LEN_MAX, TooLong};
 pub use outcome::{Done, Outcome, Refusal, WrittenVersion};
 pub use transfers::{Transfer, TransferBlob, TransferKind};
 pub use upkeep::{
-    ContentWrite, CrowdedChunk, CrowdedWrite, FencePg, FillSlot, GarbageId, HOLD_MAX, SupersededSlot, Walk,
+    ContentWrite, CrowdedChunk, CrowdedWrite, FencePg, FillSlot, GarbageId, HOLD_MAX, SupersededSlot,
     WalkReverse, WrittenSlot,
 };
 

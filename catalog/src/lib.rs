@@ -14,6 +14,7 @@ pub mod planted;
 pub mod query;
 pub mod state;
 pub mod tables;
+mod values;
 
 pub use api::{Ask, MetadataApi};
 pub use error::MetadataError;

@@ -3,9 +3,10 @@
 #[cfg(test)]
 mod golden;
 
+pub use crate::values::{AgingVersion, BucketPhase, BucketRow, Counters, RepairReason, ReversePosition};
+
 use crate::{
     command::{GarbageId, Looked, Transfer, TransferKind, Walk},
-    encoding::Extensions,
     event::Event,
     tables::record::{FenceRecord, VersionRecord},
 };
@@ -348,21 +349,6 @@ pub struct KeyVersions {
     pub more: bool,
 }
 
-/// A version as rules for its expiry see it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AgingVersion {
-    pub sequence: Sequence,
-    pub version_id: VersionId,
-    pub last_modified: Timestamp,
-    /// `None`: it is the latest.
-    pub noncurrent_since: Option<Timestamp>,
-    pub is_delete_marker: bool,
-    pub size: u64,
-    pub tags: Vec<(String, String)>,
-    /// `None` is STANDARD.
-    pub storage_class: Option<String>,
-}
-
 impl From<VersionRecord> for AgingVersion {
     fn from(record: VersionRecord) -> Self {
         Self {
@@ -409,14 +395,6 @@ pub struct GarbagePage {
     pub next: Option<GarbageId>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RepairReason {
-    /// There is no good shard.
-    Missing,
-    /// The shard is good, and in a failure domain that holds too many of its chunk.
-    Crowded,
-}
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalkState {
     pub walk: Walk,
@@ -430,13 +408,6 @@ pub struct UserRow {
     pub user: User,
     pub access_keys: Vec<String>,
     pub policies: Vec<String>,
-}
-
-/// A row of the reverse index within its placement group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReversePosition {
-    pub owner: ShardOwner,
-    pub chunk: ChunkId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -479,21 +450,6 @@ pub struct OutboxRow {
     pub event: Event,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketRow {
-    pub info: BucketInfo,
-    pub phase: BucketPhase,
-    #[serde(skip)]
-    pub kept: Extensions,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BucketPhase {
-    /// The name is taken, the group may not know the bucket yet.
-    Reserved,
-    Active,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketState {
     pub versioning: Versioning,
@@ -523,19 +479,6 @@ pub struct PartsAnswer {
     pub upload: UploadInfo,
     pub parts: Vec<PartInfo>,
     pub truncated: bool,
-}
-
-/// Exact, changed in the apply that changes what they count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counters {
-    /// Live latest versions.
-    pub objects: u64,
-    /// Other versions that hold bytes.
-    pub noncurrent: u64,
-    pub delete_markers: u64,
-    pub bytes: u64,
-    pub uploads: u64,
-    pub upload_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Commands for what expires by its age.
 
-use crate::{encoding::encode, query::AgingVersion};
+use crate::{encoding::encode, values::AgingVersion};
 use ashlar_types::{ObjectKey, Sequence, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Commands of the work that nobody asks for: slots that are filled, moved and fenced, garbage, and what holds it.
 
 use super::{AppendVersion, PutPart, PutVersion, TransferBlob};
-use crate::query::ReversePosition;
+use crate::values::Walk;
 use ashlar_types::{
     BucketId, ChunkId, DriveId, Interval, ObjectKey, PgId, ShardId, ShardOwner, SlotIndex, Timestamp,
     WriteEpoch,
@@ -45,19 +45,6 @@ pub struct CrowdedChunk {
     pub chunk: ChunkId,
     /// With the drives where they were seen.
     pub slots: Vec<(SlotIndex, DriveId)>,
-}
-
-/// Position of a group's walk over its reverse index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Walk {
-    #[default]
-    Begin,
-    /// Placement groups before this one are done, and this one up to the position.
-    At {
-        pg: PgId,
-        after: Option<ReversePosition>,
-    },
-    Ended,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

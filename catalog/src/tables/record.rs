@@ -7,10 +7,10 @@
 //! `Inline` bytes as they are, `Due` nothing.
 
 use crate::{
-    command::{Command, FEATURE_LEVEL_FIRST, Outcome, Walk},
+    command::{Command, FEATURE_LEVEL_FIRST, Outcome},
     encoding::{Extensions, Row, encode, kept},
     event::{EventRecording, OutboxLimits},
-    query::{Counters, RepairReason},
+    values::{Counters, RepairReason, Walk},
 };
 use ashlar_types::{
     Blob, BucketId, Checksum, ChecksumAlgorithm, ChecksumKind, Content, DriveId, DriveUuid, ETag,
@@ -404,7 +404,6 @@ kept!(
     UploadRecord,
     UserRecord,
     WorkRecord,
-    crate::query::BucketRow,
 );
 
 // Written once.
