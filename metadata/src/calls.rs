@@ -12,7 +12,6 @@
 //! An address is group and Raft id, 12 bytes big-endian: an older incarnation does not answer for a newer one. All
 //! else is the encoding of our own types. Both sides are of one protocol version, which `rpc` sees to.
 
-use crate::raft::replica::Refused;
 use ashlar_catalog::{
     encoding::{decode, encode_after},
     query::Query,
@@ -108,6 +107,19 @@ pub(crate) enum Reply<T> {
     Unknown,
     /// Surely nothing was done with this sending.
     NoSpace,
+}
+
+/// Why a proposal or a query has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// Surely nothing was done.
+    NotLeader(Option<NodeId>),
+    /// Surely nothing was done: too much waits here already.
+    Busy,
+    /// Surely nothing was done: the device has no room for new objects.
+    NoSpace,
+    /// The replica failed or lost its place meanwhile; a proposal may have been or yet be applied.
+    Unknown(&'static str),
 }
 
 impl<T> From<Result<T, Refused>> for Reply<T> {

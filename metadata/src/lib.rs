@@ -6,7 +6,6 @@ pub mod log;
 pub(crate) mod metrics;
 pub mod node;
 pub(crate) mod raft;
-pub(crate) mod service;
 pub(crate) mod space;
 
 pub use client::MetadataClient;

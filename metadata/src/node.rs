@@ -29,8 +29,9 @@ mod peer;
 mod reconcile;
 mod reinstall;
 mod room;
+mod service;
 
-use self::peer::Asked;
+use self::{peer::Asked, service::Service};
 use crate::{
     calls,
     log::{CurrentLog, LogAge, LogError, LogOptions, NodeLog},
@@ -39,7 +40,6 @@ use crate::{
         replica::{Replica, Shared},
         runtime::Ticks,
     },
-    service::Service,
 };
 use ashlar_catalog::{
     command::FEATURE_LEVEL,

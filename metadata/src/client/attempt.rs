@@ -1,12 +1,9 @@
 //! One try to get an answer from one node.
 
 use crate::{
-    calls::{self, Answered, Proposal, Question, Reply},
+    calls::{self, Answered, Proposal, Question, Refused, Reply},
     node::MetadataNode,
-    raft::{
-        payload::Proposed,
-        replica::{Refused, Replica},
-    },
+    raft::{payload::Proposed, replica::Replica},
 };
 use ashlar_catalog::{
     command::{Command, Outcome},

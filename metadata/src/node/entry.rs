@@ -1,9 +1,9 @@
 //! How a node comes into a cluster: as its first, with a number that group 0 gave it, or again after it lost its metadata.
 
 use super::{Closed, MetadataNode, StartError, chain};
-use crate::raft::{
-    replica::{Refused, ReplicaError},
-    status::Condition,
+use crate::{
+    calls::Refused,
+    raft::{replica::ReplicaError, status::Condition},
 };
 use ashlar_catalog::command::{Command, Done, SystemCommand};
 use ashlar_placement::ClusterMap;

@@ -5,9 +5,10 @@
 use super::{
     clock::{Offset, VoterClocks},
     payload::{Payload, Proposed},
-    replica::{Refused, Replica},
+    replica::Replica,
     types::replica,
 };
+use crate::calls::Refused;
 use ashlar_catalog::{
     command::{Command, Outcome, Refusal},
     encoding::encode,

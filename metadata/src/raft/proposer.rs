@@ -5,13 +5,8 @@
 //! command that comes alone goes at once. What waits meanwhile is bounded by [`Admission`](super::propose::Admission): a caller that
 //! gives up takes its proposal along.
 
-use super::{
-    machine::Machine,
-    payload::Payload,
-    replica::{Refused, forward},
-    runtime::Runtime,
-    types::RaftTypes,
-};
+use super::{machine::Machine, payload::Payload, replica::forward, runtime::Runtime, types::RaftTypes};
+use crate::calls::Refused;
 use ashlar_catalog::command::Outcome;
 use ashlar_runtime::{
     Env, RngExt, TaskHandle,

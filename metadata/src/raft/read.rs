@@ -9,11 +9,11 @@
 use super::{
     machine::Machine,
     network::AddressBook,
-    replica::{Refused, Replica, Shared, forward},
+    replica::{Replica, Shared, forward},
     runtime::Runtime,
     types::{RaftTypes, replica},
 };
-use crate::calls::{self, Address, Answered, Reply};
+use crate::calls::{self, Address, Answered, Refused, Reply};
 use ashlar_catalog::{
     encoding::{decode, encode},
     planted::{Plant, planted},

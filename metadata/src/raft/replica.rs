@@ -21,7 +21,7 @@ use super::{
     watch::{RaftWatch, Watched},
 };
 use crate::{
-    calls,
+    calls::{self, Refused},
     log::{CurrentLog, LogError, LogStore},
     metrics::GroupMetrics,
     space::Room,
@@ -36,7 +36,7 @@ use ashlar_runtime::{
     Env, Pool, RngExt,
     sync::{Mutex, lock},
 };
-use ashlar_types::{GroupId, NodeId, ReplicaId};
+use ashlar_types::{GroupId, ReplicaId};
 use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
@@ -104,19 +104,6 @@ pub enum ReplicaError {
     /// Too few of the group's other replicas answer.
     #[error("it cannot be told yet whether the replica has existed before")]
     NotSure,
-}
-
-/// Why a proposal or a query has no answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
-    /// Surely nothing was done.
-    NotLeader(Option<NodeId>),
-    /// Surely nothing was done: too much waits here already.
-    Busy,
-    /// Surely nothing was done: the device has no room for new objects.
-    NoSpace,
-    /// The replica failed or lost its place meanwhile; a proposal may have been or yet be applied.
-    Unknown(&'static str),
 }
 
 /// Whether a replica is a member of its group, by what took effect last.

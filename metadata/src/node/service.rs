@@ -3,14 +3,10 @@
 //! Small calls carry everything but snapshots, which come as a stream of their own. What they carry is in
 //! [`crate::calls`].
 
+use super::MetadataNode;
 use crate::{
-    calls::{self, Address, Answered, Probed, Proposal, Question, understand},
-    node::MetadataNode,
-    raft::{
-        network::SnapshotHead,
-        replica::{Refused, Replica},
-        status::Condition,
-    },
+    calls::{self, Address, Answered, Probed, Proposal, Question, Refused, understand},
+    raft::{network::SnapshotHead, replica::Replica, status::Condition},
 };
 use ashlar_catalog::encoding::encode;
 use ashlar_proto::metadata::{
