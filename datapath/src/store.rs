@@ -4,8 +4,6 @@
 //! operations are in files of their own.
 
 use crate::{
-    give_way::{Background, Felt, GiveWay},
-    left_rows::LeftRows,
     metrics::Metrics,
     refusal,
     reports::Reporter,
@@ -13,6 +11,10 @@ use crate::{
     settings::Settings,
     shard_io::ShardIo,
     speeds::Speeds,
+    upkeep::{
+        give_way::{Background, Felt, GiveWay},
+        left_rows::LeftRows,
+    },
 };
 use ashlar_catalog::{
     Ask, MetadataApi,

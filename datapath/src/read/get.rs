@@ -2,9 +2,9 @@
 
 use super::{ReadPlan, open_stream, opening::open, select::select};
 use crate::{
-    give_way::Felt,
     seal::DataKey,
     store::{Core, ObjectStore},
+    upkeep::give_way::Felt,
     version::{FoundVersion, find_version},
 };
 use ashlar_catalog::query::ContentWanted;

@@ -5,7 +5,7 @@
 //! gateway that dies stops renewing. A hold lasts in proportion to the age of its read, so that a long read needs few
 //! renewals and the hold of a dead gateway does not keep space for long. `garbage/early.rs` relies on these times.
 
-use crate::{garbage::HOLD_AFTER, store::Core};
+use crate::{store::Core, upkeep::garbage::HOLD_AFTER};
 use ashlar_catalog::command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand, Refusal};
 use ashlar_runtime::RngExt;
 use ashlar_types::{BlobId, GroupId};

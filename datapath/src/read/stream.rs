@@ -18,7 +18,7 @@ use super::{
     span::Reach,
     stripe::{Experience, Piece},
 };
-use crate::{coding::Coding, give_way::Felt, store::Core};
+use crate::{coding::Coding, store::Core, upkeep::give_way::Felt};
 use ashlar_hashing::combine_crc64nvme;
 use ashlar_runtime::{Reservation, TaskHandle};
 use ashlar_types::{Blob, ByteRange, ExtentSource, ObjectError, ReadStream};

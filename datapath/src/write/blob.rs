@@ -14,10 +14,10 @@ use super::{
 };
 use crate::{
     coding::Coding,
-    crowding::misplaced,
     planted::{Plant, planted},
     shard_io::Unit,
     store::Core,
+    upkeep::crowding::misplaced,
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::RngExt;

@@ -5,9 +5,9 @@
 
 use super::{blob::BlobWriter, target::Target};
 use crate::{
-    give_way::Felt,
     refusal::{object_error, propose_error},
     store::Core,
+    upkeep::give_way::Felt,
 };
 use ashlar_catalog::{
     MetadataError,

@@ -13,10 +13,10 @@ use super::{
     slot_stream::{SlotEnd, SlotStream},
 };
 use crate::{
-    give_way::Felt,
     planted::{Plant, planted},
     shard_io::{ShardError, ShardSink, Unit},
     store::Core,
+    upkeep::give_way::Felt,
 };
 use ashlar_runtime::ClockExt;
 use ashlar_types::{Chunk, ChunkId, DriveId, ObjectError, ProfileId, ShardId, ShardMeta, SlotIndex};

@@ -11,9 +11,11 @@ use super::{
     target::Target,
 };
 use crate::{
-    fills::{Filled, delete_unwanted, fill},
-    repair::may_stand,
     store::Core,
+    upkeep::{
+        fills::{Filled, delete_unwanted, fill},
+        repair::may_stand,
+    },
 };
 use ashlar_catalog::command::WrittenSlot;
 use ashlar_runtime::ClockExt;

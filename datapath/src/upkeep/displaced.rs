@@ -3,10 +3,8 @@
 //! Finds, and makes rows; the rows are worked off as all others (`repair`). So a pass over a group that finds nothing proves that
 //! nothing is left to move there.
 
-use crate::{
-    crowding::{QUESTIONS, next_chunks},
-    store::{Core, ObjectStore},
-};
+use super::crowding::{QUESTIONS, next_chunks};
+use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},

@@ -1,10 +1,7 @@
 //! Shards that a drive found damaged by itself, before a reader met them.
 
-use crate::{
-    books::queue,
-    crowding::next_chunks,
-    store::{Core, ObjectStore},
-};
+use super::{crowding::next_chunks, reconcile::queue};
+use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{PartitionCommand, Walk},

@@ -9,8 +9,8 @@ mod early;
 pub(crate) use early::HOLD_AFTER;
 pub use early::{EARLY_GRACE, HoldsTaken};
 
+use super::left_rows::LeftRows;
 use crate::{
-    left_rows::LeftRows,
     refusal::propose_error,
     shard_io::ShardError,
     store::{Core, ObjectStore},

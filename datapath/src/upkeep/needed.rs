@@ -3,10 +3,8 @@
 //!
 //! Counters of missing shards say how many there are, not of which objects, and groups of an older build have none.
 
-use crate::{
-    crowding::{QUESTIONS, next_chunks},
-    store::{Core, ObjectStore},
-};
+use super::crowding::{QUESTIONS, next_chunks};
+use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::Walk,

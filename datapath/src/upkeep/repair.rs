@@ -4,8 +4,8 @@
 //! repair rows of the object's group; the node that leads the group works them off. A shard goes to the slot's own drive, or, where
 //! there is none at all, to another one. Two who repair a slot at once do no harm: metadata names the first.
 
+use super::fills::{Filled, delete_unwanted, fill};
 use crate::{
-    fills::{Filled, delete_unwanted, fill},
     store::{Core, ObjectStore},
     write::{Rebuild, Source, Target, rebuild},
 };

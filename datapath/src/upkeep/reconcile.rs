@@ -4,10 +4,8 @@
 //! that were filled in a crowded place by somebody who died before saying so. The other way round, shards that nothing names,
 //! see `standing`.
 
-use crate::{
-    crowding::{QUESTIONS, crowded, next_chunks},
-    store::{Core, ObjectStore},
-};
+use super::crowding::{QUESTIONS, crowded, next_chunks};
+use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},

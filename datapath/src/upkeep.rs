@@ -1,0 +1,16 @@
+//! Background work on object data: repair, rebalancing, reconciliation, garbage collection and transfers.
+//!
+//! Each module offers bounded steps or single passes. The node decides when they run and for which groups.
+
+pub(crate) mod crowding;
+pub(crate) mod damaged;
+pub(crate) mod displaced;
+pub(crate) mod fills;
+pub(crate) mod garbage;
+pub(crate) mod give_way;
+pub(crate) mod left_rows;
+pub(crate) mod needed;
+pub(crate) mod reconcile;
+pub(crate) mod repair;
+pub(crate) mod standing;
+pub(crate) mod transfer;
