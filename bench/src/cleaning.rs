@@ -2,7 +2,7 @@
 
 use crate::{
     exchange::{Exchange, Failure, Wanted, between},
-    place::{Place, encoded},
+    place::{BucketPrefix, encoded},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ const BATCH: usize = 1000;
 /// The names of a run's objects in one bucket, some of which may not be there.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
-    pub(crate) place: Place,
+    pub(crate) place: BucketPrefix,
     pub(crate) shared: u64,
     /// By client.
     pub(crate) own: Vec<u64>,
@@ -58,7 +58,7 @@ pub(crate) async fn remove(
 }
 
 /// Uploads that were on their way when the run ended, then the bucket if it was made for the run.
-pub(crate) async fn finish(exchange: &mut Exchange, place: &Place) -> Result<(), Failure> {
+pub(crate) async fn finish(exchange: &mut Exchange, place: &BucketPrefix) -> Result<(), Failure> {
     let bucket = place.bucket_path();
     loop {
         let path = format!("{bucket}?uploads=&prefix={}", encoded(&place.prefix));
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn every_name_of_a_run_is_its_own() {
-        let place = Place::all(Some("theirs"), 1, 7).remove(0);
+        let place = BucketPrefix::all(Some("theirs"), 1, 7).remove(0);
         let written = Written { place, shared: 3, own: vec![2, 0, 1] };
         let keys: Vec<String> = written.keys().collect();
         assert_eq!(keys.len(), 6);

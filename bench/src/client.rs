@@ -3,7 +3,7 @@
 use crate::{
     content::{Content, Random},
     exchange::{Exchange, Failure, Wanted, between},
-    place::{Place, encoded},
+    place::{BucketPrefix, encoded},
     plan::{Operation, Plan},
     samples::Sample,
     space::Allowance,
@@ -31,7 +31,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(50);
 /// Plan, places, bytes and clock of a run, the same for all its clients.
 pub(crate) struct Shared {
     pub(crate) plan: Plan,
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<BucketPrefix>,
     /// Objects in each place that are there before the run, for clients to read.
     pub(crate) objects: u64,
     pub(crate) content: Content,
@@ -47,7 +47,7 @@ pub(crate) struct Client {
     pub(crate) number: usize,
     pub(crate) exchange: Exchange,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) place: Place,
+    pub(crate) place: BucketPrefix,
     pub(crate) random: Random,
     /// Objects that it has begun to write so far.
     pub(crate) written: u64,

@@ -11,14 +11,14 @@ pub(crate) fn encoded(text: &str) -> String {
 
 /// In one bucket.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct BucketPrefix {
     pub(crate) bucket: String,
     /// The bucket was made for the run.
     pub(crate) is_own: bool,
     pub(crate) prefix: String,
 }
 
-impl Place {
+impl BucketPrefix {
     /// Below a prefix of `bucket`, or in so many buckets of the run's own.
     pub(crate) fn all(bucket: Option<&str>, buckets: usize, random: u64) -> Vec<Self> {
         let name = format!("ashlar-bench-{random:016x}");

@@ -10,7 +10,7 @@ use crate::{
     content::{Content, Random},
     exchange::{Endpoint, Exchange, Failure, Signer, Wanted, between},
     machine::{Counters, Machine},
-    place::Place,
+    place::BucketPrefix,
     plan::{Plan, PlanError},
     report::Report,
     samples::{Progress, Samples},
@@ -76,7 +76,7 @@ pub struct Running<'a> {
 pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<Report, RunError> {
     plan.check()?;
     let first = running.endpoints.first().ok_or(RunError::NoEndpoint)?;
-    let places = Place::all(plan.bucket.as_deref(), plan.buckets, running.env.rng.u64());
+    let places = BucketPrefix::all(plan.bucket.as_deref(), plan.buckets, running.env.rng.u64());
     // The lengths of objects follow from the seed alone. Their bytes take long to make, so a refusal comes first.
     let sizing = size(&plan, space, &places, &Content::new(plan.seed, 0))?;
     (running.announce)(&plan, space, sizing);
@@ -139,7 +139,7 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
     })
 }
 
-fn size(plan: &Plan, space: Space, places: &[Place], content: &Content) -> Result<Sizing, NoRoom> {
+fn size(plan: &Plan, space: Space, places: &[BucketPrefix], content: &Content) -> Result<Sizing, NoRoom> {
     let buckets = places.len() as u64;
     let wanted = if plan.reads() { plan.objects.div_ceil(buckets).max(1) } else { 0 };
     let round = |number| places.iter().map(|place| content.len(&place.shared(number), &plan.sizes)).sum();
@@ -170,7 +170,7 @@ impl Running<'_> {
     }
 }
 
-async fn make_place(running: &Running<'_>, first: &Endpoint, place: &Place) -> Result<(), RunError> {
+async fn make_place(running: &Running<'_>, first: &Endpoint, place: &BucketPrefix) -> Result<(), RunError> {
     let mut exchange = running.exchange(0);
     let bucket = place.bucket_path();
     if place.is_own {
@@ -342,6 +342,6 @@ async fn clean_place(
         Some(failure) => Err(failure),
         None => finish(&mut running.exchange(0), &written.place).await,
     };
-    let Place { bucket, prefix, .. } = &written.place;
+    let BucketPrefix { bucket, prefix, .. } = &written.place;
     finished.err().map(|Failure(why)| format!("objects are left in {bucket}/{prefix}: {why}"))
 }

@@ -23,7 +23,7 @@ use crate::{
 use ashlar_runtime::{ClockExt, Connection, Listener, TaskSet};
 use futures_util::FutureExt;
 use opening::{Opened, Version};
-use places::{Place, Places};
+use places::{ConnectionPermit, ConnectionPermits};
 use std::{
     future::Future,
     net::SocketAddr,
@@ -70,13 +70,16 @@ impl S3Service {
         shutdown: impl Future<Output = ()> + Send,
     ) {
         let limits = &self.shared.config.connections;
-        let places =
-            Places::new(limits, Arc::clone(&self.shared.config.node), Arc::clone(&self.shared.env.clock));
+        let places = ConnectionPermits::new(
+            limits,
+            Arc::clone(&self.shared.config.node),
+            Arc::clone(&self.shared.env.clock),
+        );
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
         let mut shutdown = pin!(shutdown);
         info!(address = ?listener.local_addr().ok(), "S3 is served");
-        let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: Place| {
+        let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: ConnectionPermit| {
             let (service, stopping) = (Arc::clone(&self), stopping.clone());
             connections.push(self.shared.env.tasks.spawn("s3-connection", async move {
                 let work = AssertUnwindSafe(service.connection(stream, peer, &place, stopping));
@@ -121,7 +124,7 @@ impl S3Service {
         self: Arc<Self>,
         stream: Box<dyn Connection>,
         peer: SocketAddr,
-        place: &Place,
+        place: &ConnectionPermit,
         mut stopping: watch::Receiver<bool>,
     ) {
         let _counted = OpenConnection::new(Arc::clone(&self.shared.config.node));

@@ -13,7 +13,7 @@ use super::{
     StateError,
     apply::{Applied, Apply, Halt},
     decode, for_each,
-    put::Place,
+    put::KeyContext,
     query::{Reader, rows_max},
     transfers::Located,
 };
@@ -177,7 +177,7 @@ impl Apply<'_> {
     }
 
     /// A version that is from now on what its row says.
-    pub(super) fn put_age(&mut self, place: &Place<'_>, version: &VersionRecord) {
+    pub(super) fn put_age(&mut self, place: &KeyContext<'_>, version: &VersionRecord) {
         if place.keeps_ages {
             let row = tables::aged(place.bucket, version.since(), place.key, version.sequence);
             self.tables.put(Table::Due, row, Bytes::new());
@@ -185,7 +185,7 @@ impl Apply<'_> {
     }
 
     /// Before a version goes, or is changed.
-    pub(super) fn remove_age(&mut self, place: &Place<'_>, version: &VersionRecord) {
+    pub(super) fn remove_age(&mut self, place: &KeyContext<'_>, version: &VersionRecord) {
         if place.keeps_ages {
             self.remove(Table::Due, tables::aged(place.bucket, version.since(), place.key, version.sequence));
         }
@@ -197,7 +197,7 @@ impl Apply<'_> {
     }
 
     /// A delete marker that has lost the last version behind it may be over.
-    pub(super) fn look_at_lone_marker(&mut self, place: &Place<'_>) -> Applied<()> {
+    pub(super) fn look_at_lone_marker(&mut self, place: &KeyContext<'_>) -> Applied<()> {
         if place.keeps_ages
             && self.is_alone(place)?
             && self
@@ -210,7 +210,7 @@ impl Apply<'_> {
     }
 
     /// Whether the key has one row of `Versions`, and none of `Current`.
-    fn is_alone(&self, place: &Place<'_>) -> Applied<bool> {
+    fn is_alone(&self, place: &KeyContext<'_>) -> Applied<bool> {
         let versions = KeyRange::prefix(&tables::escaped(place.bucket, place.key));
         Ok(self.keys(Table::Versions, &versions, 2)?.len() == 1
             && self.current(place.bucket, place.key)?.is_none())
@@ -298,7 +298,7 @@ impl Apply<'_> {
 
     fn expire_version(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         expiry: &Expiry,
         owner: &str,
         salt: u128,
@@ -335,7 +335,7 @@ impl Apply<'_> {
         done
     }
 
-    fn set_class(&mut self, place: &Place<'_>, expiry: &Expiry, class: &str) -> Applied<Deleted> {
+    fn set_class(&mut self, place: &KeyContext<'_>, expiry: &Expiry, class: &str) -> Applied<Deleted> {
         let (bucket, key, sequence) = (place.bucket, expiry.key.clone(), expiry.sequence);
         let found = Located::find(&self.tables, bucket, &key, sequence)?;
         let mut found = found.filter(|_| expiry.due <= self.now()).ok_or(Refusal::NoSuchVersion)?;
@@ -359,7 +359,7 @@ impl Apply<'_> {
         Ok(deleted)
     }
 
-    fn expire_noncurrent(&mut self, place: &mut Place<'_>, found: &VersionRecord) -> Applied<Deleted> {
+    fn expire_noncurrent(&mut self, place: &mut KeyContext<'_>, found: &VersionRecord) -> Applied<Deleted> {
         if found.noncurrent_since.is_none() && !self.is_alone(place)? {
             return Err(Refusal::NoSuchVersion.into());
         }

@@ -7,7 +7,7 @@
 use super::{
     apply::{Applied, Apply, Halt},
     checksum,
-    put::{Place, object_sequence},
+    put::{KeyContext, object_sequence},
     quota::Growth,
 };
 use crate::{
@@ -115,7 +115,7 @@ impl Apply<'_> {
     /// The rows of the upload go; parts that are not listed are garbage.
     fn end_upload(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         complete: &CompleteUpload,
         parts: Vec<(u16, PartRecord)>,
     ) -> Applied<()> {

@@ -2,7 +2,7 @@
 
 use super::{
     apply::{Applied, Apply, Halt},
-    put::{Place, existing},
+    put::{KeyContext, existing},
     query,
 };
 use crate::{
@@ -51,7 +51,7 @@ impl Apply<'_> {
 
     pub(super) fn delete_latest(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         condition: &WriteCondition,
         owner: &str,
         salt: u128,
@@ -82,7 +82,7 @@ impl Apply<'_> {
 
     fn delete_version(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         version: VersionId,
         condition: &WriteCondition,
         bypass: Bypass,

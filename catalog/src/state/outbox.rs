@@ -7,7 +7,7 @@
 use super::{
     StateError,
     apply::{Applied, Apply},
-    put::Place,
+    put::KeyContext,
 };
 use crate::{
     command::Done,
@@ -26,7 +26,7 @@ const TRIMMED_PER_COMMAND: usize = 10_000;
 
 impl Apply<'_> {
     /// Does nothing if the bucket's events are not recorded.
-    pub(super) fn record_event(&mut self, place: &Place<'_>, kind: EventKind) -> Result<(), StateError> {
+    pub(super) fn record_event(&mut self, place: &KeyContext<'_>, kind: EventKind) -> Result<(), StateError> {
         match place.events {
             EventRecording::Off => return Ok(()),
             EventRecording::On => {}

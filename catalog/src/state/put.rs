@@ -27,7 +27,7 @@ use ashlar_types::{
 };
 
 /// A key of a bucket, with what every change of it needs.
-pub(super) struct Place<'a> {
+pub(super) struct KeyContext<'a> {
     pub(super) bucket: BucketId,
     pub(super) versioning: Versioning,
     pub(super) key: &'a ObjectKey,
@@ -39,7 +39,7 @@ pub(super) struct Place<'a> {
     pub(super) keeps_ages: bool,
 }
 
-impl Place<'_> {
+impl KeyContext<'_> {
     pub(super) fn next_sequence(&mut self) -> Sequence {
         let sequence = self.counts.next_sequence;
         self.counts.next_sequence = Sequence(sequence.0 + 1);
@@ -60,10 +60,10 @@ impl Apply<'_> {
         bucket: BucketId,
         record: &BucketRecord,
         key: &'k ObjectKey,
-    ) -> Applied<Place<'k>> {
+    ) -> Applied<KeyContext<'k>> {
         let BucketRecord { versioning, quota, events, .. } = *record;
         let keeps_ages = record.keeps_ages()?;
-        Ok(Place { bucket, versioning, key, counts: self.counters(bucket)?, quota, events, keeps_ages })
+        Ok(KeyContext { bucket, versioning, key, counts: self.counters(bucket)?, quota, events, keeps_ages })
     }
 
     pub(super) fn put_version(&mut self, put: &PutVersion) -> Applied {
@@ -114,7 +114,7 @@ impl Apply<'_> {
     /// Makes an object the latest version of its key. Its content is in the tables already.
     pub(super) fn put_object(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         current: Option<VersionRecord>,
         sequence: Sequence,
         salt: u128,
@@ -159,7 +159,7 @@ impl Apply<'_> {
     /// Makes a delete marker the latest version.
     pub(super) fn put_marker(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut KeyContext<'_>,
         current: Option<VersionRecord>,
         salt: u128,
         owner: &str,
@@ -188,7 +188,7 @@ impl Apply<'_> {
     /// The version that a new latest one takes the place of: the null version, if the new one is to be that.
     pub(super) fn replaced(
         &self,
-        place: &Place<'_>,
+        place: &KeyContext<'_>,
         current: Option<&VersionRecord>,
     ) -> Applied<Option<VersionRecord>> {
         let replaced = match (place.versioning, current) {
@@ -206,7 +206,7 @@ impl Apply<'_> {
 
     /// Before a new latest version: the present one steps back, or, if the new one is to be the null version, the
     /// old null version goes. Leaves no row in `Current`.
-    fn make_room(&mut self, place: &mut Place<'_>, current: Option<VersionRecord>) -> Applied<()> {
+    fn make_room(&mut self, place: &mut KeyContext<'_>, current: Option<VersionRecord>) -> Applied<()> {
         match (self.replaced(place, current.as_ref())?, current) {
             (Some(replaced), Some(current)) if replaced.sequence == current.sequence => {
                 self.drop_current(place, &current)?;
@@ -225,7 +225,7 @@ impl Apply<'_> {
     }
 
     /// `Current` to `Versions`.
-    fn step_back(&mut self, place: &mut Place<'_>, mut current: VersionRecord) {
+    fn step_back(&mut self, place: &mut KeyContext<'_>, mut current: VersionRecord) {
         self.remove_age(place, &current);
         current.noncurrent_since = Some(self.now());
         self.put_age(place, &current);
@@ -240,7 +240,7 @@ impl Apply<'_> {
     }
 
     /// A delete marker that was the latest version is so no more.
-    fn latest_marker_ages(&mut self, place: &Place<'_>) -> Applied<()> {
+    fn latest_marker_ages(&mut self, place: &KeyContext<'_>) -> Applied<()> {
         if place.versioning == Versioning::Unversioned {
             return Ok(());
         }
@@ -254,7 +254,7 @@ impl Apply<'_> {
     }
 
     /// `Versions` to `Current`, if the newest row there is an object: nothing newer is left.
-    pub(super) fn promote(&mut self, place: &mut Place<'_>) -> Applied<()> {
+    pub(super) fn promote(&mut self, place: &mut KeyContext<'_>) -> Applied<()> {
         let Some(mut newest) = self.newest_noncurrent(place.bucket, place.key)? else { return Ok(()) };
         let before = newest.clone();
         if newest.noncurrent_since.take().is_none() {
@@ -281,14 +281,18 @@ impl Apply<'_> {
         Ok(())
     }
 
-    pub(super) fn drop_current(&mut self, place: &mut Place<'_>, record: &VersionRecord) -> Applied<()> {
+    pub(super) fn drop_current(&mut self, place: &mut KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
         place.counts.counters.objects -= 1;
         self.remove_age(place, record);
         self.remove(Table::Current, tables::object(place.bucket, place.key));
         self.drop_content(place, record)
     }
 
-    pub(super) fn drop_noncurrent(&mut self, place: &mut Place<'_>, record: &VersionRecord) -> Applied<()> {
+    pub(super) fn drop_noncurrent(
+        &mut self,
+        place: &mut KeyContext<'_>,
+        record: &VersionRecord,
+    ) -> Applied<()> {
         let Counters { noncurrent, delete_markers, .. } = &mut place.counts.counters;
         match record.body {
             VersionBody::Object(_) => *noncurrent -= 1,
@@ -303,7 +307,7 @@ impl Apply<'_> {
         self.drop_content(place, record)
     }
 
-    fn drop_content(&mut self, place: &mut Place<'_>, record: &VersionRecord) -> Applied<()> {
+    fn drop_content(&mut self, place: &mut KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
         let Some(object) = record.object() else { return Ok(()) };
         place.counts.counters.bytes -= object.size;
         let row = tables::version(place.bucket, place.key, record.sequence);
@@ -334,7 +338,7 @@ impl Apply<'_> {
     /// Rows with the bytes of a version, or the way to them. The sequence is a new one, or its rows were read before.
     pub(super) fn put_content(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyContext<'_>,
         sequence: Sequence,
         object: &ObjectRecord,
         record: ManifestRecord,
@@ -359,7 +363,7 @@ impl Apply<'_> {
     /// Rows of `Reverse` and `Repair` for blobs that are new in the tables.
     pub(super) fn name_content(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyContext<'_>,
         owner: ShardOwner,
         fenced: &Fenced<'_>,
     ) -> Applied<()> {
@@ -401,7 +405,7 @@ impl Apply<'_> {
     }
 
     /// The null version, if it is not in `Current`.
-    pub(super) fn noncurrent_null(&self, place: &Place<'_>) -> Applied<Option<VersionRecord>> {
+    pub(super) fn noncurrent_null(&self, place: &KeyContext<'_>) -> Applied<Option<VersionRecord>> {
         // A bucket that was never versioned has nothing outside `Current`.
         if place.versioning == Versioning::Unversioned {
             return Ok(None);
@@ -414,7 +418,7 @@ impl Apply<'_> {
 
     pub(super) fn check_condition(
         &self,
-        place: &Place<'_>,
+        place: &KeyContext<'_>,
         current: Option<&VersionRecord>,
         condition: &WriteCondition,
     ) -> Applied<()> {

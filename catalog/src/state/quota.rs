@@ -4,7 +4,7 @@
 //! not. A write is refused only if it adds to what is limited: a bucket that is over its quota, because that was lowered,
 //! takes overwrites that do not grow, and deletes always.
 
-use super::{apply::Applied, put::Place};
+use super::{apply::Applied, put::KeyContext};
 use crate::{command::Refusal, query::Counters};
 use ashlar_types::service::Quota;
 
@@ -17,7 +17,7 @@ pub(super) struct Growth {
     pub(super) objects_freed: u64,
 }
 
-impl Place<'_> {
+impl KeyContext<'_> {
     /// To be asked before anything is changed.
     pub(super) fn check_quota(&self, growth: Growth) -> Applied<()> {
         let Counters { objects, noncurrent, bytes, upload_bytes, delete_markers: _, uploads: _ } =

@@ -2,7 +2,7 @@
 
 use super::{
     apply::{Applied, Apply, Halt},
-    put::{Place, kept_len, object_sequence},
+    put::{KeyContext, kept_len, object_sequence},
     quota::Growth,
 };
 use crate::{
@@ -123,13 +123,13 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    pub(super) fn upload(&self, place: &Place<'_>, upload: UploadId) -> Applied<UploadRecord> {
+    pub(super) fn upload(&self, place: &KeyContext<'_>, upload: UploadId) -> Applied<UploadRecord> {
         let row = tables::upload(place.bucket, place.key, upload);
         self.record(Table::Uploads, &row)?.ok_or(Halt::Refused(Refusal::NoSuchUpload))
     }
 
     /// All of them, by number.
-    pub(super) fn parts(&self, place: &Place<'_>, upload: UploadId) -> Applied<Vec<(u16, PartRecord)>> {
+    pub(super) fn parts(&self, place: &KeyContext<'_>, upload: UploadId) -> Applied<Vec<(u16, PartRecord)>> {
         let range = KeyRange::prefix(&tables::upload(place.bucket, place.key, upload));
         let rows = self.rows::<PartRecord>(Table::Parts, &range)?;
         let parts = rows.into_iter().map(|(row, part)| {

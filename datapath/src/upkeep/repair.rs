@@ -88,11 +88,11 @@ impl ObjectStore {
 /// A slot that has its shard, for metadata to know.
 struct Made {
     slot: WrittenSlot,
-    place: Place,
+    place: Destination,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Destination {
     New,
     /// That of the damaged one. An object may go on counting on it there, so it is not deleted where it is not wanted: shards are
     /// deleted by their id.
@@ -108,10 +108,10 @@ async fn tell(core: &Core, group: GroupId, made: Vec<Made>) -> usize {
     let unwanted = made
         .iter()
         .zip(&filled)
-        .filter(|(made, filled)| made.place == Place::New && **filled == Filled::Unwanted);
+        .filter(|(made, filled)| made.place == Destination::New && **filled == Filled::Unwanted);
     delete_unwanted(core, unwanted.map(|(made, _)| &made.slot)).await;
     let is_repaired =
-        |(made, filled): &(&Made, &Filled)| made.place != Place::Unmoved && **filled == Filled::Yes;
+        |(made, filled): &(&Made, &Filled)| made.place != Destination::Unmoved && **filled == Filled::Yes;
     let repaired = made.iter().zip(&filled).filter(is_repaired).count();
     core.metrics.rebuilt_slots.increment(repaired as u64);
     repaired
@@ -188,7 +188,7 @@ async fn try_to_repair(
         request,
     };
     let made = |drive, place| {
-        let stays = place == Place::Unmoved;
+        let stays = place == Destination::Unmoved;
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };
         Some(Made { slot, place })
     };
@@ -196,7 +196,7 @@ async fn try_to_repair(
         RepairReason::Missing => Source::Others,
         RepairReason::Crowded => match course(&core.map(), &found, slot, row.slot.interval) {
             Course::Go => Source::Itself,
-            Course::Stay(drive) => return Ok(made(drive, Place::Unmoved)),
+            Course::Stay(drive) => return Ok(made(drive, Destination::Unmoved)),
             Course::Wait => return Ok(None),
             Course::After(other, drive) => {
                 let crowded = CrowdedChunk {
@@ -233,7 +233,7 @@ async fn try_to_repair(
     if !may_stand(&core.map(), slot, drive) {
         return Ok(None);
     }
-    Ok(made(drive, if stands == Some(drive) { Place::OfTheOld } else { Place::New }))
+    Ok(made(drive, if stands == Some(drive) { Destination::OfTheOld } else { Destination::New }))
 }
 
 /// What becomes of a good shard that has a row because it stood crowded, or had to leave its drive.

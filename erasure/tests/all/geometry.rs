@@ -6,10 +6,10 @@ use ashlar_erasure::{Geometry, GeometryError, Piece, UNIT_ALIGN};
 use proptest::prelude::*;
 
 /// Where one byte of a chunk lies.
-type Place = (u32, u8, u32);
+type BytePosition = (u32, u8, u32);
 
 /// The place of every byte: rows are cut off the chunk one after the other and dealt out to the slots.
-fn model(k: u8, stripe_unit: u32, chunk_len: u64) -> Vec<Place> {
+fn model(k: u8, stripe_unit: u32, chunk_len: u64) -> Vec<BytePosition> {
     let mut places = Vec::new();
     let (mut rest, mut stripe) = (chunk_len, 0);
     while rest > 0 {
@@ -27,7 +27,7 @@ fn model(k: u8, stripe_unit: u32, chunk_len: u64) -> Vec<Place> {
     places
 }
 
-fn bytes_of(piece: Piece) -> impl Iterator<Item = Place> {
+fn bytes_of(piece: Piece) -> impl Iterator<Item = BytePosition> {
     (0..piece.len).map(move |byte| (piece.stripe, piece.slot, piece.unit_start + byte))
 }
 
@@ -55,7 +55,7 @@ proptest! {
         let (a, b) = (ends.0.index(bytes), ends.1.index(bytes));
         for (start, end) in [(0, places.len()), (a.min(b), a.max(b))] {
             let pieces: Vec<Piece> = geometry.locate(chunk_len, start as u64, end as u64).collect();
-            let located: Vec<Place> = pieces.iter().copied().flat_map(bytes_of).collect();
+            let located: Vec<BytePosition> = pieces.iter().copied().flat_map(bytes_of).collect();
             prop_assert_eq!(&located[..], &places[start..end]);
             prop_assert!(pieces.iter().all(|piece| piece.len > 0));
         }

@@ -1,6 +1,6 @@
 //! Streams that wait for a lane, in the order in which they came, and which workers sleep.
 
-use super::stream::Place;
+use super::stream::StreamTicket;
 use crate::block_hash::BlockHash;
 use ashlar_runtime::sync::{Mutex, MutexGuard, lock};
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ pub(super) struct Queue<H: BlockHash> {
 
 #[derive(Debug)]
 struct Waiting<H: BlockHash> {
-    streams: VecDeque<Place<H>>,
+    streams: VecDeque<StreamTicket<H>>,
     /// Lanes of working workers that the next step can fill.
     free_lanes: usize,
     closed: bool,
@@ -38,7 +38,7 @@ impl<H: BlockHash> Queue<H> {
         lock(&self.waiting)
     }
 
-    pub(super) fn push(&self, place: Place<H>) {
+    pub(super) fn push(&self, place: StreamTicket<H>) {
         let mut waiting = self.lock();
         waiting.streams.push_back(place);
         self.wake_if_needed(waiting);
@@ -83,7 +83,7 @@ impl<H: BlockHash> Queue<H> {
 
 impl<H: BlockHash> Shift<'_, H> {
     /// The streams that wait longest, for the lanes that are free.
-    pub(super) fn take(&mut self, free_lanes: usize) -> Vec<Place<H>> {
+    pub(super) fn take(&mut self, free_lanes: usize) -> Vec<StreamTicket<H>> {
         let mut waiting = self.queue.lock();
         let count = free_lanes.min(waiting.streams.len());
         let taken = waiting.streams.drain(..count).collect();

@@ -33,7 +33,7 @@ pub(super) struct Stream<H: BlockHash> {
 /// A stream's place in the queue or in a lane, of which it has at most one. Dropped before the turn's end, by the panic of a
 /// worker, it fails the stream, so that its caller does not wait for ever.
 #[derive(Debug)]
-pub(super) struct Place<H: BlockHash>(Option<Arc<Stream<H>>>);
+pub(super) struct StreamTicket<H: BlockHash>(Option<Arc<Stream<H>>>);
 
 #[derive(Debug)]
 struct Progress<H: BlockHash> {
@@ -90,13 +90,13 @@ impl<H: BlockHash> Stream<H> {
 
     /// Adds a piece. The place is there to be queued, if the stream has none yet.
     #[must_use]
-    pub(super) fn push(self: &Arc<Self>, piece: Piece) -> Option<Place<H>> {
+    pub(super) fn push(self: &Arc<Self>, piece: Piece) -> Option<StreamTicket<H>> {
         let mut progress = self.lock();
         progress.waiting.push_back(piece);
         let idle = progress.state == State::Idle;
         idle.then(|| {
             progress.state = State::Busy;
-            Place(Some(Arc::clone(self)))
+            StreamTicket(Some(Arc::clone(self)))
         })
     }
 
@@ -116,7 +116,7 @@ impl<H: BlockHash> Stream<H> {
     }
 }
 
-impl<H: BlockHash> Place<H> {
+impl<H: BlockHash> StreamTicket<H> {
     /// The chaining value and the next piece; nothing if the caller has gone.
     pub(super) fn begin_turn(&self) -> Option<(H::Chaining, Piece)> {
         let stream = self.0.as_ref()?;
@@ -149,7 +149,7 @@ impl<H: BlockHash> Place<H> {
     }
 }
 
-impl<H: BlockHash> Drop for Place<H> {
+impl<H: BlockHash> Drop for StreamTicket<H> {
     fn drop(&mut self) {
         if let Some(stream) = &self.0 {
             stream.end(State::Failed);

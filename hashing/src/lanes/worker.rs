@@ -2,7 +2,7 @@
 
 use super::{
     queue::Queue,
-    stream::{Piece, Place},
+    stream::{Piece, StreamTicket},
 };
 use crate::{
     block_hash::BlockHash,
@@ -23,7 +23,7 @@ type Turn<H> = Lane<H, Bytes, Owner<H>>;
 
 #[derive(Debug)]
 struct Owner<H: BlockHash> {
-    place: Place<H>,
+    place: StreamTicket<H>,
     /// What is left of the piece for a later turn.
     later: Bytes,
 }
@@ -54,7 +54,7 @@ fn work<H: BlockHash>(queue: &Queue<H>, hash: H) {
     }
 }
 
-fn begin_turn<H: BlockHash>(hash: H, place: Place<H>) -> Option<Turn<H>> {
+fn begin_turn<H: BlockHash>(hash: H, place: StreamTicket<H>) -> Option<Turn<H>> {
     let (chaining, Piece { first, mut rest }) = place.begin_turn()?;
     let mut chaining = [chaining];
     if let Some(first) = first {

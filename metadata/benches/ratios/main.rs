@@ -67,7 +67,7 @@ impl Effort {
 pub(crate) struct Bench {
     pub(crate) env: Env,
     pub(crate) effort: Effort,
-    place: place::Place,
+    place: place::BenchDir,
 }
 
 impl Bench {
@@ -113,7 +113,7 @@ fn main() -> ExitCode {
 
 /// All lines even if one fails.
 fn measure_all(names: &[&str], effort: Effort) -> Result<()> {
-    place::Place::find()?.describe();
+    place::BenchDir::find()?.describe();
     note(format_args!("effort: {effort:?}"));
     let chosen = |line: &&Line| names.is_empty() || names.iter().any(|name| line.name.starts_with(name));
     let program = std::env::current_exe().context("the path of this program")?;
@@ -134,6 +134,6 @@ fn measure_all(names: &[&str], effort: Effort) -> Result<()> {
 
 fn measure(name: &str, effort: Effort) -> Result<()> {
     let line = LINES.iter().find(|line| line.name == name).context("no such line")?;
-    let bench = Bench { env: Env::real(), effort, place: place::Place::find()? };
+    let bench = Bench { env: Env::real(), effort, place: place::BenchDir::find()? };
     (line.measure)(&bench).with_context(|| name.to_owned())
 }

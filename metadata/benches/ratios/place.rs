@@ -16,12 +16,12 @@ const NEEDED_BYTES: u64 = 12 << 30;
 
 /// A directory on a real file system; gone when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct BenchDir {
     dir: TempDir,
     file_system: String,
 }
 
-impl Place {
+impl BenchDir {
     pub(crate) fn find() -> Result<Self> {
         let parent = std::env::var_os("ASHLAR_BENCH_DIR")
             .map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);

@@ -5,7 +5,7 @@ use super::{
         BLOCK, BatchHead, BatchNumber, Record, RecordHead, ReplicaKey, Salt, Section, Seed, record_len,
     },
     segment::SegmentFile,
-    slots::Place,
+    slots::RecordLocation,
     state::Done,
 };
 use ashlar_runtime::AlignedBuf;
@@ -32,8 +32,8 @@ pub(super) type Sections = BTreeMap<ReplicaKey, Vec<Queued>>;
 pub(super) struct Moved {
     pub(super) key: ReplicaKey,
     pub(super) index: u64,
-    pub(super) from: Place,
-    pub(super) to: Place,
+    pub(super) from: RecordLocation,
+    pub(super) to: RecordLocation,
 }
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ pub(super) struct UseNumber(pub(super) u64);
 
 /// Where a record lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct RecordLocation {
     pub(super) used: UseNumber,
     pub(super) batch: BatchNumber,
     pub(super) offset: u32,
@@ -23,7 +23,7 @@ pub(super) struct Place {
 pub(super) struct Slot {
     pub(super) id: LogId,
     /// `None` while it waits for its batch.
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<RecordLocation>,
     pub(super) cached: Option<Arc<RaftEntry>>,
     /// Bytes of its record.
     pub(super) len: u32,
@@ -144,7 +144,7 @@ mod tests {
 
     /// Every entry is in a batch of its index.
     fn place(slots: &mut Slots, index: u64) {
-        let place = Place { used: UseNumber(0), batch: BatchNumber(index), offset: 0, len: 10 };
+        let place = RecordLocation { used: UseNumber(0), batch: BatchNumber(index), offset: 0, len: 10 };
         slots.get_mut(index).unwrap().place = Some(place);
     }
 

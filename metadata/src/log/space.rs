@@ -13,7 +13,7 @@
 use super::{
     format::{BLOCK_BYTES, BatchNumber, SegmentId},
     segment::SegmentFile,
-    slots::{Place, UseNumber},
+    slots::{RecordLocation, UseNumber},
 };
 use std::{collections::VecDeque, io, ops::RangeInclusive, sync::Arc};
 
@@ -130,14 +130,14 @@ impl Space {
         self.tail += len;
     }
 
-    pub(super) fn add_live(&mut self, place: Place) {
+    pub(super) fn add_live(&mut self, place: RecordLocation) {
         if let Some(used) = self.place_of(place.used).and_then(|at| self.uses.get_mut(at)) {
             used.live_records += 1;
             used.live_bytes += u64::from(place.len);
         }
     }
 
-    pub(super) fn drop_live(&mut self, place: Place) {
+    pub(super) fn drop_live(&mut self, place: RecordLocation) {
         if let Some(used) = self.place_of(place.used).and_then(|at| self.uses.get_mut(at)) {
             used.live_records -= 1;
             used.live_bytes -= u64::from(place.len);

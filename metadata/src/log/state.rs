@@ -7,7 +7,7 @@ use super::{
     batch::{Batch, Moved, Queued, Sections, batch_len},
     format::{BatchNumber, Kind, RecordHead, ReplicaKey, State as ReplicaState, record_len},
     replica::{Condition, ReplicaLog},
-    slots::{Place, Slot, UseNumber},
+    slots::{RecordLocation, Slot, UseNumber},
     space::Space,
     stats::Counts,
 };
@@ -106,7 +106,7 @@ impl Done {
 pub(super) struct Move {
     pub(super) key: ReplicaKey,
     pub(super) id: LogId,
-    pub(super) place: Place,
+    pub(super) place: RecordLocation,
 }
 
 /// What the commit thread does next.
@@ -398,7 +398,7 @@ impl State {
         used: UseNumber,
         batch: BatchNumber,
         offset: u64,
-        from: &BTreeMap<(ReplicaKey, u64), Place>,
+        from: &BTreeMap<(ReplicaKey, u64), RecordLocation>,
     ) -> Vec<Moved> {
         let mut moved = Vec::new();
         let mut at = offset + super::format::BatchHead::encoded_len(sections.len()) as u64;
@@ -406,7 +406,7 @@ impl State {
             for record in records {
                 let offset = u32::try_from(at).expect("segments are shorter than 4 GiB");
                 let len = u32::try_from(record.stored_len()).expect("records are shorter than segments");
-                let place = Place { used, batch, offset, len };
+                let place = RecordLocation { used, batch, offset, len };
                 at += u64::from(len);
                 let Some(replica) = self.replicas.get_mut(key) else { continue };
                 let id = record.head.id;

@@ -5,7 +5,7 @@ use super::{
     format::{Kind, Record, ReplicaKey, memory},
     node_log::{LogOptions, Owner},
     segment::SegmentFile,
-    slots::Place,
+    slots::RecordLocation,
     state::Done,
     window::Window,
 };
@@ -69,7 +69,7 @@ impl Drop for Handle {
 /// Where an entry is read from.
 enum Source {
     Memory(Arc<RaftEntry>),
-    File { file: Arc<SegmentFile>, place: Place, id: LogId },
+    File { file: Arc<SegmentFile>, place: RecordLocation, id: LogId },
 }
 
 impl LogStore {
@@ -243,7 +243,7 @@ fn read_entry(
     window: &mut Window<'_>,
     shared: &Shared,
     key: ReplicaKey,
-    place: Place,
+    place: RecordLocation,
     id: LogId,
 ) -> io::Result<RaftEntry> {
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "log damaged: an entry is unreadable");

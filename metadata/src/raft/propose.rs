@@ -40,7 +40,7 @@ pub(super) struct Admission {
 
 /// Given back when dropped.
 #[derive(Debug)]
-struct Place {
+struct ProposalPermit {
     _place: OwnedSemaphorePermit,
     _bytes: Reservation,
 }
@@ -54,12 +54,12 @@ impl Admission {
         Self { places: Arc::new(Semaphore::new(places)), bytes: ByteBudget::new(bytes) }
     }
 
-    fn enter(&self, bytes: usize) -> Result<Place, Refused> {
+    fn enter(&self, bytes: usize) -> Result<ProposalPermit, Refused> {
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| Refused::Busy)?;
         // Nothing is larger than a message between nodes, which is less than all places together.
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let bytes = self.bytes.try_reserve(bytes).map_err(|_| Refused::Busy)?;
-        Ok(Place { _place: place, _bytes: bytes })
+        Ok(ProposalPermit { _place: place, _bytes: bytes })
     }
 }
 

@@ -15,12 +15,12 @@ mod space;
 
 /// An empty directory of a disk.
 #[derive(Clone, Copy, Debug)]
-struct Place<'a> {
+struct TestDir<'a> {
     disk: &'a dyn Disk,
     root: &'a Path,
 }
 
-impl Place<'_> {
+impl TestDir<'_> {
     fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
@@ -51,15 +51,15 @@ fn kind<T>(result: Result<T>) -> ErrorKind {
 }
 
 /// Runs a case where direct I/O may be refused: a temporary directory, memory, and both kinds of simulated disk.
-fn everywhere(case: impl Fn(Place<'_>)) {
+fn everywhere(case: impl Fn(TestDir<'_>)) {
     let dir = tempfile::tempdir().unwrap();
-    case(Place { disk: &RealDisk, root: dir.path() });
+    case(TestDir { disk: &RealDisk, root: dir.path() });
     if let Ok(dir) = tempfile::tempdir_in("/dev/shm") {
-        case(Place { disk: &RealDisk, root: dir.path() });
+        case(TestDir { disk: &RealDisk, root: dir.path() });
     }
     for disk in [SimDisk::new(), SimDisk::new().without_direct_io()] {
         disk.create_dir_all(Path::new("/root/of")).unwrap();
-        case(Place { disk: &disk, root: Path::new("/root/of") });
+        case(TestDir { disk: &disk, root: Path::new("/root/of") });
     }
 }
 

@@ -8,7 +8,7 @@ mod room;
 use super::{
     Client, HEAD_LEN_MAX,
     hyper_clock::HyperClock,
-    places::{Place, REST_MIN},
+    places::{ConnectionPermit, REST_MIN},
     read_ahead::ReadAhead,
     stopped,
 };
@@ -50,7 +50,7 @@ pub(super) async fn serve(
     mut stream: ReadAhead<Box<dyn Connection>>,
     client: Client,
     unread: Arc<AtomicBool>,
-    place: &Place,
+    place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
     loop {
@@ -73,7 +73,7 @@ async fn busy(
     stream: ReadAhead<Box<dyn Connection>>,
     client: Client,
     unread: &Arc<AtomicBool>,
-    place: &Place,
+    place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(ReadAhead<Box<dyn Connection>>, Option<Duration>), hyper::Error> {
     let limits = &service.shared.config.connections;
@@ -137,7 +137,7 @@ async fn rests(
     service: &S3Service,
     stream: &mut ReadAhead<Box<dyn Connection>>,
     since: Duration,
-    place: &Place,
+    place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> bool {
     let clock = &service.shared.env.clock;
@@ -157,7 +157,7 @@ async fn rests(
 async fn close(
     service: &S3Service,
     mut stream: ReadAhead<Box<dyn Connection>>,
-    place: &Place,
+    place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) {
     let clock = &service.shared.env.clock;

@@ -8,7 +8,7 @@ mod streams;
 use super::{
     Client, HEAD_LEN_MAX,
     hyper_clock::HyperClock,
-    places::{Place, REST_MIN, Resting},
+    places::{ConnectionPermit, REST_MIN, Resting},
     read_ahead::ReadAhead,
     stopped,
 };
@@ -79,7 +79,7 @@ pub(super) async fn serve(
     service: Arc<S3Service>,
     stream: ReadAhead<Box<dyn Connection>>,
     client: Client,
-    place: &Place,
+    place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
     let limits = &service.shared.config.connections;

@@ -1,4 +1,5 @@
-//! Places of client connections: how many there are, who holds wide buffers, and who gives a place up to a newcomer.
+//! Connection permits: how many clients may be connected, which of them hold wide buffers, and which
+//! connection is closed to admit a new one.
 //!
 //! Connections on which nothing is asked rest here, and the one that rests longest is called when a newcomer finds no
 //! place. Owns no connection: each decides, when it is called, whether a request has begun to arrive, and stays then.
@@ -26,7 +27,7 @@ pub(super) const REST_MIN: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_mins(10);
 
 /// Shared by all connections of one listener.
-pub(super) struct Places {
+pub(super) struct ConnectionPermits {
     clock: Arc<dyn Clock>,
     node: Arc<str>,
     open_max: usize,
@@ -47,7 +48,7 @@ struct State {
     warned: Option<Duration>,
 }
 
-impl Places {
+impl ConnectionPermits {
     pub(super) fn new(limits: &ConnectionLimits, node: Arc<str>, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
             clock,
@@ -66,7 +67,7 @@ impl Places {
     }
 
     /// Waits for a place of a new connection, and calls others for it. Cancel-safe.
-    pub(super) async fn take(self: &Arc<Self>) -> Place {
+    pub(super) async fn take(self: &Arc<Self>) -> ConnectionPermit {
         loop {
             let changed = self.changed.notified();
             {
@@ -74,7 +75,7 @@ impl Places {
                 if state.taken < self.open_max {
                     state.taken += 1;
                     self.is_wanted.store(false, Ordering::Relaxed);
-                    return Place { places: Arc::clone(self), held: Mutex::new(1) };
+                    return ConnectionPermit { places: Arc::clone(self), held: Mutex::new(1) };
                 }
                 self.call(&mut state);
             }
@@ -128,12 +129,12 @@ impl Places {
 }
 
 /// Of one open connection; given back when dropped.
-pub(super) struct Place {
-    pub(super) places: Arc<Places>,
+pub(super) struct ConnectionPermit {
+    pub(super) places: Arc<ConnectionPermits>,
     held: Mutex<usize>,
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Takes so many further places for this connection, as far as they are free.
     pub(super) fn grow(&self, further: usize) {
         let mut state = self.places.state();
@@ -163,7 +164,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let held = *unpoisoned(self.held.get_mut());
         self.places.state().taken -= held;
@@ -172,7 +173,7 @@ impl Drop for Place {
 }
 
 pub(super) struct Resting<'a> {
-    places: &'a Places,
+    places: &'a ConnectionPermits,
     key: (Duration, u64),
     called: Arc<Notify>,
 }

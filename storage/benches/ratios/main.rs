@@ -78,7 +78,7 @@ fn main() -> ExitCode {
 }
 
 fn measured(effort: Effort, new_drives: bool) -> Result<()> {
-    let place = place::Place::find(&effort)?;
+    let place = place::BenchDir::find(&effort)?;
     place.describe(&effort);
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
         rows::new_drives(effort, &place).await?;

@@ -19,12 +19,12 @@ const ROUNDS_KEPT: u64 = 8;
 
 /// A directory on a real file system; gone when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct BenchDir {
     dir: TempDir,
     pub(crate) file_system: String,
 }
 
-impl Place {
+impl BenchDir {
     pub(crate) fn find(effort: &Effort) -> Result<Self> {
         let parent = std::env::var_os("ASHLAR_BENCH_DIR")
             .map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);
@@ -92,7 +92,7 @@ pub(crate) struct LoopXfs {
 
 impl LoopXfs {
     /// An error is a reason to skip.
-    pub(crate) fn make(place: &Place, bytes: u64) -> Result<Self> {
+    pub(crate) fn make(place: &BenchDir, bytes: u64) -> Result<Self> {
         ensure!(run("id", &["-u".as_ref()])? == "0", "not root");
         run("mkfs.xfs", &["-V".as_ref()])?;
         let (image, mount) = (place.path().join("xfs.img"), place.path().join("xfs"));

@@ -7,7 +7,7 @@ use crate::{
     drives::{Drives, payload},
     files::{PooledReads, Spread, file_per_shard, files_on_drives},
     new_drives,
-    place::{LoopXfs, Place},
+    place::{BenchDir, LoopXfs},
     row::{Goal, median, note, row},
     sample::{Meter, Quota, Sample, cpu_us_per_op, median_rate},
 };
@@ -38,13 +38,13 @@ struct Rounds {
 }
 
 /// On segments as `ashlar dev` has them.
-pub(crate) async fn new_drives(effort: Effort, place: &Place) -> Result<()> {
+pub(crate) async fn new_drives(effort: Effort, place: &BenchDir) -> Result<()> {
     let env = Env::real();
     new_drives::fill(&env, place.path(), NEW_DRIVE_SEGMENT, effort.new_drive_bytes).await?;
     new_drives::small_appends(&env, place.path(), NEW_DRIVE_SEGMENT, effort.rounds).await
 }
 
-pub(crate) async fn all(effort: Effort, place: &Place) -> Result<()> {
+pub(crate) async fn all(effort: Effort, place: &BenchDir) -> Result<()> {
     let bench = Bench { env: Env::real(), effort, dir: place.path() };
     let drives = bench.one_drive(&bench.env).await?;
     bench.small_appends(&drives).await?;

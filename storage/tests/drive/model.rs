@@ -82,14 +82,14 @@ async fn check_list(store: &DriveStore, model: &Model, after: Option<ShardId>, l
 }
 
 /// Where the drive is.
-enum Place {
+enum Backing {
     /// On the file system of this machine, looking after itself.
     Real(tempfile::TempDir),
     /// In memory, with segments that are soon full.
     Simulated(SimDrive),
 }
 
-impl Place {
+impl Backing {
     fn real() -> Self {
         let root = tempfile::tempdir().unwrap();
         DriveStore::format(&real_disk(), root.path(), IDENTITY, SMALL_SEGMENTS).unwrap();
@@ -126,7 +126,7 @@ impl Place {
     }
 }
 
-async fn check_all(place: &Place, store: &DriveStore, model: &Model) {
+async fn check_all(place: &Backing, store: &DriveStore, model: &Model) {
     check_list(store, model, None, usize::MAX).await;
     for (id, units) in model {
         assert_eq!(get(store, *id).await.unwrap(), payload(units));
@@ -145,7 +145,7 @@ async fn check_all(place: &Place, store: &DriveStore, model: &Model) {
     assert!(usage.live + usage.dead + usage.free <= usage.capacity, "{usage:?}");
 }
 
-async fn play(place: Place, calls: Vec<Call>) {
+async fn play(place: Backing, calls: Vec<Call>) {
     let mut store = place.open().await;
     let mut model = Model::new();
     for call in calls {
@@ -193,7 +193,7 @@ async fn play(place: Place, calls: Vec<Call>) {
     assert_eq!(place.identity(), Some(IDENTITY));
 }
 
-fn run(place: Place, calls: Vec<Call>) {
+fn run(place: Backing, calls: Vec<Call>) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(play(place, calls));
 }
@@ -203,7 +203,7 @@ proptest! {
 
     #[test]
     fn a_drive_behaves_like_a_map(calls in calls()) {
-        run(Place::real(), calls);
+        run(Backing::real(), calls);
     }
 }
 
@@ -212,11 +212,11 @@ proptest! {
 
     #[test]
     fn a_drive_of_small_segments_behaves_like_a_map(calls in calls()) {
-        run(Place::Simulated(SimDrive::new(64 << 10)), calls);
+        run(Backing::Simulated(SimDrive::new(64 << 10)), calls);
     }
 
     #[test]
     fn a_drive_without_direct_io_behaves_like_a_map(calls in calls()) {
-        run(Place::Simulated(SimDrive::formatted(SimDisk::new().without_direct_io(), 256 << 10)), calls);
+        run(Backing::Simulated(SimDrive::formatted(SimDisk::new().without_direct_io(), 256 << 10)), calls);
     }
 }

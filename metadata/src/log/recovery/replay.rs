@@ -5,7 +5,7 @@ use super::{
         format::{BLOCK_BYTES, BatchNumber, Kind, Record, ReplicaKey, Section, Seed, State, memory},
         replica::{Condition, ReplicaLog},
         segment::SegmentFile,
-        slots::{Place, Slot, Slots, UseNumber},
+        slots::{RecordLocation, Slot, Slots, UseNumber},
         space::Use,
         window::Window,
     },
@@ -22,7 +22,7 @@ struct Replaying {
     is_stated: bool,
     state: State,
     state_at: UseNumber,
-    entries: BTreeMap<u64, (LogId, Place)>,
+    entries: BTreeMap<u64, (LogId, RecordLocation)>,
     condemned: Option<&'static str>,
     /// A record says so already.
     is_noted: bool,
@@ -173,7 +173,7 @@ impl Replay {
                 let offset = found.head.offset + (start + at) as u64;
                 let offset = u32::try_from(offset).expect("segments are shorter than 4 GiB");
                 let len = u32::try_from(record.stored_len()).expect("records are shorter than segments");
-                removed = replica.apply(record, Place { used, batch: number, offset, len });
+                removed = replica.apply(record, RecordLocation { used, batch: number, offset, len });
             }
             if removed {
                 self.replicas.remove(&section.key);
@@ -219,7 +219,7 @@ impl Replay {
 
 impl Replaying {
     /// Whether the replica is to be forgotten.
-    fn apply(&mut self, record: &Record<'_>, place: Place) -> bool {
+    fn apply(&mut self, record: &Record<'_>, place: RecordLocation) -> bool {
         let id = record.head.id;
         let mut removed = false;
         match record.head.kind {
@@ -273,8 +273,12 @@ impl Replaying {
             (Some(_), false) => Condition::Condemned,
             (Some(_), true) => Condition::Retired,
         };
-        let slot =
-            |(id, place): (LogId, Place)| Slot { id, place: Some(place), cached: None, len: place.len };
+        let slot = |(id, place): (LogId, RecordLocation)| Slot {
+            id,
+            place: Some(place),
+            cached: None,
+            len: place.len,
+        };
         let (state, slots) = match condition {
             Condition::Sound => (self.state, Slots::found(self.entries.into_values().map(slot))),
             Condition::Condemned | Condition::Retired => (State::default(), Slots::default()),

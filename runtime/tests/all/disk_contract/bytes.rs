@@ -1,6 +1,6 @@
 use super::*;
 
-pub(crate) fn bytes_read_as_they_were_written(place: Place<'_>) {
+pub(crate) fn bytes_read_as_they_were_written(place: TestDir<'_>) {
     let file = place.file("f", b"");
     assert!(file.is_empty().unwrap());
     let bytes: Vec<u8> = (0..20_000_u32).map(|n| n.to_le_bytes()[0] ^ n.to_le_bytes()[1]).collect();
@@ -18,7 +18,7 @@ pub(crate) fn bytes_read_as_they_were_written(place: Place<'_>) {
     assert!(!file.is_empty().unwrap());
 }
 
-pub(crate) fn parts_are_written_one_after_another(place: Place<'_>) {
+pub(crate) fn parts_are_written_one_after_another(place: TestDir<'_>) {
     let file = place.file("f", b"----");
     file.write_parts_at(&[b"ab", b"", b"c", b"defg"], 2).unwrap();
     assert_eq!(read(&*file), b"--abcdefg");
@@ -32,7 +32,7 @@ pub(crate) fn parts_are_written_one_after_another(place: Place<'_>) {
     assert_eq!(read(&*file)[1..], many.concat());
 }
 
-pub(crate) fn a_read_past_the_end_fails_and_a_write_past_it_leaves_zeros(place: Place<'_>) {
+pub(crate) fn a_read_past_the_end_fails_and_a_write_past_it_leaves_zeros(place: TestDir<'_>) {
     let file = place.file("f", b"abc");
     for (offset, len) in [(0, 4), (3, 1), (1 << 30, 1)] {
         let mut out = vec![0; len];
@@ -45,7 +45,7 @@ pub(crate) fn a_read_past_the_end_fails_and_a_write_past_it_leaves_zeros(place: 
     assert!(bytes[3..10_000].iter().all(|byte| *byte == 0));
 }
 
-pub(crate) fn a_file_is_cut_and_grows_with_zeros(place: Place<'_>) {
+pub(crate) fn a_file_is_cut_and_grows_with_zeros(place: TestDir<'_>) {
     let file = place.file("f", &[7; 10_000]);
     file.truncate(5000).unwrap();
     assert_eq!(read(&*file), [7; 5000]);
@@ -55,7 +55,7 @@ pub(crate) fn a_file_is_cut_and_grows_with_zeros(place: Place<'_>) {
     assert!(file.is_empty().unwrap());
 }
 
-pub(crate) fn a_file_opened_for_reading_refuses_changes(place: Place<'_>) {
+pub(crate) fn a_file_opened_for_reading_refuses_changes(place: TestDir<'_>) {
     place.file("f", b"abc");
     let file = place.open("f", OpenMode::Read).unwrap();
     let code = |result: Result<()>| result.unwrap_err().raw_os_error().unwrap();
@@ -67,7 +67,7 @@ pub(crate) fn a_file_opened_for_reading_refuses_changes(place: Place<'_>) {
     assert_eq!(read(&*file), b"abc");
 }
 
-pub(crate) fn two_handles_see_one_file(place: Place<'_>) {
+pub(crate) fn two_handles_see_one_file(place: TestDir<'_>) {
     let (first, second) = (place.file("f", b"abc"), place.open("f", OpenMode::ReadWrite).unwrap());
     second.write_all_at(b"d", 3).unwrap();
     assert_eq!(read(&*first), b"abcd");
@@ -75,7 +75,7 @@ pub(crate) fn two_handles_see_one_file(place: Place<'_>) {
     assert_eq!(read(&*second), b"a");
 }
 
-pub(crate) fn what_is_in_memory_is_right(place: Place<'_>) {
+pub(crate) fn what_is_in_memory_is_right(place: TestDir<'_>) {
     let bytes: Vec<u8> = (0..9000_u32).map(|n| n.to_le_bytes()[0]).collect();
     let file = place.file("f", &bytes);
     let cached = |offset: usize, len: usize, expected: &[u8]| {
@@ -96,7 +96,7 @@ pub(crate) fn what_is_in_memory_is_right(place: Place<'_>) {
     cached(5000, 1, &expected);
 }
 
-pub(crate) fn impossible_offsets_are_refused(place: Place<'_>) {
+pub(crate) fn impossible_offsets_are_refused(place: TestDir<'_>) {
     let file = place.file("f", b"abc");
     for offset in [u64::MAX, u64::MAX - 1, 1 << 63, i64::MAX as u64] {
         file.write_all_at(b"xy", offset).unwrap_err();

@@ -2,7 +2,7 @@ use super::*;
 use std::io::Write;
 
 /// `None` where there is no direct I/O.
-fn open(place: Place<'_>, name: &str, mode: OpenMode) -> Option<Box<dyn DiskFile>> {
+fn open(place: TestDir<'_>, name: &str, mode: OpenMode) -> Option<Box<dyn DiskFile>> {
     match place.disk.open_direct(&place.path(name), mode) {
         Ok(file) => Some(file),
         Err(error) => {
@@ -18,7 +18,7 @@ fn filled(len: usize, byte: u8) -> AlignedBuf {
     buf
 }
 
-pub(crate) fn a_direct_file_is_refused_whole_or_works(place: Place<'_>) {
+pub(crate) fn a_direct_file_is_refused_whole_or_works(place: TestDir<'_>) {
     match open(place, "f", OpenMode::CreateNew) {
         None => {
             assert!(place.names().is_empty(), "what was refused leaves nothing");
@@ -41,7 +41,7 @@ pub(crate) fn a_direct_file_is_refused_whole_or_works(place: Place<'_>) {
     }
 }
 
-pub(crate) fn direct_and_buffered_handles_agree(place: Place<'_>) {
+pub(crate) fn direct_and_buffered_handles_agree(place: TestDir<'_>) {
     let Some(direct) = open(place, "f", OpenMode::Create) else { return };
     let buffered = place.open("f", OpenMode::ReadWrite).unwrap();
     let (first, second) = (filled(ALIGN, 1), filled(2 * ALIGN, 2));
@@ -59,7 +59,7 @@ pub(crate) fn direct_and_buffered_handles_agree(place: Place<'_>) {
     assert!(!direct.read_cached_at(&mut out, 0).unwrap(), "a direct read asks the device");
 }
 
-pub(crate) fn unaligned_direct_transfers_are_invalid(place: Place<'_>) {
+pub(crate) fn unaligned_direct_transfers_are_invalid(place: TestDir<'_>) {
     let Some(file) = open(place, "f", OpenMode::Create) else { return };
     let mut buf = filled(3 * ALIGN, 5);
     file.write_all_at(&buf, 0).unwrap();
@@ -74,7 +74,7 @@ pub(crate) fn unaligned_direct_transfers_are_invalid(place: Place<'_>) {
     file.write_parts_at(&[&buf[..ALIGN], &[], &buf[ALIGN..]], ALIGN as u64).unwrap();
 }
 
-pub(crate) fn a_direct_read_past_the_end_fails(place: Place<'_>) {
+pub(crate) fn a_direct_read_past_the_end_fails(place: TestDir<'_>) {
     let Some(direct) = open(place, "f", OpenMode::Create) else { return };
     let buffered = place.file("f", &[3; ALIGN + 100]);
     buffered.sync_data().unwrap();
@@ -89,7 +89,7 @@ pub(crate) fn a_direct_read_past_the_end_fails(place: Place<'_>) {
 #[test]
 fn a_direct_file_of_this_machine_goes_past_its_cache() {
     let dir = tempfile::tempdir().unwrap();
-    let place = Place { disk: &RealDisk, root: dir.path() };
+    let place = TestDir { disk: &RealDisk, root: dir.path() };
     let Some(_file) = open(place, "f", OpenMode::CreateNew) else {
         // Past the capture of the test harness, so that the run tells.
         let root = place.root.display();

@@ -1,6 +1,6 @@
 use super::*;
 
-pub(crate) fn a_mode_says_whether_a_file_must_or_may_exist(place: Place<'_>) {
+pub(crate) fn a_mode_says_whether_a_file_must_or_may_exist(place: TestDir<'_>) {
     for mode in [OpenMode::Read, OpenMode::ReadWrite] {
         assert_eq!(kind(place.open("f", mode)), ErrorKind::NotFound);
     }
@@ -17,7 +17,7 @@ pub(crate) fn a_mode_says_whether_a_file_must_or_may_exist(place: Place<'_>) {
     assert_eq!(kind(place.disk.open(place.root, OpenMode::CreateNew)), ErrorKind::AlreadyExists);
 }
 
-pub(crate) fn a_path_through_nothing_or_through_a_file_leads_nowhere(place: Place<'_>) {
+pub(crate) fn a_path_through_nothing_or_through_a_file_leads_nowhere(place: TestDir<'_>) {
     let disk = place.disk;
     place.file("f", b"");
     for (name, expected) in [("none/x", ErrorKind::NotFound), ("f/x", ErrorKind::NotADirectory)] {
@@ -39,7 +39,7 @@ pub(crate) fn a_path_through_nothing_or_through_a_file_leads_nowhere(place: Plac
     assert_eq!(place.names(), ["f"]);
 }
 
-pub(crate) fn directories_are_made_with_their_parents_and_listed_in_order(place: Place<'_>) {
+pub(crate) fn directories_are_made_with_their_parents_and_listed_in_order(place: TestDir<'_>) {
     let disk = place.disk;
     disk.create_dir_all(&place.path("b/c/d")).unwrap();
     disk.create_dir_all(&place.path("b/c")).unwrap();
@@ -53,7 +53,7 @@ pub(crate) fn directories_are_made_with_their_parents_and_listed_in_order(place:
     assert_eq!(kind(disk.unlink(&place.path("b/c/d"))), ErrorKind::IsADirectory);
 }
 
-pub(crate) fn a_file_takes_the_place_of_another_of_its_new_name(place: Place<'_>) {
+pub(crate) fn a_file_takes_the_place_of_another_of_its_new_name(place: TestDir<'_>) {
     let disk = place.disk;
     let replaced = place.file("old", b"replaced");
     let moved = place.file("new.tmp", b"moved");
@@ -67,7 +67,7 @@ pub(crate) fn a_file_takes_the_place_of_another_of_its_new_name(place: Place<'_>
     assert_eq!(place.names(), ["old"]);
 }
 
-pub(crate) fn directories_move_with_all_that_is_in_them(place: Place<'_>) {
+pub(crate) fn directories_move_with_all_that_is_in_them(place: TestDir<'_>) {
     let disk = place.disk;
     disk.create_dir_all(&place.path("a/b")).unwrap();
     disk.create_dir_all(&place.path("empty")).unwrap();
@@ -86,7 +86,7 @@ pub(crate) fn directories_move_with_all_that_is_in_them(place: Place<'_>) {
     assert_eq!(place.names(), ["a", "empty", "g"]);
 }
 
-pub(crate) fn a_removed_file_lives_while_it_is_open(place: Place<'_>) {
+pub(crate) fn a_removed_file_lives_while_it_is_open(place: TestDir<'_>) {
     let file = place.file("f", b"old");
     let second = place.open("f", OpenMode::Read).unwrap();
     place.disk.unlink(&place.path("f")).unwrap();
@@ -98,7 +98,7 @@ pub(crate) fn a_removed_file_lives_while_it_is_open(place: Place<'_>) {
     assert_eq!((read(&*second), read(&*other)), (b"older".to_vec(), b"another".to_vec()));
 }
 
-pub(crate) fn a_lock_has_one_owner_until_it_is_dropped(place: Place<'_>) {
+pub(crate) fn a_lock_has_one_owner_until_it_is_dropped(place: TestDir<'_>) {
     let (disk, path) = (place.disk, place.path("lock"));
     let held = disk.lock(&path).unwrap();
     assert_eq!(place.names(), ["lock"]);
@@ -110,7 +110,7 @@ pub(crate) fn a_lock_has_one_owner_until_it_is_dropped(place: Place<'_>) {
     drop((disk.lock(&path).unwrap(), other));
 }
 
-pub(crate) fn names_are_synced_where_there_is_a_directory(place: Place<'_>) {
+pub(crate) fn names_are_synced_where_there_is_a_directory(place: TestDir<'_>) {
     place.file("f", b"");
     place.disk.sync_dir(place.root).unwrap();
     assert_eq!(kind(place.disk.sync_dir(&place.path("none"))), ErrorKind::NotFound);

@@ -3,7 +3,7 @@ use super::*;
 const PAGES: u64 = 64;
 const PAGE: u64 = ALIGN as u64;
 
-pub(crate) fn holes_read_as_zeros_and_give_their_space_back(place: Place<'_>) {
+pub(crate) fn holes_read_as_zeros_and_give_their_space_back(place: TestDir<'_>) {
     let mut expected = vec![9; usize::try_from(PAGES * PAGE).unwrap()];
     let file = place.file("f", &expected);
     file.sync_data().unwrap();
@@ -22,7 +22,7 @@ pub(crate) fn holes_read_as_zeros_and_give_their_space_back(place: Place<'_>) {
     assert!(file.allocated_bytes().unwrap() >= punched + 8 * PAGE, "space is taken again");
 }
 
-pub(crate) fn a_hole_keeps_the_length_and_what_is_around_it(place: Place<'_>) {
+pub(crate) fn a_hole_keeps_the_length_and_what_is_around_it(place: TestDir<'_>) {
     let mut expected: Vec<u8> = (0..20_000_u32).map(|n| n.to_le_bytes()[0] | 1).collect();
     let file = place.file("f", &expected);
     for (offset, len) in [(0, 10), (4000, 200), (5000, 10_000), (19_000, 5000), (1 << 20, 10)] {
@@ -35,7 +35,7 @@ pub(crate) fn a_hole_keeps_the_length_and_what_is_around_it(place: Place<'_>) {
     assert_eq!(read(&*file), expected);
 }
 
-pub(crate) fn growing_and_skipping_occupy_nothing(place: Place<'_>) {
+pub(crate) fn growing_and_skipping_occupy_nothing(place: TestDir<'_>) {
     let file = place.file("f", b"");
     file.truncate(1 << 24).unwrap();
     file.write_all_at(b"x", 1 << 23).unwrap();
@@ -47,7 +47,7 @@ pub(crate) fn growing_and_skipping_occupy_nothing(place: Place<'_>) {
     assert!(file.allocated_bytes().unwrap() < PAGE);
 }
 
-pub(crate) fn allocated_space_reads_as_zeros_and_changes_no_byte(place: Place<'_>) {
+pub(crate) fn allocated_space_reads_as_zeros_and_changes_no_byte(place: TestDir<'_>) {
     let file = place.file("f", b"some bytes");
     file.punch(0, 4).unwrap();
     file.allocate(PAGES * PAGE).unwrap();
@@ -66,7 +66,7 @@ pub(crate) fn allocated_space_reads_as_zeros_and_changes_no_byte(place: Place<'_
     assert!(read_only.allocate(1).is_err() && too_long.is_err());
 }
 
-pub(crate) fn a_directory_knows_its_device_and_its_space(place: Place<'_>) {
+pub(crate) fn a_directory_knows_its_device_and_its_space(place: TestDir<'_>) {
     let usage = place.disk.usage(place.root).unwrap();
     assert!(usage.available_bytes <= usage.total_bytes && usage.total_bytes > 0);
     place.disk.create_dir_all(&place.path("a")).unwrap();

@@ -9,7 +9,7 @@
 use crate::{
     connection::ResponseError,
     response_body::ResponseBody,
-    server::{places::Places, read_ahead::ReadAhead},
+    server::{places::ConnectionPermits, read_ahead::ReadAhead},
 };
 use ashlar_runtime::{Clock, Connection, sync::lock};
 use bytes::Bytes;
@@ -39,7 +39,7 @@ const PIECE_LEN: usize = 16 << 10;
 const SLOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Room {
-    places: Arc<Places>,
+    places: Arc<ConnectionPermits>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
@@ -66,7 +66,7 @@ struct State {
 }
 
 impl Room {
-    pub(super) fn new(places: Arc<Places>, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(super) fn new(places: Arc<ConnectionPermits>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let state = State {
             wide: None,
             reads_wide: false,
