@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// A change would leave a profile with fewer drives than it has slots. The map that was changed is to be dropped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "profile {profile} needs {} drives {}, and would have {found}",
+    "profile {profile} needs {} drives {}, but would have only {found}",
     profile.slots(),
     label.as_ref().map_or_else(|| "without a label".to_owned(), |label| format!("with the label `{label}`"))
 )]
@@ -162,7 +162,7 @@ mod tests {
         let wide = assign_class(&mut labelled(), StorageClass::Glacier, "4+2".parse().unwrap(), Some("hdd"));
         assert_eq!(
             wide.unwrap_err().to_string(),
-            "profile 4+2 needs 6 drives with the label `hdd`, and would have 4"
+            "profile 4+2 needs 6 drives with the label `hdd`, but would have only 4"
         );
         let most = [1, 2, 4, 5, 7].map(DriveId);
         assert_eq!(label_drives(&mut labelled(), &most, Some("hdd")).unwrap_err().found, 3);

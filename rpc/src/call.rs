@@ -40,9 +40,9 @@ pub trait CallHandler: Send + Sync {
 /// Why a call was surely not carried out; the source of such a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotBegun {
-    #[error("the call did not leave this node")]
+    #[error("the call was not sent")]
     NotSent,
-    #[error("the peer refused the call before it began")]
+    #[error("the peer refused the call without running it")]
     Refused,
 }
 

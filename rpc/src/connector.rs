@@ -22,24 +22,24 @@ use tower_service::Service;
 /// No connection: whatever was to be sent over it has not reached the peer.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    #[error("{0} is no address of the form host:port")]
+    #[error("invalid address {0}: expected host:port")]
     BadAddress(String),
-    #[error("name of {address} cannot be resolved")]
+    #[error("cannot resolve the host name of {address}")]
     Resolve {
         address: String,
         #[source]
         source: io::Error,
     },
-    #[error("no connection to {address}")]
+    #[error("cannot connect to {address}")]
     Refused {
         address: String,
         #[source]
         source: io::Error,
     },
-    #[error("no connection to {0} in time")]
+    #[error("timed out connecting to {0}")]
     Timeout(String),
     /// The peer is not one of this cluster, or does not take this node for one.
-    #[error("no secured connection to {address}: {reason}")]
+    #[error("cannot establish a TLS connection to {address}: {reason}")]
     Unsecured {
         address: String,
         reason: String,

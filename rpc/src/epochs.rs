@@ -66,6 +66,6 @@ impl fmt::Debug for MapEpochs {
 pub(crate) fn behind(epochs: &MapEpochs, epoch: MapEpoch) -> Status {
     let ours = epochs.current();
     Status::unavailable(format!(
-        "this node knows the cluster map of epoch {ours}, not that of epoch {epoch} yet"
+        "this node has the cluster map of epoch {ours} and has not yet received epoch {epoch}"
     ))
 }

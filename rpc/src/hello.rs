@@ -12,7 +12,7 @@ pub(crate) fn check_hello(theirs: wire::Hello) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "the peer speaks versions {} to {} of the protocol, this node {} to {}",
+        "incompatible releases: the peer supports versions {} to {} of the protocol, this node {} to {}",
         theirs.protocol_oldest, theirs.protocol, HELLO.protocol_oldest, HELLO.protocol
     )))
 }

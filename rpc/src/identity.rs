@@ -39,7 +39,7 @@ struct Known {
 
 /// The node has another identity already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node is node {node} of cluster {cluster} already")]
+#[error("this node is already node {node} of cluster {cluster}")]
 pub struct IdentityTaken {
     pub cluster: ClusterId,
     pub node: NodeId,
@@ -118,16 +118,19 @@ impl RpcIdentity {
 
     /// Whether a call is one of a node of this cluster, for this node. What the headers say must be what was proven.
     pub(crate) fn check(&self, proven: Proven, headers: &HeaderMap) -> Result<(), String> {
-        let ours = self.cluster().ok_or("this node is in no cluster yet")?;
-        let theirs: ClusterId = header(headers, CLUSTER_HEADER).ok_or("the caller is in no cluster")?;
+        let ours = self.cluster().ok_or("this node has not joined a cluster yet")?;
+        let theirs: ClusterId =
+            header(headers, CLUSTER_HEADER).ok_or("the caller has not joined a cluster")?;
         if theirs != ours {
-            return Err(format!("the caller is of cluster {theirs}, this node of cluster {ours}"));
+            return Err(format!(
+                "the caller belongs to cluster {theirs}, but this node belongs to cluster {ours}"
+            ));
         }
         if let Some(meant) = header::<NodeId>(headers, TARGET_HEADER)
             && let Some(node) = self.node()
             && meant != node
         {
-            return Err(format!("the call is for node {meant}, and this is node {node}"));
+            return Err(format!("the call is for node {meant}, but this is node {node}"));
         }
         match proven {
             Proven::Plain => Ok(()),
@@ -136,7 +139,8 @@ impl RpcIdentity {
                 Ok(())
             }
             Proven::Node(cluster, node) => Err(format!(
-                "the caller does not say that it is node {node} of cluster {cluster}, as its certificate does"
+                "the caller's identity does not match its certificate, which is for node {node} of cluster \
+                 {cluster}"
             )),
         }
     }
@@ -175,7 +179,7 @@ mod tests {
             ours.check(Proven::Plain, &headers)
         };
         assert!(call(None).is_ok() && call(Some(1)).is_ok());
-        assert_eq!(call(Some(3)), Err("the call is for node 3, and this is node 1".to_owned()));
+        assert_eq!(call(Some(3)), Err("the call is for node 3, but this is node 1".to_owned()));
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl Arrived {
         }
         let [compressed, len @ ..] = prefix;
         if compressed != 0 {
-            return Err(Status::unimplemented("messages between nodes are not compressed"));
+            return Err(Status::unimplemented("compressed messages are not supported between nodes"));
         }
         let len = usize::try_from(u32::from_be_bytes(len)).unwrap_or(usize::MAX);
         if len > MAX_MESSAGE_BYTES {
@@ -210,15 +210,15 @@ impl<M: Message + Default> Messages<M> {
         let message = M::decode((&mut self.arrived).take(len));
         // What this build does not know is passed over by the decoder.
         debug_assert!(message.is_err() || self.arrived.len == left);
-        message.map(Some).map_err(|error| Status::internal(format!("a malformed message: {error}")))
+        message.map(Some).map_err(|error| Status::internal(format!("malformed message: {error}")))
     }
 
     /// Outcome of a body that ended without a status.
     fn ended(&self) -> Option<Result<M, Status>> {
         match self.end {
             End::Caller if self.arrived.len == 0 => None,
-            End::Caller => Some(Err(Status::cancelled("a message was cut"))),
-            End::Server => Some(Err(Status::unavailable("the answer was cut"))),
+            End::Caller => Some(Err(Status::cancelled("a message was truncated"))),
+            End::Server => Some(Err(Status::unavailable("the response was truncated"))),
         }
     }
 }

@@ -86,7 +86,7 @@ impl Service<http::Request<Body>> for PeerService {
             let response = call.await?;
             if response.headers().contains_key(REFUSED_HEADER) {
                 let status = Status::from_header_map(response.headers());
-                let reason = status.as_ref().map_or("it does not say why", Status::message);
+                let reason = status.as_ref().map_or("no reason given", Status::message);
                 refusals.told_by(&address, reason);
             }
             Ok(response)

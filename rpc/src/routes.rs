@@ -220,7 +220,7 @@ impl Routes {
 /// Whom a line in the log is about: ports change with every try.
 fn told_apart(peer: SocketAddr, headers: &HeaderMap) -> String {
     match header::<NodeId>(headers, NODE_HEADER) {
-        Some(node) => format!("{} (says that it is node {node})", peer.ip()),
+        Some(node) => format!("{} (claims to be node {node})", peer.ip()),
         None => peer.ip().to_string(),
     }
 }
@@ -232,10 +232,10 @@ fn admit(identity: &RpcIdentity, access: Access, proven: Proven, headers: &Heade
             let hello = versions.and_then(|(oldest, newest)| {
                 Some(Hello { protocol: newest.parse().ok()?, protocol_oldest: oldest.parse().ok()? })
             });
-            let hello = hello.ok_or("the caller names its protocol in a way this node does not read")?;
+            let hello = hello.ok_or("the caller's protocol version header is malformed")?;
             check_hello(hello).map_err(|status| status.message().to_owned())?;
         }
-        (None, Access::Members) => return Err("the caller does not say which protocol it speaks".to_owned()),
+        (None, Access::Members) => return Err("the caller sent no protocol version".to_owned()),
         (None, Access::Open) => {}
     }
     match access {

@@ -23,7 +23,7 @@ use tonic::body::Body;
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Without TLS anyone on the network could read and change everything.
-    #[error("{0} is not a loopback address: what is not encrypted stays on this machine")]
+    #[error("{0} is not a loopback address: unencrypted RPC is only allowed on loopback")]
     NotLoopback(SocketAddr),
     #[error(transparent)]
     Address(#[from] ConnectError),
@@ -86,7 +86,7 @@ pub async fn serve(
                 connections.push(env.tasks.spawn("rpc-server", serving));
             }
             Err(error) => {
-                tracing::warn!(%error, "accepting a connection of a node failed");
+                tracing::warn!(%error, "cannot accept an RPC connection; retrying");
                 env.clock.sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -122,7 +122,7 @@ async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: Soc
     };
     if let Err(error) = ended {
         // The peer went away or broke the protocol; its calls have failed there.
-        tracing::debug!(%error, "a connection of a node ended");
+        tracing::debug!(%error, "RPC connection ended with an error");
     }
 }
 
@@ -165,11 +165,11 @@ async fn secure(
             None
         }
         Ok(Err(error)) => {
-            tracing::debug!(%peer, %error, "a connection ended before it was secured");
+            tracing::debug!(%peer, %error, "TLS handshake of an RPC connection failed");
             None
         }
         Err(_) => {
-            tracing::debug!(%peer, "a connection was not secured in time");
+            tracing::debug!(%peer, "TLS handshake of an RPC connection timed out");
             None
         }
     }

@@ -90,13 +90,13 @@ impl fmt::Debug for Credentials {
 pub enum CredentialError {
     #[error("the node has no identity yet")]
     Unformed,
-    #[error("connections of this node are not secured")]
+    #[error("this node does not use TLS for RPC")]
     Plain,
-    #[error("the certificate names {found:?}, not node {node} of cluster {cluster}")]
+    #[error("the certificate is for {found:?}, not for node {node} of cluster {cluster}")]
     OtherNode { found: Option<(ClusterId, NodeId)>, cluster: ClusterId, node: NodeId },
-    #[error("certificate or key cannot be used")]
+    #[error("the certificate or its key is invalid")]
     Unusable(#[from] rustls::Error),
-    #[error("the authority's certificate cannot be used")]
+    #[error("the CA certificate is invalid")]
     Authority(#[from] rustls::server::VerifierBuilderError),
 }
 

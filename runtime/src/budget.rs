@@ -24,7 +24,7 @@ pub struct Reservation {
 
 /// More was asked for than can be had: now (`try_reserve`) or ever (`reserve`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{asked} bytes do not fit the memory budget of {limit}")]
+#[error("cannot reserve {asked} bytes: the memory budget is {limit} bytes")]
 pub struct OverBudget {
     pub asked: u64,
     pub limit: u64,

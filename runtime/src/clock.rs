@@ -25,7 +25,7 @@ pub trait Clock: Debug + Send + Sync {
 
 /// The wait was longer than allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no answer within the deadline")]
+#[error("timed out")]
 pub struct Elapsed;
 
 /// Waits with a deadline on any clock.

@@ -13,17 +13,17 @@ pub struct BucketName(String);
 /// Which rule a bucket name breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketNameError {
-    #[error("a bucket name has {BUCKET_NAME_MIN_LEN} to {BUCKET_NAME_MAX_LEN} characters")]
+    #[error("a bucket name must have {BUCKET_NAME_MIN_LEN} to {BUCKET_NAME_MAX_LEN} characters")]
     Length,
-    #[error("a bucket name consists of lower-case letters, digits, dots and hyphens")]
+    #[error("a bucket name may contain only lower-case letters, digits, dots and hyphens")]
     Character,
-    #[error("a bucket name begins and ends with a letter or a digit")]
+    #[error("a bucket name must begin and end with a letter or a digit")]
     Edge,
-    #[error("a bucket name has no two adjacent dots and no dot beside a hyphen")]
+    #[error("a bucket name must not have two adjacent dots, or a dot next to a hyphen")]
     Dots,
-    #[error("a bucket name is not formatted like an IP address")]
+    #[error("a bucket name must not be formatted like an IP address")]
     IpAddress,
-    #[error("a bucket name does not use a reserved prefix or suffix")]
+    #[error("a bucket name must not use a reserved prefix or suffix")]
     Reserved,
 }
 

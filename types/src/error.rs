@@ -15,11 +15,11 @@ pub enum ObjectError {
     #[error("the bucket is being created or deleted")]
     BucketBusy,
     /// The caller was deleted after its signature had been verified.
-    #[error("the caller is no user any more")]
+    #[error("the calling user no longer exists")]
     NoSuchUser,
-    #[error("the caller's buckets are at their limit")]
+    #[error("the caller has reached the bucket limit")]
     TooManyBuckets,
-    #[error("the bucket's quota does not allow it")]
+    #[error("the bucket's quota would be exceeded")]
     QuotaExceeded,
     #[error("no such key")]
     NoSuchKey {
@@ -41,9 +41,9 @@ pub enum ObjectError {
     InvalidPart { part_number: u16 },
     #[error("parts are not in ascending order")]
     InvalidPartOrder,
-    #[error("part {part_number} is smaller than a part may be")]
+    #[error("part {part_number} is smaller than the minimum part size")]
     EntityTooSmall { part_number: u16 },
-    #[error("the object is larger than an object may be")]
+    #[error("the object is larger than the maximum object size")]
     EntityTooLarge,
     #[error("a precondition failed")]
     PreconditionFailed,
@@ -51,7 +51,7 @@ pub enum ObjectError {
     #[error("a conflicting conditional operation is in progress")]
     ConditionalConflict,
     /// The object has another size than the writer thinks.
-    #[error("the object has {size} bytes")]
+    #[error("the write offset does not match the object size of {size} bytes")]
     InvalidWriteOffset { size: u64 },
     #[error("the object cannot be appended to: {0}")]
     NotAppendable(&'static str),
@@ -63,37 +63,37 @@ pub enum ObjectError {
     #[error("the declared checksum is invalid: {0}")]
     InvalidChecksum(&'static str),
     /// The version is encrypted, and the request has no key for it.
-    #[error("the key of the version is missing")]
+    #[error("the version is encrypted and the request has no key for it")]
     KeyMissing,
-    #[error("the version is encrypted with another key")]
+    #[error("the version is encrypted with a different key")]
     OtherKey,
-    #[error("a key came for a version that has none")]
+    #[error("the request has an encryption key, but the version is not encrypted with a customer key")]
     KeyOfNothing,
-    #[error("the node has no key to encrypt with")]
+    #[error("this node has no encryption key; see `key_file`")]
     NoStoreKey,
-    #[error("the node has no key of the name that the client chose")]
+    #[error("this node has no encryption key with the requested name")]
     NoNamedKey,
     /// The version is encrypted with a key of the store that another node may have.
-    #[error("the key of the version is not on this node")]
+    #[error("the version is encrypted with a key that this node does not have; see `key_file`")]
     StoreKeyAway,
     /// Nobody has given the node the passphrase since it started.
-    #[error("the keys of the store are locked on this node")]
+    #[error("the encryption keys are locked on this node; run `ashlar key unlock`")]
     KeysLocked,
     /// By a retention or a legal hold.
     #[error("the version is protected by an object lock")]
     Locked,
-    #[error("the retention would be over already")]
+    #[error("the retention date is in the past")]
     RetentionInPast,
-    #[error("the version lies in the archive {} and is not restored", .0.name())]
+    #[error("the version is archived in {} and has not been restored", .0.name())]
     Archived(StorageClass),
-    #[error("the version lies in no archive")]
+    #[error("the version is not archived")]
     NotArchived,
     #[error("the version is being restored")]
     RestoreInProgress,
     /// Nodes of the release before could not read what this would write.
     #[error("{0} are there once the upgrade of the cluster is finalized")]
     NotBeforeFinalized(&'static str),
-    #[error("the range names no byte of the object")]
+    #[error("the requested range is outside the object")]
     InvalidRange,
     #[error("part {part_number} is not a part of the object")]
     InvalidPartNumber { part_number: u16 },
@@ -112,7 +112,7 @@ pub enum ObjectError {
     #[error("unavailable: {0}")]
     Unavailable(&'static str),
     /// The command may or may not have been applied; the client has to look.
-    #[error("the outcome is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Ambiguous(&'static str),
     /// More shards than parity are unreadable: the data may be lost.
     #[error("too few shards are readable")]
@@ -136,16 +136,16 @@ pub enum BodyError {
     #[error("the body does not match x-amz-content-sha256")]
     ContentSha256,
     /// Longer than the policy of its form allows.
-    #[error("the body is larger than it may be")]
+    #[error("the body is larger than the policy allows")]
     TooLarge,
     /// Shorter than the policy of its form allows; known at the end only.
-    #[error("the body is smaller than it may be")]
+    #[error("the body is smaller than the policy allows")]
     TooSmall,
-    #[error("no bytes of the body arrived in time")]
+    #[error("timed out waiting for the body")]
     Timeout,
-    #[error("the client went away")]
+    #[error("the client disconnected")]
     Disconnected,
     /// A worker of this server failed: nothing is known of the bytes, and the client has to send them again.
-    #[error("the server lost the body")]
+    #[error("the server failed while processing the body")]
     Lost,
 }

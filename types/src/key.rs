@@ -12,9 +12,9 @@ pub struct ObjectKey(String);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error("a key has at least one byte")]
+    #[error("a key must not be empty")]
     Empty,
-    #[error("a key has at most {KEY_MAX_LEN} bytes")]
+    #[error("a key must not be longer than {KEY_MAX_LEN} bytes")]
     TooLong,
 }
 

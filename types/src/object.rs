@@ -81,7 +81,7 @@ struct Keeping<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("metadata of a later release: {0:?}")]
+#[error("object metadata was written by a newer release: {0:?}")]
 struct LaterRelease(String);
 
 impl TryFrom<Kept> for ObjectMetadata {

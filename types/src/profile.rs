@@ -27,13 +27,13 @@ pub struct Profile {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
-    #[error("a profile is written k+m, for example 4+2")]
+    #[error("a profile must have the form k+m, for example 4+2")]
     Syntax,
-    #[error("a profile has at least one data slot and at most {SLOTS_MAX} slots in all")]
+    #[error("a profile must have at least one data slot and at most {SLOTS_MAX} slots in total")]
     Slots,
-    #[error("a stripe unit is a positive multiple of 64 bytes")]
+    #[error("a stripe unit must be a positive multiple of 64 bytes")]
     StripeUnit,
-    #[error("a chunk has 1 byte to 4 GiB")]
+    #[error("a chunk size must be between 1 byte and 4 GiB")]
     ChunkSize,
 }
 

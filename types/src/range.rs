@@ -41,7 +41,7 @@ pub enum RangeRequest {
 
 /// The range names no byte of the object: 416.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the range names no byte of the object")]
+#[error("the requested range is outside the object")]
 pub struct RangeError;
 
 impl RangeRequest {

@@ -119,7 +119,7 @@ impl TryFrom<String> for Seal {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        Self::parse(&text).ok_or("a later release wrote how a version is encrypted")
+        Self::parse(&text).ok_or("the version's encryption metadata was written by a newer release")
     }
 }
 

@@ -11,7 +11,8 @@ pub enum Warning {
     NoRedundancy { profile: ProfileId },
     /// Losing that domain would make the PGs unreadable.
     #[error(
-        "{pgs} PGs of profile {profile}, first {first}, have up to {most} slots in one {level:?}; {limit} may be lost"
+        "{pgs} placement groups of profile {profile} (the first is {first}) have up to {most} slots in one \
+         {level:?}, but parity covers the loss of only {limit}"
     )]
     MoreThanParityInOneDomain {
         profile: ProfileId,
@@ -21,13 +22,13 @@ pub enum Warning {
         most: usize,
         limit: usize,
     },
-    #[error("{slots} slots of profile {profile}, first in PG {first}, have no drive")]
+    #[error("{slots} slots of profile {profile} have no drive (the first is in placement group {first})")]
     NoDriveLeft { profile: ProfileId, first: PgId, slots: usize },
     /// Other drives would have to hold more than m slots of a PG, or there are none.
-    #[error("drive {drive} keeps {slots} slots: there is nowhere to drain them to")]
+    #[error("drive {drive} cannot be drained: no other drive can take its {slots} slots")]
     DrainBlocked { drive: DriveId, slots: usize },
     /// A move is not redirected while it runs: cancel it, then plan again.
-    #[error("slot {} of PG {pg} is moving to drive {drive}, which takes no slots", slot.0)]
+    #[error("slot {} of placement group {pg} is moving to drive {drive}, which accepts no slots", slot.0)]
     MovingToUnplaceable { pg: PgId, slot: SlotIndex, drive: DriveId },
 }
 

@@ -136,7 +136,7 @@ impl Reader {
                     Ok(Some(frame)) => self.take(frame.frame, closing).await,
                     Ok(None) => return,
                     Err(error) => {
-                        tracing::debug!(%error, "a stream of calls ended");
+                        tracing::debug!(%error, "call stream ended with an error");
                         return;
                     }
                 },
@@ -165,7 +165,7 @@ impl Reader {
 
     fn begin(&self, call: wire::Call, closing: bool) -> Result<(), Status> {
         if closing {
-            return Err(Status::unavailable("the node shuts down"));
+            return Err(Status::unavailable("the node is shutting down"));
         }
         let (method, methods) =
             self.server.table.find(call.method).ok_or_else(|| Status::unimplemented("no such method"))?;
@@ -177,7 +177,7 @@ impl Reader {
         // Held until the task is listed, so that it cannot end before.
         let mut calls = lock(&self.running.calls);
         if calls.len() >= usize::try_from(CONCURRENT_STREAMS).unwrap_or(usize::MAX) {
-            return Err(Status::resource_exhausted("too many calls of this node are under way"));
+            return Err(Status::resource_exhausted("too many concurrent calls from this node"));
         }
         let running = Arc::downgrade(&self.running);
         let task = self.server.env.tasks.spawn("rpc-call", async move {
@@ -219,7 +219,7 @@ async fn greet(frames: &mut Streaming<wire::CallFrame>) -> Result<(), Status> {
     match frames.message().await?.and_then(|frame| frame.frame) {
         Some(call_frame::Frame::Hello(hello)) => check_hello(hello),
         Some(call_frame::Frame::Call(_) | call_frame::Frame::Cancel(_)) | None => {
-            Err(Status::failed_precondition("a stream of calls begins with a hello"))
+            Err(Status::failed_precondition("a call stream must begin with a hello frame"))
         }
     }
 }
@@ -233,10 +233,10 @@ async fn send(replies: &mpsc::Sender<Frame>, reply: wire::Reply) {
 fn bounded(result: Result<Bytes, Status>) -> Result<Bytes, Status> {
     match result {
         Ok(payload) if payload.len() > MAX_MESSAGE_BYTES => {
-            Err(Status::out_of_range(format!("the reply has {} bytes", payload.len())))
+            Err(Status::out_of_range(format!("the reply is too long: {} bytes", payload.len())))
         }
         Err(status) if status.message().len() > MESSAGE_LEN_MAX => {
-            Err(Status::new(status.code(), "the reason is too long to be told"))
+            Err(Status::new(status.code(), "the error message is too long to send"))
         }
         Ok(_) | Err(_) => result,
     }

@@ -181,7 +181,7 @@ impl Shared {
             return Err(Ended(payload));
         }
         if !state.has_room(payload.len()) {
-            let full = Status::resource_exhausted("too many calls wait for the peer");
+            let full = Status::resource_exhausted("too many calls are queued for the peer");
             return Ok(Err(NotBegun::NotSent.mark(full)));
         }
         let id = state.next;

@@ -59,7 +59,10 @@ impl Tls {
             Some(certificate) => match verify::holder(certificate) {
                 Some((cluster, node)) => Proven::Node(cluster, node),
                 None => {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, "the certificate names no node"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "the certificate does not identify a node",
+                    ));
                 }
             },
         };
@@ -95,7 +98,7 @@ impl Outgoing {
     fn tell(&self, error: &io::Error) {
         if let Some(rustls::Error::AlertReceived(alert)) = rustls_error(error) {
             self.refusals
-                .told_by(&self.address, &format!("it did not take this node's certificate: {alert:?}"));
+                .told_by(&self.address, &format!("the peer rejected this node's certificate: {alert:?}"));
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn holder(certificate: &CertificateDer<'_>) -> Option<(ClusterId, Nod
 
 /// A certificate of an authority that is not ours.
 #[derive(Debug, thiserror::Error)]
-#[error("it presented a certificate {} that the authority of cluster {ours} did not issue", told(.theirs))]
+#[error("the peer presented a certificate {} that was not issued by the CA of cluster {ours}", told(.theirs))]
 struct Foreign {
     theirs: Option<(ClusterId, NodeId)>,
     ours: ClusterId,
@@ -42,8 +42,8 @@ struct Foreign {
 
 fn told(theirs: &Option<(ClusterId, NodeId)>) -> String {
     match theirs {
-        Some((cluster, node)) => format!("of node {node} of cluster {cluster}"),
-        None => "of no node".to_owned(),
+        Some((cluster, node)) => format!("for node {node} of cluster {cluster}"),
+        None => "without a node identity".to_owned(),
     }
 }
 
@@ -115,7 +115,7 @@ impl Servers {
 
 /// The token was made by another cluster, or someone else answers at the address.
 #[derive(Debug, thiserror::Error)]
-#[error("it presented a certificate {} whose authority is not the one that the join token names", told(.theirs))]
+#[error("the peer presented a certificate {} whose CA does not match the join token", told(.theirs))]
 struct Unpinned {
     theirs: Option<(ClusterId, NodeId)>,
 }

@@ -143,7 +143,7 @@ async fn a_forged_certificate_is_refused_by_the_server_too() {
     let forger = Peers::new(env.clone(), identity);
     assert!(ping(&forger, &server.address).await.is_err());
     assert!(join(&forger, &server.address).await.is_err());
-    assert_eq!(log.lines(&["refused a caller", "did not issue"]), 1, "{}", log.text());
+    assert_eq!(log.lines(&["refused a caller", "was not issued by"]), 1, "{}", log.text());
     assert!(log.lines(&["refused by a peer", &server.address, "certificate"]) >= 1, "{}", log.text());
 }
 

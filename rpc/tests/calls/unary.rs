@@ -133,7 +133,7 @@ async fn a_channel_connects_again_after_its_server_came_back() {
 async fn node_to_node_calls_stay_on_the_loopback_without_tls() {
     let env = Env::real();
     let refused = bind(&env, "0.0.0.0:0").await.unwrap_err();
-    assert!(refused.to_string().contains("not encrypted"), "{refused}");
+    assert!(refused.to_string().contains("unencrypted RPC"), "{refused}");
     assert!(bind(&env, "[::1]:0").await.is_ok());
     assert!(bind(&env, "localhost:0").await.is_ok());
 }
