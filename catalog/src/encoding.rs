@@ -16,14 +16,14 @@ pub const FORMAT_VERSION: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("no format version")]
+    #[error("the format version is missing")]
     Empty,
     /// Written by a newer release: nothing here may guess what it means.
-    #[error("format version {0} is not known")]
+    #[error("unknown format version {0}")]
     UnknownVersion(u8),
     #[error("malformed record")]
     Malformed(#[source] postcard::Error),
-    #[error("{0} bytes after the record")]
+    #[error("{0} unexpected bytes after the record")]
     TrailingBytes(usize),
     #[error("malformed fields after the record")]
     Extensions,

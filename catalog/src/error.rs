@@ -4,10 +4,10 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
     /// No leader or no quorum within the deadline; nothing was proposed, or surely not applied.
-    #[error("metadata group {group} is not available: {reason}")]
+    #[error("metadata group {group} is unavailable: {reason}")]
     Unavailable { group: ashlar_types::GroupId, reason: &'static str },
     /// A proposal was sent and its outcome is not known. Repeating it under the same request id is safe.
-    #[error("the outcome of a command to metadata group {group} is not known")]
+    #[error("the outcome of a command to metadata group {group} is unknown")]
     Ambiguous { group: ashlar_types::GroupId },
     /// Surely not applied: the device of the group's leader has no room for more.
     #[error("metadata group {group} has no space for new objects")]

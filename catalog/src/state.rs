@@ -117,21 +117,24 @@ pub enum StateError {
     #[error(transparent)]
     Kv(#[from] KvError),
     /// A row that this release did not write, or that the engine changed.
-    #[error("a row of {table:?} does not decode")]
+    #[error("cannot decode a row of table {table:?}")]
     Row {
         table: Table,
         #[source]
         source: DecodeError,
     },
-    #[error("the key of a row of {table:?} is malformed")]
+    #[error("a row of table {table:?} has a malformed key")]
     Key { table: Table },
     /// A row that another one promises.
-    #[error("a row of {table:?} is missing")]
+    #[error("a row of table {table:?} is missing")]
     MissingRow { table: Table },
     /// The group has moved on to what this release does not understand.
-    #[error("the group is at feature level {level}, this release understands {FEATURE_LEVEL}")]
+    #[error(
+        "the group is at feature level {level}, but this release supports only {FEATURE_LEVEL}; start a \
+         newer release"
+    )]
     FeatureLevel { level: u32 },
-    #[error("the state machine failed before")]
+    #[error("the state machine stopped after an earlier failure")]
     Failed,
 }
 

@@ -7,7 +7,7 @@ use crate::{KEY_LEN_MAX, Table};
 pub enum KvError {
     #[error("the key-value engine failed")]
     Engine(#[source] ::fjall::Error),
-    #[error("files of the key-value engine: {step}")]
+    #[error("the key-value engine cannot {step}")]
     Io {
         step: &'static str,
         #[source]
@@ -17,9 +17,9 @@ pub enum KvError {
     #[error("the journal {journal} of the key-value engine is damaged")]
     Damaged { journal: std::path::PathBuf },
     /// A bug of the caller. Nothing of the batch was written.
-    #[error("a key of {table:?} has {len} bytes, the limit is {KEY_LEN_MAX}")]
+    #[error("a key in table {table:?} has {len} bytes; the limit is {KEY_LEN_MAX}")]
     KeyTooLong { table: Table, len: usize },
-    #[error("the store failed before and takes nothing more")]
+    #[error("the key-value store failed earlier and accepts no more requests")]
     Failed,
 }
 

@@ -118,7 +118,7 @@ impl FjallKv {
     }
 
     fn open_in(shared: &Arc<Shared>, dir: &Path) -> Result<Self, KvError> {
-        fs::create_dir_all(dir).map_err(io_error("make the directory"))?;
+        fs::create_dir_all(dir).map_err(io_error("create its directory"))?;
         let current = match fs::read_to_string(dir.join(CURRENT)) {
             Ok(text) => Some(text.trim().parse::<u64>().map_err(|_| KvError::Io {
                 step: "read CURRENT",

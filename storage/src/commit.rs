@@ -337,7 +337,7 @@ fn flush_extents(drive: &Drive, plan: &Plan<'_>) -> Result<(), StoreError> {
     }
     for extent in files.values() {
         let Some((file, _)) = drive.read_tables(|tables| tables.file(extent.segment)) else {
-            let lost = io::Error::new(io::ErrorKind::NotFound, "the segment of an extent is gone");
+            let lost = io::Error::new(io::ErrorKind::NotFound, "the segment of an extent is missing");
             return Err(drive.fail(FileOperation::Flush, None, lost));
         };
         if !planted(Plant::LargeBeforeItsData) && !planted(Plant::NoFlush) {

@@ -485,7 +485,7 @@ impl Drive {
         if self.failure.set(failure.clone()).is_ok() {
             tracing::error!(
                 drive = %self.identity.drive, dir = %self.layout.root().display(), %operation,
-                error = %failure.source, "the drive failed and takes no more writes"
+                error = %failure.source, "the drive failed and accepts no more writes"
             );
         }
         failure.into()

@@ -7,26 +7,26 @@ use std::{fmt, io, path::PathBuf, sync::Arc};
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(
-        "{} is not a formatted drive; mount the device that belongs there. A new node formats the empty directories \
-         of its `drives` by itself",
+        "{} is not a formatted drive; mount the device that belongs there. A new node formats the empty \
+         directories in its `drives` automatically",
         dir.display()
     )]
     NotFormatted { dir: PathBuf },
     #[error(
-        "{} is already formatted, as drive {drive} of cluster {cluster}; it is never formatted over: empty the \
-         directory first if nobody needs its shards",
+        "{} is already formatted as drive {drive} of cluster {cluster} and is never reformatted; if its \
+         shards are no longer needed, empty the directory first",
         dir.display()
     )]
     AlreadyFormatted { dir: PathBuf, cluster: ClusterId, drive: DriveUuid },
     #[error(
-        "{} has no superblock but holds `{name}`; give an empty directory, or restore the superblock if this was \
-         a drive",
+        "{} has no superblock but contains `{name}`; use an empty directory, or restore the superblock if \
+         this was a drive",
         dir.display()
     )]
     NotEmpty { dir: PathBuf, name: String },
     #[error(
-        "{} belongs to cluster {found}, this node to cluster {expected}; correct the path in `drives`, or \
-         empty the directory if the other cluster is gone",
+        "{} belongs to cluster {found}, but this node belongs to cluster {expected}; correct the path in \
+         `drives`, or empty the directory if the other cluster no longer exists",
         dir.display()
     )]
     OtherCluster { dir: PathBuf, found: ClusterId, expected: ClusterId },
@@ -36,19 +36,20 @@ pub enum OpenError {
     )]
     OtherDrive { dir: PathBuf, found: DriveUuid, expected: DriveUuid },
     #[error(
-        "{} has drive format {found}, this binary knows formats up to {supported}; start a newer binary",
+        "{} has drive format {found}, but this binary supports formats up to {supported}; start a newer \
+         binary",
         dir.display()
     )]
     NewerFormat { dir: PathBuf, found: u32, supported: u32 },
     #[error(
-        "{} has drive format {found}, written before the first release, which this binary does not read; empty \
-         the directory and let its shards be rebuilt",
+        "{} has drive format {found}, which predates the first release and is not supported; empty the \
+         directory and let its shards be rebuilt",
         dir.display()
     )]
     OlderFormat { dir: PathBuf, found: u32 },
-    #[error("a segment cannot have {segment_bytes} bytes; give a multiple of 4096 from 64 KiB to 1 GiB")]
+    #[error("invalid segment size of {segment_bytes} bytes; use a multiple of 4096 from 64 KiB to 1 GiB")]
     SegmentLength { segment_bytes: u64 },
-    #[error("{} is in use by another process; stop that one first", dir.display())]
+    #[error("{} is in use by another process; stop that process first", dir.display())]
     Locked { dir: PathBuf },
     #[error(
         "the superblock of {} is damaged: {reason}; check the device, then replace the drive and let its \
@@ -58,7 +59,7 @@ pub enum OpenError {
     DamagedSuperblock { dir: PathBuf, reason: &'static str },
     #[error("{operation} of {} failed; check the device and the permissions", path.display())]
     Io { operation: FileOperation, path: PathBuf, source: io::Error },
-    #[error("the workers of the drive ended before it was open")]
+    #[error("the drive's worker threads stopped before it was open")]
     Stopped,
 }
 
@@ -69,10 +70,10 @@ pub enum StoreError {
     NotFound,
     /// What is stored does not verify. Where the shard's own description is damaged, this is the first unit
     /// asked for. Reconstruct from other drives and put the shard again.
-    #[error("unit {unit} of the shard does not verify")]
+    #[error("unit {unit} of the shard failed its checksum")]
     Corrupt { unit: u32 },
     /// Units were asked for that the shard does not have.
-    #[error("the shard has {units} units")]
+    #[error("no such unit: the shard has {units} units")]
     NoSuchUnit { units: u32 },
     /// Place new shards on another drive; deletes go on.
     #[error("the drive is full")]
@@ -80,7 +81,7 @@ pub enum StoreError {
     /// Waiting does not mend it: the process lacks file descriptors or memory. Nothing was done. Also a read
     /// of a shard that was replaced each time it was looked up. A busy drive is waited for and never answers
     /// this.
-    #[error("the process has no file descriptors or memory left for this")]
+    #[error("the process is out of file descriptors or memory")]
     Overloaded,
     /// An operation failed, or one did before and the drive no longer takes writes.
     #[error(transparent)]
@@ -88,7 +89,7 @@ pub enum StoreError {
     /// Bytes changed on their way to the drive.
     #[error("the unit does not match its checksum")]
     CrcMismatch,
-    #[error("a unit is longer, or the units are more, than the format takes")]
+    #[error("a unit is too long, or the shard has too many units, for the drive format")]
     TooLarge,
     /// The store was closed, or an earlier call of this writer was cancelled.
     #[error("the drive or the writer is closed")]

@@ -67,7 +67,7 @@ fn check_version(found: u32) -> Result<(), DecodeError> {
     match found {
         FORMAT_VERSION => Ok(()),
         newer if newer > FORMAT_VERSION => Err(DecodeError::Newer(newer)),
-        0 => Err(DecodeError::Damaged("its format version never existed")),
+        0 => Err(DecodeError::Damaged("invalid format version")),
         older => Err(DecodeError::Older(older)),
     }
 }

@@ -128,7 +128,11 @@ impl Housekeeper {
                     | StoreError::Overloaded
                     | StoreError::CrcMismatch
                     | StoreError::TooLarge => {
-                        tracing::warn!(drive = %shared.drive.identity.drive, %error, "housekeeping is put off");
+                        tracing::warn!(
+                            drive = %shared.drive.identity.drive,
+                            %error,
+                            "drive housekeeping failed; retrying later"
+                        );
                     }
                 },
             }

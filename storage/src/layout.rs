@@ -134,7 +134,7 @@ pub(crate) fn read_superblock(disk: &dyn Disk, dir: &Path) -> Result<Option<Supe
                 return Err(OpenError::OlderFormat { dir: dir.to_owned(), found });
             }
             Err(DecodeError::Damaged(reason)) => {
-                tracing::warn!(dir = %dir.display(), name, reason, "a superblock does not verify");
+                tracing::warn!(dir = %dir.display(), name, reason, "a superblock failed verification");
                 damage = Some(reason);
             }
         }
@@ -174,7 +174,7 @@ fn decode_file(disk: &dyn Disk, path: &Path) -> Result<Result<Superblock, Decode
         Err(error) if severity(&error) == Severity::NoResources => Err(at(FileOperation::Read, path)(error)),
         // The other one of the pair may serve.
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a superblock cannot be read");
+            tracing::warn!(path = %path.display(), %error, "cannot read a superblock");
             Ok(Err(DecodeError::Damaged("it cannot be read")))
         }
     }

@@ -80,7 +80,12 @@ impl OpenDrive {
         if self.drive.check().is_ok() && self.drive.log_bytes.load(Ordering::Relaxed) > 0 {
             // Without it the next opening reads more of the log.
             if let Err(error) = self.housekeeper.checkpoint() {
-                tracing::warn!(drive = %self.drive.identity.drive, %error, "no checkpoint at closing");
+                tracing::warn!(
+                    drive = %self.drive.identity.drive,
+                    %error,
+                    "cannot write a checkpoint while closing the drive; the next start replays more of the \
+                     log"
+                );
             }
         }
         self.drive.unlock();

@@ -141,13 +141,13 @@ impl Drive {
             ReadFault::BadUnit(unit) => unit,
             ReadFault::NoSuchUnit(units) => return StoreError::NoSuchUnit { units },
             ReadFault::Io(operation, error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                tracing::warn!(%drive, %shard, %operation, %error, "a shard cannot be read");
+                tracing::warn!(%drive, %shard, %operation, %error, "cannot read a shard");
                 return DriveFailure { operation, shard: Some(shard), source: Arc::new(error) }.into();
             }
             ReadFault::Cold | ReadFault::BadRecord | ReadFault::Io(..) => first,
         };
         self.metrics.corrupt_units.increment(1);
-        tracing::warn!(%drive, %shard, unit, "a unit does not verify");
+        tracing::warn!(%drive, %shard, unit, "a unit failed its checksum");
         StoreError::Corrupt { unit }
     }
 

@@ -343,7 +343,12 @@ fn leave_alone(
     });
     if unchanged {
         drive.metrics.corrupt_units.increment(1);
-        tracing::warn!(drive = %drive.identity.drive, %shard, ?fault, "a shard cannot be moved: it does not verify");
+        tracing::warn!(
+            drive = %drive.identity.drive,
+            %shard,
+            ?fault,
+            "compaction cannot move a shard: it failed verification"
+        );
     }
 }
 

@@ -95,7 +95,7 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
     if let Err(reason) = tables.verify() {
         report.inconsistent = true;
         // Only what another program wrote comes to this: the store's own steps are held to it by tests.
-        tracing::error!(dir = %dir.display(), reason, "the tables of the drive do not add up");
+        tracing::error!(dir = %dir.display(), reason, "the drive's index is inconsistent");
     }
     let tail = tail(&tables, &replayed);
     let capacity = match capacity {
@@ -139,16 +139,16 @@ fn log_report(superblock: &Superblock, report: &RecoveryReport) {
     let drive = superblock.identity.drive;
     tracing::info!(
         %drive, took = ?report.took, checkpoint = report.checkpoint, records = report.replayed_records,
-        bytes = report.replayed_bytes, torn_tail = report.torn_tail, "the drive is open"
+        bytes = report.replayed_bytes, torn_tail = report.torn_tail, "opened the drive"
     );
     if !report.damaged.is_empty() || !report.lost.is_empty() {
         tracing::error!(
             %drive, regions = report.damaged.len(), shards = report.lost.len(),
-            "the log of the drive is damaged: what was lost has to be rebuilt from other drives"
+            "the drive's log is damaged; the lost shards must be rebuilt from other drives"
         );
     }
     if report.rebuilt {
-        tracing::error!(%drive, "no checkpoint of the index verifies: deleted shards may have come back");
+        tracing::error!(%drive, "no index checkpoint is valid; deleted shards may have reappeared");
     }
 }
 
@@ -159,7 +159,7 @@ fn load_checkpoints(disk: &dyn Disk, layout: &Layout, superblock: &Superblock) -
     let mut loaded = Loaded { newest: None, bytes: 0, older_from: 1 };
     for number in numbers {
         let Some((bytes, header, entries)) = load_checkpoint(disk, layout, superblock, number)? else {
-            tracing::warn!(drive = %superblock.identity.drive, number, "a checkpoint does not verify");
+            tracing::warn!(drive = %superblock.identity.drive, number, "a checkpoint failed verification");
             continue;
         };
         match &loaded.newest {
@@ -200,7 +200,7 @@ fn load_checkpoint(
         }
         // The one before it serves.
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a checkpoint cannot be read");
+            tracing::warn!(path = %path.display(), %error, "cannot read a checkpoint");
             return Ok(None);
         }
     };

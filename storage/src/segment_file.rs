@@ -44,7 +44,7 @@ impl Opener {
                     if self.direct.swap(false, Ordering::Relaxed) {
                         tracing::warn!(
                             path = %path.display(), %error,
-                            "this file system has no direct I/O: writes go through the page cache and cost more"
+                            "this file system has no direct I/O; writes use the page cache and are slower"
                         );
                     }
                 }

@@ -322,7 +322,7 @@ impl Tables {
         for (id, segment) in &self.segments {
             let expected = live.get(id).copied().unwrap_or(0);
             if segment.live != expected {
-                return Err(format!("segment {id} counts {} live bytes, has {expected}", segment.live));
+                return Err(format!("segment {id} counts {} live bytes, but has {expected}", segment.live));
             }
             if segment.live + BLOCK > segment.written.max(BLOCK) {
                 return Err(format!("segment {id} has more live bytes than were written"));

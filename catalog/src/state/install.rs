@@ -41,18 +41,18 @@ pub struct StateSnapshot {
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError<E> {
     /// From the stream.
-    #[error("the snapshot could not be received")]
+    #[error("cannot receive the snapshot")]
     Source(E),
-    #[error("the snapshot is of format version {0}, which is not known")]
+    #[error("the snapshot has the unknown format version {0}")]
     UnknownVersion(u8),
     #[error("the snapshot is malformed")]
     Malformed,
-    #[error("the snapshot ends early")]
+    #[error("the snapshot is truncated")]
     Truncated,
     #[error("the snapshot does not match its digest")]
     BadDigest,
     /// The sender's rows are not what it applied: they changed at rest, and must not spread.
-    #[error("rows of {tables:?} in the snapshot are not those that its digests were kept of")]
+    #[error("the snapshot is corrupt: rows of {tables:?} do not match their recorded digests")]
     RowsDiffer { tables: Vec<Table> },
     #[error(transparent)]
     State(StateError),

@@ -63,7 +63,11 @@ impl Generation {
             match journal::settle(&path) {
                 Ok(Tail::Whole) => {}
                 Ok(Tail::Cut { bytes }) => {
-                    tracing::info!(path = %path.display(), bytes, "cut a journal after its last whole batch");
+                    tracing::info!(
+                        path = %path.display(),
+                        bytes,
+                        "truncated a journal after its last complete batch"
+                    );
                 }
                 Err(JournalError::Io(source)) => {
                     return Err(KvError::Io { step: "read the journals", source });
@@ -300,7 +304,11 @@ impl Drop for Generation {
         if self.abandoned.load(Ordering::Acquire)
             && let Err(error) = fs::remove_dir_all(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "an abandoned generation stays until the next open");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "cannot remove an abandoned generation; retrying at the next open"
+            );
         }
     }
 }

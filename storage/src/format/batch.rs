@@ -116,16 +116,16 @@ pub(crate) struct ParsedRecord {
 /// Why there is no whole batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BatchFault {
-    #[error("no header of a batch is here")]
+    #[error("no batch header found")]
     NoHeader,
     /// Left by an earlier use of the segment.
-    #[error("the batch is of {:?}", header.epoch)]
+    #[error("the batch belongs to {:?}", header.epoch)]
     OtherEpoch { header: BatchHeader },
     /// The header is right, the bytes end before the batch does.
-    #[error("the batch of {} bytes is cut off", header.len)]
+    #[error("the batch of {} bytes is truncated", header.len)]
     Cut { header: BatchHeader },
     /// The header is right, the record at `offset` (0: their headers together) is not.
-    #[error("the record at {offset} in the batch does not verify")]
+    #[error("the record at {offset} in the batch failed verification")]
     Damaged { header: BatchHeader, offset: u32 },
 }
 

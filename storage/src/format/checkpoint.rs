@@ -209,7 +209,7 @@ impl CheckpointHeader {
         check_version(version)?;
         let crc = bytes.last_chunk::<CRC_LEN>().map_or(0, |crc| u64::from_le_bytes(*crc));
         let header = Self::fields(Fields(content));
-        Ok((header.ok_or(DecodeError::Damaged("the header has a value that never existed"))?, crc))
+        Ok((header.ok_or(DecodeError::Damaged("the header has an invalid value"))?, crc))
     }
 
     fn fields(mut fields: Fields<'_>) -> Option<Self> {
@@ -329,10 +329,10 @@ pub(crate) fn decode_checkpoint(
     let mut entries = Vec::new();
     while file.len() > FOOTER_LEN {
         let crc =
-            take_block(&mut file, &mut entries).ok_or(DecodeError::Damaged("a block does not verify"))?;
+            take_block(&mut file, &mut entries).ok_or(DecodeError::Damaged("a block failed verification"))?;
         chain.update(&crc.to_le_bytes());
     }
-    take_footer(file, entries.len(), chain).ok_or(DecodeError::Damaged("the footer does not verify"))?;
+    take_footer(file, entries.len(), chain).ok_or(DecodeError::Damaged("the footer failed verification"))?;
     Ok((header, entries))
 }
 

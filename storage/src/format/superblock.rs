@@ -53,7 +53,7 @@ impl Superblock {
         let mut fields = Fields(content);
         fields.magic(MAGIC).ok_or(DecodeError::Damaged("it is too short"))?;
         check_version(fields.u32().ok_or(DecodeError::Damaged("it is too short"))?)?;
-        Self::fields(fields).ok_or(DecodeError::Damaged("a field has a value that never existed"))
+        Self::fields(fields).ok_or(DecodeError::Damaged("a field has an invalid value"))
     }
 
     fn fields(mut fields: Fields<'_>) -> Option<Self> {

@@ -55,7 +55,7 @@ pub(super) fn find(
         let dir = layout.segments(kind);
         for name in names(opener.disk().as_ref(), &dir)?.unwrap_or_default() {
             let Some(id) = SegmentId::parse_file_name(&name) else {
-                tracing::warn!(path = %dir.join(&name).display(), "not a segment; left alone");
+                tracing::warn!(path = %dir.join(&name).display(), "ignoring a file that is not a segment");
                 continue;
             };
             let file = Arc::new(SegmentFile::new(opener, id, kind, layout.segment(kind, id)));
@@ -76,7 +76,7 @@ fn look(opener: &Opener, file: Arc<SegmentFile>, superblock: &Superblock) -> Res
         // Not a reason to refuse the other segments.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
         Err(error) => {
-            tracing::warn!(path = %found.file.path.display(), %error, "a segment cannot be read");
+            tracing::warn!(path = %found.file.path.display(), %error, "cannot read a segment");
         }
     }
     Ok(found)
@@ -139,7 +139,7 @@ fn understand(found: &mut Found, header: &[u8], batch: Option<BatchHeader>, supe
     };
     let later = batch.filter(is_later);
     if header.is_none() || later.is_some() {
-        tracing::warn!(path = %found.file.path.display(), "the header of a segment is not the one it should have");
+        tracing::warn!(path = %found.file.path.display(), "a segment has an invalid or unexpected header");
     }
     if let Some(batch) = later {
         found.known = false;
