@@ -61,7 +61,7 @@ impl Address {
     /// Who is meant, and what is left: the message, still encoded.
     pub(crate) fn take(mut payload: Bytes) -> Result<(Self, Bytes), Status> {
         if payload.len() < Self::LEN {
-            return Err(Status::invalid_argument("a call without an address"));
+            return Err(Status::invalid_argument("the call has no replica address"));
         }
         let address = Self { group: GroupId(payload.get_u32()), raft_id: payload.get_u64() };
         Ok((address, payload))

@@ -58,15 +58,15 @@ pub enum LogError {
     /// comes back under a new incarnation.
     #[error("log damaged: records of group {group}, replica {raft_id:x}, are unreadable")]
     Damaged { group: GroupId, raft_id: u64 },
-    #[error("the log of group {group}, replica {raft_id:x}, is open already")]
+    #[error("the log of group {group}, replica {raft_id:x}, is already open")]
     InUse { group: GroupId, raft_id: u64 },
     /// Written by a release that has other records, a newer one or one that came before the first format that stays.
-    #[error("{path} has format version {found}, which this release does not read")]
+    #[error("{path} has format version {found}, which this release does not support")]
     Version { path: PathBuf, found: u32 },
     /// The log failed before, or is closed.
     #[error("{0}")]
     Stopped(&'static str),
-    #[error("log file {path}")]
+    #[error("cannot access the log file {path}")]
     Io {
         path: PathBuf,
         #[source]

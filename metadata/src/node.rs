@@ -155,22 +155,22 @@ pub type IsBehind = Arc<dyn Fn(LogAge) -> bool + Send + Sync>;
 /// The node cannot take part in metadata.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("metadata directory {dir}")]
+    #[error("cannot use the metadata directory {dir}")]
     Dir {
         dir: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the Raft log of this node")]
+    #[error("cannot open this node's Raft log")]
     Log(#[from] LogError),
     #[error("metadata directory {0} is in use by another process")]
     InUse(PathBuf),
     /// See [`MetadataConfig::is_behind`]. Nothing was opened but the log.
-    #[error("metadata directory {0} is older than what this node has promised since")]
+    #[error("metadata directory {0} is out of date: it lacks writes that this node has acknowledged")]
     Behind(PathBuf),
     /// Without group 0, and without a map that was kept, the node knows nobody. Other replicas that fail are left out
     /// and reported.
-    #[error("replica of group {group}")]
+    #[error("cannot open the replica of group {group}")]
     Replica {
         group: GroupId,
         #[source]
@@ -178,11 +178,11 @@ pub enum StartError {
     },
     #[error("the replicas in {dir} belong to node {found}, not to node {expected}")]
     OtherNode { dir: PathBuf, found: NodeId, expected: NodeId },
-    #[error("the map has no replica of group 0 on node {0}")]
+    #[error("the cluster map has no replica of group 0 on node {0}")]
     NotInMap(NodeId),
-    #[error("this node is in cluster {0} already")]
+    #[error("this node is already a member of cluster {0}")]
     AlreadyFormed(ClusterId),
-    #[error("the first entry of group 0 could not be written: {0}")]
+    #[error("cannot write the first entry of group 0: {0}")]
     Form(&'static str),
 }
 

@@ -37,10 +37,11 @@ impl Room {
         if self.short.swap(short, Ordering::Relaxed) != short {
             if short {
                 tracing::error!(
-                    "little space is left for metadata: no new objects until there is more; deletes go on"
+                    "the metadata disk is nearly full; refusing new objects until space is freed, deletes \
+                     still work"
                 );
             } else {
-                tracing::info!("there is space for metadata again");
+                tracing::info!("the metadata disk has space again; accepting new objects");
             }
         }
     }

@@ -69,7 +69,7 @@ impl Inner {
                         maybe_done = true;
                         None
                     }
-                    Tried::Malformed => return Err(MetadataError::Failed("a reply could not be read")),
+                    Tried::Malformed => return Err(MetadataError::Failed("a reply could not be decoded")),
                 };
                 next = turn.missed(target, leader);
                 self.learn(group, |known| known.leader = leader.filter(|leader| *leader != target));

@@ -81,7 +81,7 @@ impl Ask for AskPropose {
         let proposed = self.proposal.proposed.clone();
         let read = lock(&self.read).take();
         let read = read.map_or_else(|| decode(&proposed), Ok);
-        let read = read.map_err(|_| Refused::Unknown("a command cannot be read back"))?;
+        let read = read.map_err(|_| Refused::Unknown("a command could not be decoded"))?;
         replica.propose_encoded(proposed, read).await
     }
 

@@ -23,7 +23,7 @@ impl Inner {
             return Ok(None);
         }
         let answer = replica.state().query(query).map_err(|error| {
-            tracing::error!(%group, %error, "a query failed in the engine");
+            tracing::error!(%group, %error, "a metadata query failed in the key-value engine");
             MetadataError::Failed("the tables could not be read")
         })?;
         Ok(is_there(&answer).then_some(answer))

@@ -180,7 +180,7 @@ fn find_moved(shared: &Shared) -> Vec<(Move, Vec<u8>)> {
             None => {
                 tracing::error!(
                     path = %file.path.display(), offset = place.offset, index = id.index,
-                    "log damaged: a record of {key} is unreadable; this replica is condemned"
+                    "log damaged: a record of {key} is unreadable; this replica is marked as damaged"
                 );
                 shared.lock().condemn(key);
             }
@@ -193,7 +193,7 @@ fn find_moved(shared: &Shared) -> Vec<(Move, Vec<u8>)> {
 fn fail(shared: &Shared, error: &io::Error) {
     tracing::error!(
         dir = %shared.files.dir().display(), %error,
-        "the Raft log cannot be written; all metadata replicas of this node stop"
+        "cannot write the Raft log; stopping all metadata replicas on this node"
     );
     let waiting = {
         let mut state = shared.lock();

@@ -31,7 +31,7 @@ pub(super) async fn run(shared: &Shared) {
         for id in surplus {
             // A segment that comes back holds nothing that is needed; the next opening deletes it.
             if let Err(error) = shared.files.unlink(id) {
-                tracing::warn!(segment = %id, %error, "a segment of the log could not be deleted");
+                tracing::warn!(segment = %id, %error, "cannot delete a Raft log segment");
             }
         }
         if let Some((id, wanted)) = order {
@@ -41,7 +41,7 @@ pub(super) async fn run(shared: &Shared) {
             match made {
                 Ok(file) => state.space.delivered(Arc::new(file)),
                 Err(error) => {
-                    tracing::warn!(%error, "no segment could be made for the log");
+                    tracing::warn!(%error, "cannot create a Raft log segment");
                     state.space.refused(error.kind());
                 }
             }

@@ -186,7 +186,7 @@ impl NodeLog {
             self.shared().work.notify_one();
         }
         let Some(replica) = state.replicas.get_mut(&key) else {
-            return Err(LogError::Stopped("a replica that began is gone"));
+            return Err(LogError::Stopped("a newly created replica is missing from the log"));
         };
         if replica.condition != Condition::Sound {
             return Err(LogError::Damaged { group, raft_id });

@@ -154,7 +154,7 @@ impl State {
     /// A replica that takes calls.
     pub(super) fn replica(&mut self, key: ReplicaKey) -> io::Result<&mut ReplicaLog> {
         self.check()?;
-        let forgotten = || io::Error::other("the log has forgotten this replica");
+        let forgotten = || io::Error::other("this replica was removed from the log");
         let replica = self.replicas.get_mut(&key).ok_or_else(forgotten)?;
         replica.check().map(|()| replica)
     }

@@ -154,7 +154,7 @@ impl LogStore {
                     }
                     (None, None) => None,
                 };
-                sources.push(source.ok_or_else(|| io::Error::other("an entry is nowhere"))?);
+                sources.push(source.ok_or_else(|| io::Error::other("an entry is missing from the log"))?);
             }
         }
         let (owner, key) = (Arc::clone(&self.0.owner), self.0.key);
@@ -187,7 +187,7 @@ impl LogStore {
                 Err(error) => {
                     tracing::error!(
                         replica = %self.0.key, %error,
-                        "the tables could not be flushed before a purge of the log; the replica stops"
+                        "cannot flush the tables before purging the Raft log; stopping the replica"
                     );
                     state.replica(self.0.key)?.failed =
                         Some("the tables could not be flushed before a purge");

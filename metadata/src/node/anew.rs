@@ -81,13 +81,21 @@ impl MetadataNode {
             // As it was: the next try begins at the beginning.
             match self.open(group, old).await {
                 Ok(()) => drop(lock(&self.closed).remove(&group)),
-                Err(error) => tracing::error!(%group, error = %chain(&error), "a replica stays closed"),
+                Err(error) => tracing::error!(
+                    %group,
+                    error = %chain(&error),
+                    "cannot reopen a metadata replica; it stays closed"
+                ),
             }
             return Err(error);
         }
         lock(&self.closed).insert(group, Closed::new(new, Condition::Failed));
         self.shared.log.get().remove(group, old.raft_id()).await?;
-        tracing::warn!(%group, incarnation = %new.incarnation, "a metadata group begins anew from the replica here");
+        tracing::warn!(
+            %group,
+            incarnation = %new.incarnation,
+            "recovering a metadata group from this node's replica"
+        );
         Ok(new)
     }
 
@@ -110,7 +118,7 @@ impl MetadataNode {
         let Some(open) = self.replicas().remove(&group) else { return };
         tracing::error!(
             %group, incarnation = %open.id.incarnation,
-            "the cluster was restored or recovered without this replica: what it holds alone is given up"
+            "the cluster was restored or recovered without this replica; discarding changes that only it has"
         );
         lock(&self.closed).insert(group, Closed::new(open.id, Condition::Damaged));
         open.shut_down().await;
@@ -120,9 +128,9 @@ impl MetadataNode {
 /// Why a metadata directory could not be made from copies.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("the copy has no tables of group 0")]
+    #[error("the backup has no tables of group 0")]
     NoMap,
-    #[error("the copy of group {group}")]
+    #[error("cannot read the backup of group {group}")]
     Copy {
         group: GroupId,
         #[source]
@@ -130,15 +138,15 @@ pub enum RestoreError {
     },
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error("tables of group {group}")]
+    #[error("cannot use the tables of group {group}")]
     State {
         group: GroupId,
         #[source]
         source: StateError,
     },
-    #[error("a group's new beginning")]
+    #[error("cannot restart a metadata group from its tables")]
     Replica(#[from] ReplicaError),
-    #[error("files of the metadata directory")]
+    #[error("cannot access the metadata directory")]
     Io(#[from] io::Error),
 }
 

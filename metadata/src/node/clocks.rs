@@ -114,10 +114,14 @@ async fn hand_over(replica: &Replica, me: NodeId, settings: ClockSettings) {
                 group = %replica.group,
                 skew_ms,
                 to = %node,
-                "the clock of this node is off: another voter was asked to lead"
+                "this node's clock is skewed; asked another voter to take over as leader"
             );
             return;
         }
     }
-    tracing::error!(group = %replica.group, skew_ms, "the clock of this node is off, and no other voter is ready to lead");
+    tracing::error!(
+        group = %replica.group,
+        skew_ms,
+        "this node's clock is skewed, and no other voter is ready to take over as leader"
+    );
 }

@@ -171,8 +171,10 @@ async fn propose(node: &MetadataNode, replica: &Replica, known: &ClusterMap, nex
     match node.shared.env.clock.timeout(PROPOSE_LIMIT, replica.propose(command)).await {
         Ok(Ok(Ok(_))) => {}
         // Someone else changed it: the next round plans from there.
-        Ok(Ok(Err(refusal))) => tracing::info!(?refusal, "the map was changed meanwhile"),
-        Ok(Err(_)) | Err(_) => tracing::info!("a change of the map was not committed yet"),
+        Ok(Ok(Err(refusal))) => {
+            tracing::info!(?refusal, "the cluster map changed concurrently; planning again")
+        }
+        Ok(Err(_)) | Err(_) => tracing::info!("a cluster map change was not committed; retrying"),
     }
 }
 
@@ -180,6 +182,6 @@ async fn hand_over(node: &Arc<MetadataNode>, map: &ClusterMap, transfer: Transfe
     let Transfer { group, from, to, urgent } = transfer;
     let question = Question::HandOver { group, to };
     if matches!(ask(node, map, from, &question, LOOK_LIMIT).await, Some(Answer::Done(true))) {
-        tracing::info!(%group, %from, to = %to.node, urgent, "asked another voter to lead");
+        tracing::info!(%group, %from, to = %to.node, urgent, "asked another voter to take over as leader");
     }
 }

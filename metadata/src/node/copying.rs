@@ -180,7 +180,10 @@ impl Reader {
         self.file.read_exact_at(&mut len, self.at)?;
         let len = u32::from_le_bytes(len);
         if len > PIECE_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a piece is longer than any"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "a snapshot piece exceeds the maximum length",
+            ));
         }
         let mut piece = vec![0; usize::try_from(len).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut piece, self.at + 4)?;

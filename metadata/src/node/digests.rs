@@ -168,7 +168,7 @@ async fn compare(node: &Arc<MetadataNode>, leader: &Arc<Replica>) -> bool {
                 %group,
                 wrong = ?wrong.iter().map(|replica| replica.node.0).collect::<Vec<_>>(),
                 tables = ?differing(&told, &wrong, &right),
-                "replicas of a metadata group differ from the majority; their tables are replaced"
+                "replicas of a metadata group differ from the majority; replacing their tables"
             );
             if !reinstalling {
                 replace(node, &map, leader, &wrong, &right).await;
@@ -282,12 +282,16 @@ async fn replace(
     let question = Question::Reinstall { group, replica: *replica, from: from.node };
     let begun = ask(node, map, replica.node, &question, ASK_LIMIT).await;
     if !matches!(begun, Some(Answer::Done(true))) {
-        tracing::warn!(%group, node = %replica.node, "a replica that differs did not begin to replace its tables");
+        tracing::warn!(
+            %group,
+            node = %replica.node,
+            "a diverged metadata replica did not start replacing its tables"
+        );
     }
 }
 
 async fn freeze(node: &Arc<MetadataNode>, map: &ClusterMap, group: GroupId, members: &[ReplicaId]) {
-    tracing::error!(%group, "no majority of a metadata group agrees on its tables; it is frozen");
+    tracing::error!(%group, "no majority of a metadata group agrees on its tables; the group is frozen");
     let asked = members.iter().map(|member| async move {
         ask(node, map, member.node, &Question::Freeze { group, replica: *member }, ASK_LIMIT).await
     });
@@ -344,13 +348,21 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
             }
             Ok(Ok((_, RescanStep::Sound))) | Err(_) => return,
             Ok(Ok((_, RescanStep::Differs(tables)))) => {
-                tracing::error!(group = %replica.group, ?tables, "rows of a metadata replica changed at rest");
+                tracing::error!(
+                    group = %replica.group,
+                    ?tables,
+                    "scrub found corrupt rows in a metadata replica (bit rot)"
+                );
                 replica.metrics().digest_mismatches.increment(1);
                 replica.suspect();
                 return;
             }
             Ok(Err(error)) => {
-                tracing::error!(group = %replica.group, %error, "rows of a metadata replica cannot be read");
+                tracing::error!(
+                    group = %replica.group,
+                    %error,
+                    "scrub cannot read the rows of a metadata replica"
+                );
                 replica.metrics().digest_mismatches.increment(1);
                 replica.suspect();
                 return;

@@ -85,7 +85,11 @@ impl MetadataNode {
                 if self.replica(*group).is_none()
                     && let Some(id) = listed.find(|replica| replica.node == node)
                 {
-                    tracing::error!(%group, incarnation = %id.incarnation, "a metadata replica is gone with its files");
+                    tracing::error!(
+                        %group,
+                        incarnation = %id.incarnation,
+                        "the files of a metadata replica are missing; it will be replaced"
+                    );
                     closed.entry(*group).or_insert(Closed::new(*id, Condition::Damaged));
                 }
             }

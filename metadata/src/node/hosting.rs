@@ -37,7 +37,11 @@ impl MetadataNode {
                 return Err(StartError::OtherNode { dir, found: id.node, expected });
             }
             if self.config.newest_map.as_ref().is_some_and(|map| is_of_older_history(map, group, id)) {
-                tracing::error!(%group, incarnation = %id.incarnation, "the cluster went on without this replica: it is given up");
+                tracing::error!(
+                    %group,
+                    incarnation = %id.incarnation,
+                    "the cluster was restored or recovered without this replica; it will be replaced"
+                );
                 lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
                 continue;
             }
@@ -51,7 +55,7 @@ impl MetadataNode {
             };
             let Err(source) = opened else { continue };
             let condition = condition_after(&source);
-            tracing::error!(%group, ?condition, error = %chain(&source), "a metadata replica cannot be opened");
+            tracing::error!(%group, ?condition, error = %chain(&source), "cannot open a metadata replica");
             let starved = condition == Condition::Failed && lacks_space(&source);
             lock(&self.closed).insert(group, Closed { id, condition, starved });
             if group == GroupId::SYSTEM && !self.recall_map().await {
@@ -88,7 +92,7 @@ impl MetadataNode {
         if self.is_marked(group, Mark::Frozen).await? {
             replica.freeze();
         }
-        tracing::info!(%group, node = %id.node, incarnation = %id.incarnation, "metadata replica is open");
+        tracing::info!(%group, node = %id.node, incarnation = %id.incarnation, "opened a metadata replica");
         self.replicas().insert(group, Arc::new(replica));
         Ok(())
     }
@@ -169,16 +173,16 @@ impl MetadataNode {
         };
         let Some(open) = open else { return };
         let why = if replica.is_ahead() {
-            "this replica has entries that its group has lost: the disks of the others are older than they should be"
+            "this replica has entries that its group has lost: the other replicas' disks were rolled back"
         } else {
-            "this replica lacks entries that it had acknowledged: its disk is older than it should be"
+            "this replica lacks entries that it had acknowledged: its disk was rolled back"
         };
-        tracing::error!(%group, incarnation = %id.incarnation, "{why}. It votes no more");
+        tracing::error!(%group, incarnation = %id.incarnation, "{why}; it no longer votes");
         lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
         open.shut_down().await;
         // Without records in the log it is not opened again.
         if let Err(error) = self.shared.log.get().remove(group, id.raft_id()).await {
-            tracing::warn!(%group, %error, "the log of a replica could not be removed");
+            tracing::warn!(%group, %error, "cannot remove the Raft log of a replica");
         }
     }
 
@@ -222,7 +226,7 @@ impl MetadataNode {
             match self.shared.apply_pool.run(move || NodeLog::open(&env, &dir, options)).await {
                 Ok(Ok(log)) => self.shared.log.set(log),
                 Ok(Err(error)) => {
-                    tracing::warn!(error = %chain(&error), "the Raft log cannot be opened anew yet");
+                    tracing::warn!(error = %chain(&error), "cannot reopen the Raft log; retrying");
                     return;
                 }
                 // The node shuts down.
@@ -240,7 +244,11 @@ impl MetadataNode {
                     lock(&self.closed).remove(&group);
                 }
                 Err(error) => {
-                    tracing::warn!(%group, error = %chain(&error), "a metadata replica cannot be opened anew yet");
+                    tracing::warn!(
+                        %group,
+                        error = %chain(&error),
+                        "cannot reopen a metadata replica; retrying"
+                    );
                 }
             }
         }

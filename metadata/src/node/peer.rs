@@ -131,7 +131,7 @@ impl CallHandler for Asked {
         payload: Bytes,
         _limit: Duration,
     ) -> Result<Bytes, Status> {
-        let node = self.0.upgrade().ok_or_else(|| Status::unavailable("the node shuts down"))?;
+        let node = self.0.upgrade().ok_or_else(|| Status::unavailable("the node is shutting down"))?;
         let answer = match decode(&payload) {
             Ok(question) => answer(&node, question).await,
             Err(_) => Answer::NotHere,

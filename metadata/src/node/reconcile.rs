@@ -92,10 +92,14 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
         match node.ensure(map, *id, mine).await {
             Ok(()) => {}
             Err(error @ ReplicaError::NotSure) => {
-                tracing::info!(group = %id, error = %chain(&error), "a metadata replica is not made yet");
+                tracing::info!(
+                    group = %id,
+                    error = %chain(&error),
+                    "cannot create a metadata replica yet; retrying"
+                );
             }
             Err(error) => {
-                tracing::error!(group = %id, error = %chain(&error), "a metadata replica cannot be made");
+                tracing::error!(group = %id, error = %chain(&error), "cannot create a metadata replica");
             }
         }
         if let Some(replica) = node.replica(*id) {
@@ -144,7 +148,7 @@ async fn keep_map(node: &MetadataNode, map: &Arc<ClusterMap>, kept: &mut MapEpoc
     let epoch = map.epoch;
     match node.shared.apply_pool.run(move || files::save_map(&*disk, &root, &map)).await {
         Ok(Ok(())) => *kept = epoch,
-        Ok(Err(error)) => tracing::warn!(%error, "the cluster map could not be kept in a file"),
+        Ok(Err(error)) => tracing::warn!(%error, "cannot save the cluster map to disk"),
         // The node shuts down.
         Err(_) => {}
     }
@@ -198,9 +202,9 @@ async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId)
         }
         match node.retire(id, replica).await {
             Ok(()) => {
-                tracing::info!(group = %id, incarnation = %replica.incarnation, "a metadata replica ended")
+                tracing::info!(group = %id, incarnation = %replica.incarnation, "retired a metadata replica")
             }
-            Err(error) => tracing::warn!(group = %id, %error, "a metadata replica could not be set aside"),
+            Err(error) => tracing::warn!(group = %id, %error, "cannot retire a metadata replica"),
         }
     }
 }
@@ -242,9 +246,13 @@ async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, gr
     }
     match replica.initialize(&group.voters).await {
         Ok(()) => {
-            tracing::info!(group = %replica.group, voters = group.voters.len(), "began a metadata group")
+            tracing::info!(
+                group = %replica.group,
+                voters = group.voters.len(),
+                "initialized a metadata group"
+            )
         }
-        Err(error) => tracing::warn!(group = %replica.group, error, "a metadata group could not be begun"),
+        Err(error) => tracing::warn!(group = %replica.group, error, "cannot initialize a metadata group"),
     }
 }
 
@@ -258,13 +266,22 @@ async fn is_unheard_of(node: &Arc<MetadataNode>, map: &ClusterMap, id: GroupId, 
     });
     join_all(looks).await.into_iter().all(|(other, report)| {
         let Some(report) = report else {
-            tracing::info!(group = %id, node = %other, "a metadata group is not begun before this node answers");
+            tracing::info!(
+                group = %id,
+                node = %other,
+                "waiting for a node to respond before initializing a metadata group"
+            );
             return false;
         };
         let begun = report.groups.iter().find(|status| status.group == id && may_have_begun(group, status));
         if let Some(begun) = begun {
             let incarnation = begun.replica.incarnation;
-            tracing::info!(group = %id, node = %other, %incarnation, "a metadata group is there already: its leader will come");
+            tracing::info!(
+                group = %id,
+                node = %other,
+                %incarnation,
+                "the metadata group already exists; waiting for its leader"
+            );
         }
         begun.is_none()
     })
@@ -347,9 +364,18 @@ async fn change_members(node: &MetadataNode, replica: &Replica, group: &Group) {
             tracing::info!(group = %replica.group, ?change, "changed the members of a metadata group")
         }
         Ok(Err(error)) => {
-            tracing::info!(group = %replica.group, ?change, error, "members are not changed yet")
+            tracing::info!(
+                group = %replica.group,
+                ?change,
+                error,
+                "cannot change the members of a metadata group; retrying"
+            )
         }
-        Err(_) => tracing::warn!(group = %replica.group, ?change, "a change of members takes long"),
+        Err(_) => tracing::warn!(
+            group = %replica.group,
+            ?change,
+            "timed out changing the members of a metadata group; retrying"
+        ),
     }
 }
 

@@ -38,13 +38,13 @@ pub(super) enum ReinstallError {
         #[source]
         status: Status,
     },
-    #[error("node {from} broke off")]
+    #[error("node {from} aborted the transfer of its tables")]
     Cut { from: NodeId },
-    #[error("files of the replica")]
+    #[error("cannot access the replica's files")]
     Io(#[from] io::Error),
-    #[error("tables of the group")]
+    #[error("cannot use the group's tables")]
     State(#[from] StateError),
-    #[error("the tables received")]
+    #[error("cannot install the received tables")]
     Install(#[source] InstallError<io::Error>),
     #[error(transparent)]
     Replica(#[from] ReplicaError),
@@ -85,9 +85,13 @@ pub(super) async fn begin(
 
 async fn replace_or_pause(node: &Arc<MetadataNode>, group: GroupId, id: ReplicaId, from: Option<NodeId>) {
     match replace(node, group, id, from).await {
-        Ok(from) => tracing::warn!(%group, %from, "the tables of a replica were replaced"),
+        Ok(from) => tracing::warn!(%group, %from, "replaced the tables of a metadata replica"),
         Err(error) => {
-            tracing::error!(%group, error = %chain(&error), "the tables of a replica are not replaced yet");
+            tracing::error!(
+                %group,
+                error = %chain(&error),
+                "cannot replace the tables of a metadata replica; retrying"
+            );
             node.shared.env.clock.sleep(PAUSE).await;
         }
     }
@@ -144,7 +148,7 @@ async fn replace(
     node.shared.apply_pool.run(installing).await.map_err(io::Error::other)??;
     let _changing = node.changing.lock().await;
     if *node.stopping.borrow() {
-        return Err(io::Error::other("the node shuts down").into());
+        return Err(io::Error::other("the node is shutting down").into());
     }
     node.open(group, id).await?;
     let (disk, root) = (Arc::clone(&node.shared.env.disk), node.config.dir.clone());

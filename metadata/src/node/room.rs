@@ -100,7 +100,7 @@ async fn look(node: &MetadataNode, seen: &mut u64) -> bool {
         let DiskUsage { total_bytes, available_bytes, device: _ } = disk.usage(&dir)?;
         let marks = Marks::of(total_bytes);
         if has_ballast && let Err(error) = trim(&*disk, &dir, marks, [before, available_bytes]) {
-            tracing::debug!(%error, "the ballast is as it was");
+            tracing::debug!(%error, "cannot shrink the ballast file");
         }
         let may_have_grown = marks.is_cramped(available_bytes);
         Ok::<_, io::Error>((

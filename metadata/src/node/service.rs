@@ -31,7 +31,7 @@ pub(crate) struct Service(pub(crate) Weak<MetadataNode>);
 
 impl Service {
     fn node(&self) -> Result<Arc<MetadataNode>, Status> {
-        self.0.upgrade().ok_or_else(|| Status::unavailable("the node shuts down"))
+        self.0.upgrade().ok_or_else(|| Status::unavailable("the node is shutting down"))
     }
 
     fn replica(&self, group: GroupId) -> Result<Option<Arc<Replica>>, Status> {
@@ -50,7 +50,7 @@ impl Service {
     async fn raft(&self, method: Method, payload: Bytes) -> Result<Bytes, Status> {
         let (address, message) = Address::take(payload)?;
         let answer = self.target(address)?.message(method, &message).await;
-        answer.map(Bytes::from).ok_or_else(|| Status::unavailable("the replica cannot answer"))
+        answer.map(Bytes::from).ok_or_else(|| Status::unavailable("the replica is unavailable"))
     }
 
     async fn read_index(&self, payload: Bytes) -> Result<Bytes, Status> {
@@ -117,7 +117,7 @@ impl CallHandler for Service {
                 Ok(Bytes::new())
             }
             calls::CLOCK => Ok(Bytes::from(encode(&self.node()?.env().clock.wall()))),
-            Method(_) => Err(Status::unimplemented("no such call")),
+            Method(_) => Err(Status::unimplemented("no such method")),
         }
     }
 }
@@ -129,14 +129,17 @@ impl MetadataService for Service {
         request: Request<Streaming<SnapshotPiece>>,
     ) -> Result<Response<SnapshotReply>, Status> {
         let mut pieces = request.into_inner();
-        let first = pieces.message().await?.ok_or_else(|| Status::invalid_argument("no pieces"))?;
+        let first = pieces
+            .message()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let replica = self.target(Address { group: GroupId(first.group), raft_id: first.target })?;
         let head: SnapshotHead = understand(&first.head)?;
         let full = |error: std::io::Error| Status::resource_exhausted(error.to_string());
         let mut spool = replica.spool().await.map_err(full)?;
         loop {
             let Some(SnapshotPiece { data, last, .. }) = pieces.message().await? else {
-                return Err(Status::aborted("the snapshot was cut"));
+                return Err(Status::aborted("the snapshot stream was truncated"));
             };
             if last {
                 break;
@@ -145,7 +148,7 @@ impl MetadataService for Service {
         }
         match replica.install(head, spool).await {
             Some(reply) => Ok(Response::new(SnapshotReply { payload: Bytes::from(reply) })),
-            None => Err(Status::unavailable("the replica cannot answer")),
+            None => Err(Status::unavailable("the replica is unavailable")),
         }
     }
 
@@ -159,9 +162,14 @@ impl MetadataService for Service {
         let node = self.node()?;
         let replica = node.replica(GroupId(group)).filter(|replica| replica.id.raft_id() != asker);
         let sound = replica.filter(|replica| replica.status().condition == Condition::Sound);
-        let replica = sound.ok_or_else(|| Status::not_found("no sound replica of the group"))?;
+        let replica =
+            sound.ok_or_else(|| Status::not_found("this node has no healthy replica of the group"))?;
         let sending = replica.dump().await.map_err(|error| Status::aborted(error.to_string()))?;
-        tracing::info!(group, asker = format_args!("{asker:x}"), "sends its tables to another replica");
+        tracing::info!(
+            group,
+            asker = format_args!("{asker:x}"),
+            "sending metadata tables to another replica"
+        );
         // Each piece is read when the one before it was taken.
         let pieces = futures_util::stream::unfold(Some(sending), |left| async move {
             let mut sending = left?;

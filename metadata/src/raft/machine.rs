@@ -221,7 +221,7 @@ impl RaftStateMachine<RaftTypes> for Machine {
         if (*last_applied, membership) != (meta.last_log_id, &meta.last_membership) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "a snapshot stands elsewhere than it says",
+                "the snapshot's log position does not match its header",
             ));
         }
         (self.on_change)(&self.state);

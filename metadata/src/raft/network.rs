@@ -94,7 +94,7 @@ impl Link {
     fn address(&self) -> Result<Target, Unreachable<RaftTypes>> {
         let node = replica(self.target).node;
         let address = self.network.book.address(node);
-        address.ok_or_else(|| Unreachable::from_string(format!("node {node} is not in the map")))
+        address.ok_or_else(|| Unreachable::from_string(format!("node {node} is not in the cluster map")))
     }
 
     /// Remembers that it has so many entries, and answers how many it has had under this vote.
@@ -111,7 +111,11 @@ impl Link {
     /// Tells the replica that it has forgotten what it promised.
     async fn give_up(&self) {
         let (group, target) = (self.network.group, replica(self.target));
-        tracing::error!(%group, node = %target.node, "a replica lacks entries that it had acknowledged: it is told to vote no more");
+        tracing::error!(
+            %group,
+            node = %target.node,
+            "a replica lacks entries that it had acknowledged; telling it to stop voting"
+        );
         let message = Address { group, raft_id: self.target }.with(&());
         let Ok(address) = self.address() else { return };
         // Asked again with the next message.
@@ -147,7 +151,7 @@ impl Link {
         pieces: mpsc::Sender<SnapshotPiece>,
     ) -> Result<(), StreamingError<RaftTypes>> {
         let SnapshotData::Outgoing(outgoing) = snapshot else {
-            return Err(NetworkError::from_string("a received snapshot is not sent on").into());
+            return Err(NetworkError::from_string("a received snapshot cannot be forwarded").into());
         };
         let Outgoing { snapshot, catch_up } = *outgoing;
         let Network { peers, pool, dir, .. } = &self.network;

@@ -177,7 +177,7 @@ fn refusal(error: &ClientWriteError<RaftTypes>) -> Refused {
         ClientWriteError::ForwardToLeader(to) => forward(to),
         ClientWriteError::LogEntryDiscarded(_) => Refused::Unknown("the leader changed"),
         ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
-            Refused::Unknown("the proposal was taken for another")
+            Refused::Unknown("Raft returned an unexpected error for the proposal")
         }
     }
 }

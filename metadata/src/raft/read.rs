@@ -200,10 +200,14 @@ impl Replica {
         match answer {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => {
-                tracing::error!(group = %self.group, %error, "a query failed in the engine");
+                tracing::error!(
+                    group = %self.group,
+                    %error,
+                    "a metadata query failed in the key-value engine"
+                );
                 Err(Refused::Unknown("the tables could not be read"))
             }
-            Err(_) => Err(Refused::Unknown("the node shuts down")),
+            Err(_) => Err(Refused::Unknown("the node is shutting down")),
         }
     }
 

@@ -85,24 +85,24 @@ pub(crate) struct Shared {
 pub enum ReplicaError {
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error("tables of the group")]
+    #[error("cannot use the group's tables")]
     Kv(#[from] KvError),
-    #[error("tables of the group")]
+    #[error("cannot use the group's tables")]
     State(#[from] StateError),
-    #[error("files of the replica")]
+    #[error("cannot access the replica's files")]
     Io(#[from] io::Error),
-    #[error("the times of the Raft settings contradict each other")]
+    #[error("the Raft timeouts contradict each other")]
     Settings,
-    #[error("Raft did not start: {0}")]
+    #[error("cannot start Raft: {0}")]
     Raft(String),
     /// It has voted, and what it promised is gone with its files: the map has to list a new incarnation.
-    #[error("the group counts on a replica whose files are gone")]
+    #[error("the group expects a replica whose files are missing")]
     Lost,
     /// What lies between cannot be applied any more: the tables have to come from another replica.
-    #[error("the tables end before the log begins")]
+    #[error("the tables are older than the first entry of the Raft log")]
     TablesBehind,
     /// Too few of the group's other replicas answer.
-    #[error("it cannot be told yet whether the replica has existed before")]
+    #[error("too few other replicas respond to determine whether this replica existed before")]
     NotSure,
 }
 
@@ -239,7 +239,10 @@ impl Replica {
     /// From now on nothing is answered from here; the Raft member goes on, so that nothing is lost either.
     pub(crate) fn freeze(&self) {
         if !self.frozen.swap(true, Ordering::Relaxed) {
-            tracing::error!(group = %self.group, "the replicas of a metadata group differ and no majority agrees: the group is frozen");
+            tracing::error!(
+                group = %self.group,
+                "the replicas of a metadata group differ and no majority agrees; the group is frozen"
+            );
         }
     }
 
@@ -556,7 +559,7 @@ impl Replica {
         let state = Arc::clone(&self.state);
         let flushed = self.shared.apply_pool.run(move || state.persist()).await;
         if let Ok(Err(error)) = flushed {
-            tracing::warn!(group = %self.group, %error, "the tables could not be flushed at shutdown");
+            tracing::warn!(group = %self.group, %error, "cannot flush the metadata tables at shutdown");
         }
         // Openraft's workers end on their own a moment after its core; they hold the tables until then.
         let deadline = self.shared.env.clock.monotonic() + RELEASE_LIMIT;
@@ -569,7 +572,7 @@ impl Replica {
     pub(crate) async fn halt(&self) {
         self.reads.stop();
         if self.scoped(self.raft.shutdown()).await.is_err() {
-            tracing::warn!(group = %self.group, "Raft had ended with a panic");
+            tracing::warn!(group = %self.group, "Raft had stopped with a panic");
         }
         // What waited has been refused.
         self.proposer.stop();

@@ -51,7 +51,10 @@ impl Sending {
         let (file, room) = match made.map_err(io::Error::other).flatten() {
             Ok((file, room)) => (Some(file), room),
             Err(error) => {
-                tracing::warn!(%error, "a snapshot is sent without a copy: commits may be slow meanwhile");
+                tracing::warn!(
+                    %error,
+                    "cannot spool a snapshot to disk; sending it directly, which may slow commits"
+                );
                 (None, 0)
             }
         };
@@ -74,11 +77,11 @@ impl Sending {
     /// The next piece; `None` after the last.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         let copied = self.pieces.recv().await;
-        match copied.unwrap_or_else(|| Err(io::Error::other("the copy of the tables was broken off")))? {
+        match copied.unwrap_or_else(|| Err(io::Error::other("spooling the tables was aborted")))? {
             Copied::End => Ok(None),
             Copied::Held { piece, .. } => Ok(Some(piece)),
             Copied::InFile { offset, len } => {
-                let file = self.file.clone().ok_or_else(|| io::Error::other("there is no copy"))?;
+                let file = self.file.clone().ok_or_else(|| io::Error::other("there is no spool file"))?;
                 let read = self.pool.run(move || file.read(offset, len)).await;
                 read.map_err(io::Error::other)?.map(Some)
             }
@@ -137,7 +140,10 @@ impl Copy {
             return Ok((self, Step::NoRoom(piece)));
         };
         if let Err(error) = file.write(&piece, offset) {
-            tracing::warn!(%error, "the rest of a snapshot is sent without a copy: commits may be slow meanwhile");
+            tracing::warn!(
+                %error,
+                "cannot spool the rest of a snapshot to disk; sending it directly, which may slow commits"
+            );
             self.room = 0;
             return Ok((self, Step::NoRoom(piece)));
         }

@@ -82,7 +82,7 @@ impl Spool {
 impl Drop for Spool {
     fn drop(&mut self) {
         if let Err(error) = self.disk.unlink(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "the file of a snapshot could not be removed");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove a snapshot file");
         }
     }
 }

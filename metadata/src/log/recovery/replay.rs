@@ -68,7 +68,10 @@ impl Replay {
         if newest.is_none()
             && let Some(number) = replay.torn.first().map(|torn| torn.head.number)
         {
-            tracing::info!(batch = number.0, "the newest batch of the Raft log was torn by a crash");
+            tracing::info!(
+                batch = number.0,
+                "discarded the last batch of the Raft log, which a crash left incomplete"
+            );
             newest = scanned.batches.range(..number).next_back();
             // The batch before a torn one is there, or it is damaged.
             replay.lossy = newest.map_or(0, |(before, _)| before.0) + 1 != number.0;
@@ -195,7 +198,7 @@ impl Replay {
             if let Some(reason) = replica.condemned
                 && !replica.is_noted
             {
-                tracing::error!("log damaged: {key}: {reason}; this replica is condemned");
+                tracing::error!("log damaged: {key}: {reason}; this replica is marked as damaged");
             }
         }
     }
@@ -234,7 +237,7 @@ impl Replaying {
                     let from = state.purged.map_or(0, |purged| purged.index + 1);
                     self.entries = self.entries.split_off(&from);
                 }
-                None => self.condemned = Some("a state is malformed"),
+                None => self.condemned = Some("a state record is malformed"),
             },
             Kind::Entry | Kind::Moved => drop(self.entries.insert(id.index, (id, place))),
             Kind::Truncate => drop(self.entries.split_off(&id.index)),
@@ -243,7 +246,7 @@ impl Replaying {
                 self.state_at = place.used;
                 self.is_noted = true;
                 self.retired = record.head.kind == Kind::Retired;
-                self.condemned.get_or_insert("it was condemned before");
+                self.condemned.get_or_insert("the damage was found earlier");
             }
             Kind::Removed => removed = true,
         }

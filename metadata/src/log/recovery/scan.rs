@@ -101,7 +101,8 @@ fn without_salt(
         if held_something {
             tracing::error!(
                 path = %file.path.display(),
-                "no segment of the Raft log has a readable header: all that it held is lost; the file is set aside"
+                "no segment of the Raft log has a readable header; its contents are lost and the file is \
+                 set aside"
             );
             files.set_aside(file.id).map_err(|source| files.failed(source))?;
         } else {

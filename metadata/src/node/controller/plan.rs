@@ -245,7 +245,7 @@ pub(crate) fn summary(changes: &[MapChange]) -> BTreeMap<GroupId, String> {
         .iter()
         .map(|change| match change {
             MapChange::Reincarnate { group, old, new } => {
-                (*group, format!("replica {} is damaged; {} takes its place", id(old), id(new)))
+                (*group, format!("replica {} is damaged; {} replaces it", id(old), id(new)))
             }
             MapChange::SetVoters { group, voters } => {
                 let voters: Vec<String> = voters.iter().map(id).collect();
