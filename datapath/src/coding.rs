@@ -20,9 +20,9 @@ impl Coding {
         let profile = *map
             .profiles
             .get(&profile_id)
-            .ok_or(ObjectError::Internal("the cluster map does not have a blob's profile"))?;
+            .ok_or(ObjectError::Internal("a blob's profile is missing from the cluster map"))?;
         let (k, m) = (profile.k(), profile.m());
-        let broken = ObjectError::Internal("a profile that cannot be coded");
+        let broken = ObjectError::Internal("a profile is invalid for erasure coding");
         let geometry = Geometry::new(k, m, profile.stripe_unit()).map_err(|_| broken.clone())?;
         let codec = Arc::new(Codec::new(k, m).map_err(|_| broken)?);
         Ok(Self { profile_id, profile, geometry, codec })

@@ -62,7 +62,7 @@ pub(crate) async fn open_source(
     if range.len() > PUT_MAX_LEN {
         return Err(ObjectError::EntityTooLarge);
     }
-    let content = content.ok_or(ObjectError::Internal("metadata left out the content"))?;
+    let content = content.ok_or(ObjectError::Internal("metadata returned a version without its content"))?;
     let body = body(core, &source.bucket, &info, content, range, key.as_ref()).await?;
     Ok(OpenSource {
         version_id: (versioning != Versioning::Unversioned).then_some(info.version_id),

@@ -88,7 +88,8 @@ impl ObjectStore {
         let core = &self.0;
         let found = find_version(core, bucket, key, version, ContentWanted::Yes).await?;
         let FoundVersion { info, content, .. } = found;
-        let content = content.ok_or(ObjectError::Internal("metadata left out the content"))?;
+        let content =
+            content.ok_or(ObjectError::Internal("metadata returned a version without its content"))?;
         let mut entries = Vec::with_capacity(content.manifest.entries.len());
         for entry in content.manifest.entries {
             let source = match entry.source {

@@ -36,14 +36,18 @@ impl Metrics {
             describe_counter!(name, unit, help);
             counter!(name, "node" => node.clone())
         };
-        describe_gauge!("datapath_row_bytes", Unit::Bytes, "Bytes of rows being written that are in memory");
+        describe_gauge!(
+            "datapath_row_bytes",
+            Unit::Bytes,
+            "Bytes of stripe rows held in memory by writes in progress"
+        );
         Self {
             put_bytes: count("datapath_put_bytes_total", Unit::Bytes, "Object bytes committed"),
-            get_bytes: count("datapath_get_bytes_total", Unit::Bytes, "Object bytes handed to readers"),
+            get_bytes: count("datapath_get_bytes_total", Unit::Bytes, "Object bytes returned to readers"),
             inline_puts: count(
                 "datapath_inline_puts_total",
                 Unit::Count,
-                "Objects and parts kept in metadata",
+                "Objects and parts stored inline in metadata",
             ),
             blob_puts: count("datapath_blob_puts_total", Unit::Count, "Objects and parts written to drives"),
             short_commits: count(
@@ -59,27 +63,27 @@ impl Metrics {
             stragglers: count(
                 "datapath_stragglers_total",
                 Unit::Count,
-                "Slots that a write did not wait for",
+                "Slow shard writes that a commit did not wait for",
             ),
             filled_slots: count(
                 "datapath_filled_slots_total",
                 Unit::Count,
-                "Slots finished after their write was acknowledged",
+                "Shards completed after their write was acknowledged",
             ),
             rebuilt_slots: count(
                 "datapath_rebuilt_slots_total",
                 Unit::Count,
-                "Slots missing from a committed write that its gateway rebuilt from the others",
+                "Missing shards rebuilt from the other shards of their chunk",
             ),
             turns_waited: count(
                 "datapath_turns_waited_total",
                 Unit::Count,
-                "Rows for which a request had to wait in turn",
+                "Times a request had to wait for buffer memory",
             ),
             discarded_read_bytes: count(
                 "datapath_discarded_read_bytes_total",
                 Unit::Bytes,
-                "Bytes that were read again because there was no memory to keep them for a client that paused",
+                "Bytes read twice because there was no memory to buffer them for a paused client",
             ),
             abandoned_writes: count(
                 "datapath_abandoned_writes_total",
@@ -89,7 +93,7 @@ impl Metrics {
             hedged_stripes: count(
                 "datapath_hedged_stripes_total",
                 Unit::Count,
-                "Stripes for which further drives were asked because one was slow",
+                "Stripes read from additional drives because one drive was slow",
             ),
             degraded_stripes: count(
                 "datapath_degraded_stripes_total",
@@ -99,7 +103,7 @@ impl Metrics {
             reconstructed_bytes: count(
                 "datapath_reconstructed_bytes_total",
                 Unit::Bytes,
-                "Bytes rebuilt from other slots for readers",
+                "Bytes reconstructed from other shards for reads",
             ),
             corrupt_units: count(
                 "datapath_corrupt_units_total",
@@ -109,20 +113,28 @@ impl Metrics {
             unreadable_stripes: count(
                 "datapath_unreadable_stripes_total",
                 Unit::Count,
-                "Stripes with too few readable slots",
+                "Stripes with too few readable shards",
             ),
             reported_slots: count(
                 "datapath_reported_slots_total",
                 Unit::Count,
-                "Missing or corrupt slots reported for repair",
+                "Missing or corrupt shards reported for repair",
             ),
             suppressed_reports: count(
                 "datapath_suppressed_reports_total",
                 Unit::Count,
-                "Reports of slots dropped by the rate limit",
+                "Reports of damaged shards dropped by the rate limit",
             ),
-            garbage_rows: count("datapath_garbage_rows_total", Unit::Count, "Garbage rows worked off"),
-            garbage_shards: count("datapath_garbage_shards_total", Unit::Count, "Shards deleted as garbage"),
+            garbage_rows: count(
+                "datapath_garbage_rows_total",
+                Unit::Count,
+                "Rows completed by garbage collection",
+            ),
+            garbage_shards: count(
+                "datapath_garbage_shards_total",
+                Unit::Count,
+                "Shards deleted by garbage collection",
+            ),
             row_bytes: gauge!("datapath_row_bytes", "node" => node),
         }
     }

@@ -62,7 +62,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
 pub fn query_error(error: MetadataError) -> ObjectError {
     match error {
         MetadataError::Unavailable { reason, .. } => ObjectError::Unavailable(reason),
-        MetadataError::Ambiguous { .. } => ObjectError::Unavailable("metadata gave no answer"),
+        MetadataError::Ambiguous { .. } => ObjectError::Unavailable("metadata did not respond"),
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Unavailable(reason),
         MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,
@@ -74,7 +74,7 @@ pub fn query_error(error: MetadataError) -> ObjectError {
 pub fn propose_error(error: MetadataError) -> ObjectError {
     match error {
         MetadataError::Unavailable { reason, .. } => ObjectError::Unavailable(reason),
-        MetadataError::Ambiguous { .. } => ObjectError::Ambiguous("metadata gave no outcome"),
+        MetadataError::Ambiguous { .. } => ObjectError::Ambiguous("metadata did not confirm the command"),
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Ambiguous(reason),
         MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,

@@ -42,7 +42,7 @@ async fn tell(core: Arc<Core>, subject: Subject, damaged: Damaged) {
         None => owner_of(&core, &damaged.others).await,
     };
     let Some(owner) = owner else {
-        tracing::info!(chunk = %damaged.slot.chunk, "whose a damaged shard is could not be told");
+        tracing::info!(chunk = %damaged.slot.chunk, "cannot report a damaged shard: its owner is unknown");
         return;
     };
     let (slot, key) = (damaged.slot, subject.key.clone());
@@ -51,10 +51,15 @@ async fn tell(core: Arc<Core>, subject: Subject, damaged: Damaged) {
         Ok(Some(_)) => {}
         // The version was deleted while it was read, and its garbage is being collected: nothing is damaged.
         Ok(None) => return,
-        Err(error) => return tracing::info!(%error, "a damaged shard could not be reported"),
+        Err(error) => return tracing::info!(%error, "cannot report a damaged shard"),
     }
     core.metrics.reported_slots.increment(1);
-    tracing::warn!(key = %subject.key, chunk = %slot.chunk, slot = %slot.slot, "a damaged shard is reported");
+    tracing::warn!(
+        key = %subject.key,
+        chunk = %slot.chunk,
+        slot = %slot.slot,
+        "found a damaged shard; reporting it for repair"
+    );
     let command = PartitionCommand::ReportSlots {
         bucket: subject.bucket,
         key: subject.key,
@@ -62,7 +67,7 @@ async fn tell(core: Arc<Core>, subject: Subject, damaged: Damaged) {
         slots: vec![damaged.slot],
     };
     if let Err(error) = core.propose(subject.group, None, command).await {
-        tracing::info!(%error, "a damaged shard could not be reported");
+        tracing::info!(%error, "cannot report a damaged shard");
     }
 }
 

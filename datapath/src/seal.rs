@@ -91,9 +91,10 @@ impl DataKey {
             (Sealer::Customer { .. }, Some(given)) => (&given.key, ObjectError::OtherKey),
             (Sealer::Customer { .. }, None) => return Err(ObjectError::KeyMissing),
             (Sealer::Store { .. } | Sealer::Named { .. }, Some(_)) => return Err(ObjectError::KeyOfNothing),
-            (Sealer::Store { key } | Sealer::Named { key, .. }, None) => {
-                (keyring.marked(*key)?, ObjectError::Internal("a data key that its store key does not open"))
-            }
+            (Sealer::Store { key } | Sealer::Named { key, .. }, None) => (
+                keyring.marked(*key)?,
+                ObjectError::Internal("the store key cannot decrypt the object's data key"),
+            ),
         };
         let at = seal.wrapped_key.len().saturating_sub(SALT);
         let (wrapped, salt) = seal.wrapped_key.split_at(at);
@@ -101,7 +102,7 @@ impl DataKey {
         let opened = derived(key, salt, b"ashlar data key")
             .open_in_place(nonce(0, true), context(&seal.by), &mut data)
             .map_err(|_| refusal)?;
-        let data = opened.try_into().map_err(|_| ObjectError::Internal("a data key of another length"))?;
+        let data = opened.try_into().map_err(|_| ObjectError::Internal("a data key has the wrong length"))?;
         Ok(Self::by(&seal.by, data))
     }
 
@@ -150,7 +151,7 @@ impl PieceKey {
         match self.0.open_in_place(nonce(number, is_last), Aad::empty(), segment) {
             Ok(plain) => Ok(plain.len()),
             Err(_) => {
-                tracing::error!(number, "encrypted bytes do not match their tag");
+                tracing::error!(number, "encrypted data failed authentication");
                 Err(ObjectError::Unreadable)
             }
         }

@@ -20,7 +20,7 @@ pub enum ShardError {
     /// The drive does not own the slot any more: refresh the map.
     #[error("the drive does not own this slot")]
     NotMine,
-    #[error("the placement group is at {current:?}")]
+    #[error("the placement group has changed and is now at {current:?}")]
     StaleInterval { current: Interval },
     /// No room at this moment: ask again in turn. The drive is sound, so its slot is not given to another.
     #[error("the drive is busy")]

@@ -174,8 +174,8 @@ impl Core {
         }
         self.metrics.turns_waited.increment(1);
         let turn = self.env.clock.timeout(self.settings.turn_deadline, budget.reserve(bytes)).await;
-        turn.map_err(|_| ObjectError::SlowDown("no memory of the gateway became free in time"))?
-            .map_err(|_| ObjectError::Internal("a row is larger than the memory of the gateway"))
+        turn.map_err(|_| ObjectError::SlowDown("timed out waiting for gateway memory"))?
+            .map_err(|_| ObjectError::Internal("a stripe row is larger than the gateway's memory budget"))
     }
 
     /// An empty row for a write, in turn.

@@ -171,7 +171,7 @@ impl AccessRecord {
 
     pub(crate) fn fail(&mut self, error: &ResponseError) {
         self.end = End::Failed;
-        warn!(request_id = %self.request_id, ?error, "a response was cut off: the connection is aborted");
+        warn!(request_id = %self.request_id, ?error, "cannot complete a response; aborting the connection");
     }
 }
 

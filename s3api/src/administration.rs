@@ -107,7 +107,7 @@ impl Shared {
         let document = self.admin_document(parts, payload, body).await?;
         let answer = acting(&identity.user.id, administration.administer(caller, method, document)).await;
         let outcome = answer.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
-        tracing::info!(user = identity.user.id, method, outcome, "administration over the S3 port");
+        tracing::info!(user = identity.user.id, method, outcome, "admin call over the S3 port");
         answer
     }
 

@@ -313,7 +313,11 @@ impl Shared {
             return Ok(Arc::clone(policy));
         }
         let policy = Policy::parse(&document.text, PolicyOf::User).map_err(|error| {
-            tracing::error!(policy = document.name, %error, "a user's policy cannot be read; put it again");
+            tracing::error!(
+                policy = document.name,
+                %error,
+                "cannot parse a user's policy; put the policy again"
+            );
             denied()
         })?;
         if known.len() >= POLICIES_MAX {

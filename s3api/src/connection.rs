@@ -54,13 +54,13 @@ impl Connection {
 /// Why a response cannot be finished.
 #[derive(Debug, thiserror::Error)]
 pub enum ResponseError {
-    #[error("the object could not be read to its end")]
+    #[error("cannot read the object to its end")]
     Read(#[source] ObjectError),
     #[error("the object ended {missing} bytes early")]
     Short { missing: u64 },
     #[error("the object is longer than announced")]
     Long,
     /// Of HTTP/2, where other responses go on.
-    #[error("the client did not take the response in time")]
+    #[error("timed out waiting for the client to read the response")]
     NotTaken,
 }

@@ -29,11 +29,11 @@ pub struct Delivery {
 #[derive(Debug, thiserror::Error)]
 pub enum Undelivered {
     /// Nobody waits for it: the bucket is gone, or its owner wants no log any more.
-    #[error("nobody wants the log")]
+    #[error("the source bucket was deleted or its logging is disabled")]
     Unwanted,
-    #[error("the target bucket does not take it: {0}")]
+    #[error("the target bucket does not accept the log: {0}")]
     Refused(&'static str),
-    #[error("it could not be stored: {0}")]
+    #[error("cannot store the log: {0}")]
     Later(S3Error),
 }
 
@@ -49,7 +49,7 @@ impl S3Service {
         };
         let from = place(&source).await?.filter(|from| from.info.id == id).ok_or(Undelivered::Unwanted)?;
         let logging = from.settings.logging().ok_or(Undelivered::Unwanted)?;
-        let to = place(&logging.bucket).await?.ok_or(Undelivered::Refused("it is gone"))?;
+        let to = place(&logging.bucket).await?.ok_or(Undelivered::Refused("it does not exist"))?;
         if !to.takes_logs_of(&from.info, &logging.prefix) {
             return Err(Undelivered::Refused("its policy does not allow it"));
         }

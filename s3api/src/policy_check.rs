@@ -122,21 +122,25 @@ pub enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(why) => write!(f, "It would be refused if it were put today: {why}"),
+            Self::Refused(why) => write!(f, "It would be rejected if it were put today: {why}"),
             Self::Unreadable(why) => {
-                write!(f, "It cannot be read, and every request that it might be about is denied: {why}")
+                write!(f, "It cannot be parsed, so every request that it might apply to is denied: {why}")
             }
             Self::VariablesArePlainText => f.write_str(
                 "Variables such as ${aws:username} are plain text without \"Version\": \"2012-10-17\"",
             ),
             Self::KeyHasNoValue { key, action } => {
-                write!(f, "S3 does not define {key} for {action}, so it has no value there, whatever is sent")
+                write!(
+                    f,
+                    "S3 does not define {key} for {action}, so the key never has a value in such a request"
+                )
             }
             Self::KeyHasValue { key } => write!(f, "{key} is enforced; older builds had no value for it"),
-            Self::KeyHasOtherValue { key } => write!(f, "{key} has another value than in older builds"),
-            Self::PolicyIsTheOwners => {
-                f.write_str("A bucket's policy lets nobody but the bucket's owner read, replace or delete it")
-            }
+            Self::KeyHasOtherValue { key } => write!(f, "{key} has a different value than in older builds"),
+            Self::PolicyIsTheOwners => f.write_str(
+                "A bucket policy cannot allow anyone but the bucket's owner to read, replace or delete \
+                     it",
+            ),
             Self::AlsoNeeds { action } => write!(f, "Such a request needs {action} as well"),
         }
     }

@@ -78,7 +78,7 @@ impl S3Service {
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
         let mut shutdown = pin!(shutdown);
-        info!(address = ?listener.local_addr().ok(), "S3 is served");
+        info!(address = ?listener.local_addr().ok(), "serving S3");
         let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: ConnectionPermit| {
             let (service, stopping) = (Arc::clone(&self), stopping.clone());
             connections.push(self.shared.env.tasks.spawn("s3-connection", async move {
@@ -102,7 +102,7 @@ impl S3Service {
             match accepted {
                 Ok((accepted, place)) => begin(accepted, place),
                 Err(error) => {
-                    warn!(%error, "accepting a connection failed");
+                    warn!(%error, "cannot accept an S3 connection; retrying");
                     // The process may have no file descriptor left.
                     places.call_one();
                     self.shared.env.clock.sleep(ACCEPT_RETRY).await;
@@ -149,7 +149,7 @@ impl S3Service {
         let Opened { stream, version, security } = match opened {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return debug!(%peer, %error, "a connection ended before its first request"),
-            Err(_) => return debug!(%peer, "a connection brought no request in time"),
+            Err(_) => return debug!(%peer, "timed out waiting for the first request of a connection"),
         };
         let client = Client::new(peer, security);
         let service = Arc::clone(&self);

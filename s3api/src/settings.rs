@@ -96,7 +96,7 @@ impl Settings {
             tracing::error!(
                 bucket = bucket.id.0,
                 document = name,
-                "a bucket's setting cannot be read; put it again"
+                "cannot parse a bucket setting; put the setting again"
             );
         };
         let document = |name: &str| kept.documents.get(name).map(String::as_str);

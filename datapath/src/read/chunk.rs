@@ -90,7 +90,7 @@ impl ChunkReader {
         let slots = usize::from(coding.profile.slots());
         let placed = placed
             .filter(|chunk| chunk.slots.len() == slots)
-            .ok_or(ObjectError::Internal("a blob without the chunks of its length"))?
+            .ok_or(ObjectError::Internal("a blob has too few chunks for its length"))?
             .clone();
         let (map, slow) = (core.map(), core.reading.slow(core.now()));
         let slots = (0..slots)
@@ -113,7 +113,7 @@ impl ChunkReader {
         let geometry = coding.geometry;
         let row_len = geometry.row_len();
         let last_stripe = u32::try_from((range.range.end - 1) / row_len)
-            .map_err(|_| ObjectError::Internal("a chunk too long"))?;
+            .map_err(|_| ObjectError::Internal("a chunk is too long"))?;
         let last_start = (u64::from(last_stripe) * row_len).max(range.range.start);
         let last_slots =
             geometry.locate(range.chunk_len, last_start, range.range.end).map(|piece| piece.slot).collect();

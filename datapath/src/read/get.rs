@@ -83,7 +83,8 @@ impl ObjectStore {
         let body = if get.head {
             None
         } else {
-            let content = content.ok_or(ObjectError::Internal("metadata left out the content"))?;
+            let content =
+                content.ok_or(ObjectError::Internal("metadata returned a version without its content"))?;
             Some(body(core, &get.bucket, &info, content, range, key.as_ref()).await?)
         };
         let parts = if get.selection == Selection::Parts { parts } else { Vec::new() };

@@ -72,7 +72,10 @@ impl Hold {
                 self.held = self.propose(self.blobs.clone(), time).await.is_ok()
             }
             Err(_) => {
-                tracing::warn!(group = %self.group, "a long read could not hold its bytes; it tries again");
+                tracing::warn!(
+                    group = %self.group,
+                    "cannot protect a long read from garbage collection; retrying"
+                );
                 return false;
             }
         }

@@ -46,7 +46,7 @@ pub(crate) async fn open(
         return Ok(Box::pin(stream::empty()));
     }
     let pieces = pieces(info, &content, range, key)?;
-    let kept = kept(&pieces, range).ok_or(ObjectError::Internal("a range without a piece"))?;
+    let kept = kept(&pieces, range).ok_or(ObjectError::Internal("a range matches no encrypted piece"))?;
     let kept = open_stream(core, ReadPlan::of_sealed(bucket, info, content, kept)?).await?;
     let mut opening = Opening { kept, waiting: Bytes::new(), pieces, range };
     let first = opening.next().await?;
@@ -95,12 +95,14 @@ fn pieces(
         kept_at += SALT_LEN + segments.len;
     }
     if start != info.size {
-        return Err(ObjectError::Internal("encrypted pieces do not add up to their version"));
+        return Err(ObjectError::Internal(
+            "the lengths of the encrypted pieces do not match the version's size",
+        ));
     }
     Ok(pieces)
 }
 
-const NO_SALT: ObjectError = ObjectError::Internal("an encrypted piece without its salt");
+const NO_SALT: ObjectError = ObjectError::Internal("an encrypted piece has no salt");
 
 /// All kept bytes from the first segment that is wanted to the last. `None`: there is none.
 fn kept(pieces: &VecDeque<Piece>, range: ByteRange) -> Option<ByteRange> {
@@ -118,14 +120,20 @@ fn kept(pieces: &VecDeque<Piece>, range: ByteRange) -> Option<ByteRange> {
 impl Opening {
     /// What is wanted of the next segment.
     async fn next(&mut self) -> Result<Bytes, ObjectError> {
-        let piece = self.pieces.front().ok_or(ObjectError::Internal("a range past the last piece"))?;
+        let piece = self
+            .pieces
+            .front()
+            .ok_or(ObjectError::Internal("a range extends past the last encrypted piece"))?;
         let (plain, at) = (piece.plain, self.range.start - piece.plain.start);
         let number = at / SEGMENT_LEN;
         let begin = number * SEGMENT_LEN;
         let len = SEGMENT_LEN.min(plain.len() - begin);
         let is_last = begin + len == plain.len();
         let mut segment = self.take(len + TAG_LEN).await?;
-        let piece = self.pieces.front().ok_or(ObjectError::Internal("a range past the last piece"))?;
+        let piece = self
+            .pieces
+            .front()
+            .ok_or(ObjectError::Internal("a range extends past the last encrypted piece"))?;
         let opened = piece.key.open(number, is_last, &mut segment)?;
         segment.truncate(opened);
         let end = (self.range.end - plain.start).min(begin + len);
@@ -147,7 +155,7 @@ impl Opening {
         while taken.len() < len {
             if self.waiting.is_empty() {
                 let next = self.kept.next().await;
-                self.waiting = next.unwrap_or(Err(ObjectError::Internal("encrypted bytes ended early")))?;
+                self.waiting = next.unwrap_or(Err(ObjectError::Internal("encrypted data is truncated")))?;
             }
             let some = self.waiting.len().min(len - taken.len());
             taken.extend_from_slice(&self.waiting[..some]);

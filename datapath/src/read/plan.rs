@@ -62,8 +62,12 @@ impl ReadPlan {
         len: u64,
     ) -> Result<Self, ObjectError> {
         if content.manifest.len() != len || range.end > len || range.start > range.end {
-            tracing::error!(key = %info.key, size = info.size, "a manifest does not add up to its version");
-            return Err(ObjectError::Internal("a manifest does not add up to its version"));
+            tracing::error!(
+                key = %info.key,
+                size = info.size,
+                "a manifest's length does not match the version's size"
+            );
+            return Err(ObjectError::Internal("a manifest's length does not match the version's size"));
         }
         let subject = Subject {
             group: bucket.group,

@@ -23,7 +23,7 @@ pub(crate) fn select(
                 return Err(absent);
             }
             let manifest =
-                manifest.ok_or(ObjectError::Internal("a part was asked for without a manifest"))?;
+                manifest.ok_or(ObjectError::Internal("a part was requested without a manifest"))?;
             let part = parts.iter().find(|part| part.part_number == part_number).cloned();
             // No entry stands for a part without bytes.
             let is_empty = part.as_ref().is_some_and(|part| part.size == 0);

@@ -136,7 +136,7 @@ impl Placed<'_> {
     ) -> Result<impl Iterator<Item = ChunkRange> + use<>, ObjectError> {
         let end = start + self.section.range.end;
         if end > blob.len {
-            return Err(ObjectError::Internal("an entry reaches past its blob"));
+            return Err(ObjectError::Internal("a manifest entry extends past its blob"));
         }
         let range = ByteRange { start: end - (self.end - offset), end };
         Ok(chunk_ranges(blob.len, coding.profile.chunk_size(), range))

@@ -50,7 +50,7 @@ impl ChunkReader {
         let whole = ByteRange { start: cut.data_start, end: cut.data_start + cut.data_len };
         let wanted = whole
             .intersect(self.range.range)
-            .ok_or(ObjectError::Internal("a stripe was read of which nothing is wanted"))?;
+            .ok_or(ObjectError::Internal("a stripe outside the requested range was read"))?;
         let needed = geometry.locate(chunk_len, wanted.start, wanted.end).map(|piece| piece.slot).collect();
         let gathered = self.gather(stripe, needed, experience).await?;
         geometry
@@ -58,7 +58,7 @@ impl ChunkReader {
             .map(|piece| {
                 let unit = gathered.units[usize::from(piece.slot)]
                     .as_ref()
-                    .ok_or(ObjectError::Internal("a stripe was gathered without a wanted unit"))?;
+                    .ok_or(ObjectError::Internal("a requested unit is missing from a stripe"))?;
                 if piece.len == unit.sum.len {
                     return Ok(Piece { bytes: unit.bytes.clone(), crc64: unit.sum.crc64 });
                 }
@@ -83,7 +83,7 @@ impl ChunkReader {
         }
         let mut gathered = self.gather(stripe, SlotSet::of(&[slot]), experience).await?;
         let unit = gathered.units[usize::from(slot)].take();
-        unit.ok_or(ObjectError::Internal("a stripe was gathered without a wanted unit"))
+        unit.ok_or(ObjectError::Internal("a requested unit is missing from a stripe"))
     }
 
     async fn gather(
@@ -179,11 +179,15 @@ impl ChunkReader {
                         rebuild(&code, &shape, &units, lacking, tries)
                     })
                     .await;
-                rebuilt.map_err(|_| ObjectError::Internal("a coding job failed"))?
+                rebuilt.map_err(|_| ObjectError::Internal("an erasure coding job failed"))?
             }
         };
         let Some(rebuilt) = rebuilt else {
-            tracing::error!(chunk = %self.chunk, ?tries, "units that verify do not fit together");
+            tracing::error!(
+                chunk = %self.chunk,
+                ?tries,
+                "the units of a stripe pass their checksums but are inconsistent"
+            );
             return Ok(false);
         };
         self.core.metrics.degraded_stripes.increment(1);

@@ -31,7 +31,12 @@ pub(crate) async fn fill(core: &Core, group: GroupId, slots: &[WrittenSlot]) -> 
         Ok(join_all(slots.iter().map(|slot| fill_one(core, group, slot))).await)
     };
     filled.unwrap_or_else(|error| {
-        tracing::debug!(%group, slots = slots.len(), %error, "new shards could not be told");
+        tracing::debug!(
+            %group,
+            slots = slots.len(),
+            %error,
+            "cannot record new shards in metadata; they stay queued for repair"
+        );
         vec![Filled::Unknown; slots.len()]
     })
 }
@@ -56,7 +61,11 @@ async fn fill_one(core: &Core, group: GroupId, slot: &WrittenSlot) -> Filled {
         Ok(_) => Filled::Yes,
         Err(ObjectError::NoSuchVersion) => Filled::Unwanted,
         Err(error) => {
-            tracing::debug!(drive = %slot.fill.drive, %error, "a new shard could not be told");
+            tracing::debug!(
+                drive = %slot.fill.drive,
+                %error,
+                "cannot record a new shard in metadata; it stays queued for repair"
+            );
             Filled::Unknown
         }
     }
@@ -73,7 +82,11 @@ pub(crate) async fn delete_unwanted(core: &Core, slots: impl Iterator<Item = &Wr
         let delete = core.shards.delete(drive, shards);
         let deleted = core.env.clock.timeout(core.settings.cleanup_deadline, delete).await;
         if !matches!(deleted, Ok(Ok(()))) {
-            tracing::info!(%drive, shards = count, "unwanted late shards stay until the next sweep");
+            tracing::info!(
+                %drive,
+                shards = count,
+                "cannot delete unneeded shards; the next orphan sweep will delete them"
+            );
         }
     });
     join_all(deletes).await;

@@ -214,7 +214,11 @@ async fn delete_shards(core: &Core, by_drive: BTreeMap<DriveId, Vec<ShardId>>) -
             let delete = core.shards.delete(drive, batch.to_vec());
             let deleted = core.env.clock.timeout(core.settings.request_deadline, delete).await;
             if let Err(error) = deleted.unwrap_or(Err(ShardError::Unreachable)) {
-                tracing::info!(%drive, %error, "garbage stays until its drive answers");
+                tracing::info!(
+                    %drive,
+                    %error,
+                    "garbage collection cannot delete shards on a drive; retrying when it responds"
+                );
                 return Some(drive);
             }
             core.metrics.garbage_shards.increment(batch.len() as u64);

@@ -98,7 +98,11 @@ async fn lacking(core: &Core, looked_at: &[Looked]) -> Vec<(DriveId, ShardId)> {
     for (drive, shards) in by_drive {
         match core.shards.lacking(drive, shards).await {
             Ok(shards) => lacking.extend(shards.into_iter().map(|shard| (drive, shard))),
-            Err(error) => tracing::debug!(%drive, %error, "a drive does not say what it has"),
+            Err(error) => tracing::debug!(
+                %drive,
+                %error,
+                "cannot check a drive for missing shards; skipping it"
+            ),
         }
     }
     lacking
@@ -121,7 +125,7 @@ pub(crate) async fn queue(
     }
     let interval = core.map().pgs.get(&now.chunk.pg).map_or(now.chunk.interval, |pg| pg.interval);
     let slots = vec![MissingSlot { chunk: *id, slot: shard.slot, pg: now.chunk.pg, interval }];
-    tracing::warn!(%drive, %shard, %key, "a drive has lost a shard, which is made again");
+    tracing::warn!(%drive, %shard, %key, "a shard is missing from its drive; queueing it for repair");
     let report = PartitionCommand::ReportSlots { bucket: *bucket, key: key.clone(), owner: *owner, slots };
     core.propose(group, None, report).await?;
     core.metrics.reported_slots.increment(1);

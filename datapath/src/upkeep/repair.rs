@@ -156,7 +156,12 @@ async fn repair(
 ) -> Option<Made> {
     let made = try_to_repair(core, turns, group, reason, &row).await;
     made.unwrap_or_else(|error| {
-        tracing::debug!(chunk = %row.slot.chunk, slot = %row.slot.slot, %error, "a slot is not repaired yet");
+        tracing::debug!(
+            chunk = %row.slot.chunk,
+            slot = %row.slot.slot,
+            %error,
+            "cannot repair a shard; retrying in the next pass"
+        );
         None
     })
 }

@@ -76,7 +76,11 @@ impl ObjectStore {
                 break false;
             }
             if was_latest {
-                tracing::error!(%key, shard = %id, "an object is made of a shard that no row of its chunk leads to");
+                tracing::error!(
+                    %key,
+                    shard = %id,
+                    "an object references a shard that its chunk index does not list; keeping the shard"
+                );
                 break true;
             }
             // Its object may have been committed between the two questions.

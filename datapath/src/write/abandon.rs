@@ -56,10 +56,19 @@ async fn clean_up(abandoned: Abandoned) {
     if left.is_empty() {
         return;
     }
-    tracing::info!(blob = %blob.id, shards = left.len(), "shards of an abandoned write are left as garbage");
+    tracing::info!(
+        blob = %blob.id,
+        shards = left.len(),
+        "cannot delete shards of an abandoned write; queueing them for garbage collection"
+    );
     let command = PartitionCommand::QueueGarbage { blobs: garbage(&blob, left) };
     if let Err(error) = core.propose(group, None, command).await {
-        tracing::info!(blob = %blob.id, %error, "garbage of an abandoned write was not queued");
+        tracing::info!(
+            blob = %blob.id,
+            %error,
+            "cannot queue shards of an abandoned write for garbage collection; the orphan sweep will delete \
+             them"
+        );
     }
 }
 

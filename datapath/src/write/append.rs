@@ -96,7 +96,8 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         // The MD5 of all bytes is not known without reading them.
         etag: ETag::from(PieceTag::Opaque(core.env.rng.u128().to_be_bytes())),
         crc64: digests.crc64,
-        checksum: checksum.ok_or(ObjectError::Internal("a checksum has the length of its algorithm"))?,
+        checksum: checksum
+            .ok_or(ObjectError::Internal("a checksum has the wrong length for its algorithm"))?,
         content,
     };
     let command = PartitionCommand::AppendVersion(Box::new(append));

@@ -125,7 +125,7 @@ impl Digester {
                 coded
             }
         };
-        coded.map_err(|_| ObjectError::Internal("a row that cannot be coded"))
+        coded.map_err(|_| ObjectError::Internal("a stripe row cannot be erasure coded"))
     }
 
     /// Takes bytes that are coded in another form.

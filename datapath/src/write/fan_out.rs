@@ -96,7 +96,7 @@ impl FanOut {
                     // for would wait for ever.
                     drop(fan_out);
                     if core.now().saturating_sub(started) >= core.settings.turn_deadline {
-                        return Err(ObjectError::SlowDown("a drive had no room in time"));
+                        return Err(ObjectError::SlowDown("timed out waiting for a busy drive"));
                     }
                     core.env.clock.sleep(busy_pause).await;
                     busy_pause = (busy_pause * 2).min(BUSY_PAUSE_MAX);
@@ -170,7 +170,7 @@ impl FanOut {
                 }
                 Err(ShardError::Busy) => return Err(NotOpened::Busy),
                 Err(error) => {
-                    tracing::warn!(%drive, chunk = %self.chunk(), %error, "a drive took no shard");
+                    tracing::warn!(%drive, chunk = %self.chunk(), %error, "a drive refused a shard");
                     refused.insert(drive, error);
                     if let Some(drive) = self.handoff(slot, refused) {
                         opening.push(self.open_slot(slot, drive));
@@ -303,7 +303,7 @@ impl FanOut {
                     }
                 };
                 if deadline.is_zero() {
-                    return Err(ObjectError::Unavailable("the drives take no bytes"));
+                    return Err(ObjectError::Unavailable("the drives are not accepting data"));
                 }
                 match self.core.env.clock.timeout(limit, stepping.next()).await {
                     Ok(Some((position, true))) => {
@@ -350,7 +350,7 @@ impl FanOut {
                     ShardError::Busy
                 }
             };
-            tracing::warn!(drive = %stream.drive, chunk = %self.chunk(), %error, "a slot was lost while writing");
+            tracing::warn!(drive = %stream.drive, chunk = %self.chunk(), %error, "a shard write failed");
             refused.insert(stream.drive, error);
             again.push((position, None));
         }
@@ -449,7 +449,7 @@ impl FanOut {
                 Verdict::Wait(None) => self.core.settings.request_deadline.saturating_sub(elapsed),
             };
             if limit.is_zero() {
-                return Err(ObjectError::Unavailable("the drives do not flush"));
+                return Err(ObjectError::Unavailable("the drives did not flush in time"));
             }
             match self.core.env.clock.timeout(limit, ending.next()).await {
                 Ok(Some((position, SlotEnd::Committed))) => {

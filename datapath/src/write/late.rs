@@ -34,7 +34,11 @@ pub(crate) fn complete(core: &Arc<Core>, target: &Target, blob: &Blob, late: Vec
         return;
     }
     let Ok(place) = Arc::clone(&core.incomplete).try_acquire_owned() else {
-        tracing::warn!(blob = %blob.id, slots = missing.len(), "missing slots are left to their repair rows");
+        tracing::warn!(
+            blob = %blob.id,
+            slots = missing.len(),
+            "too many incomplete writes; leaving the missing shards to background repair"
+        );
         return;
     };
     let (core, target, blob) = (Arc::clone(core), target.clone(), blob.clone());
@@ -96,7 +100,11 @@ async fn again_and_again(core: &Arc<Core>, target: &Target, blob: &Blob, slot: M
         }
         pause *= 2;
     }
-    tracing::warn!(chunk = %slot.chunk, slot = %slot.slot, "a missing slot is left to its repair row");
+    tracing::warn!(
+        chunk = %slot.chunk,
+        slot = %slot.slot,
+        "cannot complete a missing shard; leaving it to background repair"
+    );
 }
 
 /// Has metadata name the drive in the slot. A shard that nothing needs is deleted.

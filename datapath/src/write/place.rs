@@ -42,8 +42,10 @@ impl Placement {
         let pg = Self::without_slow(core, &map, profile, &usable)
             .or_else(|| ashlar_placement::choose_pg(&map, profile, usable, core.env.rng.u64()))
             .ok_or_else(|| shortage(core, profile, refused))?;
-        let group: &PlacementGroup =
-            map.pgs.get(&pg).ok_or(ObjectError::Internal("a placement group that the map does not have"))?;
+        let group: &PlacementGroup = map
+            .pgs
+            .get(&pg)
+            .ok_or(ObjectError::Internal("a placement group is missing from the cluster map"))?;
         let (interval, mut taken) = (group.interval, BTreeSet::new());
         let drives = group
             .slots

@@ -49,7 +49,13 @@ pub(crate) async fn rebuild(
     match write(core, target, blob, chunk, (missing, source), drive).await {
         Ok(()) => Rebuild::Written(drive),
         Err(error) => {
-            tracing::info!(%drive, chunk = %missing.chunk, slot = %missing.slot, %error, "a slot is not rebuilt yet");
+            tracing::info!(
+                %drive,
+                chunk = %missing.chunk,
+                slot = %missing.slot,
+                %error,
+                "cannot rebuild a shard; retrying later"
+            );
             Rebuild::Later
         }
     }
@@ -70,9 +76,9 @@ fn drive_for(core: &Core, chunk: &Chunk, slot: usize) -> Option<DriveId> {
 
 #[derive(Debug, thiserror::Error)]
 enum RebuildError {
-    #[error("the other shards: {0}")]
+    #[error("cannot read the other shards: {0}")]
     Read(#[from] ObjectError),
-    #[error("the drive: {0}")]
+    #[error("cannot write to the drive: {0}")]
     Write(#[from] ShardError),
 }
 

@@ -33,7 +33,8 @@ pub(crate) async fn write_sealed(
     let sealed = Intake::sealing(frames, len, Segments::new(key.of_piece(&salt, part_number, offset)));
     let mut body = write(core, target, part_number, sealed, &Expected::of_kept()).await?;
     let plain = lock(&plain).take();
-    let (digests, trailers) = plain.ok_or(ObjectError::Internal("a body ended before it was digested"))?;
+    let (digests, trailers) =
+        plain.ok_or(ObjectError::Internal("the body ended before its checksums were computed"))?;
     expected.verify(&digests, &trailers)?;
     let content = &mut body.content;
     if !content.manifest.entries.is_empty() {

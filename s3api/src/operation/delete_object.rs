@@ -22,7 +22,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         call.shared.backend.delete_objects(call.bucket(), vec![key], lock::bypass(&call.headers)?).await?;
     let deleted = outcomes
         .pop()
-        .unwrap_or(Err(ObjectError::Internal("a delete without an outcome")))
+        .unwrap_or(Err(ObjectError::Internal("a delete returned no result")))
         .map_err(|error| call.about_key(error))?;
     let mut answer = Answer::empty(StatusCode::NO_CONTENT);
     show(&deleted, &mut answer.headers);

@@ -58,7 +58,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
             Err(error) => Err(error.clone()),
             Ok(_) => outcomes
                 .next()
-                .unwrap_or(Err(ObjectError::Internal("a delete without an outcome")))
+                .unwrap_or(Err(ObjectError::Internal("a delete returned no result")))
                 .map_err(S3Error::from),
         };
         match outcome {

@@ -231,7 +231,7 @@ fn answer(
         (Want::HeadersOnly, _) => AnswerBody::Withheld { len },
         (Want::Body, Some(stream)) => AnswerBody::Stream { stream, len },
         (Want::Body, None) if len == 0 => answer.body,
-        (Want::Body, None) => return Err(ObjectError::Internal("a read came without its body").into()),
+        (Want::Body, None) => return Err(ObjectError::Internal("a read returned no body").into()),
     };
     Ok(answer)
 }

@@ -96,7 +96,7 @@ fn each_thing_that_changed_is_told_with_a_request() {
         ),
         (
             of_bucket(&bucket("Allow", r#""s3:*""#, "{}"), Acls::Off),
-            "GET /photos?policy by ann: no more. A bucket's policy lets nobody",
+            "GET /photos?policy by ann: no more. A bucket policy cannot allow anyone",
         ),
         // The example is of a user whom the statement names.
         (

@@ -104,14 +104,14 @@ impl ConnectionPermits {
             if is_called {
                 warn!(
                     limit,
-                    "all connections of clients are taken: those idle longest are closed for new ones; a larger \
-                     `memory_limit` allows more"
+                    "client connection limit reached; closing the longest-idle connections to admit new \
+                     ones; raise `memory_limit` to allow more"
                 );
             } else {
                 warn!(
                     limit,
-                    "all connections of clients are in use: new ones wait for the end of a request; a larger \
-                     `memory_limit` allows more"
+                    "client connection limit reached and all connections are busy; new ones wait for a \
+                     request to finish; raise `memory_limit` to allow more"
                 );
             }
         }

@@ -83,7 +83,7 @@ impl ClientStream {
         let (clock, limit) = (&self.clock, self.write_idle_max);
         let deadline = self.write_deadline.get_or_insert_with(|| clock.sleep(limit));
         ready!(deadline.as_mut().poll(cx));
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client takes no bytes")))
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client stopped reading")))
     }
 
     /// Ready when the client has closed, is silent, or may not send any more. `heard`: when it sent last.

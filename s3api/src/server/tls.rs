@@ -35,17 +35,18 @@ const SMALL_BUFFER_LEN: usize = 16 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     #[error(
-        "there is no certificate: give a PEM file with the server's certificate first, then those that it rests on"
+        "no certificate found: provide a PEM file with the server's certificate first, followed by its chain"
     )]
     NoCertificate,
-    #[error("the certificates are damaged: write the PEM file again")]
+    #[error("the certificates are malformed: recreate the PEM file")]
     Damaged(#[source] pem::Error),
-    #[error("there is no private key: give a PEM file with one that is not encrypted")]
+    #[error("no private key found: provide a PEM file with an unencrypted key")]
     NoKey(#[source] pem::Error),
-    #[error("the key is not that of the first certificate: give files that belong together")]
+    #[error("the key does not match the first certificate: provide files that belong together")]
     Mismatch,
     #[error(
-        "certificate or key cannot be used: take an RSA key of 2048 bits or more, ECDSA or Ed25519, and X.509 version 3"
+        "unsupported certificate or key: use an RSA key of 2048 bits or more, ECDSA or Ed25519, and X.509 \
+         version 3"
     )]
     Unusable(#[source] Error),
 }
