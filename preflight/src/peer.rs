@@ -98,7 +98,7 @@ impl Display for Address {
 
 impl Display for NotAnAddress {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("not of the form HOST or HOST:PORT")
+        out.write_str("expected HOST or HOST:PORT")
     }
 }
 

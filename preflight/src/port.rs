@@ -47,24 +47,28 @@ impl Port {
         let failed = |seen: &str, todo: String| Finding::failed(Check::Port, &about, seen, todo);
         match &self.bind {
             Bind::Taken => failed(
-                "something listens there already",
+                "the port is already in use",
                 format!(
-                    "`ss -ltnp sport = :{port}` names it. If it is this node, all is well; else stop it, or change {key}."
+                    "Run `ss -ltnp sport = :{port}` to see the process. If it is this node, ignore this; \
+                     otherwise stop it, or change {key}."
                 ),
             ),
             Bind::Elsewhere => failed(
-                "no interface of this machine has the address",
-                format!("`ip address` lists those that there are; correct {key}."),
+                "no interface on this machine has this address",
+                format!("Run `ip address` to list the addresses, and correct {key}."),
             ),
             Bind::Denied => failed(
-                "this user may not listen there",
-                format!("Choose a port from 1024 on for {key}, or give the service CAP_NET_BIND_SERVICE."),
+                "this user is not allowed to listen on this port",
+                format!(
+                    "Choose a port of 1024 or higher for {key}, or give the service CAP_NET_BIND_SERVICE."
+                ),
             ),
             Bind::Other(error) => failed(error, format!("Correct {key}.")),
             Bind::Free if self.ephemeral => {
-                let seen = "free now, and the kernel may give the port to an outgoing connection";
+                let seen = "free now, but the kernel may assign the port to an outgoing connection";
                 let todo = format!(
-                    "sysctl net.ipv4.ip_local_reserved_ports={port}, with those that stand there already."
+                    "Run sysctl net.ipv4.ip_local_reserved_ports={port}, adding any ports that are already \
+                     reserved."
                 );
                 Finding::warning(Check::Port, &about, seen, todo)
             }

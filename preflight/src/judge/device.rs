@@ -49,8 +49,9 @@ fn of_device(place: &Place, device: &Device) -> Vec<Finding> {
 }
 
 fn unknown(place: &Place, mount: &Mount) -> Finding {
-    let seen = format!("not known: /sys does not have {}", mount.source);
-    let todo = "See to it that it is a local disk. In a container, /sys may be hidden: run this on its host.";
+    let seen = format!("unknown: {} is not listed in /sys", mount.source);
+    let todo =
+        "Make sure that it is a local disk. In a container /sys may be hidden: run this command on the host.";
     Finding::warning(Check::Device, place.path.display(), seen, todo)
 }
 
@@ -67,18 +68,18 @@ fn device(place: &Place, device: &Device) -> Finding {
     let seen = seen.join(", ");
     let has_kind = |kind| any(device, &|device| device.kind == kind);
     if has_kind(Kind::Memory) {
-        let seen = format!("{seen}: memory, which is empty after a restart");
+        let seen = format!("{seen}: a RAM disk, which loses its data on restart");
         return Finding::failed(Check::Device, about, seen, "Use a disk.");
     }
     if has_kind(Kind::Loop) {
-        let seen = format!("{seen}: a file of another file system");
-        return Finding::warning(Check::Device, about, seen, "Give the node that file system's directory.");
+        let seen = format!("{seen}: a loop device, backed by a file on another file system");
+        return Finding::warning(Check::Device, about, seen, "Use a directory of that file system directly.");
     }
     if place.role == Role::Drive && any(device, &|device| device.kind == Kind::Raid && device.parts.len() > 1)
     {
         let seen = format!("{seen}: a RAID");
-        let todo = "Make a file system on each disk and name each as a drive: objects are coded over drives already, \
-                    and a lost disk then costs its own shards only.";
+        let todo = "Create a file system on each disk and configure each as a drive: objects are already \
+                    erasure coded across drives, and a failed disk then loses only its own shards.";
         return Finding::warning(Check::Device, about, seen, todo);
     }
     Finding::ok(Check::Device, about, seen)
@@ -100,17 +101,18 @@ fn any(device: &Device, is_it: &dyn Fn(&Device) -> bool) -> bool {
 fn sectors(place: &Place, device: &Device) -> Finding {
     let about = place.path.display();
     let (Some(logical), Some(physical)) = (device.logical_sector_bytes, device.physical_sector_bytes) else {
-        let todo = "Nothing, if the device is made for blocks of 4096 bytes.";
-        return Finding::warning(Check::Sectors, about, "not known", todo);
+        let todo = "Check that the device supports blocks of 4096 bytes.";
+        return Finding::warning(Check::Sectors, about, "unknown", todo);
     };
-    let seen = format!("{logical} bytes, {physical} in the device");
+    let seen = format!("{logical} bytes logical, {physical} physical");
     if logical > BLOCK_BYTES {
-        let seen = format!("{seen}: drives write blocks of {BLOCK_BYTES} bytes past the page cache");
+        let seen = format!("{seen}: drives write blocks of {BLOCK_BYTES} bytes with direct I/O");
         return Finding::failed(Check::Sectors, about, seen, "Format the device with sectors of 4096 bytes.");
     }
     if let Some(off) = device.misaligned_bytes.filter(|off| *off != 0) {
-        let seen = format!("{seen}; the partition starts {off} bytes beside one: each write touches two");
-        return Finding::warning(Check::Sectors, about, seen, "Make the partition anew, from 1 MiB on.");
+        let seen =
+            format!("{seen}; the partition is misaligned by {off} bytes, so each write touches two sectors");
+        return Finding::warning(Check::Sectors, about, seen, "Recreate the partition, starting at 1 MiB.");
     }
     Finding::ok(Check::Sectors, about, seen)
 }
@@ -125,13 +127,18 @@ fn write_cache(place: &Place, device: &Device) -> Finding {
     };
     if let Some(disk) = disks.iter().find(told_otherwise) {
         let name = &disk.name;
-        let seen =
-            format!("{name} has a write-back cache, and the kernel was told otherwise: it sends no flushes");
-        let todo = format!("echo \"write back\" > /sys/block/{name}/queue/write_cache; find out who set it.");
+        let seen = format!(
+            "{name} has a write-back cache, but the kernel treats it as write-through and sends no \
+                 flushes"
+        );
+        let todo = format!(
+            "Run echo \"write back\" > /sys/block/{name}/queue/write_cache, and find out what changed the \
+             setting."
+        );
         return Finding::failed(Check::WriteCache, about, seen, todo);
     }
     if disks.iter().any(|disk| disk.kernel_cache.is_none()) {
-        return Finding::warning(Check::WriteCache, about, "not known", "Look into the device's data sheet.");
+        return Finding::warning(Check::WriteCache, about, "unknown", "Check the device's data sheet.");
     }
     let seen = match is_volatile(device) {
         true => "write back: the kernel flushes it",
@@ -148,7 +155,7 @@ fn flush(place: &Place, flushes: &Flushes) -> Finding {
     let about = place.path.display();
     let durable = flushes.durable;
     let seen = format!(
-        "a block is durable after {} (99 %: {}), written after {}",
+        "a flushed write takes {} (p99 {}), an unflushed one {}",
         nanoseconds(durable.median_ns),
         nanoseconds(durable.p99_ns),
         nanoseconds(flushes.written.median_ns)
@@ -164,25 +171,33 @@ fn flush(place: &Place, flushes: &Flushes) -> Finding {
             false => ("flash", FLASH_MIN_NS),
         };
         if durable.median_ns < least {
-            let seen =
-                format!("{seen}: {medium} cannot write that fast, so the device answers from its cache");
+            let seen = format!(
+                "{seen}: {medium} cannot write that fast, so the device acknowledges flushes from its \
+                     cache"
+            );
             let todo = if disks.iter().any(|disk| disk.kind == Kind::VirtualDisk) {
-                "See to it that the host passes flushes on (QEMU: not cache=unsafe); else a power failure there loses \
-                 acknowledged writes."
+                "Make sure that the host honours flushes (QEMU: not cache=unsafe); otherwise a power \
+                 failure on the host loses acknowledged writes."
             } else {
-                "If the data sheet of the device or its controller promises protection from power loss, all is well. If \
-                 not, do not use it: a power failure loses acknowledged writes."
+                "Check that the data sheet of the device or its controller promises power loss protection. \
+                 If it does not, do not use the device: a power failure loses acknowledged writes."
             };
             return Finding::warning(Check::Flush, about, seen, todo);
         }
     }
-    let todo = "Look for other load on the device, and for its state: smartctl -a.";
+    let todo = "Check the device for other load, and check its health with smartctl -a.";
     if place.role == Role::DataDir && durable.p99_ns >= ELECTION_NS {
-        let seen = format!("{seen}: votes come too late for metadata groups to find a leader");
-        return Finding::failed(Check::Flush, about, seen, format!("{todo} Or give data_dir a faster one."));
+        let seen = format!("{seen}: too slow for metadata groups to elect a leader");
+        return Finding::failed(
+            Check::Flush,
+            about,
+            seen,
+            format!("{todo} Or move data_dir to a faster device."),
+        );
     }
     if durable.p99_ns >= SLOW_NS {
-        let seen = format!("{seen}: every write waits for it, and a hard disk takes 10 ms");
+        let seen =
+            format!("{seen}: every write waits for a flush, and even a hard disk takes only about 10 ms");
         return Finding::warning(Check::Flush, about, seen, todo);
     }
     Finding::ok(Check::Flush, about, seen)
@@ -193,8 +208,8 @@ pub fn shared(places: &[Place]) -> Vec<Finding> {
     let drives: Vec<&Place> = places.iter().filter(|place| place.role == Role::Drive).collect();
     let found = drives.iter().enumerate().filter_map(|(number, place)| {
         let other = drives[..number].iter().find(|other| !is_apart(place, other))?;
-        let seen = format!("on the same disk as {}: both are lost at once", other.path.display());
-        let todo = "Name one directory on each disk: two of one disk promise a safety that is not there.";
+        let seen = format!("on the same disk as {}: a disk failure loses both", other.path.display());
+        let todo = "Configure one directory per disk: two drives on one disk give no redundancy.";
         Some(Finding::warning(Check::SharedDevice, place.path.display(), seen, todo))
     });
     found.collect()

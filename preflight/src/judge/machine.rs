@@ -47,33 +47,43 @@ pub fn judge(machine: &Machine, wanted: &Wanted) -> Vec<Finding> {
 
 fn kernel(release: Option<&str>) -> Finding {
     let Some(release) = release else {
-        return Finding::warning(Check::Kernel, "", "not known", "See to it that it is Linux 4.13 or later.");
+        return Finding::warning(
+            Check::Kernel,
+            "",
+            "unknown",
+            "Make sure that the kernel is Linux 4.13 or later.",
+        );
     };
     let mut numbers = release.split(|char: char| !char.is_ascii_digit()).map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < KERNEL_MIN => {
             let seen = format!("{release}: before 4.13, a failed write may not be reported");
-            Finding::failed(Check::Kernel, "", seen, "Install a later kernel.")
+            Finding::failed(Check::Kernel, "", seen, "Install a newer kernel.")
         }
         _ => Finding::ok(Check::Kernel, "", release),
     }
 }
 
 fn clock(clock: &Clock) -> Finding {
-    let todo = "Install chrony and see to it that it starts with the machine.";
+    let todo = "Install chrony and enable it at boot.";
     match &clock.keeper {
-        Keeper::Runs(name) => Finding::ok(Check::Clock, "", format!("kept by {name}")),
+        Keeper::Runs(name) => Finding::ok(Check::Clock, "", format!("synchronized by {name}")),
         Keeper::Waits => {
-            let seen = "systemd-timesyncd runs, and no server has answered it since the machine started";
-            Finding::warning(Check::Clock, "", seen, "`timedatectl timesync-status` says which it asks.")
+            let seen = "systemd-timesyncd is running, but no time server has responded since boot";
+            Finding::warning(
+                Check::Clock,
+                "",
+                seen,
+                "Run `timedatectl timesync-status` to see which server it uses.",
+            )
         }
         Keeper::Nobody => {
             let seen =
-                "nobody keeps it: none of chronyd, ntpd, ntpd-rs, systemd-timesyncd and phc2sys runs here";
-            Finding::warning(Check::Clock, "", seen, format!("{todo} In a container: on its host."))
+                "not synchronized: none of chronyd, ntpd, ntpd-rs, systemd-timesyncd and phc2sys is running";
+            Finding::warning(Check::Clock, "", seen, format!("{todo} In a container, do this on the host."))
         }
         Keeper::Unknown => {
-            Finding::warning(Check::Clock, "", "not known: processes of others are hidden", todo)
+            Finding::warning(Check::Clock, "", "unknown: other users' processes are hidden", todo)
         }
     }
 }
@@ -81,11 +91,12 @@ fn clock(clock: &Clock) -> Finding {
 fn clock_source(clock: &Clock) -> Finding {
     match clock.source.as_deref() {
         Some(source) if SLOW_CLOCKS.contains(&source) => {
-            let seen = format!("{source}: each look at the time is a system call");
-            let todo = "The kernel's log says why it does not trust the processor's counter (tsc); often the firmware is old.";
+            let seen = format!("{source}: every clock read is a system call");
+            let todo = "Check the kernel log for why the processor's counter (tsc) is not used; outdated \
+                        firmware is a common cause.";
             Finding::warning(Check::ClockSource, "", seen, todo)
         }
-        source => Finding::ok(Check::ClockSource, "", source.unwrap_or("not known")),
+        source => Finding::ok(Check::ClockSource, "", source.unwrap_or("unknown")),
     }
 }
 
@@ -94,15 +105,18 @@ fn memory(memory: Memory, limit: u64) -> Finding {
         return Finding::warning(
             Check::Memory,
             "",
-            "not known",
-            "Set memory_limit to a quarter of what there is.",
+            "unknown",
+            "Set memory_limit to a quarter of the available memory.",
         );
     };
-    let whose = if memory.cgroup_bytes.is_some() { "allowed by the cgroup" } else { "in the machine" };
+    let whose = if memory.cgroup_bytes.is_some() { "allowed by the cgroup" } else { "installed" };
     let seen = format!("{} {whose}, memory_limit is {}", bytes(usable), bytes(limit));
-    let todo = format!("Set memory_limit to {}, a quarter of it, or give it more.", bytes(usable / 4));
+    let todo = format!(
+        "Set memory_limit to {}, a quarter of the available memory, or add memory.",
+        bytes(usable / 4)
+    );
     if limit > usable {
-        let seen = format!("{seen}: the kernel would end the node under load");
+        let seen = format!("{seen}: the kernel would kill the node under load");
         Finding::failed(Check::Memory, "", seen, todo)
     } else if usable - limit < LEFT_BYTES {
         let seen = format!("{seen}: too little is left for the system and its page cache");
@@ -116,10 +130,12 @@ fn open_files(limits: Limits, drives: &[u64]) -> Finding {
     let segments: u64 = drives.iter().map(|drive| (drive / SEGMENT_BYTES).max(2 * SEGMENTS_MIN)).sum();
     let of_drives = segments * FILES_PER_SEGMENT;
     let wanted = of_drives + OTHER_FILES;
-    let todo =
-        format!("LimitNOFILE={wanted} in the node's service, or `ulimit -Hn {wanted}` before it starts.");
+    let todo = format!(
+        "Set LimitNOFILE={wanted} in the node's service, or run `ulimit -Hn {wanted}` before starting \
+             it."
+    );
     match limits.open_files {
-        None => Finding::warning(Check::OpenFiles, "", "not known", todo),
+        None => Finding::warning(Check::OpenFiles, "", "unknown", todo),
         Some(Limit::Unlimited) => {
             Finding::ok(Check::OpenFiles, "", format!("unlimited, {wanted} are needed"))
         }
@@ -139,18 +155,17 @@ fn open_files(limits: Limits, drives: &[u64]) -> Finding {
 fn file_size(limits: Limits) -> Finding {
     match limits.file_bytes {
         Some(Limit::At(limit)) if limit < SEGMENT_BYTES => {
-            let seen =
-                format!("{}, and segments of drives have up to {}", bytes(limit), bytes(SEGMENT_BYTES));
+            let seen = format!("{}, but segment files grow to {}", bytes(limit), bytes(SEGMENT_BYTES));
             Finding::failed(
                 Check::FileSize,
                 "",
                 seen,
-                "LimitFSIZE=infinity in the node's service, or `ulimit -f unlimited`.",
+                "Set LimitFSIZE=infinity in the node's service, or run `ulimit -f unlimited`.",
             )
         }
         Some(Limit::At(limit)) => Finding::ok(Check::FileSize, "", bytes(limit)),
         Some(Limit::Unlimited) => Finding::ok(Check::FileSize, "", "unlimited"),
-        None => Finding::ok(Check::FileSize, "", "not known"),
+        None => Finding::ok(Check::FileSize, "", "unknown"),
     }
 }
 

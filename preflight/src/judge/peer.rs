@@ -24,12 +24,12 @@ pub fn judge(peer: &Peer) -> Vec<Finding> {
             PORT_DEFAULT => String::new(),
             port => format!(":{port}"),
         };
-        format!("{first} type on {}: ashlar preflight --listen 0.0.0.0{port}", peer.address.host)
+        format!("{first} run on {}: ashlar preflight --listen 0.0.0.0{port}", peer.address.host)
     };
     match &peer.answer {
         Answer::Measured(measured) => {
             vec![
-                Finding::ok(Check::Peer, &about, format!("answers as {}", measured.address)),
+                Finding::ok(Check::Peer, &about, format!("reachable at {}", measured.address)),
                 clock(&about, measured),
                 round_trip(&about, measured),
                 mtu(&about, measured),
@@ -37,28 +37,29 @@ pub fn judge(peer: &Peer) -> Vec<Finding> {
             ]
         }
         Answer::Nameless(error) => {
-            let todo = "Correct the name, or enter it in the DNS or in /etc/hosts of every machine.";
-            vec![Finding::failed(Check::Peer, about, format!("the name is not known: {error}"), todo)]
+            let todo = "Correct the name, or add it to DNS or to /etc/hosts on every machine.";
+            vec![Finding::failed(Check::Peer, about, format!("cannot resolve the name: {error}"), todo)]
         }
         Answer::Refused => {
-            let seen = "the machine is there, and nobody listens: MTU, bandwidth and clock are not measured";
+            let seen = "the machine is reachable, but nothing is listening: MTU, bandwidth and clock were \
+                        not measured";
             vec![Finding::warning(Check::Peer, about, seen, listen("Meanwhile,"))]
         }
         Answer::Silent => {
-            let seen = "no answer: the machine is off, or a firewall drops what is sent to this port";
+            let seen = "no response: the machine is down, or a firewall drops traffic to this port";
             vec![Finding::warning(Check::Peer, about, seen, listen("Open the port, and"))]
         }
         Answer::Stranger => {
-            let seen = "something listens there that is no `ashlar preflight --listen` of this version";
-            vec![Finding::warning(Check::Peer, about, seen, listen("Stop it or name another port, and"))]
+            let seen = "the program listening there is not `ashlar preflight --listen` of this version";
+            vec![Finding::warning(Check::Peer, about, seen, listen("Stop it or choose another port, and"))]
         }
         Answer::Broken(error) => {
-            let seen = format!("the measurement broke off: {error}");
+            let seen = format!("the measurement failed: {error}");
             vec![Finding::failed(
                 Check::Peer,
                 about,
                 seen,
-                "Try again; if it stays, look at the cable and the switch.",
+                "Try again; if it keeps failing, check the cable and the switch.",
             )]
         }
     }
@@ -68,19 +69,21 @@ fn clock(about: &str, measured: &Measured) -> Finding {
     let off = measured.clock_ahead_ms.unsigned_abs();
     let direction = if measured.clock_ahead_ms < 0 { "behind" } else { "ahead" };
     let seen = match off {
-        0 => "the same to a millisecond".to_owned(),
+        0 => "in sync to within a millisecond".to_owned(),
         _ => format!("its clock is {} {direction}", nanoseconds(off.saturating_mul(1_000_000))),
     };
-    let todo = "See on both machines who keeps the clock: `chronyc tracking`, `timedatectl`.";
+    let todo = "Check time synchronization on both machines: `chronyc tracking`, `timedatectl`.";
     if off > CLOCK_FAILS_MS {
-        let seen =
-            format!("{seen}: a node 5 s off leads no metadata group, and 15 min off it refuses signatures");
+        let seen = format!(
+            "{seen}: a node that is 5 s off cannot lead a metadata group, and one that is 15 min off \
+                 rejects signatures"
+        );
         Finding::failed(Check::ClockOffset, about, seen, todo)
     } else if off >= CLOCK_OFF_MS {
         Finding::warning(
             Check::ClockOffset,
             about,
-            format!("{seen}: kept clocks differ by milliseconds"),
+            format!("{seen}: synchronized clocks differ by only a few milliseconds"),
             todo,
         )
     } else {
@@ -92,32 +95,27 @@ fn round_trip(about: &str, measured: &Measured) -> Finding {
     let seen = nanoseconds(measured.round_trip_ns);
     if measured.round_trip_ns >= FAR_NS {
         let seen =
-            format!("{seen}: each write waits for several, and time limits are made for one local network");
-        return Finding::warning(
-            Check::RoundTrip,
-            about,
-            seen,
-            "Let the nodes of a cluster stand in one place.",
-        );
+            format!("{seen}: each write needs several round trips, and timeouts assume a local network");
+        return Finding::warning(Check::RoundTrip, about, seen, "Keep all nodes of a cluster at one site.");
     }
     Finding::ok(Check::RoundTrip, about, seen)
 }
 
 fn mtu(about: &str, measured: &Measured) -> Finding {
     let own = measured.interface.as_ref().and_then(|interface| interface.mtu);
-    let mtu = |mtu: Option<u32>| mtu.map_or("not known".to_owned(), |mtu| mtu.to_string());
-    let seen = format!("{} here, {} there", mtu(own), mtu(measured.peer_mtu));
+    let mtu = |mtu: Option<u32>| mtu.map_or("unknown".to_owned(), |mtu| mtu.to_string());
+    let seen = format!("{} local, {} remote", mtu(own), mtu(measured.peer_mtu));
     if measured.rates.is_none() {
-        let seen = format!("{seen}: small packets arrive, full ones do not");
-        let todo = "Something between the machines takes smaller packets only: set the MTU of its ports, or a smaller one \
-                    on the machines (`ip link set dev NAME mtu 1500`).";
+        let seen = format!("{seen}: small packets arrive, but full-size packets do not");
+        let todo = "A device between the machines drops large packets: raise the MTU of its ports, or lower \
+                    the MTU on the machines (`ip link set dev NAME mtu 1500`).";
         return Finding::failed(Check::Mtu, about, seen, todo);
     }
     if let (Some(own), Some(theirs)) = (own, measured.peer_mtu)
         && own != theirs
     {
-        let todo = "Give all machines of the cluster, and the switches between them, the same MTU.";
-        return Finding::warning(Check::Mtu, about, format!("{seen}: the smaller one counts"), todo);
+        let todo = "Set the same MTU on all machines of the cluster and on the switches between them.";
+        return Finding::warning(Check::Mtu, about, format!("{seen}: the smaller MTU applies"), todo);
     }
     Finding::ok(Check::Mtu, about, seen)
 }
@@ -127,17 +125,23 @@ fn bandwidth(about: &str, measured: &Measured) -> Finding {
     let link = interface.and_then(|interface| interface.megabits_per_second).map(|speed| speed * 1_000_000);
     let Some(Rates { sent_bits_per_second: sent, received_bits_per_second: received }) = measured.rates
     else {
-        let todo = "Mend the MTU first.";
-        return Finding::warning(Check::Bandwidth, about, "not measured: full packets do not arrive", todo);
+        let todo = "Fix the MTU first.";
+        return Finding::warning(
+            Check::Bandwidth,
+            about,
+            "not measured: full-size packets do not arrive",
+            todo,
+        );
     };
-    let mut seen = format!("{} there, {} back", bits_per_second(sent), bits_per_second(received));
+    let mut seen = format!("{} sent, {} received", bits_per_second(sent), bits_per_second(received));
     if let (Some(link), Some(interface)) = (link, interface) {
-        seen += &format!(", over {} of {}", interface.name, bits_per_second(link));
+        seen += &format!(", over {} at {}", interface.name, bits_per_second(link));
     }
     let wanted = link.map_or(0, |link| link.min(ONE_CONNECTION_BITS) / 2).max(SLOW_BITS);
     if sent.min(received) < wanted {
         let seen = format!("{seen}: less than {}", bits_per_second(wanted));
-        let todo = "Look for other load, errors (`ip -s link`) and the speed that the link has settled on (`ethtool NAME`).";
+        let todo = "Check for other load, for errors (`ip -s link`), and the negotiated link speed (`ethtool \
+             NAME`).";
         return Finding::warning(Check::Bandwidth, about, seen, todo);
     }
     Finding::ok(Check::Bandwidth, about, seen)
@@ -190,7 +194,7 @@ mod tests {
     fn who_does_not_answer_is_told_what_to_type_there() {
         for answer in [Answer::Refused, Answer::Silent, Answer::Stranger] {
             let [finding] = &findings(answer)[..] else { panic!("one finding") };
-            assert!(finding.todo.contains("type on n2: ashlar preflight --listen 0.0.0.0"), "{finding:?}");
+            assert!(finding.todo.contains("run on n2: ashlar preflight --listen 0.0.0.0"), "{finding:?}");
             assert_eq!(finding.state, State::Warning);
         }
         for answer in [Answer::Nameless("the reason".into()), Answer::Broken("the reason".into())] {

@@ -25,8 +25,8 @@ pub fn judge(place: &Place) -> Vec<Finding> {
         findings.push(Finding::warning(
             Check::FileSystem,
             place.path.display(),
-            "not known: /proc/self/mountinfo does not name it",
-            "See to it that it is ext4 or XFS on a device of its own.",
+            "unknown: not listed in /proc/self/mountinfo",
+            "Make sure that it is ext4 or XFS on a dedicated device.",
         ));
     }
     findings.extend(place.space.map(|space| self::space(place, space)));
@@ -39,7 +39,7 @@ fn directory(place: &Place) -> Finding {
         (Directory::Unusable(trouble), _) | (_, Flushing::Failed(trouble)) => trouble,
         (Directory::There, Flushing::Measured(_)) => return Finding::ok(Check::Directory, about, "writable"),
         (Directory::Missing(above), Flushing::Measured(_)) => {
-            let seen = format!("not there yet; the node can make it in {}", above.display());
+            let seen = format!("does not exist yet; the node can create it in {}", above.display());
             return Finding::ok(Check::Directory, about, seen);
         }
     };
@@ -50,14 +50,14 @@ fn directory(place: &Place) -> Finding {
 fn remedy(trouble: &Trouble) -> &'static str {
     match trouble.kind {
         TroubleKind::Denied => {
-            "Make the directory, give it to the user that the node runs as, and run this command as that user."
+            "Create the directory, make the node's user its owner, and run this command as that user."
         }
-        TroubleKind::Full => "Make room on its file system.",
+        TroubleKind::Full => "Free up space on its file system.",
         TroubleKind::ReadOnly => {
-            "Mount its file system for writing; the kernel's log says if an error made it so."
+            "Mount its file system read-write; the kernel log shows whether an error made it read-only."
         }
-        TroubleKind::NotADirectory => "A file is in the way: name another path, or move the file.",
-        TroubleKind::Other => "Look into the kernel's log (dmesg) for errors of the device.",
+        TroubleKind::NotADirectory => "Part of the path is a file: choose another path, or move the file.",
+        TroubleKind::Other => "Check the kernel log (dmesg) for device errors.",
     }
 }
 
@@ -65,8 +65,7 @@ fn file_system(place: &Place, mount: &Mount) -> Finding {
     let (name, about) = (mount.file_system.as_str(), place.path.display());
     let seen = format!("{name} on {}, mounted at {}", mount.source, mount.point.display());
     if PASSING.contains(&name) {
-        let seen =
-            format!("{seen}: what is written there does not outlive the machine's power or the container");
+        let seen = format!("{seen}: its data is lost on reboot or when the container is removed");
         return Finding::failed(Check::FileSystem, about, seen, "Mount ext4 or XFS on a device there.");
     }
     if !TESTED.contains(&name) {
@@ -74,8 +73,9 @@ fn file_system(place: &Place, mount: &Mount) -> Finding {
         return Finding::warning(Check::FileSystem, about, seen, "Use ext4 or XFS on a local device.");
     }
     if place.role == Role::Drive && mount.point.parent().is_none() {
-        let seen = format!("{seen}: the system's own file system");
-        let todo = "If this drive has a device of its own, mount it; the node would fill the system's.";
+        let seen = format!("{seen}: this is the root file system");
+        let todo = "If this drive has a dedicated device, mount it; otherwise the node would fill the root \
+                    file system.";
         return Finding::warning(Check::FileSystem, about, seen, todo);
     }
     Finding::ok(Check::FileSystem, about, seen)
@@ -88,16 +88,15 @@ fn mount_options(place: &Place, mount: &Mount) -> Finding {
     if let Some(off) = mount.keeps_flushes_back() {
         let disks = place.device.iter().flat_map(|device| device.disks());
         let mut caches = disks.map(|disk| disk.device_cache.or(disk.kernel_cache)).peekable();
-        let seen = format!("{off}: a flush does not reach the device");
-        let todo = format!("Take {off} out of /etc/fstab and mount {} anew.", mount.point.display());
+        let seen = format!("{off}: flushes do not reach the device");
+        let todo = format!("Remove {off} from /etc/fstab and remount {}.", mount.point.display());
         let is_safe = caches.peek().is_some() && caches.all(|cache| cache == Some(Cache::WriteThrough));
         let found = if is_safe { Finding::warning } else { Finding::failed };
         return found(Check::MountOptions, about, seen, todo);
     }
     if let Some(waits) = ["sync", "dirsync"].into_iter().find(|option| mount.has_option(option)) {
-        let seen = format!("{waits}: every write waits for the device, one by one");
-        let todo =
-            format!("Take {waits} out of /etc/fstab: the node flushes what has to be, many writes at once.");
+        let seen = format!("{waits}: every write waits for the device separately");
+        let todo = format!("Remove {waits} from /etc/fstab: the node flushes when necessary, in batches.");
         return Finding::warning(Check::MountOptions, about, seen, todo);
     }
     Finding::ok(Check::MountOptions, about, options)
@@ -109,8 +108,10 @@ fn space(place: &Place, space: Space) -> Finding {
     let left = u128::from(space.available_bytes) * 100;
     let is_below = |percent: u64| left < u128::from(space.total_bytes) * u128::from(percent);
     let todo = match place.role {
-        Role::Drive => "Make room, or use another device: a drive counts the whole file system as its own.",
-        Role::DataDir => "Make room, or use another device: metadata groups stop when it is full.",
+        Role::Drive => {
+            "Free up space, or use another device: a drive assumes that it has the whole file system."
+        }
+        Role::DataDir => "Free up space, or use another device: metadata groups stop when it is full.",
     };
     if is_below(FULL_PERCENT) {
         Finding::failed(Check::Space, about, seen, todo)

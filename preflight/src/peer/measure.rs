@@ -62,7 +62,7 @@ async fn within<T>(
 async fn measure(env: &Env, system: &System, peer: &Address) -> Result<Measured, Answer> {
     let found = within(env, ANSWER_TIME, tokio::net::lookup_host((peer.host.as_str(), peer.port))).await;
     let found = found.map_err(|error| Answer::Nameless(error.to_string()))?.next();
-    let address = found.ok_or_else(|| Answer::Nameless("it has no address".into()))?;
+    let address = found.ok_or_else(|| Answer::Nameless("the name resolves to no address".into()))?;
     let mut connection = within(env, CONNECT_TIME, env.net.connect(address)).await?;
     let connection = &mut *connection;
     // Whoever listens there and is no preflight waits for more, or hangs up.

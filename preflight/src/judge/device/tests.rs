@@ -39,7 +39,7 @@ fn a_volatile_cache_that_is_flushed_in_no_time_looks_like_a_lie() {
     assert_eq!(flushing(99_999, |_| {}).0, State::Warning);
     assert_eq!(flushing(100_000, |_| {}).0, State::Ok);
     assert_eq!(flushing(9_000, |disk| disk.kernel_cache = Some(Cache::WriteThrough)).0, State::Ok);
-    assert!(flushing(9_000, |disk| disk.kind = Kind::VirtualDisk).1.contains("the host passes flushes on"));
+    assert!(flushing(9_000, |disk| disk.kind = Kind::VirtualDisk).1.contains("the host honours flushes"));
     let kept_back = found(Check::Flush, |place| {
         place.mount.as_mut().unwrap().options = vec!["nobarrier".into()];
         place.flushes =

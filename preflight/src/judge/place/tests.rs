@@ -77,9 +77,9 @@ fn a_good_place_is_ok_throughout() {
 fn a_directory_that_cannot_be_written_fails_with_its_remedy() {
     for (kind, remedy) in [
         (TroubleKind::Denied, "user"),
-        (TroubleKind::Full, "room"),
-        (TroubleKind::ReadOnly, "for writing"),
-        (TroubleKind::NotADirectory, "in the way"),
+        (TroubleKind::Full, "Free up space"),
+        (TroubleKind::ReadOnly, "read-write"),
+        (TroubleKind::NotADirectory, "is a file"),
         (TroubleKind::Other, "dmesg"),
     ] {
         let trouble = Trouble { kind, text: "the reason".into() };
