@@ -19,17 +19,20 @@ const SLOW: f64 = 4.0;
 pub(crate) fn bottleneck(machine: Option<&Machine>, servers: &[Server], plan: &Plan) -> String {
     if let Some(rate) = plan.rate {
         return format!(
-            "the rate that was asked for, {rate} requests a second: latencies tell whether it was kept"
+            "the requested rate of {rate} requests per second: latencies show whether the store kept up"
         );
     }
     let of_clients = machine.and_then(clients_limit);
     let found = of_clients.or_else(|| servers_limit(servers)).or_else(|| machine.and_then(devices_limit));
     found.unwrap_or_else(|| match (machine, servers) {
-        (None, []) => "not known: this system does not say how busy it was".to_owned(),
-        (_, []) => "nothing on this machine: the store, the network, or too few clients. Twice as many tell: if the rate stays, \
-                    it is not them"
+        (None, []) => "unknown: this system does not report its utilization".to_owned(),
+        (_, []) => {
+            "nothing on this machine: the store, the network, or too few clients. Double the clients: if \
+             the rate does not rise, they are not the limit"
+                .to_owned()
+        }
+        (_, _) => "no resource on this machine or in the store: too few clients, or the network between them"
             .to_owned(),
-        (_, _) => "nothing that was used up here or in the store: too few clients, or the network between".to_owned(),
     })
 }
 
@@ -40,14 +43,14 @@ fn percent(part: f64) -> String {
 fn clients_limit(machine: &Machine) -> Option<String> {
     if machine.clients >= CLIENTS_BUSY {
         return Some(format!(
-            "the clients: they took {} of this machine's processors; run them on more machines",
+            "the clients: they used {} of this machine's processors; run them on more machines",
             percent(machine.clients)
         ));
     }
     if machine.busy >= BUSY {
         return Some(format!(
-            "the processors of this machine, {} busy: {} by the clients, the rest by other programs, such as a store that runs \
-             here",
+            "the processors of this machine, {} busy: {} used by the clients, the rest by other programs, \
+             such as a local store",
             percent(machine.busy),
             percent(machine.clients)
         ));
@@ -66,16 +69,16 @@ fn servers_limit(servers: &[Server]) -> Option<String> {
     if let Some((server, drive)) = slowest.filter(|(_, drive)| usual > 0.0 && drive.write_ms >= SLOW * usual)
     {
         return Some(format!(
-            "a slow drive: {} of {} takes {:.1} ms for a write, the others {usual:.1} ms",
+            "a slow drive: {} of {} takes {:.1} ms per write, the others {usual:.1} ms",
             drive.name, server.name, drive.write_ms
         ));
     }
     if let Some((server, drive)) = drives.iter().find(|(_, drive)| drive.flushing >= FLUSHING) {
         let possible = drive.of_preflight.map_or(String::new(), |part| {
-            format!(", {} of the flushes that preflight found possible", percent(part))
+            format!(", {} of the flush rate that preflight measured", percent(part))
         });
         return Some(format!(
-            "flushes: the drive {} of {} spent {} of the time on making writes durable{possible}",
+            "flushes: the drive {} of {} spent {} of the time flushing{possible}",
             drive.name,
             server.name,
             percent(drive.flushing)
@@ -83,16 +86,13 @@ fn servers_limit(servers: &[Server]) -> Option<String> {
     }
     let share = |server: &Server| server.processors.map_or(0.0, |processors| server.cores / processors);
     let server = servers.iter().find(|server| share(server) >= BUSY)?;
-    Some(format!("the processors of {}, of which it kept {} busy", server.name, percent(share(server))))
+    Some(format!("the processors of {}, {} busy", server.name, percent(share(server))))
 }
 
 fn devices_limit(machine: &Machine) -> Option<String> {
     if let Some(device) = machine.devices.iter().find(|device| device.flushing >= FLUSHING) {
         let part = percent(device.flushing);
-        return Some(format!(
-            "flushes: the device {} spent {part} of the time on making writes durable",
-            device.name
-        ));
+        return Some(format!("flushes: the device {} spent {part} of the time flushing", device.name));
     }
     let busiest = machine.devices.iter().max_by(|a, b| a.busy.total_cmp(&b.busy));
     let device = busiest.filter(|device| device.busy >= BUSY)?;
@@ -141,7 +141,7 @@ mod tests {
         let said = bottleneck(Some(&Machine { links, ..machine(0.5, 0.3, 0.97, 0.0) }), &[], &plan);
         assert!(said.starts_with("the network: the link eth0"), "{said}");
         plan.rate = Some(5.0);
-        assert!(bottleneck(None, &[], &plan).starts_with("the rate"));
+        assert!(bottleneck(None, &[], &plan).starts_with("the requested rate"));
     }
 
     #[test]
@@ -169,7 +169,7 @@ mod tests {
             ),
             (server(1.0, vec![drive(2.0, 0.9), drive(3.0, 0.1)]), "flushes: the drive d2 of n1 spent 90 %"),
             (server(3.9, vec![drive(2.0, 0.1)]), "the processors of n1"),
-            (server(1.0, vec![drive(2.0, 0.1)]), "nothing that was used up"),
+            (server(1.0, vec![drive(2.0, 0.1)]), "no resource on this machine"),
         ] {
             let said = bottleneck(Some(&machine(0.3, 0.2, 0.5, 0.0)), &[server], &plan);
             assert!(said.starts_with(word), "{said}");

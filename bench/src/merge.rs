@@ -13,9 +13,9 @@ const APART_PERCENT: u64 = 20;
 pub enum MergeError {
     #[error("there is no run to merge")]
     Nothing,
-    #[error("the runs began {0} s apart: their rates do not add up")]
+    #[error("the runs started {0} s apart, so their rates cannot be added")]
     Apart(u64),
-    #[error("the runs differ in their requests, sizes or time")]
+    #[error("the runs differ in their requests, sizes or duration")]
     Different,
 }
 

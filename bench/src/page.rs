@@ -41,8 +41,8 @@ fn section(report: &Report) -> String {
         report.operations.iter().zip(COLORS.iter().cycle()).map(line).collect()
     };
     for (heading, lines) in [
-        ("Requests a second", series(&|second| second.requests as f64, "")),
-        ("MiB a second", series(&|second| second.mib, "")),
+        ("Requests per second", series(&|second| second.requests as f64, "")),
+        ("MiB per second", series(&|second| second.mib, "")),
         ("Latency, milliseconds, p50", series(&|second| second.p50_ms, "")),
         ("Latency, milliseconds, p99", series(&|second| second.p99_ms, "")),
     ] {
@@ -62,7 +62,7 @@ fn section(report: &Report) -> String {
         .collect();
     let _ = write!(
         page,
-        "<h2>Latency, milliseconds, of the slowest half, tenth, hundredth, thousandth, and the slowest</h2>{}",
+        "<h2>Latency in milliseconds: p50, p90, p99, p99.9 and maximum</h2>{}",
         picture(&latencies)
     );
     page

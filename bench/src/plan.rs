@@ -67,13 +67,15 @@ impl<T: Copy> Weighted<T> {
         let choice = |part: &str| {
             let (name, weight) = part.split_once('=').unwrap_or((part, "1"));
             let weight: u32 = weight.trim().trim_end_matches('%').parse().map_err(|_| {
-                PlanError::Mix(format!("`{part}`: after `=` stands how often, as a whole number"))
+                PlanError::Mix(format!("`{part}`: the weight after `=` must be a whole number"))
             })?;
             Ok((item(name.trim()).map_err(|error| PlanError::Mix(error.to_string()))?, weight))
         };
         let choices: Vec<(T, u32)> = text.split(',').map(choice).collect::<Result<_, PlanError>>()?;
         if choices.iter().all(|(_, weight)| *weight == 0) {
-            return Err(PlanError::Mix(format!("`{text}` takes nothing: write `put=1`, or `get=70,put=30`")));
+            return Err(PlanError::Mix(format!(
+                "`{text}` selects nothing: write, for example, `put=1` or `get=70,put=30`"
+            )));
         }
         Ok(Self(choices))
     }
@@ -104,17 +106,17 @@ impl<T: Copy> Weighted<T> {
 pub enum PlanError {
     #[error("{0}")]
     Mix(String),
-    #[error("objects have 1 to {LEN_MAX} bytes, and one of {0} is asked for")]
+    #[error("the object size must be 1 to {LEN_MAX} bytes, not {0}")]
     Len(u64),
-    #[error("parts have at least {PART_MIN} bytes, and an upload at most {PARTS_MAX} of them")]
+    #[error("parts must have at least {PART_MIN} bytes, and an upload at most {PARTS_MAX} parts")]
     Parts,
-    #[error("there are 1 to {CLIENTS_MAX} clients, and {0} are asked for")]
+    #[error("the number of clients must be 1 to {CLIENTS_MAX}, not {0}")]
     Clients(usize),
-    #[error("each of the {buckets} buckets needs a client, and there are {clients}")]
+    #[error("each of the {buckets} buckets needs a client, but there are only {clients}")]
     Buckets { buckets: usize, clients: usize },
-    #[error("a run takes at least a second")]
+    #[error("a run must last at least one second")]
     Time,
-    #[error("a rate is more than 0 requests a second")]
+    #[error("the rate must be more than 0 requests per second")]
     Rate,
 }
 

@@ -42,7 +42,7 @@ impl Report {
         match errors().max_by_key(|(_, count)| **count) {
             Some((most, _)) => Some(format!("all {failed} requests failed, most of them with: {most}")),
             None if self.is_cut_short => None,
-            None => Some("no request ended within the time that is counted".to_owned()),
+            None => Some("no request completed during the measured period".to_owned()),
         }
     }
 }
@@ -93,7 +93,7 @@ mod tests {
         report.operations[0].requests = 0;
         assert_eq!(report.failure().unwrap(), "all 9 requests failed, most of them with: 507 StorageFull");
         report.operations.clear();
-        assert!(report.failure().unwrap().starts_with("no request ended"));
+        assert!(report.failure().unwrap().starts_with("no request completed"));
         report.is_cut_short = true;
         assert_eq!(report.failure(), None);
     }

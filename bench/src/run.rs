@@ -47,13 +47,16 @@ pub enum RunError {
     Plan(#[from] PlanError),
     #[error(transparent)]
     NoRoom(#[from] NoRoom),
-    #[error("there is no address to send requests to")]
+    #[error("no endpoint was given")]
     NoEndpoint,
-    #[error("{at} does not take a bucket: {why}")]
+    #[error("cannot use a bucket at {at}: {why}")]
     NoBucket { at: String, why: String },
-    #[error("bucket {0} keeps old versions, so what the run writes would stay: name another one, or none")]
+    #[error(
+        "bucket {0} keeps old versions, so the run could not remove its objects: choose another bucket, or \
+         none"
+    )]
     Versioned(String),
-    #[error("objects for readers cannot be written: {0}")]
+    #[error("cannot write the objects to read: {0}")]
     NoObjects(String),
 }
 
@@ -222,7 +225,8 @@ async fn prepare(running: &Running<'_>, shared: Shared) -> Result<Arc<Shared>, F
         return Err(failure);
     }
     // No helper has it any more.
-    let mut shared = Arc::into_inner(shared).ok_or_else(|| Failure("helpers did not end".to_owned()))?;
+    let mut shared =
+        Arc::into_inner(shared).ok_or_else(|| Failure("setup tasks did not finish".to_owned()))?;
     shared.counts_from = running.env.clock.monotonic() + shared.plan.warm_up;
     Ok(Arc::new(shared))
 }
@@ -336,12 +340,12 @@ async fn clean_place(
         })
     };
     let tasks = (0..helpers).map(helper).collect();
-    running.wait_for("removing what was written", tasks, done, of).await;
+    running.wait_for("removing the test objects", tasks, done, of).await;
     let failed = lock(&failed).take();
     let finished = match failed {
         Some(failure) => Err(failure),
         None => finish(&mut running.exchange(0), &written.place).await,
     };
     let BucketPrefix { bucket, prefix, .. } = &written.place;
-    finished.err().map(|Failure(why)| format!("objects are left in {bucket}/{prefix}: {why}"))
+    finished.err().map(|Failure(why)| format!("cannot remove the test objects in {bucket}/{prefix}: {why}"))
 }

@@ -43,7 +43,7 @@ pub enum LoadBytes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the run needs about {needed} bytes and may write {allowed}")]
+#[error("the run needs to write about {needed} bytes, but its limit is {allowed}")]
 pub struct NoRoom {
     pub needed: u64,
     pub allowed: u64,

@@ -38,7 +38,7 @@ pub fn table(report: &Report) -> String {
         if row.keys > 0 {
             let _ = writeln!(
                 text,
-                "{} keys listed a second",
+                "{} keys listed per second",
                 short(row.rate * row.keys as f64 / row.requests as f64)
             );
         }
@@ -46,7 +46,7 @@ pub fn table(report: &Report) -> String {
     for machine in &report.machines {
         let _ = write!(
             text,
-            "machine of the clients: processors {:.0} % busy, {:.0} % with the clients",
+            "client machine: processors {:.0} % busy, {:.0} % used by the clients",
             machine.busy * 100.0,
             machine.clients * 100.0
         );
@@ -66,12 +66,12 @@ pub fn table(report: &Report) -> String {
     }
     let _ = writeln!(text, "limited by {}", report.bottleneck);
     if report.is_cut_short {
-        text.push_str("The run was stopped before its time: rates are too low.\n");
+        text.push_str("The run was stopped early: the rates are too low.\n");
     }
     if let Some(seconds) = report.write_limit_after_seconds {
         let _ = writeln!(
             text,
-            "The run reached its write limit after {seconds:.1} s: rates are those of that time."
+            "The run reached its write limit after {seconds:.1} s: the rates cover only that period."
         );
     }
     if let Some(left) = &report.left {
@@ -88,24 +88,24 @@ fn servers(text: &mut String, report: &Report) {
     let (rate, mib) = (sum(|row| row.rate), sum(|row| row.mib_per_second));
     let _ = write!(text, "store: {} processors busy", short(cores));
     if mib > 0.0 && mib >= rate * LARGE_MIB {
-        let _ = write!(text, ", {} s a GiB", short(cores / mib * 1024.0));
+        let _ = write!(text, ", {} s per GiB", short(cores / mib * 1024.0));
     } else if rate > 0.0 {
-        let _ = write!(text, ", {} us a request", short(cores / rate * 1e6));
+        let _ = write!(text, ", {} us per request", short(cores / rate * 1e6));
     }
     let put =
         report.operations.iter().filter(|row| matches!(row.operation, Operation::Put | Operation::Multipart));
     let put: f64 = put.map(|row| row.mib_per_second).sum();
     let _ = write!(text, "; {} MiB/s written to devices", short(written));
     if put > 0.0 {
-        let _ = write!(text, ", {} bytes for each byte put", short(written / put));
+        let _ = write!(text, ", {} bytes per byte uploaded", short(written / put));
     }
     let drives = || report.servers.iter().flat_map(|server| &server.drives);
     if drives().next().is_some() {
         let flushes: f64 = drives().map(|drive| drive.flushes_per_second).sum();
-        let _ = write!(text, "; {} flushes a second", short(flushes));
+        let _ = write!(text, "; {} flushes per second", short(flushes));
     }
     if let Some(most) = drives().filter_map(|drive| drive.of_preflight).max_by(f64::total_cmp) {
-        let _ = write!(text, ", up to {:.0} % of what preflight found a drive can do", most * 100.0);
+        let _ = write!(text, ", up to {:.0} % of the drive flush rate that preflight measured", most * 100.0);
     }
     text.push('\n');
 }
