@@ -21,7 +21,7 @@ pub enum BucketPhase {
     Active,
 }
 
-/// Exact, changed in the apply that changes what they count.
+/// Exact counts, updated in the same apply as the rows that they count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     /// Live latest versions.

@@ -4,7 +4,7 @@ use crate::{Batch, Direction, KeyRange, KvError, Table};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// Sees rows of a scan in order, until it breaks.
+/// Visits the rows of a scan in order, until it breaks.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// A view of the tables.
@@ -19,9 +19,9 @@ pub trait KvRead: Send + Sync {
         visit: &mut Visit<'_>,
     ) -> Result<(), KvError>;
 
-    /// A forward scan that gives up among removed rows that are still in its way: it passes one, and then as many as
-    /// `patience` has left. `Some`: rows up to this key were seen or are gone, those after it were not looked at. A store
-    /// in which removed rows cost nothing never gives up.
+    /// A forward scan that stops early among tombstones: it skips one, and then as many as `patience` has
+    /// left. `Some`: rows up to this key were visited or are removed; later rows were not read. A store in
+    /// which tombstones cost nothing never stops early.
     fn scan_bounded(
         &self,
         table: Table,
@@ -46,7 +46,7 @@ pub trait Kv: KvRead {
     /// transfer.
     fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError>;
 
-    /// An empty store that takes the place of this one by `commit`; dropped, it leaves no trace.
+    /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError>;
 }
 

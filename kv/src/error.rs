@@ -2,7 +2,7 @@
 
 use crate::{KEY_LEN_MAX, Table};
 
-/// Every one is final for the store that gave it: restart from what is durable.
+/// Every error is final for the store that returned it: restart from what is durable.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     #[error("the key-value engine failed")]
@@ -13,7 +13,7 @@ pub enum KvError {
         #[source]
         source: std::io::Error,
     },
-    /// Something that had been flushed is not as it was: what follows it cannot be used.
+    /// Flushed data is corrupt, so the rest of the journal cannot be used.
     #[error("the journal {journal} of the key-value engine is damaged")]
     Damaged { journal: std::path::PathBuf },
     /// A bug of the caller. Nothing of the batch was written.
@@ -24,7 +24,7 @@ pub enum KvError {
 }
 
 impl KvError {
-    /// The disk did not answer, which says nothing of what it holds. Otherwise what the store held cannot be used.
+    /// The disk returned an I/O error, so the stored data may be intact. For other errors it cannot be used.
     pub fn is_of_the_disk(&self) -> bool {
         match self {
             Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// The longest key of a row. The engine takes 65,535 bytes, and the first is the number of the table.
 pub const KEY_LEN_MAX: usize = 65_534;
 
-/// The tables of a group. The number is the first byte of every stored key and a part of the format; those that
-/// are free were given to tables that this version does not write.
+/// The tables of a group. The number is the first byte of every stored key and part of the format; unused
+/// numbers belong to tables that this version does not write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]

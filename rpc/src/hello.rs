@@ -3,7 +3,8 @@
 use ashlar_proto::call as wire;
 use tonic::Status;
 
-/// Newest and oldest version of what nodes say to each other. Raised by a change that an older node would not read.
+/// Newest and oldest supported version of the protocol between nodes. Raised by any change that an older node
+/// could not read.
 pub(crate) const HELLO: wire::Hello = wire::Hello { protocol: 1, protocol_oldest: 1 };
 
 /// Whether the other side's versions and ours overlap.

@@ -9,7 +9,7 @@ use ashlar_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What applying answers. Kept with the request id, so that a retry gets the same.
+/// The result of applying a command. Stored with the request id, so that a retry gets the same result.
 pub type Outcome = Result<Done, Refusal>;
 
 impl Row for Outcome {}
@@ -49,11 +49,11 @@ pub struct WrittenVersion {
     pub checksum: Option<ObjectChecksum>,
 }
 
-/// Decided at apply: nothing was changed, but for the garbage of the refused write.
+/// Decided at apply: nothing was changed, except that the blobs of a refused write became garbage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// Not applied, and the request's blobs are not touched: its write epoch is below the floor, or its id came with another
-    /// command before.
+    /// Not applied, and the request's blobs are not touched: its write epoch is below the floor, or its id
+    /// was used for another command before.
     Expired,
     MapChanged {
         epoch: MapEpoch,
@@ -88,11 +88,12 @@ pub enum Refusal {
     /// A command for another kind of group, or of a newer feature level.
     NotUnderstood,
     QuotaExceeded,
-    /// Placement changed while the bytes were written, and too few of them are where they belong: write them again.
+    /// Placement changed while the bytes were written, and too few of them are on the right drives:
+    /// write them again.
     Retry,
     /// It was purged, or its reservation is too old to be used.
     BucketGone,
-    /// So many voters of the group would begin anew, under other incarnations on their nodes, that the rest could not go on.
+    /// So many voters of the group would be replaced by new incarnations that the rest would have no quorum.
     GroupForgotten {
         group: GroupId,
     },
@@ -101,24 +102,26 @@ pub enum Refusal {
     PolicyInUse,
     /// By another user.
     AccessKeyTaken,
-    /// The version named can be deleted, and nothing else.
+    /// The version is a delete marker: it can only be deleted.
     IsDeleteMarker {
         version_id: VersionId,
     },
-    /// What the command was decided on is not there any more.
+    /// The state that the command relied on has changed.
     Conflict,
     /// The first by name. From [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
     OwnsBucket {
         bucket: BucketName,
     },
-    /// Objects, grants and policies may still name the id. From [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
+    /// Objects, grants and policies may still reference the id. From
+    /// [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
     UserWasDeleted,
-    /// A retention or a legal hold protects the version. This and what follows from [`FEATURE_LEVEL_SETTINGS`](super::FEATURE_LEVEL_SETTINGS) on.
+    /// A retention or a legal hold protects the version. This and the following variants exist from
+    /// [`FEATURE_LEVEL_SETTINGS`](super::FEATURE_LEVEL_SETTINGS) on.
     Locked,
     RetentionInPast,
     NotArchived,
     RestoreInProgress,
-    /// This and what follows from [`FEATURE_LEVEL_GUARDS`](super::FEATURE_LEVEL_GUARDS) on.
+    /// This and the following variants exist from [`FEATURE_LEVEL_GUARDS`](super::FEATURE_LEVEL_GUARDS) on.
     UserExists,
     NoSuchAccessKey,
     PolicyAttached,

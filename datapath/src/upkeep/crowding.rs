@@ -1,8 +1,9 @@
-//! The walk over chunks that were written before slots that stand crowded had rows: each group's reverse index is walked
-//! once, and what is found is queued to be moved.
+//! Crowding walk: scans each group's reverse index once and queues crowded shards to be moved. It covers
+//! chunks that were written before crowded slots had repair rows.
 //!
-//! The position is kept in the group, so that another leader goes on. Whoever runs the steps sees to it first that no
-//! gateway writes by an older cluster map any more: what such a one writes behind the walk would never be looked at.
+//! The position is stored in the group, so a new leader resumes the walk. The caller must first make sure
+//! that no gateway still writes with an older cluster map: chunks that such a gateway writes behind the walk
+//! would never be checked.
 
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
@@ -15,21 +16,21 @@ use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, Profile, SlotInde
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 
-/// Chunks that one step looks at.
+/// Chunks checked in one step.
 const STEP_CHUNKS: u32 = 256;
-/// Placement groups that one step looks at: most may be empty.
+/// Placement groups checked in one step; most of them may be empty.
 const STEP_PGS: usize = 64;
-/// Chunks asked for at a time.
+/// Concurrent chunk queries.
 pub(crate) const QUESTIONS: usize = 16;
 
 /// How a step of the walk ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalkStep {
     More {
-        /// Looked at in this step.
+        /// Checked in this step.
         chunks: usize,
     },
-    /// All that the group holds was looked at, and its rows are counted.
+    /// Every chunk of the group was checked, and its rows are counted.
     Ended,
 }
 
@@ -51,15 +52,15 @@ impl ObjectStore {
         let map = core.map();
         let (rows, to) = next_chunks(core, &map, group, state.walk, |_| true).await?;
         let chunks = rows.len();
-        let looked_at = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
-        let crowded = looked_at.try_filter_map(async |found| Ok(found)).try_collect().await?;
+        let checked = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
+        let crowded = checked.try_filter_map(async |found| Ok(found)).try_collect().await?;
         let step = WalkReverse { crowded, from: state.walk, to };
         core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         Ok(WalkStep::More { chunks })
     }
 }
 
-/// The chunks after a position in the placement groups that are `wanted`, and where the walk is when they are done.
+/// The next chunks of the `wanted` placement groups after a position, and the position that follows them.
 pub(crate) async fn next_chunks(
     core: &Core,
     map: &ClusterMap,
@@ -73,11 +74,11 @@ pub(crate) async fn next_chunks(
         Walk::Ended => return Ok((Vec::new(), Walk::Ended)),
     };
     let mut rows: Vec<ReverseRow> = Vec::new();
-    for (pg, looked_at) in map.pgs.range(first..).map(|(pg, _)| *pg).filter(|pg| wanted(*pg)).zip(0..) {
-        // A placement group that was not begun yet has no position.
+    for (pg, checked) in map.pgs.range(first..).map(|(pg, _)| *pg).filter(|pg| wanted(*pg)).zip(0..) {
+        // A placement group that was not started yet has no position.
         let from = after.take().filter(|_| pg == first);
         let limit = STEP_CHUNKS.saturating_sub(u32::try_from(rows.len()).unwrap_or(u32::MAX));
-        if limit == 0 || looked_at == STEP_PGS {
+        if limit == 0 || checked == STEP_PGS {
             return Ok((rows, Walk::At { pg, after: from }));
         }
         let question = ask::Reverse { pg, after: from, limit };
@@ -92,7 +93,7 @@ pub(crate) async fn next_chunks(
     Ok((rows, Walk::Ended))
 }
 
-/// `None`: the chunk stands as well as its placement group, or is gone.
+/// `None`: the chunk is spread as well as its placement group, or no longer exists.
 async fn judge(
     core: &Core,
     map: &ClusterMap,
@@ -106,7 +107,7 @@ async fn judge(
     Ok((!slots.is_empty()).then_some(CrowdedChunk { bucket, key, owner, chunk: id, slots }))
 }
 
-/// Slots that have to move from the drives where they are.
+/// Slots that must move, each with its current drive.
 pub(crate) fn crowded(map: &ClusterMap, found: &ChunkAnswer) -> Vec<(SlotIndex, DriveId)> {
     let Some(profile) = map.profiles.get(&found.profile) else { return Vec::new() };
     let drive =
@@ -114,7 +115,8 @@ pub(crate) fn crowded(map: &ClusterMap, found: &ChunkAnswer) -> Vec<(SlotIndex, 
     misplaced(map, profile, &found.chunk).into_iter().filter_map(drive).collect()
 }
 
-/// Slots whose shards stand too close to others of the chunk, or on a drive that is to be left.
+/// Slots whose shards share a failure domain with too many others of the chunk, or are on a drive that is
+/// being drained.
 pub(crate) fn misplaced(map: &ClusterMap, profile: &Profile, chunk: &Chunk) -> BTreeSet<SlotIndex> {
     crowded_slots(map, profile, chunk).into_iter().chain(stranded_slots(map, chunk)).collect()
 }

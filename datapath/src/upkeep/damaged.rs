@@ -1,4 +1,4 @@
-//! Shards that a drive found damaged by itself, before a reader met them.
+//! Scrub results: queues shards for repair that a drive found damaged before any reader did.
 
 use super::{crowding::next_chunks, reconcile::queue};
 use crate::store::{Core, ObjectStore};
@@ -11,7 +11,7 @@ use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, PgId, ShardId, Sh
 use std::collections::BTreeSet;
 
 impl ObjectStore {
-    /// Queues the shard for repair; `false`: no object counts on it there, or it is queued already.
+    /// Queues the shard for repair. `false`: no object references it on this drive, or it is already queued.
     pub async fn report_damaged(&self, drive: DriveId, shard: ShardMeta) -> Result<bool, ObjectError> {
         let core: &Core = &self.0;
         let ShardMeta { id, pg, interval, group, owner, bucket, key, .. } = shard;
@@ -27,8 +27,9 @@ impl ObjectStore {
         Ok(true)
     }
 
-    /// Queues shards that are too damaged to say whose they are. They are looked for in the placement groups that have a slot on the
-    /// drive; one that stands in for another drive there is found by the comparison of books. Gives how many were found.
+    /// Queues shards that are too damaged to identify their object, and returns how many were found. Only
+    /// placement groups with a slot on the drive are searched; reconciliation finds a shard that was handed
+    /// off to this drive from another.
     pub async fn report_undescribed(
         &self,
         drive: DriveId,

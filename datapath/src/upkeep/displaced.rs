@@ -1,7 +1,8 @@
-//! Shards that have to follow a slot that moves, or to leave a drive: found in the reverse index, and queued for repair.
+//! Rebalancing: finds shards in the reverse index that must follow a moving slot or leave a drive, and queues
+//! them.
 //!
-//! Finds, and makes rows; the rows are worked off as all others (`repair`). So a pass over a group that finds nothing proves that
-//! nothing is left to move there.
+//! This module only creates repair rows; `repair` processes them like any others. A pass over a group that
+//! finds nothing therefore proves that nothing is left to move there.
 
 use super::crowding::{QUESTIONS, next_chunks};
 use crate::store::{Core, ObjectStore};
@@ -15,14 +16,14 @@ use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 
-/// Shards that have to move, as a look at some chunks found them.
+/// Displaced shards found in a range of chunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Displaced {
     /// Shards that have not moved yet.
     pub shards: u64,
     /// Placement groups that have such shards.
     pub pgs: BTreeSet<PgId>,
-    /// Drives to be left that a chunk still names.
+    /// Drives being drained that a chunk still references.
     pub drives: BTreeSet<DriveId>,
 }
 
@@ -35,8 +36,8 @@ impl Displaced {
 }
 
 impl ObjectStore {
-    /// Looks at some hundred chunks of a group from `from` on, in the placement groups that are `wanted`, and queues what has to
-    /// move. Gives where the next look begins. Only for groups that have reached
+    /// Checks up to a few hundred chunks in the `wanted` placement groups, starting at `from`, and queues the
+    /// shards that must move. Returns where the next step starts. Only for groups that have reached
     /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
     pub async fn queue_displaced(
         &self,
@@ -47,15 +48,15 @@ impl ObjectStore {
         let core = &self.0;
         let map = core.map();
         let (rows, next) = next_chunks(core, &map, group, from, wanted).await?;
-        let looked_at = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
+        let checked = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
         let (mut found, mut queued) = (Displaced::default(), Vec::new());
-        let mut looked_at = std::pin::pin!(looked_at);
-        while let Some((displaced, row)) = looked_at.try_next().await? {
+        let mut checked = std::pin::pin!(checked);
+        while let Some((displaced, row)) = checked.try_next().await? {
             found.add(displaced);
             queued.extend(row);
         }
         if !queued.is_empty() {
-            // It is no step of the group's own walk.
+            // This does not advance the group's own walk.
             let step = WalkReverse { crowded: queued, from: Walk::Ended, to: Walk::Ended };
             core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         }

@@ -1,6 +1,7 @@
-//! Telling metadata where the shard of a slot is now, many at a time.
+//! Slot fills: records in metadata, in batches, which drive now holds the shard of a slot.
 //!
-//! A sweep takes what nothing names once its write epoch is below the group's floor; so nothing may come to name it then.
+//! The orphan sweep deletes an unreferenced shard once its write epoch is below the group's floor, so no
+//! reference to it may be recorded after that.
 
 use crate::store::{Core, WRONG_OUTCOME};
 use ashlar_catalog::command::{Done, FEATURE_LEVEL_SETTINGS, PartitionCommand, WrittenSlot};
@@ -9,21 +10,21 @@ use ashlar_types::{DriveId, GroupId, ObjectError, ShardId};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 
-/// Write epochs that may pass between the writing of a shard and its naming where a group cannot be told the former: half of those
-/// that its floor is behind.
+/// Write epochs that may pass between writing a shard and recording it, in groups too old to check the
+/// shard's write epoch themselves: half the distance to the floor.
 const EPOCHS_MAX: u64 = 72;
 
-/// Answer of metadata to a shard that was written late.
+/// Result of recording a shard that was written late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Filled {
     Yes,
     /// Nothing needs the shard.
     Unwanted,
-    /// The repair row stands.
+    /// The repair row remains.
     Unknown,
 }
 
-/// Has metadata name the drives in the slots.
+/// Records the drives of the slots in metadata.
 pub(crate) async fn fill(core: &Core, group: GroupId, slots: &[WrittenSlot]) -> Vec<Filled> {
     let filled = if core.map().feature_level >= FEATURE_LEVEL_SETTINGS {
         fill_together(core, group, slots).await
@@ -71,7 +72,7 @@ async fn fill_one(core: &Core, group: GroupId, slot: &WrittenSlot) -> Filled {
     }
 }
 
-/// Deletes shards that were written in vain.
+/// Deletes shards that turned out not to be needed.
 pub(crate) async fn delete_unwanted(core: &Core, slots: impl Iterator<Item = &WrittenSlot>) {
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
     for WrittenSlot { fill, .. } in slots {

@@ -1,8 +1,8 @@
-//! Working off garbage rows: shards first, then the row.
+//! Garbage collection: deletes the shards of each garbage row, then the row.
 //!
-//! A row goes away only after every drive that may hold one of its shards has said that they are gone. Drives that
-//! are out for good, or no longer in the map, hold nothing that anybody will read: what is on them is reconciled if
-//! they ever come back.
+//! A row is removed only after every drive that may hold one of its shards has confirmed the delete. Drives
+//! that are permanently out, or no longer in the map, hold nothing that will be read: their contents are
+//! reconciled if they ever return.
 
 mod early;
 
@@ -35,12 +35,12 @@ const DELETE_BATCH: usize = 1024;
 /// A release before [`FEATURE_LEVEL_UPKEEP`] answers with the oldest rows only, and never with more than this.
 const OLDEST_MAX: u32 = 10_000;
 
-/// Passes after which rows that were left are looked at again, whatever they waited for.
+/// Passes after which skipped rows are tried again, whatever they were waiting for.
 const PASSES_BETWEEN_ALL: u32 = 10;
 
 impl ObjectStore {
-    /// One pass over all rows that have been garbage for longer than `grace`, a page at a time. Returns how many rows are
-    /// done; rows whose drives do not answer stay, and hold up no others.
+    /// One pass over all rows that have been garbage for longer than `grace`, a page at a time. Returns how
+    /// many rows were completed. Rows whose drives do not respond remain, and do not delay the others.
     pub async fn collect_garbage(&self, group: GroupId, grace: Duration) -> Result<usize, ObjectError> {
         let Some(before) = earlier(self.group_clock(group).await?, grace) else { return Ok(0) };
         self.collect_until(group, before).await
@@ -55,38 +55,39 @@ impl ObjectStore {
     async fn collect_until(&self, group: GroupId, before: Timestamp) -> Result<usize, ObjectError> {
         let core = &self.0;
         let mut left = self.left_rows(group);
-        // An older release answers from the oldest row on: there rows that were left are passed over one by one.
+        // An older release always answers from the oldest row, so skipped rows are passed over one by one.
         let begin = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP { left.through } else { None };
-        let (mut done, mut looked_at, mut after) = (0, 0, begin);
+        let (mut done, mut checked, mut after) = (0, 0, begin);
         // A pass with a shorter grace may have gone further than this one goes.
         while after.is_none_or(|after| after.since <= before) {
-            let page = self.garbage_page(group, before, after, looked_at).await?;
-            looked_at += page.rows.len();
+            let page = self.garbage_page(group, before, after, checked).await?;
+            checked += page.rows.len();
             if let Some(last) = page.rows.last() {
                 left.through = Some(last.id);
             }
-            done += self.collect_rows(group, page.rows, &mut left.away).await?;
+            done += self.collect_rows(group, page.rows, &mut left.down).await?;
             after = page.next;
             if after.is_none() {
                 break;
             }
         }
         lock(&core.left_rows).insert(group, left);
-        if looked_at == 0 {
+        if checked == 0 {
             self.tick_if_waiting(group).await?;
         }
         Ok(done)
     }
 
-    /// What the next pass may begin behind.
+    /// The skipped rows that the next pass may start after.
     fn left_rows(&self, group: GroupId) -> LeftRows {
         let core = &self.0;
         let left = lock(&core.left_rows).remove(&group);
         let left = left.filter(|left| {
-            // Where no drive was away, only rows that a reader held were left, and it may be done.
-            !left.away.is_empty()
+            // If no drive was down, only rows held by a reader were skipped, and that reader may have
+            // finished.
+            !left.down.is_empty()
                 && left.passes < PASSES_BETWEEN_ALL
-                && !left.away.iter().any(|drive| core.shards.answers(*drive))
+                && !left.down.iter().any(|drive| core.shards.answers(*drive))
         });
         left.map(|left| LeftRows { passes: left.passes + 1, ..left }).unwrap_or_default()
     }
@@ -96,7 +97,7 @@ impl ObjectStore {
         group: GroupId,
         before: Timestamp,
         after: Option<GarbageId>,
-        looked_at: usize,
+        checked: usize,
     ) -> Result<GarbagePage, ObjectError> {
         let core = &self.0;
         let limit = core.settings.garbage_rows.max(1);
@@ -104,8 +105,8 @@ impl ObjectStore {
             let query = ask::GarbageAfter { before, after, limit };
             return core.ask(group, query).await;
         }
-        // Rows that were left are answered again each time.
-        let limit = u32::try_from(looked_at).unwrap_or(u32::MAX).saturating_add(limit).min(OLDEST_MAX);
+        // Skipped rows are returned again each time.
+        let limit = u32::try_from(checked).unwrap_or(u32::MAX).saturating_add(limit).min(OLDEST_MAX);
         let mut rows = core.ask(group, ask::Garbage { before, limit }).await?;
         let is_all = rows.len() < usize::try_from(limit).unwrap_or(usize::MAX) || limit == OLDEST_MAX;
         rows.retain(|row| Some(row.id) > after);
@@ -113,22 +114,22 @@ impl ObjectStore {
         Ok(GarbagePage { rows, next })
     }
 
-    /// Returns how many of the rows are done. Drives that did not delete what they were asked to join those `away`, which are
-    /// not asked.
+    /// Returns how many of the rows were completed. Drives that fail to delete their shards are added to
+    /// `down`; drives in `down` are not asked.
     async fn collect_rows(
         &self,
         group: GroupId,
         rows: Vec<GarbageRow>,
-        away: &mut BTreeSet<DriveId>,
+        down: &mut BTreeSet<DriveId>,
     ) -> Result<usize, ObjectError> {
         let core = &self.0;
         let map = core.map();
         let mut by_drive = shards_by_drive(&map, &rows);
-        by_drive.retain(|drive, _| !away.contains(drive));
-        away.extend(delete_shards(core, by_drive).await);
+        by_drive.retain(|drive, _| !down.contains(drive));
+        down.extend(delete_shards(core, by_drive).await);
         let is_done = |row: &&GarbageRow| {
-            let mut places = row.blobs.iter().flat_map(|blob| shards(&map, blob));
-            !places.any(|(drive, _)| away.contains(&drive))
+            let mut drives = row.blobs.iter().flat_map(|blob| shards(&map, blob));
+            !drives.any(|(drive, _)| down.contains(&drive))
         };
         let done: Vec<_> = rows.iter().filter(is_done).map(|row| row.id).collect();
         let count = done.len();
@@ -139,8 +140,8 @@ impl ObjectStore {
         Ok(count)
     }
 
-    /// The group clock stands still while nobody writes. If there is garbage, an empty command moves it, so that the
-    /// rows become due all the same, and holds of dead readers run out.
+    /// The group clock stops while nothing is written. If there is garbage, an empty command advances it, so
+    /// that the rows still become due and the holds of dead readers expire.
     async fn tick_if_waiting(&self, group: GroupId) -> Result<(), ObjectError> {
         let core = &self.0;
         let is_waiting = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
@@ -160,7 +161,7 @@ impl ObjectStore {
     /// Commits an empty command.
     async fn tick(&self, group: GroupId, deadline: Duration) -> Result<(), ObjectError> {
         let ticked = self.0.metadata.propose(group, None, Command::Nothing, deadline).await;
-        // What an empty command answers is of no interest, only that it was stamped and applied.
+        // The outcome does not matter, only that the command was stamped and applied.
         ticked.map(drop).map_err(propose_error)
     }
 }
@@ -184,14 +185,14 @@ fn shards<'a>(map: &'a ClusterMap, blob: &'a Blob) -> impl Iterator<Item = (Driv
         let id = ChunkId { blob: blob.id, index };
         (0..chunk.slots.len()).flat_map(move |slot| {
             let shard = u8::try_from(slot).map(|slot| ShardId { chunk: id, slot: SlotIndex(slot) });
-            places(map, chunk, slot).into_iter().filter_map(move |drive| Some((drive, shard.ok()?)))
+            drives(map, chunk, slot).into_iter().filter_map(move |drive| Some((drive, shard.ok()?)))
         })
     })
 }
 
-/// Where the slot was written, and where its placement group wants it now, if that is not the same: it may have been
-/// repaired or moved there.
-fn places(map: &ClusterMap, chunk: &Chunk, slot: usize) -> BTreeSet<DriveId> {
+/// The drive that the slot was written to, and the drives that its placement group assigns now: the shard may
+/// have been repaired or moved there.
+fn drives(map: &ClusterMap, chunk: &Chunk, slot: usize) -> BTreeSet<DriveId> {
     let now = map.pgs.get(&chunk.pg).and_then(|pg| pg.slots.get(slot)).copied().unwrap_or_default();
     let recorded = chunk.slots.get(slot).copied().flatten();
     let may_have_moved = map.pgs.get(&chunk.pg).is_none_or(|pg| pg.interval != chunk.interval);
@@ -204,7 +205,7 @@ fn places(map: &ClusterMap, chunk: &Chunk, slot: usize) -> BTreeSet<DriveId> {
         .collect()
 }
 
-/// The drives that did not delete what they were asked to.
+/// Returns the drives that failed to delete their shards.
 async fn delete_shards(core: &Core, by_drive: BTreeMap<DriveId, Vec<ShardId>>) -> BTreeSet<DriveId> {
     let deletes = by_drive.into_iter().map(|(drive, shards)| async move {
         if !core.shards.answers(drive) {

@@ -1,22 +1,23 @@
-//! Share of its time that background work may take while clients use the node.
+//! Throttle for background work: the share of time that it may use while clients use the node.
 //!
-//! What clients wait for tells it, as in LEDBAT (RFC 6817): the latency of now is held against the best of the last minutes. Where it
-//! is too far above, background work rests longer after each step; where it is not, less and less. There is a floor, so that the
-//! work ends. Whether clients or background work are the cause is not asked: a busy node leaves more to its clients.
+//! Client latency controls the share, as in LEDBAT (RFC 6817): the current latency is compared with the best
+//! of the last minutes. When it is too far above, background work rests longer after each step; otherwise it
+//! rests less and less. A floor ensures that the work finishes. The cause of the latency is not considered: a
+//! busy node leaves more to its clients.
 
 use ashlar_runtime::sync::{Mutex, lock};
 use std::{collections::VecDeque, time::Duration};
 
-/// What operators say of it.
+/// The operator's settings for the throttle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Background {
     /// Percent of its time that background work may always take.
     pub floor: u32,
-    /// Percent of the best latency that clients may feel before it rests longer.
+    /// Client latency, in percent of the best, above which background work slows down.
     pub latency: u32,
 }
 
-/// What a client waits for. Each is compared with its own kind.
+/// The kind of operation that a client waits for. Latencies are compared only within a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Felt {
     Lookup,
@@ -26,14 +27,14 @@ pub(crate) enum Felt {
 }
 
 const KINDS: usize = 4;
-/// Of one kind in a second: fewer say nothing.
+/// Samples of one kind that a second needs in order to count.
 const SAMPLES_MIN: u32 = 4;
-/// Whose best latencies are remembered.
+/// Minutes for which the best latency is remembered.
 const MINUTES: usize = 10;
-/// Without a client for so many seconds the node is idle.
+/// The node is idle after this many seconds without a client.
 const IDLE_SECONDS: u64 = 2;
 const WHOLE: u32 = 100;
-/// Added in each second in which clients do not suffer.
+/// Added to the share in each second with acceptable client latency.
 const STEP: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(5);
 
@@ -49,7 +50,7 @@ struct State {
     used: Option<u64>,
     /// Percent.
     share: u32,
-    /// The smallest that another node has told.
+    /// The smallest share that another node has reported.
     others: u32,
 }
 
@@ -85,9 +86,9 @@ impl GiveWay {
 
     pub(crate) fn felt(&self, kind: Felt, latency: Duration, now: Duration) {
         self.with(|state| {
-            state.go_on(now);
+            state.advance(now);
             if state.used.is_none_or(|used| used + IDLE_SECONDS < state.second) {
-                // They come first until it is known what they feel.
+                // Clients have priority until their latency has been measured.
                 state.share = state.limits.floor.clamp(1, WHOLE);
             }
             state.used = Some(state.second);
@@ -100,7 +101,7 @@ impl GiveWay {
     /// Percent of its time that background work may take for the clients of this node.
     pub(crate) fn own_share(&self, now: Duration) -> u32 {
         self.with(|state| {
-            state.go_on(now);
+            state.advance(now);
             let is_idle = state.used.is_none_or(|used| used + IDLE_SECONDS < state.second);
             if is_idle { WHOLE } else { state.share }
         })
@@ -112,7 +113,7 @@ impl GiveWay {
         self.with(|state| own.min(state.others.max(state.limits.floor.clamp(1, WHOLE))))
     }
 
-    /// After a step that took so long.
+    /// How long to rest after a step of this duration.
     pub(crate) fn rest(&self, took: Duration, now: Duration) -> Duration {
         let share = self.share(now);
         (took * (WHOLE - share) / share).min(REST_MAX)
@@ -124,8 +125,8 @@ impl GiveWay {
 }
 
 impl State {
-    /// Judges the second that is over.
-    fn go_on(&mut self, now: Duration) {
+    /// Adjusts the share by the second that has just ended.
+    fn advance(&mut self, now: Duration) {
         if now.as_secs() == self.second {
             return;
         }
@@ -143,7 +144,7 @@ impl State {
 }
 
 impl Kind {
-    /// Percent of the best latency that clients felt in the second that is over.
+    /// Client latency in the second that has just ended, in percent of the best.
     fn judge(&mut self, minute: u64) -> Option<u128> {
         let (sum, count) = (std::mem::take(&mut self.sum), std::mem::take(&mut self.count));
         if count < SAMPLES_MIN {

@@ -1,7 +1,8 @@
-//! Objects that cannot be read without some drives, found by a look at every chunk of a group: for operators who want to stop a
-//! node.
+//! Availability check: finds the objects that would be unreadable without some drives, by checking every
+//! chunk of a group. Operators use it before they stop a node.
 //!
-//! Counters of missing shards say how many there are, not of which objects, and groups of an older build have none.
+//! The counters of missing shards do not identify the objects, and groups of an older build have no such
+//! counters.
 
 use super::crowding::{QUESTIONS, next_chunks};
 use crate::store::{Core, ObjectStore};
@@ -13,19 +14,20 @@ use ashlar_catalog::{
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ObjectKey};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-/// One step of a look at all chunks.
+/// Result of one step of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Needed {
     /// Objects with a chunk that has fewer shards than a read needs.
     pub objects: Vec<(BucketId, ObjectKey)>,
-    /// Looked at.
+    /// Chunks checked.
     pub chunks: usize,
-    /// The position from which the next step goes on.
+    /// Where the next step starts.
     pub next: Walk,
 }
 
 impl ObjectStore {
-    /// Looks at the chunks of a group from `from` on, some hundred at most. `is_there`: whether a drive could be read.
+    /// Checks up to a few hundred chunks of a group, starting at `from`. `is_there`: whether a drive would be
+    /// readable.
     pub async fn unreadable(
         &self,
         group: GroupId,
@@ -36,13 +38,13 @@ impl ObjectStore {
         let map = core.map();
         let (rows, next) = next_chunks(core, &map, group, from, |_| true).await?;
         let chunks = rows.len();
-        let looked_at = stream::iter(rows).map(|row| judge(core, group, row, &is_there)).buffered(QUESTIONS);
-        let objects = looked_at.try_filter_map(async |found| Ok(found)).try_collect().await?;
+        let checked = stream::iter(rows).map(|row| judge(core, group, row, &is_there)).buffered(QUESTIONS);
+        let objects = checked.try_filter_map(async |found| Ok(found)).try_collect().await?;
         Ok(Needed { objects, chunks, next })
     }
 }
 
-/// `None`: enough shards are there, or the chunk is gone.
+/// `None`: enough shards are available, or the chunk no longer exists.
 async fn judge(
     core: &Core,
     group: GroupId,

@@ -1,8 +1,9 @@
-//! Comparison of a group's metadata with its drives: a look at some chunks, which queues what is not as it should be.
+//! Reconciliation: compares a group's metadata with its drives and queues missing or crowded shards for
+//! repair.
 //!
-//! Commits, readers and moves make rows for what they see. This finds the rest: shards that a drive lost without a word, and slots
-//! that were filled in a crowded place by somebody who died before saying so. The other way round, shards that nothing names,
-//! see `standing`.
+//! Commits, readers and rebalancing queue the problems that they see. This finds the rest: shards that a
+//! drive lost silently, and shards that were written to a crowded failure domain by a node that crashed
+//! before it reported them. For the opposite case, shards that no object references, see `standing`.
 
 use super::crowding::{QUESTIONS, crowded, next_chunks};
 use crate::store::{Core, ObjectStore};
@@ -15,11 +16,11 @@ use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotInde
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 
-/// Numbers of one comparison.
+/// Totals of one reconciliation step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compared {
     pub chunks: u64,
-    /// Slots that no row had told of: queued now.
+    /// Slots that had no repair row and have one now.
     pub queued: u64,
 }
 
@@ -30,25 +31,26 @@ impl Compared {
     }
 }
 
-struct Looked {
+struct CheckedChunk {
     row: ReverseRow,
     found: ChunkAnswer,
 }
 
 impl ObjectStore {
-    /// Looks at some hundred chunks of a group from `from` on. Drives that do not answer are passed over. Gives where the next look
-    /// begins. Only for groups that have reached
+    /// Checks up to a few hundred chunks of a group, starting at `from`, and returns where the next step
+    /// starts. Drives that do not respond are skipped. Only for groups that have reached
     /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
     pub async fn compare(&self, group: GroupId, from: Walk) -> Result<(Compared, Walk), ObjectError> {
         let core = &self.0;
         let map = core.map();
         let (rows, next) = next_chunks(core, &map, group, from, |_| true).await?;
-        let looked_at = stream::iter(rows).map(|row| look(core, group, row)).buffered(QUESTIONS);
-        let looked_at: Vec<Looked> = looked_at.try_filter_map(async |found| Ok(found)).try_collect().await?;
-        let mut compared = Compared { chunks: looked_at.len() as u64, queued: 0 };
-        let close: Vec<CrowdedChunk> = looked_at
+        let checked = stream::iter(rows).map(|row| fetch_chunk(core, group, row)).buffered(QUESTIONS);
+        let checked: Vec<CheckedChunk> =
+            checked.try_filter_map(async |found| Ok(found)).try_collect().await?;
+        let mut compared = Compared { chunks: checked.len() as u64, queued: 0 };
+        let close: Vec<CrowdedChunk> = checked
             .iter()
-            .filter_map(|Looked { row, found }| {
+            .filter_map(|CheckedChunk { row, found }| {
                 let mut slots = crowded(&map, found);
                 slots.retain(|(slot, _)| !is_queued(found, *slot));
                 let ReverseRow { position: ReversePosition { owner, chunk }, bucket, key } = row.clone();
@@ -57,16 +59,15 @@ impl ObjectStore {
             .collect();
         compared.queued += close.iter().map(|chunk| chunk.slots.len() as u64).sum::<u64>();
         if !close.is_empty() {
-            // It is no step of the group's own walk.
+            // This does not advance the group's own walk.
             let step = WalkReverse { crowded: close, from: Walk::Ended, to: Walk::Ended };
             core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         }
-        for (drive, shard) in lacking(core, &looked_at).await {
-            let Some(looked) = looked_at.iter().find(|looked| looked.row.position.chunk == shard.chunk)
-            else {
+        for (drive, shard) in lacking(core, &checked).await {
+            let Some(chunk) = checked.iter().find(|chunk| chunk.row.position.chunk == shard.chunk) else {
                 continue;
             };
-            compared.queued += u64::from(queue(core, group, drive, shard, &looked.row).await?);
+            compared.queued += u64::from(queue(core, group, drive, shard, &chunk.row).await?);
         }
         Ok((compared, next))
     }
@@ -76,17 +77,21 @@ fn is_queued(found: &ChunkAnswer, slot: SlotIndex) -> bool {
     found.repairs.iter().any(|(queued, _)| *queued == slot)
 }
 
-async fn look(core: &Core, group: GroupId, row: ReverseRow) -> Result<Option<Looked>, ObjectError> {
+async fn fetch_chunk(
+    core: &Core,
+    group: GroupId,
+    row: ReverseRow,
+) -> Result<Option<CheckedChunk>, ObjectError> {
     let ReversePosition { owner, chunk } = row.position;
     let question = ask::Chunk { bucket: row.bucket, key: row.key.clone(), owner, chunk };
     let found = core.ask(group, question).await?;
-    Ok(found.map(|found| Looked { row, found: *found }))
+    Ok(found.map(|found| CheckedChunk { row, found: *found }))
 }
 
-/// Shards that metadata names on drives which say that they do not have them.
-async fn lacking(core: &Core, looked_at: &[Looked]) -> Vec<(DriveId, ShardId)> {
+/// Shards that metadata places on a drive which reports that it does not have them.
+async fn lacking(core: &Core, checked: &[CheckedChunk]) -> Vec<(DriveId, ShardId)> {
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
-    for Looked { row, found } in looked_at {
+    for CheckedChunk { row, found } in checked {
         for (drive, slot) in found.chunk.slots.iter().zip((0..).map(SlotIndex)) {
             if let Some(drive) = drive.filter(|drive| core.shards.answers(*drive) && !is_queued(found, slot))
             {
@@ -108,7 +113,8 @@ async fn lacking(core: &Core, looked_at: &[Looked]) -> Vec<(DriveId, ShardId)> {
     lacking
 }
 
-/// Whether there is a new row for a shard that is not where metadata names it, still.
+/// Queues a lost shard for repair. `false`: metadata no longer places it on this drive, or it is already
+/// queued.
 pub(crate) async fn queue(
     core: &Core,
     group: GroupId,

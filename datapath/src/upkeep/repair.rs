@@ -1,8 +1,9 @@
-//! Slots without a good shard, or with one in the wrong place, made whole from the others.
+//! Repair: rebuilds missing or damaged shards from the rest of their chunk, and moves misplaced ones.
 //!
-//! The gateway that wrote an object tries for some minutes. What it could not do, and what readers find damaged, stands in the
-//! repair rows of the object's group; the node that leads the group works them off. A shard goes to the slot's own drive, or, where
-//! there is none at all, to another one. Two who repair a slot at once do no harm: metadata names the first.
+//! The gateway that wrote an object tries to complete it for some minutes. What it cannot complete, and what
+//! readers find damaged, is queued in the repair rows of the object's group; the group's leader processes
+//! them. A shard goes to the slot's own drive or, if the slot has no shard at all, to another one. Two
+//! concurrent repairs of a slot are harmless: metadata records the first.
 
 use super::fills::{Filled, delete_unwanted, fill};
 use crate::{
@@ -22,27 +23,28 @@ use tokio::sync::Semaphore;
 
 /// Rows of one page.
 const PAGE: u32 = 256;
-/// Another drive is looked for at most for so many slots of a page whose own drives take no shards: the search reads metadata, and
-/// may well be in vain.
+/// The most slots per page for which another drive is sought because their own accepts no shards. The search
+/// reads metadata and often finds nothing.
 const ELSEWHERE_MAX: usize = 16;
-/// That a large object takes to be repaired, and bytes of an object for each.
+/// Permits that the repair of a large object takes. A smaller one takes a permit per `TURN_BYTES`.
 const TURNS: u8 = 16;
 const TURN_BYTES: u64 = 64 << 10;
-/// Slots told to metadata in one command.
+/// Slots recorded in metadata by one command.
 const FILLS_MAX: usize = 256;
 
-/// A page of rows that was worked on.
+/// Result of processing one page of repair rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairPage {
-    /// Slots that are whole now.
+    /// Slots that were repaired.
     pub repaired: usize,
     /// The last row of the page, after which the next page begins; none: there are no more rows.
     pub next: Option<MissingSlot>,
 }
 
 impl ObjectStore {
-    /// Works on the repair rows of a group after one, on so many `at_once`, and only on chunks that miss at `least` so many shards: those in
-    /// most danger come first. What cannot be repaired now stays.
+    /// Processes one page of a group's repair rows, `at_once` large objects at a time. Only chunks that lack
+    /// at `least` this many shards are repaired, so that callers can put the most endangered first. Rows that
+    /// cannot be repaired now remain.
     pub async fn repair(
         &self,
         group: GroupId,
@@ -76,8 +78,8 @@ impl ObjectStore {
             .filter_map(std::future::ready);
         let repaired = std::pin::pin!(made)
             .ready_chunks(FILLS_MAX)
-            .map(|made| tell(core, group, made))
-            // Further shards are made meanwhile.
+            .map(|made| record(core, group, made))
+            // More shards are rebuilt in the meantime.
             .buffer_unordered(2)
             .fold(0, |sum, repaired| std::future::ready(sum + repaired))
             .await;
@@ -85,33 +87,34 @@ impl ObjectStore {
     }
 }
 
-/// A slot that has its shard, for metadata to know.
-struct Made {
+/// A slot whose shard is written but not yet recorded in metadata.
+struct Rebuilt {
     slot: WrittenSlot,
-    place: Destination,
+    destination: Destination,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Destination {
     New,
-    /// That of the damaged one. An object may go on counting on it there, so it is not deleted where it is not wanted: shards are
-    /// deleted by their id.
-    OfTheOld,
-    /// The shard stands where it stood, which is its place after all.
+    /// The drive of the damaged shard. An object may still reference it there and shards are deleted by id,
+    /// so it is not deleted even if metadata refuses it.
+    SameDrive,
+    /// The shard was not moved: it is already on a suitable drive.
     Unmoved,
 }
 
-/// Returns how many slots are whole now.
-async fn tell(core: &Core, group: GroupId, made: Vec<Made>) -> usize {
+/// Records the shards in metadata, and returns how many slots were repaired.
+async fn record(core: &Core, group: GroupId, made: Vec<Rebuilt>) -> usize {
     let slots: Vec<WrittenSlot> = made.iter().map(|made| made.slot.clone()).collect();
     let filled = fill(core, group, &slots).await;
     let unwanted = made
         .iter()
         .zip(&filled)
-        .filter(|(made, filled)| made.place == Destination::New && **filled == Filled::Unwanted);
+        .filter(|(made, filled)| made.destination == Destination::New && **filled == Filled::Unwanted);
     delete_unwanted(core, unwanted.map(|(made, _)| &made.slot)).await;
-    let is_repaired =
-        |(made, filled): &(&Made, &Filled)| made.place != Destination::Unmoved && **filled == Filled::Yes;
+    let is_repaired = |(made, filled): &(&Rebuilt, &Filled)| {
+        made.destination != Destination::Unmoved && **filled == Filled::Yes
+    };
     let repaired = made.iter().zip(&filled).filter(is_repaired).count();
     core.metrics.rebuilt_slots.increment(repaired as u64);
     repaired
@@ -130,7 +133,7 @@ async fn page(
     Ok(rows.into_iter().map(|row| (RepairReason::Missing, row)).collect())
 }
 
-/// The drive that the placement group names for the slot.
+/// The drive that the placement group assigns to the slot.
 fn own_drive(core: &Core, slot: MissingSlot) -> Option<DriveId> {
     placed(&core.map(), slot)
 }
@@ -140,20 +143,20 @@ fn placed(map: &ClusterMap, slot: MissingSlot) -> Option<DriveId> {
     placed.next.or(placed.current)
 }
 
-/// Whether metadata may come to name a drive for the slot. One that is to be left may have been called empty since the shard was
-/// begun; in its own place fences see to it.
+/// Whether metadata may record this drive for the slot. A drive that is being drained may have been declared
+/// empty since the write began; where the drive is the slot's own, fences prevent that.
 pub(crate) fn may_stand(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> bool {
     !map.is_leaving(drive) || placed(map, slot) == Some(drive)
 }
 
-/// `None`: not now.
+/// `None`: the slot cannot be repaired now.
 async fn repair(
     core: &Arc<Core>,
     turns: &Semaphore,
     group: GroupId,
     reason: RepairReason,
     row: RepairRow,
-) -> Option<Made> {
+) -> Option<Rebuilt> {
     let made = try_to_repair(core, turns, group, reason, &row).await;
     made.unwrap_or_else(|error| {
         tracing::debug!(
@@ -172,15 +175,15 @@ async fn try_to_repair(
     group: GroupId,
     reason: RepairReason,
     row: &RepairRow,
-) -> Result<Option<Made>, ObjectError> {
+) -> Result<Option<Rebuilt>, ObjectError> {
     let RepairRow { slot, bucket, key, owner } = row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
     let query = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: slot.chunk };
-    // Gone since, with its row.
+    // The chunk may have been deleted since, together with its row.
     let Some(found) = core.ask(group, query).await? else { return Ok(None) };
     let stands = found.chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
-    // Its write epoch is that of the new shard, so that no sweep takes it for a forgotten one.
+    // The new shard carries this write epoch, so that the orphan sweep does not delete it.
     let request = core.begin(group).await?;
     let target = Target {
         bucket: *bucket,
@@ -192,10 +195,10 @@ async fn try_to_repair(
         inline_max: 0,
         request,
     };
-    let made = |drive, place| {
-        let stays = place == Destination::Unmoved;
+    let made = |drive, destination| {
+        let stays = destination == Destination::Unmoved;
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };
-        Some(Made { slot, place })
+        Some(Rebuilt { slot, destination })
     };
     let source = match reason {
         RepairReason::Missing => Source::Others,
@@ -211,7 +214,7 @@ async fn try_to_repair(
                     chunk: slot.chunk,
                     slots: vec![(other, drive)],
                 };
-                // It is no step of the group's own walk.
+                // This does not advance the group's own walk.
                 let step = WalkReverse { crowded: vec![crowded], from: Walk::Ended, to: Walk::Ended };
                 core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
                 return Ok(None);
@@ -232,34 +235,34 @@ async fn try_to_repair(
     let _turn = turns.acquire_many(turns_of(blob_len)).await;
     let began = core.now();
     let rebuilt = rebuild(core, &target, &blob, slot, source).await;
-    // With its turn, so that fewer are at work.
+    // The permits are held while resting, so that fewer repairs run.
     core.rest(core.now().saturating_sub(began)).await;
     let Rebuild::Written(drive) = rebuilt else { return Ok(None) };
     if !may_stand(&core.map(), slot, drive) {
         return Ok(None);
     }
-    Ok(made(drive, if stands == Some(drive) { Destination::OfTheOld } else { Destination::New }))
+    Ok(made(drive, if stands == Some(drive) { Destination::SameDrive } else { Destination::New }))
 }
 
-/// What becomes of a good shard that has a row because it stood crowded, or had to leave its drive.
+/// What to do with a good shard that has a repair row because it was crowded or had to leave its drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Course {
-    /// To the drive that its placement group names.
+    /// Move it to the drive that its placement group assigns.
     Go,
-    /// It stands as well as the others, and the row goes.
+    /// It is placed as well as the others; remove the row.
     Stay(DriveId),
     Wait,
-    /// Another slot of the chunk stands in its place, and has to be sent to its own first.
+    /// Another slot of the chunk occupies its drive and must move first.
     After(SlotIndex, DriveId),
 }
 
-/// `slot` is of the map as it is, the row of an `earlier` interval.
+/// `slot` has the interval of the current map; the row may be from an `earlier` one.
 fn course(map: &ClusterMap, found: &ChunkAnswer, slot: MissingSlot, earlier: Interval) -> Course {
     let chunk = &found.chunk;
     let stands = chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
     let Some(own) = placed(map, slot) else { return Course::Wait };
     if stands == Some(own) && slot.interval > earlier {
-        // A move was given up, or its drive is kept after all.
+        // A move was cancelled, or the drive is no longer being drained.
         return Course::Stay(own);
     }
     let other = (0..).map(SlotIndex).zip(&chunk.slots).find(|(_, drive)| **drive == Some(own));
@@ -274,7 +277,7 @@ fn course(map: &ClusterMap, found: &ChunkAnswer, slot: MissingSlot, earlier: Int
     }
 }
 
-/// Many small shards are made in the turn of a large one.
+/// Many small shards are repaired with the permits of one large one.
 fn turns_of(len: u64) -> u32 {
     u32::try_from(len / TURN_BYTES).unwrap_or(u32::MAX).clamp(1, u32::from(TURNS))
 }

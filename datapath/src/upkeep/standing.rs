@@ -1,8 +1,9 @@
-//! Whether anything needs a shard that a drive has.
+//! Orphan check: decides whether any object needs a shard that a drive holds.
 //!
-//! A gateway that dies leaves shards that no row names. Clocks do not tell that it is dead, the log does: each shard carries the
-//! write epoch of its writing, and a command from below its group's floor is refused. So the floor is read first, then the primary
-//! rows: what is older than the floor and is not named will never be.
+//! A gateway that crashes leaves shards that no row references. Clocks cannot prove that it is dead, but the
+//! log can: each shard carries the write epoch in which it was written, and a command from below its group's
+//! floor is refused. So the floor is read first, then the primary rows: a shard that is older than the floor
+//! and unreferenced will never be referenced.
 
 use crate::{read::candidates, store::ObjectStore};
 use ashlar_catalog::{
@@ -12,26 +13,30 @@ use ashlar_catalog::{
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ShardMeta, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// After a restore or a recovery, write epochs go on so much higher: what is older may be all that is left of something.
+/// After a restore or a recovery, write epochs continue this much higher. An older shard may be the only
+/// remaining copy of its data.
 const EPOCHS_OF_ONE_HISTORY: u64 = 1 << 19;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// An object counts on it, or reads may look for it there.
+    /// An object references it, or reads may look for it on this drive.
     Named,
-    /// Nothing names it yet: its writer may still be at work.
+    /// Not referenced yet: its writer may still be running.
     Young,
-    /// Nothing names it, and nothing will. Readers of a deleted object may still need it for a while.
+    /// An orphan: it is not referenced and never will be. Readers of a deleted object may still need it for a
+    /// while.
     Unnamed,
-    /// As `Unnamed`, but it was written before the group's metadata were restored or recovered: a newer copy of them may name it.
+    /// Like `Unnamed`, but written before the group's metadata was restored or recovered: a newer backup may
+    /// reference it.
     BeforeRestore,
 }
 
-/// Write epochs of all groups at one moment: a shard from below its group's floor cannot come to be named any more.
+/// Write epochs of all groups at one moment: a shard from below its group's floor can no longer become
+/// referenced.
 #[derive(Clone, Debug)]
 pub struct Floors {
     groups: BTreeMap<GroupId, GroupState>,
-    /// All that the directory has, those being made or deleted too.
+    /// All buckets in the directory, including those being created or deleted.
     buckets: BTreeSet<BucketId>,
 }
 
@@ -43,7 +48,8 @@ impl Floors {
 }
 
 impl ObjectStore {
-    /// Read before the shards are judged. Groups that do not answer are left out: their shards are all taken for young.
+    /// Must be read before the shards are checked. Groups that do not respond are left out, so all their
+    /// shards count as young.
     pub async fn floors(&self) -> Result<Floors, ObjectError> {
         let core = &self.0;
         let mut groups = BTreeMap::new();
@@ -56,7 +62,7 @@ impl ObjectStore {
         Ok(Floors { groups, buckets: rows.iter().map(|row| row.info.id).collect() })
     }
 
-    /// Judges the copy of a shard that a drive has: whether any object needs it there.
+    /// Decides whether any object needs this drive's copy of a shard.
     pub async fn standing(
         &self,
         drive: DriveId,
@@ -71,7 +77,7 @@ impl ObjectStore {
             if let Some(found) = self.chunk_now(shard, floors).await? {
                 break candidates(&core.map(), &found.chunk, usize::from(id.slot.0)).contains(&drive);
             }
-            // The rows that lead there may be wrong; what the key has now decides.
+            // The index rows may be wrong; the key's current version decides.
             if !self.is_latest(shard).await? {
                 break false;
             }
@@ -98,7 +104,7 @@ impl ObjectStore {
         })
     }
 
-    /// The shard's chunk as its owner names it now.
+    /// The shard's chunk as its owner references it now.
     async fn chunk_now(
         &self,
         shard: &ShardMeta,
@@ -107,7 +113,7 @@ impl ObjectStore {
         let ShardMeta { id, group, owner, bucket, key, .. } = shard;
         let question = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: id.chunk };
         match self.0.ask(*group, question).await {
-            // A bucket that the directory has may be on its way to its group.
+            // A bucket that is in the directory may not have reached its group yet.
             Err(ObjectError::NoSuchBucket) if !floors.buckets.contains(bucket) => Ok(None),
             found => found,
         }

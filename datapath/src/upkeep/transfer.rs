@@ -1,7 +1,9 @@
-//! Transfers: blobs are written again with the profile of their version's storage class, or copied out of an archive.
+//! Transfers: rewrites blobs with the profile of their version's storage class, or copies them out of an
+//! archive.
 //!
-//! A transfer is a read that feeds a write, an entry of the manifest at a time. It handles bytes as the drives keep them, so it needs
-//! no key. Every step may run twice: metadata takes a new blob only with the length and the CRC of the old one, and only once.
+//! A transfer is a read that feeds a write, one manifest entry at a time. It handles the bytes as stored, so
+//! it needs no encryption key. Every step may run twice: metadata accepts a new blob only with the length and
+//! CRC of the old one, and only once.
 
 use crate::{
     read::{ReadPlan, open_stream},
@@ -21,7 +23,7 @@ use futures_util::TryStreamExt;
 use std::sync::Arc;
 
 impl ObjectStore {
-    /// The rows of a queue that are due, after one.
+    /// The rows of a queue that are due, starting after `after`.
     pub async fn transfers(
         &self,
         group: GroupId,
@@ -29,13 +31,13 @@ impl ObjectStore {
         after: Option<Transfer>,
         limit: u32,
     ) -> Result<Vec<Transfer>, ObjectError> {
-        // The group's clock stands still while nothing is written. It decides all the same, when a row is to end.
+        // The group's clock stops while nothing is written, but it still decides when a row may be completed.
         let query = ask::Transfers { kind, until: self.0.env.clock.wall(), after, limit };
         self.0.ask(group, query).await
     }
 
-    /// Carries a row out and ends it. Gives the bytes that were written. `ConditionalConflict`: the version has changed meanwhile,
-    /// and the row stays for another look.
+    /// Performs the transfer, removes its row, and returns the bytes written. `ConditionalConflict`: the
+    /// version changed in the meantime, and the row remains to be tried again.
     pub async fn transfer(&self, group: GroupId, transfer: &Transfer) -> Result<u64, ObjectError> {
         let core = &self.0;
         let Transferred { class, entries } = core.ask(group, ask::Transferred(transfer.clone())).await?;
@@ -54,7 +56,7 @@ impl ObjectStore {
             let command = TransferBlob { transfer: transfer.clone(), entry: index, from, owner, content };
             commit(core, &target, PartitionCommand::TransferBlob(Box::new(command)), blob).await?;
             bytes += digests.len;
-            // A client waits for a restore, and nobody for a transition.
+            // A client waits for a restore, so only transitions are throttled.
             if !is_restore {
                 core.rest(core.now().saturating_sub(began)).await;
             }

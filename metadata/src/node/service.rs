@@ -1,7 +1,7 @@
-//! The side that is called: hands calls to the replicas of this node.
+//! Metadata RPC service: dispatches incoming calls to the replicas of this node.
 //!
-//! Small calls carry everything but snapshots, which come as a stream of their own. What they carry is in
-//! [`crate::calls`].
+//! Snapshots arrive as a separate stream; everything else is a small call. [`crate::calls`] describes the
+//! payloads.
 
 use super::MetadataNode;
 use crate::{
@@ -38,7 +38,7 @@ impl Service {
         Ok(self.node()?.replica(group))
     }
 
-    /// The replica that is meant, under the incarnation that is meant.
+    /// The addressed replica, if its incarnation matches.
     fn target(&self, address: Address) -> Result<Arc<Replica>, Status> {
         let Address { group, raft_id } = address;
         let found = self.replica(group)?.filter(|replica| replica.id.raft_id() == raft_id);

@@ -1,7 +1,7 @@
-//! The caller's end of a stream of small calls.
+//! Link: the caller's end of a stream of small calls.
 //!
-//! A link is made by the first call and ends with its stream; the next call makes another one. Calls are queued here
-//! until the connection takes them, so a call that is withdrawn or runs out of time before that was never sent.
+//! The first call opens a link, which ends with its stream; the next call opens a new one. Calls are queued
+//! here until the connection takes them, so a call that is withdrawn or times out before that was never sent.
 
 use crate::{
     MAX_MESSAGE_BYTES, Method, PeerService,
@@ -89,7 +89,7 @@ impl State {
 pub(crate) struct Ended(pub(crate) Bytes);
 
 impl Link {
-    /// `address` and `refusals`: for what is said when the peer refuses the stream.
+    /// `address` and `refusals` are used for logging when the peer refuses the stream.
     pub(crate) fn open(env: &Env, service: PeerService, address: &str, refusals: Arc<Refusals>) -> Self {
         let shared = Arc::new(Shared {
             clock: Arc::clone(&env.clock),
@@ -119,7 +119,8 @@ impl Link {
         };
         match self.shared.clock.timeout(limit, replied).await {
             Ok(Ok(result)) => Ok(result),
-            // Dropped without an answer: it was never sent, or the link has ended in a way that told nobody.
+            // Dropped without an answer: the call was never sent, or the link ended without failing its
+            // calls.
             Ok(Err(_)) => Ok(Err(Status::unavailable("the connection was closed"))),
             Err(elapsed) => {
                 let status = Status::deadline_exceeded(elapsed.to_string());
@@ -210,7 +211,7 @@ impl Shared {
         drop(state);
         for waiting in calls.into_values() {
             let status = match waiting.unsent {
-                // A status that tells by itself why there was no connection is more telling than our mark.
+                // A status that already explains the connection failure is more useful than our mark.
                 Some(_) if !crate::never_sent(status) => NotBegun::NotSent.mark(status.clone()),
                 Some(_) | None => status.clone(),
             };
@@ -239,7 +240,7 @@ async fn run(shared: Arc<Shared>, service: PeerService) {
     shared.end(&status);
 }
 
-/// Until the stream ends; why it did.
+/// Runs until the stream ends, and returns the reason.
 async fn receive(shared: &Shared, mut replies: Streaming<wire::ReplyFrame>) -> Status {
     loop {
         let frame = match replies.message().await {
@@ -261,13 +262,13 @@ async fn receive(shared: &Shared, mut replies: Streaming<wire::ReplyFrame>) -> S
                     return status;
                 }
             }
-            // Of a newer version that counts on being ignored.
+            // A frame of a newer version, which expects to be ignored.
             None => {}
         }
     }
 }
 
-/// What the connection takes frames from, one after the other.
+/// The stream of outgoing frames that the connection polls.
 #[derive(Debug)]
 struct Outgoing(Arc<Shared>);
 

@@ -1,6 +1,6 @@
-//! Collecting garbage before the read grace ends, for a store that is short of space.
+//! Early garbage collection: frees space before the read grace ends, for a store that is short of space.
 //!
-//! The node decides when, and what backups need (`node/src/housekeeping/garbage.rs`). This module keeps running reads whole:
+//! The caller decides when to collect and what backups still need. This module protects running reads:
 //!
 //! ```text
 //! tick, read the group clock: T      a tick every second, each one committed      collect rows older than T
