@@ -31,12 +31,13 @@ use crate::{
     lifecycle::{self, PlanError},
     node::Shared,
     running::Running,
+    text::with_causes,
 };
 use ashlar_datapath::Standing;
 use ashlar_metadata::node::LastEntry;
-use ashlar_proto::admin::{
-    self as wire,
-    admin_service_server::{AdminService as AdminServiceTrait, AdminServiceServer},
+use ashlar_proto::{
+    admin as wire,
+    admin::admin_service_server::{AdminService as AdminServiceTrait, AdminServiceServer},
 };
 use ashlar_storage::ScrubLimits;
 use ashlar_types::{
@@ -108,17 +109,6 @@ pub(crate) fn failed(error: &FormError) -> Status {
         | FormError::UserWasDeleted
         | FormError::Identity(_) => Status::failed_precondition(text),
     }
-}
-
-/// The error and what caused it, in one line.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }
 
 #[tonic::async_trait]

@@ -17,7 +17,6 @@ mod verify;
 
 pub use api::Audited;
 pub(crate) use copy::keep as keep_copy;
-pub(crate) use copy::{BUCKET, NO_BUCKET};
 pub(crate) use door::{ByOperator, OPERATOR};
 pub(crate) use log::AuditLog;
 pub(crate) use verify::Chain;

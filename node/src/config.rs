@@ -2,17 +2,13 @@
 //!
 //! Cluster-wide settings are not here: they live in the cluster map.
 
-pub mod core_dumps;
+mod s3_port;
+mod times;
 
-use crate::{
-    housekeeping::Times,
-    s3::{
-        access_log::{AccessLogConfig, AccessLogTarget},
-        certificate::CertificateFiles,
-    },
-    size::parse_size,
-    text_file,
-};
+pub use s3_port::{AccessLogConfig, AccessLogTarget, CertificateFiles, CertificateFilesError};
+pub use times::Times;
+
+use crate::{size::parse_size, text_file};
 use ashlar_datapath::TagHashing;
 use ashlar_placement::Labels;
 use ashlar_preflight::system::System;

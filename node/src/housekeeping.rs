@@ -8,13 +8,10 @@ mod levels;
 mod moves;
 mod older_maps;
 mod scrub;
-mod times;
 pub mod transfers;
 mod unnamed;
 
 pub(crate) use unnamed::Deleting;
-
-pub use times::Times;
 
 use crate::{lifecycle, metrics, running::Running};
 use ashlar_catalog::{

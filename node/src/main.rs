@@ -1,6 +1,6 @@
 //! `ashlar`: the daemon and its command line.
 
-use ashlar_node::config::core_dumps;
+use ashlar_node::core_dumps;
 use std::process::ExitCode;
 
 /// Payload-sized messages cost the system allocator hundreds of page faults a mebibyte; this one keeps its pages.

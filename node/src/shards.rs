@@ -3,7 +3,9 @@
 pub mod client;
 pub mod drives;
 pub mod endpoint;
+pub mod fill;
 pub mod health;
 pub mod service;
 pub(crate) mod shares;
 pub mod wire;
+pub mod work;

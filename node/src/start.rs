@@ -18,7 +18,7 @@ pub enum StartError {
     #[error("cannot listen for other nodes; change `rpc_listen`")]
     Rpc { source: ashlar_rpc::BindError },
     #[error(transparent)]
-    S3Certificate(#[from] crate::s3::certificate::CertificateFilesError),
+    S3Certificate(#[from] crate::config::CertificateFilesError),
     #[error(transparent)]
     StoreKeys(#[from] crate::store_keys::KeyFileError),
     #[error("cannot write the access log {}; make its directory, or change `s3.access_log`", path.display())]

@@ -6,6 +6,7 @@
 
 mod authority;
 mod file;
+mod metrics;
 
 pub use authority::{Authority, Issued, NodeKey};
 pub use file::Certificates;
@@ -178,7 +179,7 @@ impl Renewal {
 
     fn measure(&self) {
         let Outlook { expires, overdue } = self.outlook();
-        crate::metrics::certificate(self.node, expires, overdue);
+        metrics::certificate(self.node, expires, overdue);
     }
 
     /// Whether it was due.
@@ -199,7 +200,7 @@ impl Renewal {
             self.measure();
             self.env.clock.sleep(LOOK_AGAIN).await;
             if let Err(error) = self.renew_if_due() {
-                tracing::error!(error = %crate::admin::with_causes(&error), "the certificate cannot be renewed");
+                tracing::error!(error = %crate::text::with_causes(&error), "the certificate cannot be renewed");
             }
         }
     }

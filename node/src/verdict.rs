@@ -9,13 +9,13 @@ mod tests;
 mod warnings;
 
 pub(crate) use seen::understood;
-pub use seen::{DriveSeen, GroupSeen, Seen};
+pub use seen::{GroupSeen, Seen};
 
-use crate::running::Running;
+use crate::{running::Running, text::counted, warning::Warning};
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Domain, DriveState, Group, Node, NodeState, Phase, PlacementGroup};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, Profile};
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 /// How urgent it is, from nothing to do to at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,19 +57,6 @@ pub struct Verdict {
     pub warnings: Vec<Warning>,
     /// What waits to be done in all groups; `None` until all have said.
     pub work: Option<Work>,
-}
-
-/// Something that a person should know, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Warning {
-    pub what: String,
-    pub to_do: String,
-}
-
-impl fmt::Display for Warning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.to_do)
-    }
 }
 
 /// The cluster as this node sees it now.
@@ -211,11 +198,6 @@ pub fn domain_name(domain: FailureDomain) -> &'static str {
         FailureDomain::Rack => "rack",
         FailureDomain::Zone => "zone",
     }
-}
-
-/// The word as it follows the number.
-pub(crate) fn counted(count: usize, word: &str) -> String {
-    if count == 1 { word.to_owned() } else { format!("{word}s") }
 }
 
 impl Standing {

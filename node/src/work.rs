@@ -1,16 +1,19 @@
 //! What waits to be done in the metadata groups, in numbers: each leader counts its own groups' rows, and
 //! tells them with the answer to a ping.
 
-use crate::{metrics, running::Running, shards::health::Health};
+use crate::{
+    running::Running,
+    shards::work::{none, sum},
+};
 use ashlar_catalog::{
     MetadataApi,
     command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP},
     query::{Answer, Query, Work},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_proto::node::GroupWork;
 use ashlar_runtime::Env;
-use ashlar_types::{GroupId, Timestamp};
+use ashlar_types::{GroupId, NodeId};
+use metrics::gauge;
 use std::{sync::Weak, time::Duration};
 
 /// Between two counts: a person who looks sees what has changed, and the groups hardly notice.
@@ -21,7 +24,7 @@ const COUNT_DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) async fn count(env: Env, node: Weak<Running>) {
     while let Some(running) = node.upgrade() {
         let led = count_once(&running).await;
-        metrics::work(running.identity.node, &led);
+        record(running.identity.node, &led);
         drop(running);
         env.clock.sleep(COUNT_INTERVAL).await;
     }
@@ -66,52 +69,16 @@ async fn garbage_bytes(running: &Running, map: &ClusterMap, group: GroupId) -> O
     })
 }
 
-/// Of no group: what a sum begins with.
-pub(crate) fn none() -> Work {
-    Work { walked: true, exact: true, garbage_bytes: Some(0), ..Work::default() }
-}
-
-/// Of two groups together.
-pub(crate) fn sum(a: Work, b: Work) -> Work {
-    Work {
-        missing_slots: a.missing_slots + b.missing_slots,
-        crowded_slots: a.crowded_slots + b.crowded_slots,
-        worst_missing: a.worst_missing.max(b.worst_missing),
-        repair_chunks: a.repair_chunks + b.repair_chunks,
-        garbage_rows: a.garbage_rows + b.garbage_rows,
-        garbage_bytes: a.garbage_bytes.zip(b.garbage_bytes).map(|(a, b)| a.saturating_add(b)),
-        oldest_garbage: a.oldest_garbage.into_iter().chain(b.oldest_garbage).min(),
-        walked: a.walked && b.walked,
-        exact: a.exact && b.exact,
-    }
-}
-
-pub(crate) fn to_wire(health: &Health, group: GroupId) -> Option<GroupWork> {
-    let work = health.work(group)?;
-    Some(GroupWork {
-        missing_slots: work.missing_slots,
-        crowded_slots: work.crowded_slots,
-        worst_missing: work.worst_missing.into(),
-        repair_chunks: work.repair_chunks,
-        garbage_rows: work.garbage_rows,
-        garbage_bytes: work.garbage_bytes,
-        oldest_garbage_ms: work.oldest_garbage.map(|oldest| oldest.0),
-        walked: work.walked,
-        exact: work.exact,
-    })
-}
-
-pub(crate) fn from_wire(work: &GroupWork) -> Work {
-    Work {
-        missing_slots: work.missing_slots,
-        crowded_slots: work.crowded_slots,
-        // A chunk has no more than 32 slots.
-        worst_missing: u8::try_from(work.worst_missing).unwrap_or(u8::MAX),
-        repair_chunks: work.repair_chunks,
-        garbage_rows: work.garbage_rows,
-        garbage_bytes: work.garbage_bytes,
-        oldest_garbage: work.oldest_garbage_ms.map(Timestamp),
-        walked: work.walked,
-        exact: work.exact,
-    }
+/// What waits in the metadata groups that this node leads; the sum over all nodes is the cluster's.
+/// `node_repair_slots` by `reason`: shards that are missing, or that share a failure domain with too many of
+/// their object.
+/// `node_garbage_rows`: deleted and replaced objects whose shards are still there.
+/// `node_work_unknown`: 1 while older data is still being looked at, so that there may be more to repair.
+fn record(node: NodeId, work: &Work) {
+    let node = node.to_string();
+    let repair = |reason| gauge!("node_repair_slots", "node" => node.clone(), "reason" => reason);
+    repair("missing").set(work.missing_slots as f64);
+    repair("crowded").set(work.crowded_slots as f64);
+    gauge!("node_garbage_rows", "node" => node.clone()).set(work.garbage_rows as f64);
+    gauge!("node_work_unknown", "node" => node).set(f64::from(u8::from(!work.walked)));
 }

@@ -13,8 +13,8 @@ use ashlar_erasure::{Codec, Geometry, SlotSet};
 use ashlar_hashing::crc64nvme;
 use ashlar_node::{
     budgets::Budgets,
-    config::{Config, DriveConfig, default_memory_limit},
-    housekeeping::{self, Times},
+    config::{Config, DriveConfig, Times, default_memory_limit},
+    housekeeping,
     node::Node,
     running::Running,
 };

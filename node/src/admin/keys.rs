@@ -12,7 +12,8 @@ use crate::{
     config::VaultConfig,
     running::Running,
     store_keys::{self, KeyFileError, KeysOfNodes, NodeKeys},
-    verdict::Warning,
+    text::with_causes,
+    warning::Warning,
 };
 use ashlar_proto::admin as wire;
 use std::{
@@ -83,7 +84,7 @@ pub(crate) async fn unlock_by_vault(node: Weak<Running>, config: VaultConfig) {
             Err(error) => Err(error),
         };
         let Err(error) = unlocked else { return };
-        let error = super::with_causes(&error);
+        let error = with_causes(&error);
         if running.vault_trouble.send_replace(Some(error.clone())).as_ref() != Some(&error) {
             tracing::error!(
                 error,

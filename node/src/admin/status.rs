@@ -6,7 +6,8 @@ use crate::{
     node::Shared,
     running::Running,
     tls::Outlook,
-    verdict::{Level, Verdict, Warning, domain_name, verdict},
+    verdict::{Level, Verdict, domain_name, verdict},
+    warning::Warning,
 };
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};

@@ -1,7 +1,10 @@
 //! A copy of the audit log in a bucket: its new lines become an object each minute, at least once.
 
 use super::unsent::Unsent;
-use crate::running::Running;
+use crate::{
+    cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET},
+    running::Running,
+};
 use ashlar_runtime::{Env, RngExt};
 use ashlar_s3api::{S3Service, http_date};
 use ashlar_types::BucketName;
@@ -11,10 +14,6 @@ use std::{
     time::Duration,
 };
 
-/// Setting with the name of the bucket.
-pub(crate) const BUCKET: &str = "audit-bucket";
-/// The value that turns copies off. Any user could make a bucket of this name.
-pub(crate) const NO_BUCKET: &str = "none";
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Bytes of one object, but for its last line.
 const PIECE: usize = 8 << 20;
@@ -28,7 +27,7 @@ pub(crate) async fn keep(env: Env, running: Arc<OnceLock<Arc<Running>>>, service
         let Some(service) = service.upgrade() else { return };
         let Some(running) = running.get() else { continue };
         let unsent = &running.metadata.log.unsent;
-        let Some(bucket) = running.upkeep.get(BUCKET).and_then(|setting| target(&setting)) else {
+        let Some(bucket) = running.upkeep.get(AUDIT_BUCKET).and_then(|setting| target(&setting)) else {
             if let Err(error) = trim(unsent) {
                 tracing::warn!(%error, "old lines for a copy of the audit log are dropped later");
             }

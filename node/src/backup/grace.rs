@@ -3,16 +3,17 @@
 //! The grace counts back from the newest backup, so that this one stays whole however old it gets.
 
 use crate::{
-    cluster::{forming::FormError, settings::duration::parse_duration, upkeep::Upkeep},
+    cluster::{
+        forming::FormError,
+        settings::duration::parse_duration,
+        upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, Upkeep},
+    },
     running::Running,
-    verdict::Warning,
+    warning::Warning,
 };
 use ashlar_types::Timestamp;
 use std::time::Duration;
 
-pub(crate) const SETTING: &str = "backup-grace";
-/// Covers the night before the newest backup, which may be the last one that has left the machines.
-pub(crate) const DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
 /// Setting with the beginning of the newest backup, in milliseconds since 1970.
 const NEWEST: &str = "metadata-backup";
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -29,9 +30,9 @@ impl BackupGrace {
     /// `None` until the node has read the settings.
     pub(crate) fn of(upkeep: &Upkeep) -> Option<Self> {
         upkeep.is_known().then(|| {
-            let grace = upkeep.get(SETTING).and_then(|text| parse_duration(&text).ok());
+            let grace = upkeep.get(BACKUP_GRACE).and_then(|text| parse_duration(&text).ok());
             Self::new(
-                grace.unwrap_or(DEFAULT),
+                grace.unwrap_or(BACKUP_GRACE_DEFAULT),
                 upkeep.get(NEWEST).and_then(|text| text.parse().ok()).map(Timestamp),
             )
         })
@@ -83,13 +84,13 @@ mod tests {
     #[test]
     fn a_replaced_blob_goes_when_a_backup_is_a_grace_newer() {
         for (grace, newest, now, goes) in [
-            (DEFAULT, None, 12, false),
-            (DEFAULT, None, 13, true),
-            (DEFAULT, Some(9), 500, false),
-            (DEFAULT, Some(12), 500, false),
-            (DEFAULT, Some(13), 13, true),
+            (BACKUP_GRACE_DEFAULT, None, 12, false),
+            (BACKUP_GRACE_DEFAULT, None, 13, true),
+            (BACKUP_GRACE_DEFAULT, Some(9), 500, false),
+            (BACKUP_GRACE_DEFAULT, Some(12), 500, false),
+            (BACKUP_GRACE_DEFAULT, Some(13), 13, true),
             // The backup was made by a node whose clock is ahead.
-            (DEFAULT, Some(500), 11, false),
+            (BACKUP_GRACE_DEFAULT, Some(500), 11, false),
             (Duration::ZERO, Some(9), 11, true),
         ] {
             let is_over = BackupGrace::new(grace, newest.map(day)).is_over(day(10), day(now));
@@ -107,17 +108,17 @@ mod tests {
         let needs = |grace, newest: Option<u64>, now| {
             BackupGrace::new(grace, newest.map(day)).needs_garbage_from(read_grace, day(now))
         };
-        assert_eq!(needs(DEFAULT, Some(10), 11), Some(day(10)));
-        assert_eq!(needs(DEFAULT, Some(10), 12), None);
-        assert_eq!(needs(DEFAULT, None, 11), None);
+        assert_eq!(needs(BACKUP_GRACE_DEFAULT, Some(10), 11), Some(day(10)));
+        assert_eq!(needs(BACKUP_GRACE_DEFAULT, Some(10), 12), None);
+        assert_eq!(needs(BACKUP_GRACE_DEFAULT, None, 11), None);
         assert_eq!(needs(Duration::ZERO, Some(10), 11), None);
     }
 
     #[test]
     fn a_forgotten_backup_is_named() {
-        let kept = BackupGrace::new(DEFAULT, Some(day(1)));
+        let kept = BackupGrace::new(BACKUP_GRACE_DEFAULT, Some(day(1)));
         assert_eq!(kept.warning(day(14)), None);
         assert!(kept.warning(day(15)).unwrap().what.contains("14 days old"));
-        assert_eq!(BackupGrace::new(DEFAULT, None).warning(day(15)), None);
+        assert_eq!(BackupGrace::new(BACKUP_GRACE_DEFAULT, None).warning(day(15)), None);
     }
 }

@@ -159,7 +159,7 @@ impl Running {
                     }
                 }
                 Err(error) => {
-                    problem = crate::admin::with_causes(&error);
+                    problem = crate::text::with_causes(&error);
                     tracing::warn!(drive = id.0, problem, "metadata could not be copied to a drive");
                 }
             }

@@ -13,11 +13,10 @@ use super::{Hangup, Signals, parse_duration, passphrase};
 use crate::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
-    config::{Config, DriveConfig, default_memory_limit, parse_listen},
-    housekeeping::Times,
+    config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
     node::Node,
     ready,
-    s3::{certificate::CertificateFiles, self_signed},
+    s3::self_signed,
     store_keys,
 };
 use anyhow::{Context, bail};

@@ -7,7 +7,6 @@
 //! meet the drive before it is open take another one.
 
 use crate::{
-    admin::with_causes,
     cluster::{
         capacity,
         classes::{self, ClassError},
@@ -17,8 +16,10 @@ use crate::{
     config::{Config, DriveConfig},
     running::Running,
     shards::drives::{Absence, AbsentDrive, Drives, drive_options},
+    text::with_causes,
 };
-use ashlar_placement::{self as placement, ClusterMap, Drive};
+use ashlar_placement as placement;
+use ashlar_placement::{ClusterMap, Drive};
 use ashlar_runtime::{Disk, OpenMode, RngExt};
 use ashlar_storage::{DriveIdentity, DriveState, DriveStore, FormatOptions, OpenError};
 use ashlar_types::{DriveId, DriveUuid};
@@ -152,7 +153,8 @@ impl Running {
         if in_use.contains(&path) {
             return Err(AddDriveError::Known(path));
         }
-        if !same_device && let Some(other) = shares_device(&**disk, &path, &in_use, &self.data_dir) {
+        if !same_device && let Some(other) = capacity::shares_device(&**disk, &path, &in_use, &self.data_dir)
+        {
             return Err(AddDriveError::SameDevice { path, other });
         }
         // Before anything is made there: they would go on writing to it.
@@ -262,17 +264,4 @@ pub(crate) async fn take(node: Weak<Running>, drives: Vec<DriveConfig>) {
             clock.sleep(PAUSE).await;
         }
     }
-}
-
-/// What else is on the device on which the path is or would be: then it may be a mount point without its disk.
-pub(crate) fn shares_device(
-    disk: &dyn Disk,
-    path: &Path,
-    drives: &[PathBuf],
-    data_dir: &Path,
-) -> Option<PathBuf> {
-    let device = path.ancestors().find_map(|there| disk.usage(there).ok())?.device;
-    let others = drives.iter().map(PathBuf::as_path).chain([data_dir, Path::new("/")]);
-    let mut others = others.filter(|other| *other != path);
-    others.find(|other| disk.usage(other).is_ok_and(|other| other.device == device)).map(Path::to_owned)
 }

@@ -55,3 +55,16 @@ pub fn of(drives: &[DriveConfig], env: &Env, drive: &DriveConfig) -> Result<u64,
     let sharing = u64::try_from(drives.iter().filter(shares).count().max(1));
     Ok(usage.total_bytes / sharing.expect("a configuration names few directories"))
 }
+
+/// What else is on the device on which the path is or would be: then it may be a mount point without its disk.
+pub(crate) fn shares_device(
+    disk: &dyn Disk,
+    path: &Path,
+    drives: &[PathBuf],
+    data_dir: &Path,
+) -> Option<PathBuf> {
+    let device = path.ancestors().find_map(|there| disk.usage(there).ok())?.device;
+    let others = drives.iter().map(PathBuf::as_path).chain([data_dir, Path::new("/")]);
+    let mut others = others.filter(|other| *other != path);
+    others.find(|other| disk.usage(other).is_ok_and(|other| other.device == device)).map(Path::to_owned)
+}

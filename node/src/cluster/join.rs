@@ -1,9 +1,9 @@
 //! Joining: a node without an identity asks a member to be taken in, with a one-time token.
 
 use crate::{
-    admin::with_causes,
     cluster::credentials::token_hash,
     config::check_advertised,
+    text::with_causes,
     tls::{LIFE, Renewal},
 };
 use ashlar_catalog::{

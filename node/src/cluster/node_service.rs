@@ -6,10 +6,10 @@ use crate::{
     shards::{
         drives::{DriveReport, Drives},
         health::Health,
+        work,
     },
     store_keys::{KeyReport, NodeKeys},
     tls::Renewal,
-    work,
 };
 use ashlar_catalog::command::FEATURE_LEVEL;
 use ashlar_datapath::Keyring;
@@ -58,7 +58,11 @@ impl NodeServiceTrait for NodeService {
             term: group.term,
             last_applied: group.last_applied.unwrap_or(0),
             // Of others' groups this node knows only what their leaders said.
-            work: work::to_wire(&self.health, group.group).filter(|_| group.leader == Some(self.node)),
+            work: self
+                .health
+                .work(group.group)
+                .filter(|_| group.leader == Some(self.node))
+                .map(work::to_wire),
             failed: group.condition == Condition::Failed,
         });
         let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));

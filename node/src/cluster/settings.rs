@@ -5,16 +5,15 @@
 pub mod duration;
 
 use crate::{
-    audit::{self, NO_BUCKET},
-    backup,
     cluster::{
         classes::{self, ClassError},
         forming::FormError,
         upkeep::{
-            AES256, BACKGROUND, DEFAULT_ENCRYPTION, NEW_BUCKET_ACCESS, NewBuckets, OUT_AFTER, Pace, Upkeep,
+            AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
+            NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, Pace, Upkeep,
         },
     },
-    housekeeping::Times,
+    config::Times,
     running::Running,
 };
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
@@ -62,9 +61,9 @@ const SETTINGS: &[Spec] = &[
         },
     },
     Spec {
-        key: backup::grace::SETTING,
+        key: BACKUP_GRACE,
         meaning: "how much older than the newest a backup of the metadata may be, and still find what transitions have moved",
-        default: || show_duration(backup::grace::DEFAULT),
+        default: || show_duration(BACKUP_GRACE_DEFAULT),
         kept: Kept::Beside { check: check_backup_grace },
     },
     Spec {
@@ -110,7 +109,7 @@ const SETTINGS: &[Spec] = &[
         },
     },
     Spec {
-        key: audit::BUCKET,
+        key: AUDIT_BUCKET,
         meaning: "bucket that gets a copy of the audit log of each node, or none",
         default: || NO_BUCKET.to_owned(),
         kept: Kept::Beside {

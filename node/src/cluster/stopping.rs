@@ -2,7 +2,8 @@
 
 use crate::{
     running::Running,
-    verdict::{Level, counted, domain_name, verdict, without},
+    text::counted,
+    verdict::{Level, domain_name, verdict, without},
 };
 use ashlar_catalog::{
     command::Walk,

@@ -34,6 +34,13 @@ pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
 pub(crate) const DEFAULT_ENCRYPTION: &str = "default-encryption";
 pub(crate) const AES256: &str = "aes256";
+/// The bucket that gets a copy of the audit log.
+pub(crate) const AUDIT_BUCKET: &str = "audit-bucket";
+/// The value that turns copies off. Any user could make a bucket of this name.
+pub(crate) const NO_BUCKET: &str = "none";
+pub(crate) const BACKUP_GRACE: &str = "backup-grace";
+/// Covers the night before the newest backup, which may be the last one that has left the machines.
+pub(crate) const BACKUP_GRACE_DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
 /// Followed by the number of a node, or 0 for all: until when, in milliseconds since 1970.
 const MAINTENANCE: &str = "maintenance/";
 /// Longer is no maintenance but an outage.

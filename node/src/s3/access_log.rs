@@ -3,7 +3,7 @@
 //! A thread of its own writes, so that a slow disk costs lines and no request waits. The file may be renamed, removed or
 //! emptied at any time: before each write it is held against what has its name now.
 
-use crate::start::StartError;
+use crate::{config::AccessLogTarget, start::StartError};
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode};
 use ashlar_s3api::access_log::{AccessLines, AccessLogFormat};
 use std::{
@@ -16,19 +16,6 @@ use tokio::sync::{Notify, oneshot};
 
 /// What is left of a log when its node stops; standard output may be a pipe that nobody reads.
 const END_LIMIT: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessLogConfig {
-    pub to: AccessLogTarget,
-    pub format: AccessLogFormat,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AccessLogTarget {
-    /// Of this node alone.
-    File(PathBuf),
-    StandardOutput,
-}
 
 /// The thread that writes the log of one node.
 pub(crate) struct AccessLogWriter {

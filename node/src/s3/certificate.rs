@@ -3,13 +3,18 @@
 //! The files are looked at once a minute and when the operator asks. A pair that cannot be used is told, and what was
 //! used before stays; so does a pair of which only one file was replaced yet.
 
-use crate::{admin::with_causes, metrics, tls::Outlook};
+use crate::{
+    config::{CertificateFiles, CertificateFilesError},
+    text::with_causes,
+    tls::Outlook,
+};
 use ashlar_runtime::{Disk, Env, OpenMode};
-use ashlar_s3api::server::{CertificateError, S3Tls, ServerCertificate};
+use ashlar_s3api::server::{S3Tls, ServerCertificate};
 use ashlar_types::Timestamp;
+use metrics::gauge;
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -20,52 +25,34 @@ const WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const LEN_MAX: u64 = 1 << 20;
 
-/// PEM files of the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateFiles {
-    /// The server's certificate first, then those that it rests on.
-    pub chain: PathBuf,
-    pub key: PathBuf,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum CertificateFilesError {
-    #[error("cannot read {}; it must be a file that this user can read", path.display())]
-    Read { path: PathBuf, source: io::Error },
-    #[error("{} and {} cannot be used", files.chain.display(), files.key.display())]
-    Unusable { files: CertificateFiles, source: CertificateError },
-}
-
 /// SHA-256 of both files, so that the key is kept in one place only.
 type Digests = [[u8; 32]; 2];
 
-impl CertificateFiles {
-    /// The pair, if it is another than `known`.
-    fn read(
-        &self,
-        env: &Env,
-        known: Option<Digests>,
-    ) -> Result<Option<(ServerCertificate, Digests)>, CertificateFilesError> {
-        let read = |path: &Path| {
-            read_small(&*env.disk, path)
-                .map_err(|source| CertificateFilesError::Read { path: path.to_owned(), source })
-        };
-        let (chain, key) = (read(&self.chain)?, read(&self.key)?);
-        let digests = [ashlar_hashing::sha256(&chain), ashlar_hashing::sha256(&key)];
-        if known == Some(digests) {
-            return Ok(None);
-        }
-        match ServerCertificate::read(&chain, &key, &env.clock) {
-            Ok(certificate) => Ok(Some((certificate, digests))),
-            Err(source) => Err(CertificateFilesError::Unusable { files: self.clone(), source }),
-        }
+/// The pair, if it is another than `known`.
+fn read_pair(
+    files: &CertificateFiles,
+    env: &Env,
+    known: Option<Digests>,
+) -> Result<Option<(ServerCertificate, Digests)>, CertificateFilesError> {
+    let read = |path: &Path| {
+        read_small(&*env.disk, path)
+            .map_err(|source| CertificateFilesError::Read { path: path.to_owned(), source })
+    };
+    let (chain, key) = (read(&files.chain)?, read(&files.key)?);
+    let digests = [ashlar_hashing::sha256(&chain), ashlar_hashing::sha256(&key)];
+    if known == Some(digests) {
+        return Ok(None);
     }
+    match ServerCertificate::read(&chain, &key, &env.clock) {
+        Ok(certificate) => Ok(Some((certificate, digests))),
+        Err(source) => Err(CertificateFilesError::Unusable { files: files.clone(), source }),
+    }
+}
 
-    /// When the certificate expires, if the pair can be used.
-    pub fn expiry(&self, env: &Env) -> Result<Timestamp, CertificateFilesError> {
-        let read = self.read(env, None)?;
-        Ok(read.expect("nothing is known that it could be").0.expires())
-    }
+/// When the certificate expires, if the pair can be used.
+pub fn expiry(files: &CertificateFiles, env: &Env) -> Result<Timestamp, CertificateFilesError> {
+    let read = read_pair(files, env, None)?;
+    Ok(read.expect("nothing is known that it could be").0.expires())
 }
 
 fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
@@ -102,7 +89,7 @@ impl ServedCertificate {
         node: Arc<str>,
         files: CertificateFiles,
     ) -> Result<Self, CertificateFilesError> {
-        let read = files.read(env, None)?;
+        let read = read_pair(&files, env, None)?;
         let (certificate, digests) = read.expect("nothing is known that it could be");
         let state = State { digests, expires: certificate.expires(), problem: None, warned: None };
         let served =
@@ -131,7 +118,7 @@ impl ServedCertificate {
 
     fn look(&self) {
         let mut state = self.state();
-        match self.files.read(&self.env, Some(state.digests)) {
+        match read_pair(&self.files, &self.env, Some(state.digests)) {
             Ok(None) => state.problem = None,
             Ok(Some((certificate, digests))) => {
                 let expires = certificate.expires();
@@ -151,7 +138,7 @@ impl ServedCertificate {
     }
 
     fn tell_expiry(&self, state: &mut State) {
-        metrics::s3_certificate(&self.node, state.expires);
+        record_expiry(&self.node, state.expires);
         let now = self.env.clock.monotonic();
         let told = state.warned.is_some_and(|warned| now.saturating_sub(warned) < WARNING_INTERVAL);
         let wall = self.env.clock.wall();
@@ -170,6 +157,13 @@ impl ServedCertificate {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// `s3_certificate_expiry_timestamp_seconds`: when the certificate that S3 clients are shown expires, in
+/// seconds since 1970.
+fn record_expiry(node: &Arc<str>, expires: Timestamp) {
+    gauge!("s3_certificate_expiry_timestamp_seconds", "node" => Arc::clone(node))
+        .set((expires.0 / 1000) as f64);
 }
 
 #[cfg(test)]

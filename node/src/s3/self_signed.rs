@@ -1,6 +1,6 @@
 //! A certificate for trying TLS out on one machine: nobody but its own files vouches for it.
 
-use crate::{cluster::identity::write_durably, s3::certificate::CertificateFiles};
+use crate::{cluster::identity::write_durably, config::CertificateFiles};
 use anyhow::Context;
 use ashlar_runtime::Env;
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -8,11 +8,11 @@ mod tests;
 pub use recognise::{Absence, AbsentDrive, PresentDrive, Recognised, recognise};
 
 use crate::{
-    admin::with_causes,
     cluster::capacity,
     config::Config,
     shards::health::{DriveHealth, Health},
     start::StartError,
+    text::with_causes,
 };
 use ashlar_datapath::ShardError;
 use ashlar_proto::node::DriveCondition;

@@ -3,7 +3,7 @@
 //! Soft state, outside the cluster map: a peer that fails a ping or a call counts as down until it answers again.
 //! Reads and writes ask here before they try a drive; nothing here decides what exists.
 
-use crate::{store_keys::NodeKeys, tls::Outlook, work};
+use crate::{shards::work, store_keys::NodeKeys, tls::Outlook};
 use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};

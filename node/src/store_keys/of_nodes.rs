@@ -1,6 +1,6 @@
 //! The state of the store's keys on each node, and the warnings that follow from it. Key files are copied by people, so they can differ.
 
-use crate::verdict::Warning;
+use crate::warning::Warning;
 use ashlar_datapath::Keyring;
 use ashlar_proto::node::PingReply;
 use ashlar_types::NodeId;

@@ -1,7 +1,7 @@
 //! What a node reports for a key rotation: the keys that it runs with, and those that it would have after a restart.
 
 use super::{Fingerprints, digest, parse, sealed, text_of};
-use crate::admin::with_causes;
+use crate::text::with_causes;
 use ashlar_datapath::Keyring;
 use ashlar_proto::node as wire;
 use std::path::Path;

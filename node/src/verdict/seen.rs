@@ -5,21 +5,19 @@ use crate::{
     admin::{keys, status::certificate},
     backup::grace::BackupGrace,
     running::Running,
-    shards::health::DriveHealth,
+    shards::{
+        fill::DriveSeen,
+        work::{self, sum},
+    },
     tls::Outlook,
-    work::{self, sum},
 };
 use ashlar_catalog::{command::FEATURE_LEVEL, query::Work};
 use ashlar_placement::{ClusterMap, NodeState};
-use ashlar_proto::node::DriveCondition;
 use ashlar_types::{DriveId, GroupId, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-
-/// A drive is nearly full from this part of its capacity on; at 95 % it takes no new shards.
-const NEARLY_FULL_PERCENT: u64 = 85;
 
 #[derive(Clone, Debug)]
 pub struct Seen {
@@ -39,29 +37,6 @@ pub struct Seen {
     pub understood: Option<u32>,
     /// Warnings of matters that this verdict does not look into.
     pub others: Vec<Warning>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DriveSeen {
-    Good,
-    NearlyFull,
-    Full,
-    /// It takes no writes any more, or is not there.
-    Failed,
-}
-
-impl DriveSeen {
-    pub(crate) fn of(health: DriveHealth) -> Self {
-        let is_nearly_full = health.capacity_bytes > 0
-            && u128::from(health.used_bytes) * 100
-                >= u128::from(health.capacity_bytes) * u128::from(NEARLY_FULL_PERCENT);
-        match health.condition {
-            DriveCondition::Ok if is_nearly_full => Self::NearlyFull,
-            DriveCondition::Ok => Self::Good,
-            DriveCondition::Full => Self::Full,
-            DriveCondition::Failed | DriveCondition::Unspecified => Self::Failed,
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,10 @@
 //! What happens to a cluster, and the verdict on it.
 
 use super::*;
-use crate::cluster::forming::{Choices, settle};
+use crate::{
+    cluster::forming::{Choices, settle},
+    shards::fill::DriveSeen,
+};
 use ashlar_placement::{Change, Drive, Labels, what_if};
 use ashlar_types::{ClusterId, DriveUuid, GroupId};
 use std::{

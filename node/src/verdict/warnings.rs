@@ -1,6 +1,7 @@
 //! What an operator is warned of, each with what to do.
 
-use super::{DriveSeen, Seen, Standing, Warning};
+use super::{Seen, Standing, Warning};
+use crate::shards::fill::DriveSeen;
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{DriveState, NodeState};
 use ashlar_types::NodeId;

@@ -7,8 +7,7 @@ use ashlar_metadata::MetadataConfig;
 use ashlar_node::{
     budgets::Budgets,
     cluster::{entry::Entry, identity::Identity, twin::Start},
-    config::{Config, DriveConfig},
-    housekeeping::Times,
+    config::{Config, DriveConfig, Times},
     running::{Running, Secured},
     tls::Renewal,
 };

@@ -1,7 +1,7 @@
 //! What `ashlar dev` prints when it is up: end points, keys, and commands to paste. It fits 80 columns.
 
 use super::keys::Keys;
-use crate::{node::Node, s3::certificate::CertificateFiles};
+use crate::{config::CertificateFiles, node::Node};
 use ashlar_types::BucketName;
 use std::path::Path;
 

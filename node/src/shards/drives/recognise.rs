@@ -4,7 +4,7 @@
 //! point of a device that is not mounted.
 
 use crate::{
-    cluster::{added_drives::shares_device, identity::Identity},
+    cluster::{capacity::shares_device, identity::Identity},
     config::{Config, DriveConfig},
     start::StartError,
 };
@@ -128,7 +128,7 @@ pub fn recognise(
             }
             Ok(None) => without.push((position, drive, Absence::Empty)),
             Err(error) if can_do_without(&error) => {
-                without.push((position, drive, Absence::Unusable(crate::admin::with_causes(&error))));
+                without.push((position, drive, Absence::Unusable(crate::text::with_causes(&error))));
             }
             Err(source) => return Err(StartError::Drive { path: path(), source }),
         }

@@ -1,0 +1,16 @@
+//! A warning of `ashlar status`.
+
+use std::fmt;
+
+/// Something that a person should know, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    pub what: String,
+    pub to_do: String,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.what, self.to_do)
+    }
+}
