@@ -19,18 +19,18 @@ use crate::{
     cluster::{
         added_drives::AddDriveError,
         credentials::root_user,
-        forming::{Choices, FormError, GROUPS_DEFAULT},
+        error::ChangeError,
+        forming::{Choices, GROUPS_DEFAULT},
         retiring::{RetireError, Retired, Step},
         settings::{self, Caution, Setting, SettingError},
-        stopping::{MayStop, Place},
         upgrade::{Levels, UpgradeError},
         upkeep::Maintenance,
     },
+    compose::{running::Running, shared::Shared},
     config::DriveConfig,
     housekeeping::Deleting,
     lifecycle::{self, PlanError},
-    node::Shared,
-    running::Running,
+    stopping::{MayStop, Place},
     text::with_causes,
 };
 use ashlar_datapath::Standing;
@@ -62,7 +62,7 @@ pub(crate) fn service(shared: Arc<Shared>) -> AdminServiceServer<impl AdminServi
 
 impl AdminService {
     fn running(&self) -> Result<&Arc<Running>, Status> {
-        self.shared.running.get().ok_or_else(|| failed(&FormError::Unformed))
+        self.shared.running.get().ok_or_else(|| Status::from(ChangeError::Unformed))
     }
 }
 
@@ -82,41 +82,12 @@ fn shard_at(position: &str) -> Option<ShardId> {
 /// Version, commit and date of this program.
 pub(crate) const BUILD: &str = env!("ASHLAR_VERSION");
 
-pub(crate) fn failed(error: &FormError) -> Status {
-    let text = with_causes(error);
-    match error {
-        FormError::Metadata(_) => Status::unavailable(text),
-        FormError::Length(_) | FormError::Invalid(_) => Status::invalid_argument(text),
-        FormError::NotFound(_) => Status::not_found(text),
-        FormError::AlreadyFormed(_)
-        | FormError::UserExists
-        | FormError::PolicyAttached
-        | FormError::Unformed
-        | FormError::AlreadyBootstrapped(_)
-        | FormError::BadProfile(_)
-        | FormError::TooFewDrives { .. }
-        | FormError::NoDrives
-        | FormError::MapChanged
-        | FormError::OldLevel
-        | FormError::TooLong(_)
-        | FormError::Refused { .. }
-        | FormError::BadToken
-        | FormError::Tls(_)
-        | FormError::Capacity(_)
-        | FormError::Start(_)
-        | FormError::Identities(_)
-        | FormError::OwnsBucket { .. }
-        | FormError::UserWasDeleted
-        | FormError::Identity(_) => Status::failed_precondition(text),
-    }
-}
-
 #[tonic::async_trait]
 impl AdminServiceTrait for AdminService {
     async fn init(&self, request: Request<wire::InitRequest>) -> Result<Response<wire::InitReply>, Status> {
         let request = checked(request)?;
         let formed = self.shared.init(&request.access_key, &request.secret_key).await;
-        let formed = formed.map_err(|error| failed(&error))?;
+        let formed = formed.map_err(Status::from)?;
         Ok(Response::new(wire::InitReply {
             cluster: formed.cluster.to_string(),
             node: formed.node.0,
@@ -128,8 +99,7 @@ impl AdminServiceTrait for AdminService {
 
     async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::JoinReply>, Status> {
         let request = checked(request)?;
-        let running =
-            self.shared.join(&request.peer, &request.token).await.map_err(|error| failed(&error))?;
+        let running = self.shared.join(&request.peer, &request.token).await.map_err(Status::from)?;
         Ok(Response::new(wire::JoinReply {
             cluster: running.identity.cluster.to_string(),
             node: running.identity.node.0,
@@ -147,7 +117,7 @@ impl AdminServiceTrait for AdminService {
             read_grace: request.read_grace_ms.map(Duration::from_millis),
         };
         let running = self.running()?;
-        let mut settled = running.bootstrap(&choices).await.map_err(|error| failed(&error))?;
+        let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
         if running.store.keyring().mark().is_some() && !keys::keys(running).copied {
             settled.warnings.push(
                 "objects that are encrypted with the store's keys are lost without them: run `ashlar key backup FILE`, \
@@ -166,7 +136,7 @@ impl AdminServiceTrait for AdminService {
     }
 
     async fn token(&self, _: Request<wire::TokenRequest>) -> Result<Response<wire::TokenReply>, Status> {
-        let join_token = self.running()?.new_token().await.map_err(|error| failed(&error))?;
+        let join_token = self.running()?.new_token().await.map_err(Status::from)?;
         Ok(Response::new(wire::TokenReply { join_token }))
     }
 
@@ -240,7 +210,7 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::UpgradeReply>, Status> {
         let running = self.running()?;
         let current = running.raise_feature_level().await.map_err(|error| match error {
-            UpgradeError::Map(error) => failed(&error),
+            UpgradeError::Map(error) => error.into(),
             UpgradeError::Silent { .. } | UpgradeError::Older { .. } => {
                 Status::failed_precondition(error.to_string())
             }
@@ -335,7 +305,7 @@ impl AdminServiceTrait for AdminService {
         };
         let retired = self.running()?.retire(what, step, !preview).await;
         let cost = retired.map_err(|error| match error {
-            RetireError::Map(error) => failed(&error),
+            RetireError::Map(error) => error.into(),
             RetireError::Unknown(_) => Status::not_found(error.to_string()),
             RetireError::Gone(_)
             | RetireError::InUse(_)
@@ -372,7 +342,7 @@ impl AdminServiceTrait for AdminService {
         let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
         let added = running.add_drive(drive, same_device, label.as_deref()).await;
         let drive = added.map_err(|error| match error {
-            AddDriveError::Map(error) => failed(&error),
+            AddDriveError::Map(error) => error.into(),
             AddDriveError::Relative(_)
             | AddDriveError::Known(_)
             | AddDriveError::Label(_)
@@ -457,7 +427,7 @@ impl AdminServiceTrait for AdminService {
             "end" => running.maintain(node, None).await,
             _ => return Err(Status::invalid_argument("`step` is `start`, `end` or empty")),
         };
-        let maintained = maintained.map_err(|error| failed(&error))?;
+        let maintained = maintained.map_err(Status::from)?;
         let told = |known: &Maintenance| wire::Maintained {
             node: known.node.map_or(0, |node| node.0),
             until_ms: known.until,
@@ -503,7 +473,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         _: Request<wire::ListBucketsRequest>,
     ) -> Result<Response<wire::ListBucketsReply>, Status> {
-        let buckets = buckets::list(self.running()?).await.map_err(|error| failed(&error))?;
+        let buckets = buckets::list(self.running()?).await.map_err(Status::from)?;
         Ok(Response::new(wire::ListBucketsReply { buckets }))
     }
 
@@ -565,7 +535,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::StoreKeysCopiedRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         let copied = keys::copied(self.running()?, checked(request)?.mark).await;
-        copied.map_err(|error| failed(&error))?;
+        copied.map_err(Status::from)?;
         Ok(Response::new(wire::Changed {}))
     }
 
@@ -687,7 +657,7 @@ fn bucket(text: &str) -> Result<BucketName, Status> {
 
 fn not_set(error: SettingError) -> Status {
     match error {
-        SettingError::Map(error) => failed(&error),
+        SettingError::Map(error) => error.into(),
         SettingError::Unknown { .. }
         | SettingError::Duration(_)
         | SettingError::Class(_)

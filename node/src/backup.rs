@@ -18,7 +18,7 @@ pub(crate) mod send;
 use crate::{
     admin::BUILD,
     cluster::identity::{IdentityError, write_durably},
-    running::Running,
+    compose::running::Running,
 };
 use ashlar_metadata::node::copying::Copy;
 pub use ashlar_metadata::node::copying::Kept;

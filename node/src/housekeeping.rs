@@ -13,7 +13,7 @@ mod unnamed;
 
 pub(crate) use unnamed::Deleting;
 
-use crate::{lifecycle, metrics, running::Running};
+use crate::{compose::running::Running, lifecycle, metrics};
 use ashlar_catalog::{
     MetadataApi,
     command::{Command, TransferKind},

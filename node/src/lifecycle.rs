@@ -12,7 +12,7 @@ pub(crate) use carry_out::keep;
 pub(crate) use plan::{PlanError, plan, start};
 pub use waiting::WaitingRules;
 
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_catalog::{
     MetadataApi,
     command::{Command, Expired, Expiry, fingerprint},

@@ -9,7 +9,7 @@ use self::{
     names::{Kind, METRICS},
 };
 use crate::{
-    running::Running,
+    compose::running::Running,
     verdict::{Level, verdict},
 };
 use ashlar_proto::node::DriveCondition;

@@ -1,6 +1,6 @@
 //! The ready file: how scripts learn that listeners are up, and where.
 
-use crate::{cluster::identity::write_durably, node::Node};
+use crate::{cluster::identity::write_durably, compose::node::Node};
 use ashlar_runtime::Disk;
 use serde::Serialize;
 use std::{io, path::Path};

@@ -11,7 +11,7 @@ mod warnings;
 pub(crate) use seen::understood;
 pub use seen::{GroupSeen, Seen};
 
-use crate::{running::Running, text::counted, warning::Warning};
+use crate::{compose::running::Running, text::counted, warning::Warning};
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Domain, DriveState, Group, Node, NodeState, Phase, PlacementGroup};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, Profile};

@@ -1,6 +1,6 @@
 //! Reading a drive of this node again, and having made anew what does not verify.
 
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_datapath::ShardError;
 use ashlar_storage::{ScrubLimits, StoreError};
 use ashlar_types::{DriveId, ShardId};

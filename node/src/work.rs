@@ -2,7 +2,7 @@
 //! tells them with the answer to a ping.
 
 use crate::{
-    running::Running,
+    compose::running::Running,
     shards::work::{none, sum},
 };
 use ashlar_catalog::{

@@ -13,10 +13,9 @@ use ashlar_erasure::{Codec, Geometry, SlotSet};
 use ashlar_hashing::crc64nvme;
 use ashlar_node::{
     budgets::Budgets,
+    compose::{node::Node, running::Running},
     config::{Config, DriveConfig, Times, default_memory_limit},
     housekeeping,
-    node::Node,
-    running::Running,
 };
 use ashlar_placement::Labels;
 use ashlar_runtime::Env;

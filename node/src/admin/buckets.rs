@@ -2,8 +2,8 @@
 
 use crate::{
     admin::users::ANOTHER_ANSWER,
-    cluster::{forming::FormError, upkeep::NewBuckets},
-    running::Running,
+    cluster::{error::ChangeError, upkeep::NewBuckets},
+    compose::running::Running,
 };
 use ashlar_catalog::{
     MetadataApi,
@@ -22,7 +22,7 @@ use std::time::Duration;
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The active buckets of all users.
-pub(crate) async fn list(running: &Running) -> Result<Vec<wire::Bucket>, FormError> {
+pub(crate) async fn list(running: &Running) -> Result<Vec<wire::Bucket>, ChangeError> {
     let Answer::Buckets(rows) = running.system_query(Query::BucketRows).await? else {
         return Err(ANOTHER_ANSWER);
     };

@@ -8,7 +8,7 @@
 //! `ashlar policy check` on one node ends the warnings of all that hear of it.
 
 use crate::{
-    admin::policy_check, cluster::identity::write_durably, running::Running, verdict::understood,
+    admin::policy_check, cluster::identity::write_durably, compose::running::Running, verdict::understood,
     warning::Warning,
 };
 use ashlar_catalog::command::FEATURE_LEVEL_OWNERS;

@@ -1,7 +1,7 @@
 //! `ashlar explain`: the data path's explanation of an object, with each shard's file, and its bytes verified now.
 
 use crate::{
-    running::Running,
+    compose::running::Running,
     verdict::{domain_name, voters_margin},
 };
 use ashlar_datapath::{ExplainedChunk, ExplainedSlot, ExplainedSource, ShardError, ShardIo, SlotState};

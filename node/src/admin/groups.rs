@@ -1,6 +1,6 @@
 //! `ashlar group`: the replicas of the metadata groups, for operators.
 
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_metadata::node::{Condition, GroupStatus, Role};
 use ashlar_proto::admin as wire;
 use ashlar_types::{NodeId, ReplicaId};

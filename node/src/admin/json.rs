@@ -3,7 +3,7 @@
 use crate::{
     admin::{AdminService, users::IdentityService},
     cluster::credentials::ROOT_USER,
-    node::Shared,
+    compose::shared::Shared,
 };
 use ashlar_proto::admin as wire;
 use ashlar_s3api::administration::{Administration, Caller, Refusal};

@@ -8,9 +8,9 @@ pub(crate) use rewrap::rewrap;
 pub(crate) use usage::key_use;
 
 use crate::{
-    cluster::forming::FormError,
+    cluster::error::ChangeError,
+    compose::running::Running,
     config::VaultConfig,
-    running::Running,
     store_keys::{self, KeyFileError, KeysOfNodes, NodeKeys},
     text::with_causes,
     warning::Warning,
@@ -43,7 +43,7 @@ pub(crate) fn keys(running: &Running) -> wire::StoreKeysReply {
     }
 }
 
-pub(crate) async fn copied(running: &Running, mark: String) -> Result<(), FormError> {
+pub(crate) async fn copied(running: &Running, mark: String) -> Result<(), ChangeError> {
     running.put_setting(COPIED.to_owned(), Some(mark)).await
 }
 

@@ -3,7 +3,7 @@
 //! In pages, so that neither a call nor the memory for documents grows with the cluster: a page goes on after the position at
 //! which the last one ended, whatever was put or deleted meanwhile.
 
-use crate::{admin::users::ANOTHER_ANSWER, cluster::forming::FormError, running::Running};
+use crate::{admin::users::ANOTHER_ANSWER, cluster::error::ChangeError, compose::running::Running};
 use ashlar_catalog::query::{Answer, BucketPhase, Query};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::policy_check::{Acls, Finding, Outcome, Policies, check};
@@ -30,7 +30,7 @@ enum Position {
 }
 
 /// The findings after a position, which is empty or `next` of a page.
-pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPoliciesReply, FormError> {
+pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
     // A position of another build means nothing here: the check begins anew.
     let after: Option<Position> = serde_json::from_str(after).ok();
     let buckets = buckets(running).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPo
 }
 
 /// How many policies there are, of users and of buckets.
-pub(crate) async fn stored(running: &Running) -> Result<usize, FormError> {
+pub(crate) async fn stored(running: &Running) -> Result<usize, ChangeError> {
     let mut count = documents(running).await?.len();
     for info in buckets(running).await?.values() {
         let settings = settings(running, info).await?;
@@ -116,7 +116,7 @@ fn to_wire(finding: Finding) -> wire::PolicyFinding {
 }
 
 /// Policies of users, by name.
-async fn documents(running: &Running) -> Result<BTreeMap<String, String>, FormError> {
+async fn documents(running: &Running) -> Result<BTreeMap<String, String>, ChangeError> {
     let Answer::Policies(policies) = running.system_query(Query::Policies).await? else {
         return Err(ANOTHER_ANSWER);
     };
@@ -127,7 +127,7 @@ async fn documents(running: &Running) -> Result<BTreeMap<String, String>, FormEr
 async fn held_together(
     running: &Running,
     documents: &BTreeMap<String, String>,
-) -> Result<BTreeMap<BTreeSet<String>, String>, FormError> {
+) -> Result<BTreeMap<BTreeSet<String>, String>, ChangeError> {
     let Answer::Users(users) = running.system_query(Query::Users).await? else { return Err(ANOTHER_ANSWER) };
     let mut held = BTreeMap::new();
     let mut unheld: BTreeSet<&String> = documents.keys().collect();
@@ -141,7 +141,7 @@ async fn held_together(
 }
 
 /// Buckets for which something was set, by name.
-async fn buckets(running: &Running) -> Result<BTreeMap<BucketName, BucketInfo>, FormError> {
+async fn buckets(running: &Running) -> Result<BTreeMap<BucketName, BucketInfo>, ChangeError> {
     let Answer::Buckets(rows) = running.system_query(Query::BucketRows).await? else {
         return Err(ANOTHER_ANSWER);
     };
@@ -150,11 +150,11 @@ async fn buckets(running: &Running) -> Result<BTreeMap<BucketName, BucketInfo>, 
 }
 
 /// `None`: the bucket went meanwhile.
-async fn settings(running: &Running, info: &BucketInfo) -> Result<Option<BucketSettings>, FormError> {
+async fn settings(running: &Running, info: &BucketInfo) -> Result<Option<BucketSettings>, ChangeError> {
     match running.buckets.settings(info.id).await {
         Ok(settings) => Ok(Some(settings)),
         Err(ObjectError::BucketBusy) => Ok(None),
-        Err(error) => Err(FormError::Metadata(error)),
+        Err(error) => Err(ChangeError::Metadata(error)),
     }
 }
 
@@ -162,7 +162,7 @@ async fn settings(running: &Running, info: &BucketInfo) -> Result<Option<BucketS
 async fn acls_anywhere(
     running: &Running,
     buckets: &BTreeMap<BucketName, BucketInfo>,
-) -> Result<Acls, FormError> {
+) -> Result<Acls, ChangeError> {
     for info in buckets.values() {
         if settings(running, info).await?.is_some_and(|settings| Acls::of(&settings) == Acls::InForce) {
             return Ok(Acls::InForce);

@@ -3,8 +3,7 @@
 mod free_space;
 
 use crate::{
-    node::Shared,
-    running::Running,
+    compose::{running::Running, shared::Shared},
     tls::Outlook,
     verdict::{Level, Verdict, domain_name, verdict},
     warning::Warning,

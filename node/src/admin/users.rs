@@ -7,10 +7,9 @@ pub(crate) mod syntax;
 pub use changes::Deleted;
 
 use crate::{
-    admin::{failed, limits::checked, policy_check},
-    cluster::{credentials::ROOT_USER, forming::FormError},
-    node::Shared,
-    running::Running,
+    admin::{limits::checked, policy_check},
+    cluster::{credentials::ROOT_USER, error::ChangeError},
+    compose::{running::Running, shared::Shared},
 };
 use ashlar_catalog::{
     MetadataApi,
@@ -18,9 +17,9 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_datapath::query_error;
-use ashlar_proto::admin::{
-    self as wire,
-    identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
+use ashlar_proto::{
+    admin as wire,
+    admin::identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
 };
 use ashlar_s3api::{
     admin_action::{METHODS, SINCE_LEVEL_5},
@@ -37,14 +36,14 @@ use tonic::{Request, Response, Status};
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 
 impl Running {
-    pub(crate) async fn system_query(&self, query: Query) -> Result<Answer, FormError> {
+    pub(crate) async fn system_query(&self, query: Query) -> Result<Answer, ChangeError> {
         let answer = self.metadata.query(GroupId::SYSTEM, query, STEP_DEADLINE).await;
         Ok(answer.map_err(query_error)?)
     }
 }
 
-pub(crate) const ANOTHER_ANSWER: FormError =
-    FormError::Metadata(ObjectError::Internal("group 0 gave another answer than asked"));
+pub(crate) const ANOTHER_ANSWER: ChangeError =
+    ChangeError::Metadata(ObjectError::Internal("group 0 gave another answer than asked"));
 
 pub(crate) struct IdentityService {
     pub(crate) shared: Arc<Shared>,
@@ -56,15 +55,9 @@ pub(crate) fn service(shared: Arc<Shared>) -> IdentityServiceServer<impl Identit
     IdentityServiceServer::new(IdentityService { shared, caller: Caller::Root })
 }
 
-impl From<FormError> for Status {
-    fn from(error: FormError) -> Self {
-        failed(&error)
-    }
-}
-
 impl IdentityService {
-    fn running(&self) -> Result<&Arc<Running>, FormError> {
-        self.shared.running.get().ok_or(FormError::Unformed)
+    fn running(&self) -> Result<&Arc<Running>, ChangeError> {
+        self.shared.running.get().ok_or(ChangeError::Unformed)
     }
 
     /// Protects root: a user who could delete it, or its keys, and create it again would be root.
@@ -114,7 +107,7 @@ impl IdentityServiceTrait for IdentityService {
         let (running, user) = (self.running()?, User { id, display_name, email });
         let deleted = if restore { Deleted::Restored } else { Deleted::Refused };
         let key = match running.create_new_user(user.clone(), deleted, &access_key, &secret_key).await {
-            Err(FormError::UserExists) => {
+            Err(ChangeError::UserExists) => {
                 self.may_issue_keys("the user exists, and adding a key to it")?;
                 running.add_access_key(user, &access_key, &secret_key).await
             }
@@ -162,7 +155,7 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::DeleteAccessKeyRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         let (running, id) = (self.running()?, checked(request)?.id);
-        let key = running.stored_key(&id).await?.ok_or(FormError::NO_SUCH_ACCESS_KEY)?;
+        let key = running.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
         self.may_change(&key.user.id)?;
         running.delete_access_key(id).await?;
         changed()
@@ -234,7 +227,7 @@ impl IdentityServiceTrait for IdentityService {
         let wire::AttachPolicyRequest { user, policy } = checked(request)?;
         self.may_change(&user)?;
         let already = match self.running()?.attach_policy(user, policy).await {
-            Err(FormError::PolicyAttached) => true,
+            Err(ChangeError::PolicyAttached) => true,
             attached => attached.map(|()| false)?,
         };
         Ok(Response::new(wire::AttachPolicyReply { already }))

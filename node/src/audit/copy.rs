@@ -3,7 +3,7 @@
 use super::unsent::Unsent;
 use crate::{
     cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET},
-    running::Running,
+    compose::running::Running,
 };
 use ashlar_runtime::{Env, RngExt};
 use ashlar_s3api::{S3Service, http_date};

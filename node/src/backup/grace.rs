@@ -4,11 +4,11 @@
 
 use crate::{
     cluster::{
-        forming::FormError,
+        error::ChangeError,
         settings::duration::parse_duration,
         upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, Upkeep},
     },
-    running::Running,
+    compose::running::Running,
     warning::Warning,
 };
 use ashlar_types::Timestamp;
@@ -68,7 +68,7 @@ impl BackupGrace {
 pub(crate) async fn note_backup(running: &Running, began: Timestamp) {
     match running.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
         // Below the feature level of settings there are no transitions.
-        Ok(()) | Err(FormError::OldLevel) => {}
+        Ok(()) | Err(ChangeError::OldLevel) => {}
         Err(error) => tracing::warn!(%error, "the backup is made, but `backup-grace` does not count from it"),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A restored copy must not name shards that are gone: garbage is deleted once a copy was made that does not name it any more.
 
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_runtime::{ClockExt, sync::Mutex};
 use ashlar_types::DriveId;
 use std::{

@@ -5,7 +5,7 @@
 //! snapshot of a group's tables.
 
 use super::{BackupError, IDENTITY, read};
-use crate::{admin::BUILD, running::Running, text::with_causes};
+use crate::{admin::BUILD, compose::running::Running, text::with_causes};
 use ashlar_metadata::MetadataNode;
 use ashlar_proto::admin::ReceiveBackupReply as Reply;
 use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle};

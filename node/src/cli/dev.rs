@@ -13,8 +13,8 @@ use super::{Hangup, Signals, parse_duration, passphrase};
 use crate::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
+    compose::node::Node,
     config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
-    node::Node,
     ready,
     s3::self_signed,
     store_keys,

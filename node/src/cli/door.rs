@@ -6,7 +6,7 @@
 mod keys;
 mod remote;
 
-use crate::{node::ADMIN_SOCKET, text_file};
+use crate::{compose::node::ADMIN_SOCKET, text_file};
 use anyhow::{Context, bail};
 use ashlar_proto::admin::{Call, StatusRequest};
 use ashlar_runtime::{Connection, Net, RealNet};

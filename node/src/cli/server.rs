@@ -4,8 +4,11 @@ use super::{Hangup, Signals, service_manager::ServiceManager};
 use crate::{
     budgets::Budgets,
     cluster::identity::Identity,
+    compose::{
+        node::{Node, check},
+        shared::Shared,
+    },
     config::Config,
-    node::{Node, Shared, check},
     ready,
 };
 use anyhow::{Context, bail};

@@ -10,11 +10,11 @@ use crate::{
     cluster::{
         capacity,
         classes::{self, ClassError},
-        forming::FormError,
+        error::ChangeError,
         identity::{Identity, IdentityDrive, IdentityError, write_durably},
     },
+    compose::running::Running,
     config::{Config, DriveConfig},
-    running::Running,
     shards::drives::{Absence, AbsentDrive, Drives, drive_options},
     text::with_causes,
 };
@@ -71,7 +71,7 @@ pub enum AddDriveError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
-    Map(#[from] FormError),
+    Map(#[from] ChangeError),
 }
 
 /// Those that were added to this node, in order.
@@ -241,7 +241,7 @@ impl Running {
             }
         });
         let map = numbered.await?;
-        Ok(number(&map).ok_or(FormError::MapChanged)?.0)
+        Ok(number(&map).ok_or(ChangeError::MapChanged)?.0)
     }
 }
 

@@ -4,8 +4,8 @@
 //! then this node, which still reaches the others, has the map changed. Certificates name nodes, not addresses.
 
 use crate::{
-    cluster::{forming::FormError, twin::Start},
-    running::Running,
+    cluster::{error::ChangeError, twin::Start},
+    compose::running::Running,
     start::StartError,
 };
 use ashlar_catalog::{
@@ -67,9 +67,9 @@ pub(crate) async fn tell(
 }
 
 impl Running {
-    async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, FormError> {
+    async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, ChangeError> {
         let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, LIMIT).await.map_err(query_error)?;
-        let Answer::Map(Some(known)) = answer else { return Err(FormError::Unformed) };
+        let Answer::Map(Some(known)) = answer else { return Err(ChangeError::Unformed) };
         let Some(next) = moved(&known, self.identity.node, advertised) else { return Ok(Moved::Told) };
         let address = known.nodes.get(&self.identity.node).map(|node| node.rpc.clone()).unwrap_or_default();
         if start.has_twin_at(&address, self.identity.node, &self.env, &self.peers).await {

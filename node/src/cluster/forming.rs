@@ -1,33 +1,23 @@
-//! How a cluster comes to be: `init` on the first node, `join` on the others, `bootstrap` once all are there.
+//! Forming a cluster once its first node runs: join tokens, and `bootstrap` when all nodes have joined.
 
 use crate::{
     cluster::{
-        capacity::{CapacityError, capacities},
-        credentials::{JoinToken, root_user, token_hash},
-        entry::Entry,
-        identity::{Identity, IdentityDrive, IdentityError},
+        credentials::{JoinToken, token_hash},
+        error::ChangeError,
     },
-    node::Shared,
-    running::Running,
-    start::StartError,
-    tls::{Authority, Certificates, Issued, NodeKey, TlsError},
+    compose::running::Running,
 };
 use ashlar_catalog::{
     MetadataApi,
-    command::{Command, Done, Outcome, Refusal, SystemCommand, TooLong},
+    command::{Command, Done, Outcome, Refusal, SystemCommand},
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_placement::{ClusterMap, Drive, DriveState, Group, Node, NodeState, Phase};
-use ashlar_proto::node::{self as wire, join_service_client::JoinServiceClient};
-use ashlar_rpc::{Class, ConnectError, Fingerprint, Peers, RpcIdentity};
-use ashlar_runtime::{ClockExt, RngExt};
-use ashlar_storage::{DriveIdentity, DriveStore, FormatOptions};
+use ashlar_placement::{ClusterMap, Group, Phase};
 use ashlar_types::{
-    BucketName, ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Incarnation, MapEpoch, NodeId,
-    ObjectError, Profile, ProfileId, ReplicaId, Timestamp, service::AccessKey,
+    FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, ObjectError, Profile, ProfileId, ReplicaId,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Partition groups of a new cluster: each has timers and heartbeats of its own, so few; enough that the buckets of
 /// one cluster spread over the nodes.
@@ -38,87 +28,6 @@ const GROUPS_MAX: u32 = 1024;
 const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// Within which a group must elect a leader and commit.
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
-
-#[derive(Debug, thiserror::Error)]
-pub enum FormError {
-    #[error("this node belongs to cluster {0} already")]
-    AlreadyFormed(ClusterId),
-    #[error("this node belongs to no cluster yet: run `ashlar cluster init` or `ashlar cluster join` first")]
-    Unformed,
-    #[error("the cluster is bootstrapped already, with profile {0}")]
-    AlreadyBootstrapped(String),
-    #[error("`{0}` is not a profile: write k+m, for example 4+2")]
-    BadProfile(String),
-    #[error(
-        "profile {profile} needs {needed} drives, the cluster has {found}; add nodes or choose a narrower one"
-    )]
-    TooFewDrives { profile: String, needed: usize, found: usize },
-    #[error("the cluster has no drive that can hold data")]
-    NoDrives,
-    #[error("the cluster map was changed meanwhile; run the command again")]
-    MapChanged,
-    #[error(
-        "the cluster does not keep this setting yet: run `ashlar upgrade finalize` once all nodes are upgraded"
-    )]
-    OldLevel,
-    #[error("at most {0}: what is away for longer has to be made good")]
-    TooLong(String),
-    #[error(
-        "this is not a join token, or not a whole one: copy it again, or make another with `ashlar cluster token`"
-    )]
-    BadToken,
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    #[error("the node at {peer} did not take this node in: {reason}")]
-    Refused { peer: String, reason: String },
-    #[error(transparent)]
-    Capacity(#[from] CapacityError),
-    #[error(transparent)]
-    Start(#[from] StartError),
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    #[error("{0}")]
-    Identities(&'static str),
-    #[error(transparent)]
-    Length(#[from] TooLong),
-    #[error("{0}")]
-    NotFound(&'static str),
-    #[error("a user with this id exists already")]
-    UserExists,
-    #[error("the user has this policy already")]
-    PolicyAttached,
-    /// An argument that no cluster would accept.
-    #[error("{0}")]
-    Invalid(String),
-    #[error("the user owns bucket {bucket}: delete it, and all others of this user, first")]
-    OwnsBucket { bucket: BucketName },
-    #[error(
-        "a user with this id was deleted, and objects, grants and policies may still name it: choose another id, or add \
-         --restore if the new user may have what the old one had"
-    )]
-    UserWasDeleted,
-    #[error(transparent)]
-    Metadata(#[from] ObjectError),
-}
-
-impl FormError {
-    pub(crate) const NO_SUCH_USER: Self =
-        Self::Identities("there is no such user; `ashlar user list` shows those there are");
-    pub(crate) const ACCESS_KEY_TAKEN: Self =
-        Self::Identities("the access key belongs to another user: choose another one");
-    pub(crate) const NO_SUCH_ACCESS_KEY: Self =
-        Self::NotFound("there is no such access key; `ashlar user list` shows those there are");
-    pub(crate) const POLICY_NOT_ATTACHED: Self =
-        Self::NotFound("the user does not have this policy; `ashlar user list` shows those it has");
-}
-
-/// What `init` hands to the operator; shown once.
-pub struct Formed {
-    pub cluster: ClusterId,
-    pub node: NodeId,
-    pub root: AccessKey,
-    pub join_token: String,
-}
 
 /// What `bootstrap` settled.
 #[derive(Debug)]
@@ -138,153 +47,6 @@ pub struct Choices {
     pub read_grace: Option<Duration>,
 }
 
-/// A drive about to be formatted.
-struct NewDrive {
-    uuid: DriveUuid,
-    capacity_bytes: u64,
-}
-
-impl Shared {
-    /// Makes a cluster of this node alone.
-    pub(crate) async fn init(&self, access: &str, secret: &str) -> Result<Formed, FormError> {
-        if let Some(running) = self.running.get() {
-            return Err(FormError::AlreadyFormed(running.identity.cluster));
-        }
-        // Before the cluster exists: it would have no root key.
-        crate::admin::users::syntax::access_key(access)?;
-        crate::admin::users::syntax::secret_key(secret)?;
-        let rng = &*self.env.rng;
-        let cluster = ClusterId(rng.u128());
-        let node = NodeId(1);
-        let drives = self.new_drives()?;
-        let mut map = ClusterMap::forming(
-            cluster,
-            Node {
-                rpc: self.advertised_rpc(),
-                s3: self.advertised_s3(),
-                labels: self.config.labels.clone(),
-                state: NodeState::Member,
-            },
-        );
-        let mut identity = Identity { cluster, node, drives: Vec::new() };
-        for ((drive, config), id) in drives.iter().zip(&self.config.drives).zip(1..) {
-            let id = DriveId(id);
-            let entry =
-                Drive { uuid: drive.uuid, node, capacity_bytes: drive.capacity_bytes, state: DriveState::In };
-            map.drives.insert(id, entry);
-            identity.drives.push(IdentityDrive { uuid: drive.uuid, id, path: Some(config.path.clone()) });
-        }
-        self.format(cluster, &drives)?;
-        Certificates::first(&self.env, cluster, node)?.store(&*self.env.disk, &self.config.data_dir)?;
-        Entry::Form(Box::new(map)).store(&identity, &*self.env.disk, &self.config.data_dir)?;
-        let running = self.run(identity).await?;
-
-        let root =
-            running.create_user(root_user(), crate::admin::users::Deleted::Refused, access, secret).await?;
-        let join_token = running.new_token().await?;
-        tracing::info!(%cluster, "cluster made");
-        Ok(Formed { cluster, node, root, join_token })
-    }
-
-    /// Has a member take this node in.
-    pub(crate) async fn join(&self, peer: &str, token: &str) -> Result<Arc<Running>, FormError> {
-        if let Some(running) = self.running.get() {
-            return Err(FormError::AlreadyFormed(running.identity.cluster));
-        }
-        let refused = |reason: String| FormError::Refused { peer: peer.to_owned(), reason };
-        let token = JoinToken::parse(token).ok_or(FormError::BadToken)?;
-        let key = NodeKey::generate(&*self.env.rng)?;
-        let drives = self.new_drives()?;
-        // Takes no peer but those of the cluster that made the token.
-        let joining = RpcIdentity::joining(&self.env, token.authority);
-        let peers = Peers::new(self.env.clone(), joining);
-        let mut client = JoinServiceClient::new(peers.service(peer, Class::Small));
-        let request = wire::JoinRequest {
-            token: token.secret.clone(),
-            rpc: self.advertised_rpc(),
-            s3: self.advertised_s3(),
-            rack: self.config.labels.rack.clone(),
-            zone: self.config.labels.zone.clone(),
-            drives: drives
-                .iter()
-                .map(|drive| wire::JoinDrive {
-                    uuid: drive.uuid.0.to_be_bytes().to_vec().into(),
-                    capacity_bytes: drive.capacity_bytes,
-                })
-                .collect(),
-            public_key: key.public().to_vec().into(),
-        };
-        let reply = match self
-            .env
-            .clock
-            .timeout(STEP_DEADLINE, client.join(ashlar_rpc::request(request, STEP_DEADLINE)))
-            .await
-        {
-            Ok(Ok(reply)) => reply.into_inner(),
-            Ok(Err(status)) => return Err(refused(told(&status))),
-            Err(elapsed) => return Err(refused(elapsed.to_string())),
-        };
-        let malformed = || refused("its answer is malformed; are both the same version?".to_owned());
-        let cluster: [u8; 16] = reply.cluster[..].try_into().map_err(|_| malformed())?;
-        let cluster = ClusterId(u128::from_be_bytes(cluster));
-        if Fingerprint::of(&reply.authority) != token.authority {
-            return Err(malformed());
-        }
-        let seed: [u8; 32] = reply.authority_key[..].try_into().map_err(|_| malformed())?;
-        let certificates = Certificates {
-            authority: Authority::restore(cluster, NodeKey::from_seed(seed)?, reply.authority.to_vec()),
-            key,
-            issued: Issued {
-                certificate: reply.certificate.to_vec(),
-                at: Timestamp(reply.issued_ms),
-                expires: Timestamp(reply.expires_ms),
-            },
-        };
-        let map: ClusterMap = crate::shards::wire::decode(&reply.map).map_err(|_| malformed())?;
-        let numbers = reply
-            .drives
-            .iter()
-            .map(|drive| {
-                Ok((crate::cluster::join::uuid(&drive.uuid).map_err(|_| malformed())?, DriveId(drive.id)))
-            })
-            .collect::<Result<BTreeMap<_, _>, FormError>>()?;
-        let identity = Identity {
-            cluster,
-            node: NodeId(reply.node),
-            drives: drives
-                .iter()
-                .zip(&self.config.drives)
-                .map(|(drive, config)| {
-                    let id = *numbers.get(&drive.uuid).ok_or_else(malformed)?;
-                    Ok(IdentityDrive { uuid: drive.uuid, id, path: Some(config.path.clone()) })
-                })
-                .collect::<Result<_, FormError>>()?,
-        };
-        self.format(cluster, &drives)?;
-        certificates.store(&*self.env.disk, &self.config.data_dir)?;
-        Entry::Joined(Box::new(map)).store(&identity, &*self.env.disk, &self.config.data_dir)?;
-        let running = self.run(identity).await?;
-        tracing::info!(%cluster, node = reply.node, "joined");
-        Ok(running)
-    }
-
-    fn new_drives(&self) -> Result<Vec<NewDrive>, FormError> {
-        let capacities = capacities(&self.config, &self.env)?;
-        let drive = |capacity_bytes| NewDrive { uuid: DriveUuid(self.env.rng.u128()), capacity_bytes };
-        Ok(capacities.into_iter().map(drive).collect())
-    }
-
-    fn format(&self, cluster: ClusterId, drives: &[NewDrive]) -> Result<(), StartError> {
-        for (config, drive) in self.config.drives.iter().zip(drives) {
-            let identity = DriveIdentity { cluster, drive: drive.uuid };
-            let options = FormatOptions::for_capacity(drive.capacity_bytes, self.config.segment_bytes_max);
-            DriveStore::format(&self.env.disk, &config.path, identity, options)
-                .map_err(|source| StartError::Drive { path: config.path.clone(), source })?;
-        }
-        Ok(())
-    }
-}
-
 impl Running {
     /// Proposes one command to group 0.
     pub(crate) async fn propose_system(&self, command: SystemCommand) -> Result<Outcome, ObjectError> {
@@ -301,31 +63,31 @@ impl Running {
     }
 
     /// The same, with refusals as errors for operators.
-    pub async fn system(&self, command: SystemCommand) -> Result<Done, FormError> {
+    pub async fn system(&self, command: SystemCommand) -> Result<Done, ChangeError> {
         command.check_lengths()?;
         match self.propose_system(command).await? {
             Ok(done) => Ok(done),
-            Err(Refusal::MapChanged { .. }) => Err(FormError::MapChanged),
-            Err(Refusal::NoSuchUser) => Err(FormError::NO_SUCH_USER),
-            Err(Refusal::NoSuchPolicy) => Err(FormError::Identities(
+            Err(Refusal::MapChanged { .. }) => Err(ChangeError::MapChanged),
+            Err(Refusal::NoSuchUser) => Err(ChangeError::NO_SUCH_USER),
+            Err(Refusal::NoSuchPolicy) => Err(ChangeError::Identities(
                 "there is no such policy; `ashlar policy list` shows those there are",
             )),
-            Err(Refusal::PolicyInUse) => Err(FormError::Identities(
+            Err(Refusal::PolicyInUse) => Err(ChangeError::Identities(
                 "a user has the policy: take it away with `ashlar policy detach` first",
             )),
-            Err(Refusal::AccessKeyTaken) => Err(FormError::ACCESS_KEY_TAKEN),
-            Err(Refusal::NoSuchAccessKey) => Err(FormError::NO_SUCH_ACCESS_KEY),
-            Err(Refusal::PolicyNotAttached) => Err(FormError::POLICY_NOT_ATTACHED),
-            Err(Refusal::PolicyAttached) => Err(FormError::PolicyAttached),
-            Err(Refusal::UserExists) => Err(FormError::UserExists),
-            Err(Refusal::OwnsBucket { bucket }) => Err(FormError::OwnsBucket { bucket }),
-            Err(Refusal::UserWasDeleted) => Err(FormError::UserWasDeleted),
-            Err(refusal) => Err(FormError::Metadata(object_error(refusal))),
+            Err(Refusal::AccessKeyTaken) => Err(ChangeError::ACCESS_KEY_TAKEN),
+            Err(Refusal::NoSuchAccessKey) => Err(ChangeError::NO_SUCH_ACCESS_KEY),
+            Err(Refusal::PolicyNotAttached) => Err(ChangeError::POLICY_NOT_ATTACHED),
+            Err(Refusal::PolicyAttached) => Err(ChangeError::PolicyAttached),
+            Err(Refusal::UserExists) => Err(ChangeError::UserExists),
+            Err(Refusal::OwnsBucket { bucket }) => Err(ChangeError::OwnsBucket { bucket }),
+            Err(Refusal::UserWasDeleted) => Err(ChangeError::UserWasDeleted),
+            Err(refusal) => Err(ChangeError::Metadata(object_error(refusal))),
         }
     }
 
     /// A one-time token for the next node.
-    pub async fn new_token(&self) -> Result<String, FormError> {
+    pub async fn new_token(&self) -> Result<String, ChangeError> {
         let authority = self.renewal.current().authority.fingerprint();
         let token = JoinToken::make(&*self.env.rng, authority);
         let expires = self.env.clock.wall().plus(TOKEN_LIFETIME);
@@ -334,15 +96,17 @@ impl Running {
     }
 
     /// Settles profile, placement groups, metadata groups and voters, in one change of the map.
-    pub async fn bootstrap(&self, choices: &Choices) -> Result<Settled, FormError> {
+    pub async fn bootstrap(&self, choices: &Choices) -> Result<Settled, ChangeError> {
         let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, STEP_DEADLINE).await;
         let Answer::Map(Some(map)) = answer.map_err(query_error)? else {
-            return Err(FormError::Unformed);
+            return Err(ChangeError::Unformed);
         };
         let mut map = *map;
         if map.phase == Phase::Ready {
             let profile = map.default_profile.and_then(|id| map.profiles.get(&id));
-            return Err(FormError::AlreadyBootstrapped(profile.map(ToString::to_string).unwrap_or_default()));
+            return Err(ChangeError::AlreadyBootstrapped(
+                profile.map(ToString::to_string).unwrap_or_default(),
+            ));
         }
         let settled = settle(&mut map, choices)?;
         let expected = map.epoch;
@@ -353,33 +117,21 @@ impl Running {
     }
 }
 
-/// Why a call failed: what the peer said, or why there is no connection to it.
-fn told(status: &tonic::Status) -> String {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if let Some(connect) = error.downcast_ref::<ConnectError>() {
-            return connect.to_string();
-        }
-        cause = error.source();
-    }
-    status.message().to_owned()
-}
-
 /// Pure: the map of a cluster that is ready, from one that is forming.
-pub(crate) fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, FormError> {
+pub(crate) fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, ChangeError> {
     let drives = map.placeable().count();
-    let by_rule = ashlar_placement::default_profile(map).ok_or(FormError::NoDrives)?;
+    let by_rule = ashlar_placement::default_profile(map).ok_or(ChangeError::NoDrives)?;
     let profile = match &choices.profile {
         None => by_rule,
         Some(name) => {
-            let chosen: Profile = name.parse().map_err(|_| FormError::BadProfile(name.clone()))?;
+            let chosen: Profile = name.parse().map_err(|_| ChangeError::BadProfile(name.clone()))?;
             Profile::new(chosen.k(), chosen.m(), by_rule.domain)
-                .map_err(|_| FormError::BadProfile(name.clone()))?
+                .map_err(|_| ChangeError::BadProfile(name.clone()))?
         }
     };
     let needed = usize::from(profile.slots());
     if drives < needed {
-        return Err(FormError::TooFewDrives { profile: profile.to_string(), needed, found: drives });
+        return Err(ChangeError::TooFewDrives { profile: profile.to_string(), needed, found: drives });
     }
     let mut warnings = Vec::new();
     if profile.m() == 0 {
@@ -406,7 +158,7 @@ pub(crate) fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled,
 
     let groups = choices.groups.unwrap_or(GROUPS_DEFAULT).max(1);
     if groups > GROUPS_MAX {
-        return Err(FormError::Invalid(format!(
+        return Err(ChangeError::Invalid(format!(
             "{groups} metadata groups are too many; the limit is {GROUPS_MAX}"
         )));
     }

@@ -1,6 +1,6 @@
 //! One change of the cluster map, made again when another one came first.
 
-use crate::{cluster::forming::FormError, running::Running};
+use crate::{cluster::error::ChangeError, compose::running::Running};
 use ashlar_catalog::{
     MetadataApi,
     command::SystemCommand,
@@ -17,15 +17,15 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 impl Running {
     /// Gives the map as it is afterwards. Nothing is proposed if `change` leaves it as it was.
-    pub(crate) async fn change_map<E: From<FormError>>(
+    pub(crate) async fn change_map<E: From<ChangeError>>(
         &self,
         change: impl Fn(&mut ClusterMap) -> Result<(), E>,
     ) -> Result<ClusterMap, E> {
         for _ in 0..TRIES_MAX {
             let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, DEADLINE).await;
-            let Answer::Map(Some(known)) = answer.map_err(|error| FormError::from(query_error(error)))?
+            let Answer::Map(Some(known)) = answer.map_err(|error| ChangeError::from(query_error(error)))?
             else {
-                return Err(FormError::Unformed.into());
+                return Err(ChangeError::Unformed.into());
             };
             let expected = known.epoch;
             let mut map = ClusterMap::clone(&known);
@@ -36,10 +36,10 @@ impl Running {
             map.epoch = MapEpoch(expected.0 + 1);
             match self.system(SystemCommand::UpdateMap { expected, map: Box::new(map.clone()) }).await {
                 Ok(_) => return Ok(map),
-                Err(FormError::MapChanged) => {}
+                Err(ChangeError::MapChanged) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(FormError::MapChanged.into())
+        Err(ChangeError::MapChanged.into())
     }
 }

@@ -1,6 +1,6 @@
 //! A metadata group that has lost the majority of its voters goes on from one that is left.
 
-use crate::{cluster::forming::FormError, running::Running};
+use crate::{cluster::error::ChangeError, compose::running::Running};
 use ashlar_metadata::node::{
     GroupStatus, LastEntry, Role,
     anew::{incarnation_at, next_history},
@@ -22,7 +22,7 @@ pub enum RecoveryError {
     #[error("the replica here cannot take the group over")]
     Replica(#[from] ashlar_metadata::node::ReplicaError),
     #[error(transparent)]
-    Map(#[from] FormError),
+    Map(#[from] ChangeError),
 }
 
 /// Who is left of a group.
@@ -74,7 +74,7 @@ impl Running {
             map.groups.insert(group, alone(id));
             self.metadata_node.begin_anew(group, incarnation, Some(map)).await?
         } else {
-            let known = self.change_map(|_| Ok::<_, FormError>(())).await?;
+            let known = self.change_map(|_| Ok::<_, ChangeError>(())).await?;
             let incarnation = incarnation_at(MapEpoch(known.epoch.0 + 1));
             let id = self.metadata_node.begin_anew(group, incarnation, None).await?;
             let listed = self.list_alone(group, id).await;
@@ -96,10 +96,10 @@ impl Running {
             .then_some(status.replica)
     }
 
-    async fn list_alone(&self, group: GroupId, id: ReplicaId) -> Result<(), FormError> {
+    async fn list_alone(&self, group: GroupId, id: ReplicaId) -> Result<(), ChangeError> {
         let change = |map: &mut ClusterMap| {
             map.groups.insert(group, alone(id));
-            Ok::<_, FormError>(())
+            Ok::<_, ChangeError>(())
         };
         self.change_map(change).await.map(|_| ())
     }

@@ -6,7 +6,7 @@
 //! ```
 //! Only the map changes here. What follows from it, whoever leads the cluster does (`housekeeping::moves`).
 
-use crate::{cluster::forming::FormError, running::Running};
+use crate::{cluster::error::ChangeError, compose::running::Running};
 use ashlar_placement::{Change, ClusterMap, DriveState, NodeState, Slot, plan_moves, what_if};
 use ashlar_types::{DriveId, NodeId};
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ pub enum RetireError {
     )]
     OldLevel,
     #[error(transparent)]
-    Map(#[from] FormError),
+    Map(#[from] ChangeError),
 }
 
 impl Retired {

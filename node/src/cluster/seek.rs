@@ -3,7 +3,7 @@
 //! A node that moves tells the cluster, through the others. If all have moved at once nobody reaches anybody by the map. So the
 //! configuration can name addresses, and whoever answers there says which node it is. Its certificate proves it.
 
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_proto::node::{PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Target};
 use ashlar_runtime::ClockExt;

@@ -7,14 +7,14 @@ pub mod duration;
 use crate::{
     cluster::{
         classes::{self, ClassError},
-        forming::FormError,
+        error::ChangeError,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
             NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, Pace, Upkeep,
         },
     },
+    compose::running::Running,
     config::Times,
-    running::Running,
 };
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
 use ashlar_types::{BucketName, DriveId, StorageClass};
@@ -201,7 +201,7 @@ pub enum SettingError {
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
-    Map(#[from] FormError),
+    Map(#[from] ChangeError),
 }
 
 impl Spec {

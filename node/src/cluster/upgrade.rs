@@ -1,7 +1,7 @@
 //! The feature level of the cluster: what all of its nodes understand, raised when an operator says that no
 //! node goes back to an older build.
 
-use crate::{cluster::forming::FormError, running::Running};
+use crate::{cluster::error::ChangeError, compose::running::Running};
 use ashlar_placement::NodeState;
 use ashlar_types::NodeId;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub enum UpgradeError {
     #[error("{} an older build: upgrade them, then run the command again", nodes(older, "runs", "run"))]
     Older { older: Vec<NodeId> },
     #[error(transparent)]
-    Map(#[from] FormError),
+    Map(#[from] ChangeError),
 }
 
 fn nodes(ids: &[NodeId], one: &str, many: &str) -> String {

@@ -5,11 +5,11 @@
 
 use crate::{
     cluster::{
-        forming::FormError,
+        error::ChangeError,
         settings::duration::{parse_duration, show_duration},
     },
+    compose::running::Running,
     housekeeping::raise_level,
-    running::Running,
 };
 use ashlar_catalog::{
     MetadataApi,
@@ -168,9 +168,9 @@ impl Upkeep {
 
 impl Running {
     /// Durable on return. `None`: the default.
-    pub(crate) async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), FormError> {
+    pub(crate) async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
         if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
-            return Err(FormError::OldLevel);
+            return Err(ChangeError::OldLevel);
         }
         // The group follows the map a moment later by itself.
         raise_level(self, GroupId::SYSTEM).await?;
@@ -201,9 +201,9 @@ impl Running {
         &self,
         node: Option<NodeId>,
         time: Option<Duration>,
-    ) -> Result<Vec<Maintenance>, FormError> {
+    ) -> Result<Vec<Maintenance>, ChangeError> {
         if time.is_some_and(|time| time > MAINTENANCE_MAX) {
-            return Err(FormError::TooLong(show_duration(MAINTENANCE_MAX)));
+            return Err(ChangeError::TooLong(show_duration(MAINTENANCE_MAX)));
         }
         let until = time.map(|time| self.env.clock.wall().plus(time).0.to_string());
         self.put_setting(format!("{MAINTENANCE}{}", node.map_or(0, |node| node.0)), until).await?;

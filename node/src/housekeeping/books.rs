@@ -2,7 +2,7 @@
 //! has come back.
 
 use super::{give_way, groups};
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_catalog::command::{FEATURE_LEVEL_UPKEEP, Walk};
 use ashlar_datapath::Compared;
 use ashlar_types::{DriveId, GroupId, ObjectError};

@@ -11,7 +11,7 @@
 //! One task does both kinds of pass. Two passes at once could delete a shard again after its slot was filled on that drive.
 
 use super::groups;
-use crate::{backup::grace::BackupGrace, running::Running, shards::fill::DriveSeen};
+use crate::{backup::grace::BackupGrace, compose::running::Running, shards::fill::DriveSeen};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{EARLY_GRACE, HoldsTaken};
 use ashlar_placement::DriveState;

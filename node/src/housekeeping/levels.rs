@@ -5,7 +5,7 @@
 //! and what it writes behind the walk would never be looked at.
 
 use super::{give_way, groups, older_maps::OlderMaps, raise_level};
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_catalog::command::FEATURE_LEVEL_UPKEEP;
 use ashlar_datapath::WalkStep;
 use ashlar_types::{GroupId, MapEpoch};

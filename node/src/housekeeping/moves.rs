@@ -8,7 +8,7 @@
 //! without a majority holds up the ends of moves, not the making of shards.
 
 use super::{give_way, groups, older_maps::OlderMaps};
-use crate::{cluster::forming::FormError, running::Running};
+use crate::{cluster::error::ChangeError, compose::running::Running};
 use ashlar_catalog::{
     MetadataApi,
     command::{Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk},
@@ -75,7 +75,7 @@ pub(super) async fn keep(node: Weak<Running>) {
 
 impl Moves {
     /// Whether there is anything to move.
-    async fn go_on(&mut self, running: &Running) -> Result<bool, FormError> {
+    async fn go_on(&mut self, running: &Running) -> Result<bool, ChangeError> {
         self.count_lost(running).await?;
         let epoch = running.map.borrow().epoch;
         if self.settled != Some(epoch) {
@@ -84,7 +84,7 @@ impl Moves {
                 if map.phase == Phase::Ready && map.feature_level >= FEATURE_LEVEL_UPKEEP {
                     begin_moves(map);
                 }
-                Ok::<_, FormError>(())
+                Ok::<_, ChangeError>(())
             };
             self.settled = Some(running.change_map(begin).await?.epoch);
         }
@@ -145,7 +145,7 @@ impl Moves {
                     drive.capacity_bytes = 0;
                 }
             }
-            Ok::<_, FormError>(())
+            Ok::<_, ChangeError>(())
         };
         running.change_map(end).await?;
         for drive in &emptied {
@@ -155,7 +155,7 @@ impl Moves {
         Ok(true)
     }
 
-    async fn count_lost(&mut self, running: &Running) -> Result<(), FormError> {
+    async fn count_lost(&mut self, running: &Running) -> Result<(), ChangeError> {
         let (map, now) = (Arc::clone(&running.map.borrow()), running.env.clock.monotonic());
         if map.feature_level < FEATURE_LEVEL_UPKEEP {
             return Ok(());
@@ -190,7 +190,7 @@ impl Moves {
         if next != *map {
             let count = |map: &mut ClusterMap| {
                 ashlar_placement::count_lost(map, &away, answers);
-                Ok::<_, FormError>(())
+                Ok::<_, ChangeError>(())
             };
             running.change_map(count).await?;
         }

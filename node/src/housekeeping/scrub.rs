@@ -3,7 +3,8 @@
 //! How far each has come is kept in `DATA_DIR/scrub.json`: a restart goes on there.
 
 use crate::{
-    cluster::identity::write_durably, running::Running, shards::drives::ReadThrough, verify::Verified,
+    cluster::identity::write_durably, compose::running::Running, shards::drives::ReadThrough,
+    verify::Verified,
 };
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_storage::{DriveStore, ScrubLimits};

@@ -1,6 +1,6 @@
 //! Works off the transitions, restores and releases of the groups that this node leads.
 
-use crate::{backup::grace::BackupGrace, running::Running};
+use crate::{backup::grace::BackupGrace, compose::running::Running};
 use ashlar_catalog::command::{Transfer, TransferKind};
 use ashlar_types::{GroupId, ObjectError};
 use futures_util::{StreamExt, stream};

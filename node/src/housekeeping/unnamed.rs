@@ -5,7 +5,7 @@
 //! something: then nothing is deleted until a person says so.
 
 use super::give_way;
-use crate::running::Running;
+use crate::compose::running::Running;
 use ashlar_datapath::{Floors, ShardError, Standing};
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
 use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat, Timestamp};

@@ -7,7 +7,7 @@ use super::{
     ANOTHER_ANSWER, DEADLINE, DOCUMENT, command, now, over, plan, query,
     waiting::{NAMED_MAX, Waiting},
 };
-use crate::{housekeeping::give_way, running::Running};
+use crate::{compose::running::Running, housekeeping::give_way};
 use ashlar_catalog::{
     MetadataApi,
     command::{AgeStep, Command, Done, FEATURE_LEVEL_SETTINGS, Looked, PartitionCommand},

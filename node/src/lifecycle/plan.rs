@@ -1,9 +1,11 @@
 //! What rules would delete, and rules of earlier builds that begin.
 
 use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
-use crate::{admin::position, running::Running};
-use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand};
-use ashlar_catalog::query::{Ages, Answer, Query};
+use crate::{admin::position, compose::running::Running};
+use ashlar_catalog::{
+    command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
+    query::{Ages, Answer, Query},
+};
 use ashlar_datapath::object_error;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::expiry::ExpiryRules;

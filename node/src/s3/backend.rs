@@ -1,12 +1,10 @@
 //! The object service that the S3 front end calls: names resolved to buckets, then the data path.
 
 use crate::{
-    cluster::{
-        stopping::{MayStop, may_stop},
-        upkeep::NewBuckets,
-    },
-    running::Running,
+    cluster::upkeep::NewBuckets,
+    compose::running::Running,
     s3::buckets::Buckets,
+    stopping::{MayStop, may_stop},
     verdict::{Verdict, verdict},
 };
 use ashlar_catalog::{

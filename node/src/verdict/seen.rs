@@ -4,7 +4,7 @@ use super::Warning;
 use crate::{
     admin::{keys, status::certificate},
     backup::grace::BackupGrace,
-    running::Running,
+    compose::running::Running,
     shards::{
         fill::DriveSeen,
         work::{self, sum},

@@ -4,7 +4,7 @@
 
 use crate::cluster::Cluster;
 use ashlar_catalog::{Ask, MetadataError, ask, command::TransferKind, query::ChunkAnswer};
-use ashlar_node::running::Running;
+use ashlar_node::compose::running::Running;
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::lock;
 use ashlar_storage::ScrubLimits;

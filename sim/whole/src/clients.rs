@@ -4,7 +4,7 @@
 //! write it comes from. A key gets few calls, then another takes its place, so that histories can be judged.
 
 use crate::content::{bytes_of, len_of, part_len, tag_of};
-use ashlar_node::running::Running;
+use ashlar_node::compose::running::Running;
 use ashlar_runtime::{TaskHandle, sync::lock};
 use ashlar_sim::{
     check::{
@@ -14,7 +14,10 @@ use ashlar_sim::{
     world::{Seed, clock::SimTime},
 };
 use ashlar_types::{ETag, service::BucketInfo};
+use aside::{Aside, Growing};
 use bytes::Bytes;
+use calls::Caller;
+use ending::Ending;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -27,10 +30,6 @@ use std::{
 mod aside;
 mod calls;
 pub(crate) mod ending;
-
-use aside::{Aside, Growing};
-use calls::Caller;
-use ending::Ending;
 
 /// Calls on one key.
 const CALLS_PER_KEY: u64 = 20;

@@ -4,8 +4,8 @@
 use crate::cluster::Cluster;
 use ashlar_node::{
     cluster::retiring::{Retired, Step},
+    compose::running::Running,
     config::DriveConfig,
-    running::Running,
 };
 use ashlar_placement::DriveState;
 use ashlar_runtime::{

@@ -7,8 +7,8 @@ use ashlar_metadata::MetadataConfig;
 use ashlar_node::{
     budgets::Budgets,
     cluster::{entry::Entry, identity::Identity, twin::Start},
+    compose::running::{Running, Secured},
     config::{Config, DriveConfig, Times},
-    running::{Running, Secured},
     tls::Renewal,
 };
 use ashlar_placement::Labels;

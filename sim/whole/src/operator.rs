@@ -14,8 +14,8 @@ use ashlar_node::{
         identity::{Identity, IdentityDrive},
         settings::{self, Caution},
     },
+    compose::running::Running,
     config::Config,
-    running::Running,
     tls::Certificates,
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};

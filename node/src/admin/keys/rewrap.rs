@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     admin::{position, refused},
+    compose::running::Running,
     housekeeping::raise_level,
-    running::Running,
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};

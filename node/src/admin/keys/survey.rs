@@ -3,7 +3,7 @@
 //! The answers of the regular pings are not used: they may come from a process that has ended since.
 
 use crate::{
-    running::Running,
+    compose::running::Running,
     store_keys::{Fingerprint, Fingerprints, KeyReport, KeysOfNodes, NodeKeys},
 };
 use ashlar_placement::NodeState;

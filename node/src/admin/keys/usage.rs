@@ -13,8 +13,8 @@ use super::{
     survey::{Ask, Erasure, Survey},
 };
 use crate::{
-    admin::{failed, position, refused, users::ANOTHER_ANSWER},
-    running::Running,
+    admin::{position, refused, users::ANOTHER_ANSWER},
+    compose::running::Running,
     store_keys::Fingerprint,
 };
 use ashlar_catalog::{
@@ -149,7 +149,7 @@ impl Scan<'_> {
     /// Goes through the buckets in the order of their ids. `None`: all were scanned.
     async fn buckets(&mut self, from: Cursor) -> Result<Option<Cursor>, Status> {
         // Not from this node's cache, in which a name may still stand for a bucket that was deleted.
-        let rows = self.running.system_query(Query::BucketRows).await.map_err(|error| failed(&error))?;
+        let rows = self.running.system_query(Query::BucketRows).await.map_err(Status::from)?;
         let Answer::Buckets(rows) = rows else { return Err(failed(&ANOTHER_ANSWER)) };
         let Cursor { roster, bucket: first, step } = from;
         let mut buckets: Vec<BucketInfo> =

@@ -5,8 +5,8 @@
 
 use super::{ANOTHER_ANSWER, syntax};
 use crate::{
-    cluster::{credentials::access_key, forming::FormError},
-    running::Running,
+    cluster::{credentials::access_key, error::ChangeError},
+    compose::running::Running,
 };
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, SystemCommand},
@@ -31,9 +31,9 @@ impl Running {
         deleted: Deleted,
         access: &str,
         secret: &str,
-    ) -> Result<AccessKey, FormError> {
+    ) -> Result<AccessKey, ChangeError> {
         match self.create_new_user(user.clone(), deleted, access, secret).await {
-            Err(FormError::UserExists) => self.add_access_key(user, access, secret).await,
+            Err(ChangeError::UserExists) => self.add_access_key(user, access, secret).await,
             created => created,
         }
     }
@@ -45,10 +45,10 @@ impl Running {
         deleted: Deleted,
         access: &str,
         secret: &str,
-    ) -> Result<AccessKey, FormError> {
+    ) -> Result<AccessKey, ChangeError> {
         let _turn = self.changing_users.lock().await;
         if self.user(&user.id).await?.is_some() {
-            return Err(FormError::UserExists);
+            return Err(ChangeError::UserExists);
         }
         match deleted {
             Deleted::Refused => syntax::user_id(&user.id)?,
@@ -67,7 +67,7 @@ impl Running {
             return Ok(key);
         }
         match self.system(SystemCommand::PutUser { user: user.clone() }).await {
-            Err(FormError::UserWasDeleted) if restore => {
+            Err(ChangeError::UserWasDeleted) if restore => {
                 self.system(SystemCommand::RestoreUser { user }).await
             }
             put => put,
@@ -82,9 +82,9 @@ impl Running {
         user: User,
         access: &str,
         secret: &str,
-    ) -> Result<AccessKey, FormError> {
+    ) -> Result<AccessKey, ChangeError> {
         let _turn = self.changing_users.lock().await;
-        let known = self.user(&user.id).await?.ok_or(FormError::NO_SUCH_USER)?;
+        let known = self.user(&user.id).await?.ok_or(ChangeError::NO_SUCH_USER)?;
         let changed = |given: String, known: &str| if given == known { String::new() } else { given };
         let change = User {
             display_name: changed(user.display_name, &known.display_name),
@@ -113,9 +113,9 @@ impl Running {
     }
 
     /// A key that the user has already keeps its id, and its secret if that is given again, whatever their syntax.
-    async fn check_key(&self, user: &str, access: &str, secret: &str) -> Result<(), FormError> {
+    async fn check_key(&self, user: &str, access: &str, secret: &str) -> Result<(), ChangeError> {
         match self.stored_key(access).await? {
-            Some(known) if known.user.id != user => Err(FormError::ACCESS_KEY_TAKEN),
+            Some(known) if known.user.id != user => Err(ChangeError::ACCESS_KEY_TAKEN),
             Some(known) if known.secret == secret => Ok(()),
             Some(_) => syntax::secret_key(secret),
             None => syntax::access_key(access).and_then(|()| syntax::secret_key(secret)),
@@ -124,29 +124,29 @@ impl Running {
 
     /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
     /// the command, once its feature level says so; until then this look is all there is.
-    pub(super) async fn delete_user(&self, id: &str) -> Result<(), FormError> {
+    pub(super) async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
-            return Err(FormError::NotFound(
+            return Err(ChangeError::NotFound(
                 "there is no such user; `ashlar user list` shows those there are",
             ));
         }
         if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
-            return Err(FormError::OwnsBucket { bucket: owned.name });
+            return Err(ChangeError::OwnsBucket { bucket: owned.name });
         }
         self.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
     }
 
-    pub(super) async fn delete_access_key(&self, id: String) -> Result<(), FormError> {
+    pub(super) async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
         }
-        self.stored_key(&id).await?.ok_or(FormError::NO_SUCH_ACCESS_KEY)?;
+        self.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
         self.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
     }
 
-    pub(super) async fn delete_policy(&self, name: String) -> Result<(), FormError> {
+    pub(super) async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
-            return Err(FormError::NotFound(
+            return Err(ChangeError::NotFound(
                 "there is no such policy; `ashlar policy list` shows those there are",
             ));
         }
@@ -159,27 +159,27 @@ impl Running {
     }
 
     /// Fails with `PolicyAttached` if the user has it already.
-    pub(super) async fn attach_policy(&self, user: String, policy: String) -> Result<(), FormError> {
+    pub(super) async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
         if policies.contains(&policy) {
-            return Err(FormError::PolicyAttached);
+            return Err(ChangeError::PolicyAttached);
         }
         policies.push(policy);
         self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub(super) async fn detach_policy(&self, user: String, policy: String) -> Result<(), FormError> {
+    pub(super) async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
         if !policies.contains(&policy) {
-            return Err(FormError::POLICY_NOT_ATTACHED);
+            return Err(ChangeError::POLICY_NOT_ATTACHED);
         }
         policies.retain(|name| *name != policy);
         self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
@@ -189,14 +189,14 @@ impl Running {
         self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
     }
 
-    pub(super) async fn has_policy(&self, name: &str) -> Result<bool, FormError> {
+    pub(super) async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
         let Answer::Policies(policies) = self.system_query(Query::Policies).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(policies.iter().any(|policy| policy.name == name))
     }
 
-    pub(super) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, FormError> {
+    pub(super) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
         if id.is_empty() {
             return Ok(None);
         }
@@ -206,20 +206,20 @@ impl Running {
         Ok(key)
     }
 
-    pub(super) async fn users(&self) -> Result<Vec<UserRow>, FormError> {
+    pub(super) async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
         let Answer::Users(users) = self.system_query(Query::Users).await? else { return Err(ANOTHER_ANSWER) };
         Ok(users)
     }
 
-    async fn user(&self, id: &str) -> Result<Option<User>, FormError> {
+    async fn user(&self, id: &str) -> Result<Option<User>, ChangeError> {
         let Answer::User(user) = self.system_query(Query::User { id: id.to_owned() }).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(user)
     }
 
-    async fn policies_of(&self, user: &str) -> Result<Vec<String>, FormError> {
+    async fn policies_of(&self, user: &str) -> Result<Vec<String>, ChangeError> {
         let row = self.users().await?.into_iter().find(|row| row.user.id == user);
-        Ok(row.ok_or(FormError::NO_SUCH_USER)?.policies)
+        Ok(row.ok_or(ChangeError::NO_SUCH_USER)?.policies)
     }
 }

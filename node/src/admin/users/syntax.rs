@@ -1,6 +1,6 @@
 //! The syntax of new user ids, policy names and keys. Names that exist already are never checked.
 
-use crate::cluster::forming::FormError;
+use crate::cluster::error::ChangeError;
 use ashlar_s3api::auth::ANONYMOUS_USER_ID;
 use ashlar_types::service::User;
 
@@ -11,48 +11,48 @@ const NAME_SIGNS: &str = "+=,.@_-";
 /// `/`, `,` and `=` separate the parts of an Authorization header.
 const ACCESS_KEY_SIGNS: &str = "+.@_-";
 
-pub(crate) fn user_id(id: &str) -> Result<(), FormError> {
+pub(crate) fn user_id(id: &str) -> Result<(), ChangeError> {
     if id == ANONYMOUS_USER_ID {
-        return Err(FormError::Invalid("this id is reserved for anonymous requests".into()));
+        return Err(ChangeError::Invalid("this id is reserved for anonymous requests".into()));
     }
     name("a user id", id, NAME_SIGNS)
 }
 
-pub(crate) fn policy_name(policy: &str) -> Result<(), FormError> {
+pub(crate) fn policy_name(policy: &str) -> Result<(), ChangeError> {
     name("a policy name", policy, NAME_SIGNS)
 }
 
 /// An empty one is generated.
-pub(crate) fn access_key(id: &str) -> Result<(), FormError> {
+pub(crate) fn access_key(id: &str) -> Result<(), ChangeError> {
     if id.is_empty() { Ok(()) } else { name("an access key", id, ACCESS_KEY_SIGNS) }
 }
 
-pub(crate) fn secret_key(secret: &str) -> Result<(), FormError> {
+pub(crate) fn secret_key(secret: &str) -> Result<(), ChangeError> {
     text("a secret key", secret)
 }
 
-pub(crate) fn names(user: &User) -> Result<(), FormError> {
+pub(crate) fn names(user: &User) -> Result<(), ChangeError> {
     text("a display name", &user.display_name)?;
     text("an email address", &user.email)
 }
 
-pub(crate) fn text(what: &str, text: &str) -> Result<(), FormError> {
+pub(crate) fn text(what: &str, text: &str) -> Result<(), ChangeError> {
     if text.len() > TEXT_LEN_MAX || text.contains(char::is_control) {
-        return Err(FormError::Invalid(format!(
+        return Err(ChangeError::Invalid(format!(
             "{what} has at most {TEXT_LEN_MAX} bytes and no control characters"
         )));
     }
     Ok(())
 }
 
-fn name(what: &str, name: &str, signs: &str) -> Result<(), FormError> {
+fn name(what: &str, name: &str, signs: &str) -> Result<(), ChangeError> {
     let problem = match name.chars().find(|sign| !sign.is_ascii_alphanumeric() && !signs.contains(*sign)) {
         Some(sign) => format!("contains {sign:?}"),
         None if name.starts_with('-') => "begins with `-`".to_owned(),
         None if !(1..=NAME_LEN_MAX).contains(&name.len()) => format!("has {} characters", name.len()),
         None => return Ok(()),
     };
-    Err(FormError::Invalid(format!(
+    Err(ChangeError::Invalid(format!(
         "{what} is 1 to {NAME_LEN_MAX} ASCII letters, digits and `{signs}`, and does not begin with `-`; this one {problem}"
     )))
 }

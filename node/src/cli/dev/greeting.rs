@@ -1,7 +1,7 @@
 //! What `ashlar dev` prints when it is up: end points, keys, and commands to paste. It fits 80 columns.
 
 use super::keys::Keys;
-use crate::{config::CertificateFiles, node::Node};
+use crate::{compose::node::Node, config::CertificateFiles};
 use ashlar_types::BucketName;
 use std::path::Path;
 

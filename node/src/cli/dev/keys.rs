@@ -3,7 +3,7 @@
 use super::folder::read;
 use crate::{
     cluster::{credentials::root_user, identity::write_durably},
-    running::Running,
+    compose::running::Running,
 };
 use anyhow::Context;
 use ashlar_runtime::Disk;

@@ -6,7 +6,7 @@ use ashlar_catalog::{
     query::{ContentWanted, VersionAnswer},
 };
 use ashlar_datapath::ObjectStore;
-use ashlar_node::running::Running;
+use ashlar_node::compose::running::Running;
 use ashlar_runtime::{ClockExt, Env};
 use ashlar_sim::{
     check::{

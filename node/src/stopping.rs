@@ -1,7 +1,7 @@
 //! Whether the cluster can do without a node for as long as a restart takes, and what is in the way.
 
 use crate::{
-    running::Running,
+    compose::running::Running,
     text::counted,
     verdict::{Level, domain_name, verdict, without},
 };

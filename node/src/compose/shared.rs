@@ -1,0 +1,148 @@
+//! The state of a node before and after it joins a cluster, and the step from one to the other.
+
+use crate::{
+    budgets::Budgets,
+    cluster::{
+        address::{self, Advertised},
+        entry::Entry,
+        identity::Identity,
+        removed::{self, is_removed},
+        seek::seek,
+        twin::Start,
+    },
+    compose::running::{Running, Secured},
+    config::Config,
+    start::StartError,
+    tls::Renewal,
+};
+use ashlar_metadata::{MetadataConfig, node::newest_map};
+use ashlar_placement::ClusterMap;
+use ashlar_rpc::{Peers, RpcIdentity};
+use ashlar_runtime::{Env, Listener};
+use std::{
+    fmt::Debug,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::sync::{Mutex, watch};
+
+/// Nodes that do not answer a starting one by then are not waited for.
+const MAP_WITHIN: Duration = Duration::from_secs(1);
+
+/// What admin calls work on.
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    pub(crate) env: Env,
+    pub(crate) budgets: Budgets,
+    pub(crate) rpc_identity: RpcIdentity,
+    pub(crate) running: Arc<OnceLock<Arc<Running>>>,
+    pub(crate) addresses: Addresses,
+    /// Taken by whoever forms the node; held so that two never do.
+    pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
+    /// Why the node must not go on.
+    pub(crate) superseded: watch::Sender<Option<String>>,
+}
+
+/// Where a node really listens.
+#[derive(Clone, Debug)]
+pub struct Addresses {
+    pub s3: SocketAddr,
+    /// `http` or `https`.
+    pub s3_scheme: &'static str,
+    pub rpc: SocketAddr,
+    pub admin: PathBuf,
+    pub metrics: Option<SocketAddr>,
+}
+
+impl Addresses {
+    pub fn s3_url(&self) -> String {
+        format!("{}://{}", self.s3_scheme, self.s3)
+    }
+}
+
+impl Shared {
+    /// `host:port` under which other nodes reach this one.
+    pub(crate) fn advertised_rpc(&self) -> String {
+        self.config.rpc_advertise.clone().unwrap_or_else(|| self.addresses.rpc.to_string())
+    }
+
+    /// URL under which clients reach this node.
+    pub(crate) fn advertised_s3(&self) -> String {
+        if let Some(url) = &self.config.s3_advertise {
+            return url.clone();
+        }
+        let rpc = self.advertised_rpc();
+        match rpc.rsplit_once(':') {
+            Some((host, _)) if self.addresses.s3.ip().is_unspecified() => {
+                format!("{}://{host}:{}", self.addresses.s3_scheme, self.addresses.s3.port())
+            }
+            Some(_) | None => self.addresses.s3_url(),
+        }
+    }
+}
+
+impl Shared {
+    /// From an identity to a running node; once.
+    pub(crate) async fn run(&self, identity: Identity) -> Result<Arc<Running>, StartError> {
+        let mut slot = self.rpc.lock().await;
+        let Some(listener) = slot.take() else {
+            return Err(StartError::DataDirLocked { path: self.config.data_dir.clone() });
+        };
+        // An identity once taken is never another: `run` is called once.
+        let _ = self.rpc_identity.set(identity.cluster, identity.node);
+        let (data_dir, rpc_identity) = (&self.config.data_dir, &self.rpc_identity);
+        let renewal = Renewal::begin(&self.env, data_dir, rpc_identity, identity.cluster, identity.node)?;
+        let advertised = Advertised { rpc: self.advertised_rpc(), s3: self.advertised_s3() };
+        let start = Arc::new(Start::new(&self.env, advertised.rpc.clone()));
+        let newest_map = self.newest_map(&identity).await;
+        if let Some(address) = self.twin(&identity, &start, newest_map.as_ref()).await {
+            return Err(StartError::Twin { node: identity.node, address });
+        }
+        let metadata =
+            MetadataConfig::new(data_dir.join("metadata")).with_tables(self.budgets.tables.clone());
+        if newest_map.as_ref().is_some_and(|map| is_removed(map, identity.node)) {
+            return Err(StartError::Removed { node: identity.node });
+        }
+        let running = Running::start(
+            &self.config,
+            &self.env,
+            &self.budgets,
+            Secured {
+                identity: self.rpc_identity.clone(),
+                renewal: Arc::new(renewal),
+                start: Arc::clone(&start),
+                newest_map,
+            },
+            metadata,
+            identity,
+            listener,
+        )
+        .await?;
+        let telling = address::tell(Arc::downgrade(&running), advertised, start, self.superseded.clone());
+        running.begin("address", telling);
+        let (map, node) = (running.map.clone(), running.identity.node);
+        running.begin("removed", removed::hear(map, node, self.superseded.clone()));
+        if !self.config.rpc_peers.is_empty() {
+            running.begin("seek", seek(Arc::downgrade(&running), self.config.rpc_peers.clone()));
+        }
+        Ok(Arc::clone(self.running.get_or_init(|| running)))
+    }
+}
+
+impl Shared {
+    /// The newest map that this node had, or others have now. `None`: it was in no cluster yet.
+    async fn newest_map(&self, identity: &Identity) -> Option<ClusterMap> {
+        let map = Entry::load(&*self.env.disk, &self.config.data_dir).ok()?.into_map()?;
+        let peers = Peers::new(self.env.clone(), self.rpc_identity.clone());
+        Some(newest_map(&peers, map, identity.node, MAP_WITHIN).await)
+    }
+
+    /// Where another machine runs as this node.
+    async fn twin(&self, identity: &Identity, start: &Start, map: Option<&ClusterMap>) -> Option<String> {
+        let known = map?.nodes.get(&identity.node)?.rpc.clone();
+        let peers = Peers::new(self.env.clone(), self.rpc_identity.clone());
+        start.has_twin_at(&known, identity.node, &self.env, &peers).await.then_some(known)
+    }
+}
