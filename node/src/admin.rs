@@ -2,20 +2,18 @@
 //! over the S3 port.
 
 pub(crate) mod buckets;
-pub mod earlier_policies;
 pub mod explain;
 pub(crate) mod groups;
 pub(crate) mod json;
-pub(crate) mod keys;
+mod key_use;
 mod limits;
-pub(crate) mod policy_check;
-pub(crate) mod position;
+mod rewrap;
 pub mod status;
 pub mod users;
 
 use crate::{
     admin::{explain::explain, limits::checked, status::status},
-    backup::{Kept, grace::note_backup, private_tmp},
+    backup::{Kept, private_tmp},
     cluster::{
         added_drives::AddDriveError,
         credentials::root_user,
@@ -28,7 +26,8 @@ use crate::{
     },
     compose::{running::Running, shared::Shared},
     config::DriveConfig,
-    housekeeping::Deleting,
+    housekeeping::{Deleting, backup_grace::note_backup},
+    key_state,
     lifecycle::{self, PlanError},
     stopping::{MayStop, Place},
     text::with_causes,
@@ -79,9 +78,6 @@ fn shard_at(position: &str) -> Option<ShardId> {
     ShardId::decode(&bytes.collect::<Option<Vec<u8>>>()?)
 }
 
-/// Version, commit and date of this program.
-pub(crate) const BUILD: &str = env!("ASHLAR_VERSION");
-
 #[tonic::async_trait]
 impl AdminServiceTrait for AdminService {
     async fn init(&self, request: Request<wire::InitRequest>) -> Result<Response<wire::InitReply>, Status> {
@@ -118,7 +114,7 @@ impl AdminServiceTrait for AdminService {
         };
         let running = self.running()?;
         let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
-        if running.store.keyring().mark().is_some() && !keys::keys(running).copied {
+        if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
             settled.warnings.push(
                 "objects that are encrypted with the store's keys are lost without them: run `ashlar key backup FILE`, \
                  and keep the file apart from these machines"
@@ -282,7 +278,9 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::RecoverGroupRequest>,
     ) -> Result<Response<wire::RecoverGroupReply>, Status> {
-        let recovered = self.running()?.recover_group(GroupId(checked(request)?.group)).await;
+        let (running, group) = (self.running()?, GroupId(checked(request)?.group));
+        let audit = || running.gateway.audit.note(serde_json::json!({ "RecoverGroup": { "group": group } }));
+        let recovered = running.recover_group(group, audit).await;
         let id = recovered.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         Ok(Response::new(wire::RecoverGroupReply { node: id.node.0, incarnation: id.incarnation.0 }))
     }
@@ -368,7 +366,7 @@ impl AdminServiceTrait for AdminService {
         };
         let drive = DriveId(drive);
         let limits = ScrubLimits { bytes_per_second: 0, bytes: VERIFIED_AT_ONCE };
-        let verified = running.verify(drive, from, limits).await;
+        let verified = running.jobs.verify(drive, from, limits).await;
         let verified = verified.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         Ok(Response::new(wire::VerifyDriveReply {
             shards: verified.shards,
@@ -392,7 +390,7 @@ impl AdminServiceTrait for AdminService {
                 Some(shard_at(position).ok_or_else(|| Status::invalid_argument("`after` is no position"))?)
             }
         };
-        let checked = self.running()?.check_drive(DriveId(drive), from, deleting).await;
+        let checked = self.running()?.jobs.check_drive(DriveId(drive), from, deleting).await;
         let checked = checked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         let held = |standing: Standing| {
             let of = |counts: &BTreeMap<Standing, u64>| counts.get(&standing).copied().unwrap_or(0);
@@ -462,7 +460,7 @@ impl AdminServiceTrait for AdminService {
                 wire::ReceiveBackupReply { done: true, ..Default::default() }
             }
             None if session.is_empty() => {
-                running.metadata.note(serde_json::json!({ "ReceiveBackup": {} }));
+                running.gateway.audit.note(serde_json::json!({ "ReceiveBackup": {} }));
                 running.sent_backups.begin(running, kept)
             }
             None => running.sent_backups.next(&running.env, session).await?,
@@ -527,14 +525,14 @@ impl AdminServiceTrait for AdminService {
         &self,
         _: Request<wire::StoreKeysRequest>,
     ) -> Result<Response<wire::StoreKeysReply>, Status> {
-        Ok(Response::new(keys::keys(self.running()?)))
+        Ok(Response::new(key_state::keys(self.running()?)))
     }
 
     async fn store_keys_copied(
         &self,
         request: Request<wire::StoreKeysCopiedRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let copied = keys::copied(self.running()?, checked(request)?.mark).await;
+        let copied = key_state::copied(self.running()?, checked(request)?.mark).await;
         copied.map_err(Status::from)?;
         Ok(Response::new(wire::Changed {}))
     }
@@ -544,7 +542,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::UnlockKeysRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         let passphrase = limits::checked_passphrase(request.into_inner().passphrase)?;
-        let unlocked = keys::unlock(self.running()?, passphrase).await;
+        let unlocked = key_state::unlock(self.running()?, passphrase).await;
         unlocked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         Ok(Response::new(wire::Changed {}))
     }
@@ -554,14 +552,14 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::RewrapKeysRequest>,
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = checked(request)?;
-        keys::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
+        rewrap::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
     }
 
     async fn key_use(
         &self,
         request: Request<wire::KeyUseRequest>,
     ) -> Result<Response<wire::KeyUseReply>, Status> {
-        keys::key_use(self.running()?, checked(request)?).await.map(Response::new)
+        key_use::key_use(self.running()?, checked(request)?).await.map(Response::new)
     }
 
     async fn lifecycle_plan(
@@ -570,7 +568,7 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::LifecyclePlanReply>, Status> {
         let wire::LifecyclePlanRequest { bucket: name, after, rules } = checked(request)?;
         let name = bucket(&name)?;
-        let page = lifecycle::plan(self.running()?, &name, after, &rules).await;
+        let page = lifecycle::plan(&self.running()?.jobs, &name, after, &rules).await;
         page.map(Response::new).map_err(|error| unplanned(&name, &error))
     }
 
@@ -579,7 +577,7 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::LifecycleStartRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         let name = bucket(&checked(request)?.bucket)?;
-        let started = lifecycle::start(self.running()?, &name).await;
+        let started = lifecycle::start(&self.running()?.jobs, &name).await;
         started.map_err(|error| unplanned(&name, &error))?;
         Ok(Response::new(wire::Changed {}))
     }
@@ -593,7 +591,7 @@ impl AdminServiceTrait for AdminService {
         let etags = ETagPolicy::parse(&etags)
             .ok_or_else(|| Status::invalid_argument(format!("tags are `md5` or `opaque`, not `{etags}`")))?;
         let running = self.running()?;
-        let set = running.buckets.set_etag_policy(&name, etags).await;
+        let set = running.gateway.buckets.set_etag_policy(&name, etags).await;
         let info = set.map_err(|error| refused(&name, &error))?;
         let stats = buckets::stats(running, &name).await;
         // This node's copy of the directory may not have the change yet.
@@ -640,7 +638,7 @@ fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {
     let node = |(id, understands): (&NodeId, &Option<u32>)| wire::NodeLevel {
         node: id.0,
         understands: *understands,
-        build: if *id == running.identity.node { BUILD.into() } else { running.health.build(*id) },
+        build: if *id == running.identity.node { running.build.into() } else { running.health.build(*id) },
         rpc: map.nodes.get(id).map(|node| node.rpc.clone()).unwrap_or_default(),
     };
     wire::UpgradeReply {

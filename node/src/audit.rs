@@ -18,7 +18,7 @@ mod verify;
 pub use api::Audited;
 pub(crate) use copy::keep as keep_copy;
 pub(crate) use door::{ByOperator, OPERATOR};
-pub(crate) use log::AuditLog;
+pub use log::AuditLog;
 pub(crate) use verify::Chain;
 
 /// Below the data directory.

@@ -8,17 +8,13 @@
 //! The same directory takes the next backup, for which only groups are copied that have changed. What is in it opens the cluster
 //! to whoever reads it, so that its files are for their owner alone.
 
-pub(crate) mod grace;
-pub(crate) mod on_drives;
 pub(crate) mod private_tmp;
 pub(crate) mod receive;
-pub mod restore;
 pub(crate) mod send;
 
 use crate::{
-    admin::BUILD,
     cluster::identity::{IdentityError, write_durably},
-    compose::running::Running,
+    member::Member,
 };
 use ashlar_metadata::node::copying::Copy;
 pub use ashlar_metadata::node::copying::Kept;
@@ -35,23 +31,23 @@ const MANIFEST: &str = "backup.json";
 const FORMAT_VERSION: u32 = 1;
 const LOCK: &str = "lock";
 /// Who the node is: without them nobody else lets it in.
-const IDENTITY: [&str; 4] = ["node.json", "tls.json", "entry", "drives.json"];
+pub(crate) const IDENTITY: [&str; 4] = ["node.json", "tls.json", "entry", "drives.json"];
 const FILE_MAX: u64 = 256 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Manifest {
+pub(crate) struct Manifest {
     format_version: u32,
-    cluster: String,
+    pub(crate) cluster: String,
     node: u32,
-    made_ms: u64,
+    pub(crate) made_ms: u64,
     build: String,
-    groups: Vec<GroupFile>,
+    pub(crate) groups: Vec<GroupFile>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct GroupFile {
-    group: u32,
-    file: String,
+pub(crate) struct GroupFile {
+    pub(crate) group: u32,
+    pub(crate) file: String,
     bytes: u64,
 }
 
@@ -102,7 +98,7 @@ impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
     }
 }
 
-impl Running {
+impl Member {
     /// Everything that was acknowledged before the call is in the backup when it returns.
     pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<Made, BackupError> {
         let disk = Arc::clone(&self.env.disk);
@@ -118,7 +114,12 @@ impl Running {
         for name in IDENTITY {
             copy_file(&*disk, &self.data_dir.join(name), dir, name)?;
         }
-        finish(&*disk, dir, Origin { cluster, node: self.identity.node.0, at, build: BUILD.into() }, copies)
+        finish(
+            &*disk,
+            dir,
+            Origin { cluster, node: self.identity.node.0, at, build: self.build.into() },
+            copies,
+        )
     }
 }
 
@@ -193,7 +194,7 @@ fn is_ours(name: &str) -> bool {
 
 impl Manifest {
     /// `None`: there is no backup in the directory.
-    fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, BackupError> {
+    pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, BackupError> {
         let path = dir.join(MANIFEST);
         let Some(bytes) = read(disk, &path)? else { return Ok(None) };
         let damaged = |problem: String| BackupError::Damaged { path: path.clone(), problem };
@@ -215,7 +216,7 @@ impl Manifest {
     }
 }
 
-fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result<(), BackupError> {
+pub(crate) fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result<(), BackupError> {
     let Some(bytes) = read(disk, from)? else { return Ok(()) };
     let path = dir.join(name);
     write_durably(disk, &dir.join(format!("{name}.new")), &path, &bytes)

@@ -1,6 +1,8 @@
 //! Wiring: builds a node from the parts of the other crates, starts it and stops it.
 
 mod forming;
+mod health;
 pub mod node;
 pub mod running;
 pub mod shared;
+mod start;

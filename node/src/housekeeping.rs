@@ -2,153 +2,130 @@
 //! creates and deletes whose gateway died, carries out lifecycle rules, raises the feature level of groups to the map's, walks them for crowded slots, moves
 //! slots off drives that are to be left, reads its drives again, compares what they have with what metadata names, and keeps its health view of itself fresh.
 
+pub(crate) mod backup_grace;
 mod books;
 mod garbage;
+mod keys;
 mod levels;
+pub mod metadata_copy;
 mod moves;
 mod older_maps;
+mod policies;
 mod scrub;
 pub mod transfers;
 mod unnamed;
 
 pub(crate) use unnamed::Deleting;
 
-use crate::{compose::running::Running, lifecycle, metrics};
-use ashlar_catalog::{
-    MetadataApi,
-    command::{Command, TransferKind},
-    query::{Answer, Query},
-};
-use ashlar_datapath::{object_error, propose_error, query_error};
+use crate::{config::VaultConfig, context::Context, lifecycle, work};
+use ashlar_catalog::command::TransferKind;
 use ashlar_runtime::TaskSet;
 use ashlar_types::{GroupId, ObjectError};
 use std::{sync::Arc, time::Duration};
 
 /// Between two looks at this node's own drives and replicas.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two looks at what Prometheus is told of the cluster: it asks about as often.
-const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
-const LEVEL_DEADLINE: Duration = Duration::from_secs(10);
 /// After each step of a look at many shards, also where no client is.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 
 /// The tasks hold the node weakly: they end with it.
-pub fn start(running: &Arc<Running>, tasks: &TaskSet) {
-    let env = running.env.clone();
+pub fn start(context: &Arc<Context>, vault: &VaultConfig, tasks: &TaskSet) {
+    let env = context.member.env.clone();
 
-    let node = Arc::downgrade(running);
+    let node = Arc::downgrade(context);
     let clock = Arc::clone(&env.clock);
     tasks.push(env.tasks.spawn("report", async move {
-        while let Some(running) = node.upgrade() {
-            running.measure_drives();
-            running.report();
-            drop(running);
+        while let Some(context) = node.upgrade() {
+            context.member.measure_drives();
+            context.member.report();
+            drop(context);
             clock.sleep(REPORT_INTERVAL).await;
         }
     }));
 
-    let node = Arc::downgrade(running);
-    let clock = Arc::clone(&env.clock);
-    tasks.push(env.tasks.spawn("condition", async move {
-        while let Some(running) = node.upgrade() {
-            metrics::condition(&running);
-            if let Ok(usage) = running.env.disk.usage(&running.data_dir) {
-                metrics::metadata_space(running.identity.node, usage.available_bytes);
-            }
-            drop(running);
-            clock.sleep(CONDITION_INTERVAL).await;
-        }
-    }));
+    tasks.push(env.tasks.spawn("garbage", garbage::keep(Arc::downgrade(context))));
 
-    tasks.push(env.tasks.spawn("garbage", garbage::keep(Arc::downgrade(running))));
-
-    let times = running.times;
-    let node = Arc::downgrade(running);
+    let times = context.member.times;
+    let node = Arc::downgrade(context);
     let clock = Arc::clone(&env.clock);
     tasks.push(env.tasks.spawn("groups", async move {
         loop {
             clock.sleep(times.groups).await;
-            let Some(running) = node.upgrade() else { return };
-            for group in groups(&running).into_iter().filter(|group| running.leads(*group)) {
-                if let Err(error) = finish_buckets(&running, group).await {
+            let Some(context) = node.upgrade() else { return };
+            for group in groups(&context).into_iter().filter(|group| context.member.leads(*group)) {
+                if let Err(error) = finish_buckets(&context, group).await {
                     tracing::warn!(%error, group = group.0, "half-made buckets could not be finished; trying again");
                 }
             }
         }
     }));
 
-    let node = Arc::downgrade(running);
+    let node = Arc::downgrade(context);
     let clock = Arc::clone(&env.clock);
     tasks.push(env.tasks.spawn("repair", async move {
         loop {
             clock.sleep(times.repair).await;
-            let Some(running) = node.upgrade() else { return };
-            repair(&running).await;
+            let Some(context) = node.upgrade() else { return };
+            repair(&context).await;
         }
     }));
 
-    tasks.push(env.tasks.spawn("lifecycle", lifecycle::keep(Arc::downgrade(running))));
-    for kind in [TransferKind::Transition, TransferKind::Restore, TransferKind::Release] {
-        tasks.push(env.tasks.spawn("transfers", transfers::keep(Arc::downgrade(running), kind)));
+    tasks.push(env.tasks.spawn("metadata-copies", metadata_copy::keep(Arc::downgrade(context))));
+    if context.member.store.keyring().is_locked() {
+        tasks.push(env.tasks.spawn("vault", keys::unlock_by_vault(Arc::downgrade(context), vault.clone())));
     }
-    tasks.push(env.tasks.spawn("levels", levels::keep(Arc::downgrade(running))));
-    tasks.push(env.tasks.spawn("moves", moves::keep(Arc::downgrade(running))));
-    tasks.push(env.tasks.spawn("scrub", scrub::keep(Arc::downgrade(running))));
-    tasks.push(env.tasks.spawn("books", books::keep(Arc::downgrade(running))));
-    tasks.push(env.tasks.spawn("unnamed", unnamed::keep(Arc::downgrade(running))));
+    if context.member.key_file.is_some() {
+        tasks.push(env.tasks.spawn("key-use", keys::note_use(Arc::downgrade(context))));
+    }
+    tasks.push(env.tasks.spawn("policies", policies::watch(Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("work", work::count(env.clone(), Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("lifecycle", lifecycle::keep(Arc::downgrade(context))));
+    for kind in [TransferKind::Transition, TransferKind::Restore, TransferKind::Release] {
+        tasks.push(env.tasks.spawn("transfers", transfers::keep(Arc::downgrade(context), kind)));
+    }
+    tasks.push(env.tasks.spawn("levels", levels::keep(Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("moves", moves::keep(Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("scrub", scrub::keep(Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("books", books::keep(Arc::downgrade(context))));
+    tasks.push(env.tasks.spawn("unnamed", unnamed::keep(Arc::downgrade(context))));
 }
 
 /// After a step of work that began then: clients come first.
-pub(crate) async fn give_way(running: &Running, began: Duration) {
-    let clock = &running.env.clock;
-    running.store.rest(clock.monotonic().saturating_sub(began)).await;
+pub(crate) async fn give_way(context: &Context, began: Duration) {
+    let clock = &context.member.env.clock;
+    context.member.store.rest(clock.monotonic().saturating_sub(began)).await;
     clock.sleep(STEP_PAUSE).await;
 }
 
-fn groups(running: &Running) -> Vec<GroupId> {
-    running.map.borrow().groups.keys().copied().collect()
+fn groups(context: &Context) -> Vec<GroupId> {
+    context.member.map.borrow().groups.keys().copied().collect()
 }
 
 /// Creates are finished where the directory is led, deletes where the bucket is.
-async fn finish_buckets(running: &Running, group: GroupId) -> Result<(), ObjectError> {
+async fn finish_buckets(context: &Context, group: GroupId) -> Result<(), ObjectError> {
     if group == GroupId::SYSTEM {
-        running.buckets.finish_reserved().await
+        context.gateway.buckets.finish_reserved().await
     } else {
-        running.buckets.finish_sealed(group).await
+        context.gateway.buckets.finish_sealed(group).await
     }
-}
-
-/// The map says what the whole cluster understands; each group is told by its leader.
-pub(crate) async fn raise_level(running: &Running, group: GroupId) -> Result<(), ObjectError> {
-    let level = running.map.borrow().feature_level;
-    let answer = running.metadata.query(group, Query::GroupState, LEVEL_DEADLINE).await;
-    let Answer::GroupState(state) = answer.map_err(query_error)? else {
-        return Err(ObjectError::Internal("a group gave another answer than asked"));
-    };
-    if state.feature_level < level {
-        let command = Command::SetFeatureLevel { level };
-        let outcome = running.metadata.propose(group, None, command, LEVEL_DEADLINE).await;
-        outcome.map_err(propose_error)?.map_err(object_error)?;
-        tracing::info!(group = group.0, level, "feature level raised");
-    }
-    Ok(())
 }
 
 /// One pass over what is not as it should be in the groups that this node leads: objects that miss most first.
-pub async fn repair(running: &Running) {
-    for group in groups(running).into_iter().filter(|group| *group != GroupId::SYSTEM) {
-        let worst = running.health.work(group).map_or(1, |work| usize::from(work.worst_missing).max(1));
+pub async fn repair(context: &Context) {
+    for group in groups(context).into_iter().filter(|group| *group != GroupId::SYSTEM) {
+        let worst =
+            context.member.health.work(group).map_or(1, |work| usize::from(work.worst_missing).max(1));
         for least in (1..=worst).rev() {
-            repair_group(running, group, least).await;
+            repair_group(context, group, least).await;
         }
     }
 }
 
-async fn repair_group(running: &Running, group: GroupId, least: usize) {
+async fn repair_group(context: &Context, group: GroupId, least: usize) {
     let (mut after, mut repaired) = (None, 0);
-    while running.leads(group) {
-        let at_once = running.upkeep.pace().repairs(running.store.background_share() == 100);
-        match running.store.repair(group, after, at_once, least).await {
+    while context.member.leads(group) {
+        let at_once = context.member.upkeep.pace().repairs(context.member.store.background_share() == 100);
+        match context.member.store.repair(group, after, at_once, least).await {
             Ok(page) => {
                 repaired += page.repaired;
                 after = page.next;

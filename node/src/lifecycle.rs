@@ -12,9 +12,8 @@ pub(crate) use carry_out::keep;
 pub(crate) use plan::{PlanError, plan, start};
 pub use waiting::WaitingRules;
 
-use crate::compose::running::Running;
+use crate::context::Context;
 use ashlar_catalog::{
-    MetadataApi,
     command::{Command, Expired, Expiry, fingerprint},
     query::{AgingVersion, Answer, KeyVersions, Query},
 };
@@ -51,38 +50,38 @@ impl Over {
     }
 }
 
-async fn query(running: &Running, info: &BucketInfo, query: Query) -> Result<Answer, ObjectError> {
-    running.metadata.query(info.group, query, DEADLINE).await.map_err(query_error)
+async fn query(context: &Context, info: &BucketInfo, query: Query) -> Result<Answer, ObjectError> {
+    context.member.metadata.query(info.group, query, DEADLINE).await.map_err(query_error)
 }
 
 /// The clock of the bucket's group, which stands still while nothing is written.
-async fn now(running: &Running, info: &BucketInfo, calendar: Calendar) -> Result<Timestamp, ObjectError> {
+async fn now(context: &Context, info: &BucketInfo, calendar: Calendar) -> Result<Timestamp, ObjectError> {
     let ask = || async {
-        let Answer::GroupState(state) = query(running, info, Query::GroupState).await? else {
+        let Answer::GroupState(state) = query(context, info, Query::GroupState).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(state.clock)
     };
     let clock = ask().await?;
-    if calendar.latest(clock) == calendar.latest(running.env.clock.wall()) {
+    if calendar.latest(clock) == calendar.latest(context.member.env.clock.wall()) {
         return Ok(clock);
     }
-    let outcome = running.metadata.propose(info.group, None, Command::Nothing, DEADLINE).await;
+    let outcome = context.member.metadata.propose(info.group, None, Command::Nothing, DEADLINE).await;
     outcome.map_err(propose_error)?.map_err(object_error)?;
     ask().await
 }
 
 /// What the rules delete of these keys at that time.
 async fn over(
-    running: &Running,
+    context: &Context,
     info: &BucketInfo,
     rules: &ExpiryRules,
     now: Timestamp,
     keys: Vec<ObjectKey>,
 ) -> Result<Vec<Over>, ObjectError> {
-    let calendar = running.times.calendar();
-    let found = versions(running, info, keys.clone(), None).await?;
-    let map = running.map.borrow().clone();
+    let calendar = context.member.times.calendar();
+    let found = versions(context, info, keys.clone(), None).await?;
+    let map = context.member.map.borrow().clone();
     let mut over: Vec<Over> = Vec::new();
     for (key, mut found) in keys.into_iter().zip(found) {
         let (mut before, mut kept, first) = (Before::default(), Vec::new(), over.len());
@@ -116,7 +115,7 @@ async fn over(
                 });
             }
             let Some(last) = found.versions.last().filter(|_| found.more) else { break };
-            let older = versions(running, info, vec![key.clone()], Some(last.sequence)).await?;
+            let older = versions(context, info, vec![key.clone()], Some(last.sequence)).await?;
             found = older.into_iter().next().ok_or(ANOTHER_ANSWER)?;
         }
         let kept: Arc<[Sequence]> = kept.into();
@@ -128,7 +127,7 @@ async fn over(
 }
 
 async fn versions(
-    running: &Running,
+    context: &Context,
     info: &BucketInfo,
     keys: Vec<ObjectKey>,
     before: Option<Sequence>,
@@ -136,7 +135,7 @@ async fn versions(
     if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let found = query(running, info, Query::KeyVersions { bucket: info.id, keys, before }).await?;
+    let found = query(context, info, Query::KeyVersions { bucket: info.id, keys, before }).await?;
     let Answer::KeyVersions(found) = found else { return Err(ANOTHER_ANSWER) };
     Ok(found)
 }

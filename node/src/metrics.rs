@@ -74,12 +74,12 @@ pub(crate) fn condition(running: &Running) {
     gauge!("node_background_share", "node" => node.clone()).set(share);
     if let Some(work) = verdict.work.filter(|work| work.walked) {
         let left = work.missing_slots + work.crowded_slots;
-        if let Some(whole) = running.progress.note(running.env.clock.monotonic(), left)
+        if let Some(whole) = running.jobs.progress.note(running.env.clock.monotonic(), left)
             && running.leads(GroupId::SYSTEM)
         {
             tracing::info!(took = ?whole.took, shards = whole.shards, "all data has all its shards again");
         }
-        let rate = running.progress.rate().map_or(0.0, |rate| rate.shards_per_second);
+        let rate = running.jobs.progress.rate().map_or(0.0, |rate| rate.shards_per_second);
         gauge!("node_repair_rate", "node" => node.clone()).set(rate);
     }
     let map = running.map.borrow().clone();

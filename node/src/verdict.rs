@@ -8,7 +8,6 @@ mod seen;
 mod tests;
 mod warnings;
 
-pub(crate) use seen::understood;
 pub use seen::{GroupSeen, Seen};
 
 use crate::{compose::running::Running, text::counted, warning::Warning};

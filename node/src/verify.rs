@@ -1,6 +1,6 @@
 //! Reading a drive of this node again, and having made anew what does not verify.
 
-use crate::compose::running::Running;
+use crate::context::Context;
 use ashlar_datapath::ShardError;
 use ashlar_storage::{ScrubLimits, StoreError};
 use ashlar_types::{DriveId, ShardId};
@@ -25,14 +25,14 @@ pub(crate) enum VerifyError {
     Drive(#[from] StoreError),
 }
 
-impl Running {
+impl Context {
     pub(crate) async fn verify(
         &self,
         drive: DriveId,
         after: Option<ShardId>,
         limits: ScrubLimits,
     ) -> Result<Verified, VerifyError> {
-        let store = self.drives.get(drive);
+        let store = self.member.drives.get(drive);
         let store = store.map_err(|_: ShardError| VerifyError::NotHere(drive))?;
         let page = store.scrub(after, limits).await?;
         let mut damaged: Vec<ShardId> = page.corrupt.iter().map(|unit| unit.shard).collect();
@@ -45,7 +45,7 @@ impl Running {
                 undescribed.insert(*shard);
                 continue;
             };
-            match self.store.report_damaged(drive, stat.meta).await {
+            match self.member.store.report_damaged(drive, stat.meta).await {
                 Ok(true) => tracing::warn!(%drive, %shard, "a damaged shard was found, and is made anew"),
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%drive, %shard, %error, "a damaged shard could not be reported"),
@@ -53,7 +53,7 @@ impl Running {
         }
         if !undescribed.is_empty() {
             let shards = undescribed.len();
-            match self.store.report_undescribed(drive, &undescribed).await {
+            match self.member.store.report_undescribed(drive, &undescribed).await {
                 Ok(found) => {
                     tracing::warn!(%drive, shards, found, "damaged shards did not say whose they are, and were looked for");
                 }

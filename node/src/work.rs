@@ -2,11 +2,10 @@
 //! tells them with the answer to a ping.
 
 use crate::{
-    compose::running::Running,
+    context::Context,
     shards::work::{none, sum},
 };
 use ashlar_catalog::{
-    MetadataApi,
     command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP},
     query::{Answer, Query, Work},
 };
@@ -21,29 +20,30 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(2);
 const COUNT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Counts until the node ends.
-pub(crate) async fn count(env: Env, node: Weak<Running>) {
-    while let Some(running) = node.upgrade() {
-        let led = count_once(&running).await;
-        record(running.identity.node, &led);
-        drop(running);
+pub(crate) async fn count(env: Env, node: Weak<Context>) {
+    while let Some(context) = node.upgrade() {
+        let led = count_once(&context).await;
+        record(context.member.identity.node, &led);
+        drop(context);
         env.clock.sleep(COUNT_INTERVAL).await;
     }
 }
 
-async fn count_once(running: &Running) -> Work {
-    let map = running.map.borrow().clone();
+async fn count_once(context: &Context) -> Work {
+    let map = context.member.map.borrow().clone();
     let mut led = none();
     // Older builds do not know the question; a replica of theirs may be asked until the level says that there
     // is none.
     if map.feature_level < FEATURE_LEVEL_UPKEEP {
         return Work::default();
     }
-    for group in map.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM && running.leads(*group))
+    for group in
+        map.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM && context.member.leads(*group))
     {
-        match running.metadata.query(group, Query::Work, COUNT_DEADLINE).await {
+        match context.member.metadata.query(group, Query::Work, COUNT_DEADLINE).await {
             Ok(Answer::Work(work)) => {
-                let work = Work { garbage_bytes: garbage_bytes(running, &map, group).await, ..work };
-                running.health.set_work(group, work);
+                let work = Work { garbage_bytes: garbage_bytes(context, &map, group).await, ..work };
+                context.member.health.set_work(group, work);
                 led = sum(led, work);
             }
             Ok(other) => tracing::warn!(?other, group = group.0, "a group gave another answer than asked"),
@@ -58,11 +58,11 @@ async fn count_once(running: &Running) -> Work {
 }
 
 /// Space on drives that the garbage of a group takes; `None`: not known.
-async fn garbage_bytes(running: &Running, map: &ClusterMap, group: GroupId) -> Option<u64> {
+async fn garbage_bytes(context: &Context, map: &ClusterMap, group: GroupId) -> Option<u64> {
     if map.feature_level < FEATURE_LEVEL_GUARDS {
         return None;
     }
-    let answer = running.metadata.query(group, Query::GarbageSize, COUNT_DEADLINE).await;
+    let answer = context.member.metadata.query(group, Query::GarbageSize, COUNT_DEADLINE).await;
     let Ok(Answer::GarbageSize(size)) = answer else { return None };
     size?.into_iter().try_fold(0_u64, |sum, (profile, size)| {
         Some(sum.saturating_add(size / u64::from(map.profiles.get(&profile)?.k())))

@@ -177,7 +177,7 @@ async fn compare(env: &Env, running: &Arc<Running>, get: f64) -> Result<(Vec<f64
         ensure!(again.len() == lost.len(), "the loop did not make all shards");
         ensure!(queue(running, &lost).await? == lost.len(), "a lost shard was not taken for lost");
         let (cpu, began) = (cpu_time()?, env.clock.monotonic());
-        housekeeping::repair(running).await;
+        housekeeping::repair(&running.jobs).await;
         let store = bytes / (env.clock.monotonic() - began).as_secs_f64();
         let cost = (cpu_time()? - cpu).as_secs_f64() / bytes;
         ensure!(
@@ -247,7 +247,7 @@ async fn felt(env: &Env, node: &Node, running: &Arc<Running>) -> Result<()> {
         // What clients have written over needs no repair.
         let queued = queue(running, &lost).await?;
         let (repairing, done) = (Arc::clone(running), env.clock.monotonic());
-        let rebuild = env.tasks.spawn("rebuild", async move { housekeeping::repair(&repairing).await });
+        let rebuild = env.tasks.spawn("rebuild", async move { housekeeping::repair(&repairing.jobs).await });
         let beside = load(env, to, &PUT_AND_GET).await?;
         let is_done = rebuild.is_finished();
         while !rebuild.is_finished() {

@@ -1,12 +1,13 @@
 //! `ashlar bucket`: exact counters and quotas, for operators.
 
 use crate::{
-    admin::users::ANOTHER_ANSWER,
-    cluster::{error::ChangeError, upkeep::NewBuckets},
+    cluster::{
+        error::{ANOTHER_ANSWER, ChangeError},
+        upkeep::NewBuckets,
+    },
     compose::running::Running,
 };
 use ashlar_catalog::{
-    MetadataApi,
     command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
     query::{Answer, BucketPhase, BucketStats, Counters, Query},
 };
@@ -38,7 +39,7 @@ pub(crate) async fn create(
     let block = (running.upkeep.new_buckets() == NewBuckets::Blocked).then(ashlar_s3api::public_access_block);
     let create =
         CreateBucket { name, owner, location: String::new(), documents: block.into_iter().collect() };
-    running.buckets.create(create).await.map(|info| told(&info))
+    running.gateway.buckets.create(create).await.map(|info| told(&info))
 }
 
 fn told(info: &BucketInfo) -> wire::Bucket {
@@ -55,9 +56,9 @@ pub(crate) async fn stats(
     running: &Running,
     name: &BucketName,
 ) -> Result<wire::BucketStatsReply, ObjectError> {
-    let info = running.buckets.get(name).await?;
+    let info = running.gateway.buckets.get(name).await?;
     let result = counted(running, &info).await;
-    let stats = running.buckets.settle(&info, result).await?;
+    let stats = running.gateway.buckets.settle(&info, result).await?;
     let BucketStats { counters, quota } = stats;
     let Counters { objects, noncurrent, delete_markers, bytes, uploads, upload_bytes } = counters;
     Ok(wire::BucketStatsReply {
@@ -78,9 +79,9 @@ pub(crate) async fn stats(
 
 /// In force for every write that is applied after it returns.
 pub(crate) async fn set_quota(running: &Running, name: &BucketName, quota: Quota) -> Result<(), ObjectError> {
-    let info = running.buckets.get(name).await?;
+    let info = running.gateway.buckets.get(name).await?;
     let result = propose(running, &info, PartitionCommand::SetQuota { bucket: info.id, quota }).await;
-    running.buckets.settle(&info, result).await
+    running.gateway.buckets.settle(&info, result).await
 }
 
 /// `None` keeps a limit. Below feature level 5 that takes a read and a write.
@@ -95,10 +96,10 @@ pub(crate) async fn change_quota(
         let (bytes, objects) = (bytes.unwrap_or(known.quota_bytes), objects.unwrap_or(known.quota_objects));
         return set_quota(running, name, Quota { bytes, objects }).await;
     }
-    let info = running.buckets.get(name).await?;
+    let info = running.gateway.buckets.get(name).await?;
     let result =
         propose(running, &info, PartitionCommand::ChangeQuota { bucket: info.id, bytes, objects }).await;
-    running.buckets.settle(&info, result).await
+    running.gateway.buckets.settle(&info, result).await
 }
 
 async fn counted(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {

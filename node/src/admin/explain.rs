@@ -15,7 +15,7 @@ pub async fn explain(
     key: &ObjectKey,
     version: Option<VersionId>,
 ) -> Result<wire::ExplainReply, ObjectError> {
-    let bucket = running.buckets.get(bucket).await?;
+    let bucket = running.gateway.buckets.get(bucket).await?;
     let explained = running.store.explain(&bucket, key.clone(), version).await?;
     let mut reply = wire::ExplainReply {
         version_id: explained.version.version_id.to_string(),

@@ -4,14 +4,13 @@ mod free_space;
 
 use crate::{
     compose::{running::Running, shared::Shared},
-    tls::Outlook,
     verdict::{Level, Verdict, domain_name, verdict},
     warning::Warning,
 };
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
-use ashlar_types::{DriveId, GroupId, NodeId, StorageClass};
+use ashlar_types::{DriveId, GroupId, StorageClass};
 use std::collections::BTreeMap;
 
 pub(crate) fn status(shared: &Shared) -> wire::StatusReply {
@@ -67,8 +66,8 @@ fn of(running: &Running) -> wire::StatusReply {
                     NodeState::Out => "out".into(),
                 },
                 up: running.health.is_up(*id),
-                certificate_expires_ms: certificate(running, *id).map(|outlook| outlook.expires.0),
-                certificate: certificate(running, *id).map_or("unknown", |outlook| outlook.state(now)).into(),
+                certificate_expires_ms: running.certificate(*id).map(|outlook| outlook.expires.0),
+                certificate: running.certificate(*id).map_or("unknown", |outlook| outlook.state(now)).into(),
             })
             .collect(),
         capacity_bytes,
@@ -95,7 +94,7 @@ fn of(running: &Running) -> wire::StatusReply {
         placement_groups: u32::try_from(map.pgs.len()).unwrap_or(u32::MAX),
         warnings: verdict.warnings.iter().map(ToString::to_string).collect(),
         feature_level: map.feature_level,
-        metadata: running.copies.told(running.env.clock.monotonic()),
+        metadata: running.jobs.copies.told(running.env.clock.monotonic()),
         verdict: Some(verdict_to_wire(running, verdict)),
         free_bytes: free_space::estimate(running, &map),
     }
@@ -116,7 +115,7 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
 }
 
 fn with_end(work: wire::Work, running: &Running) -> wire::Work {
-    let rate = running.progress.rate();
+    let rate = running.jobs.progress.rate();
     wire::Work {
         shards_per_second: rate.map(|rate| rate.shards_per_second),
         ends_in_seconds: rate.map(|rate| rate.ends_in.as_secs()),
@@ -133,14 +132,6 @@ fn work_to_wire(work: Work) -> wire::Work {
         walked: work.walked,
         exact: work.exact,
         ..wire::Work::default()
-    }
-}
-
-pub(crate) fn certificate(running: &Running, node: NodeId) -> Option<Outlook> {
-    if node == running.identity.node {
-        Some(running.renewal.outlook())
-    } else {
-        running.health.certificate(node)
     }
 }
 

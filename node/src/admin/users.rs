@@ -1,22 +1,20 @@
 //! The identity service behind `ashlar user` and `ashlar policy`: checks requests and the rights that depend on
-//! their arguments. The changes themselves are in `changes`.
-
-mod changes;
-pub(crate) mod syntax;
-
-pub use changes::Deleted;
+//! their arguments. The changes themselves are in `users`.
 
 use crate::{
-    admin::{limits::checked, policy_check},
-    cluster::{credentials::ROOT_USER, error::ChangeError},
+    admin::limits::checked,
+    cluster::{
+        credentials::ROOT_USER,
+        error::{ANOTHER_ANSWER, ChangeError},
+    },
     compose::{running::Running, shared::Shared},
+    policy_check,
+    users::{Deleted, syntax},
 };
 use ashlar_catalog::{
-    MetadataApi,
     command::{FEATURE_LEVEL_OWNERS, SystemCommand},
     query::{Answer, Query},
 };
-use ashlar_datapath::query_error;
 use ashlar_proto::{
     admin as wire,
     admin::identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
@@ -26,24 +24,9 @@ use ashlar_s3api::{
     administration::Caller,
     policy::{Policy, PolicyOf},
 };
-use ashlar_types::{
-    GroupId, ObjectError,
-    service::{AccessKey, User},
-};
-use std::{sync::Arc, time::Duration};
+use ashlar_types::service::{AccessKey, User};
+use std::sync::Arc;
 use tonic::{Request, Response, Status};
-
-const STEP_DEADLINE: Duration = Duration::from_secs(10);
-
-impl Running {
-    pub(crate) async fn system_query(&self, query: Query) -> Result<Answer, ChangeError> {
-        let answer = self.metadata.query(GroupId::SYSTEM, query, STEP_DEADLINE).await;
-        Ok(answer.map_err(query_error)?)
-    }
-}
-
-pub(crate) const ANOTHER_ANSWER: ChangeError =
-    ChangeError::Metadata(ObjectError::Internal("group 0 gave another answer than asked"));
 
 pub(crate) struct IdentityService {
     pub(crate) shared: Arc<Shared>,
@@ -106,10 +89,11 @@ impl IdentityServiceTrait for IdentityService {
         }
         let (running, user) = (self.running()?, User { id, display_name, email });
         let deleted = if restore { Deleted::Restored } else { Deleted::Refused };
-        let key = match running.create_new_user(user.clone(), deleted, &access_key, &secret_key).await {
+        let key = match running.gateway.create_new_user(user.clone(), deleted, &access_key, &secret_key).await
+        {
             Err(ChangeError::UserExists) => {
                 self.may_issue_keys("the user exists, and adding a key to it")?;
-                running.add_access_key(user, &access_key, &secret_key).await
+                running.gateway.add_access_key(user, &access_key, &secret_key).await
             }
             created => created,
         };
@@ -123,14 +107,14 @@ impl IdentityServiceTrait for IdentityService {
         let wire::AddAccessKeyRequest { user, access_key, secret_key } = checked(request)?;
         self.may_change(&user)?;
         let user = User { id: user, display_name: String::new(), email: String::new() };
-        Ok(key_reply(self.running()?.add_access_key(user, &access_key, &secret_key).await?))
+        Ok(key_reply(self.running()?.gateway.add_access_key(user, &access_key, &secret_key).await?))
     }
 
     async fn list_users(
         &self,
         _: Request<wire::ListUsersRequest>,
     ) -> Result<Response<wire::ListUsersReply>, Status> {
-        let users = self.running()?.users().await?.into_iter().map(|row| wire::User {
+        let users = self.running()?.gateway.users().await?.into_iter().map(|row| wire::User {
             id: row.user.id,
             display_name: row.user.display_name,
             email: row.user.email,
@@ -146,7 +130,7 @@ impl IdentityServiceTrait for IdentityService {
     ) -> Result<Response<wire::Changed>, Status> {
         let id = checked(request)?.id;
         self.may_change(&id)?;
-        self.running()?.delete_user(&id).await?;
+        self.running()?.gateway.delete_user(&id).await?;
         changed()
     }
 
@@ -155,9 +139,9 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::DeleteAccessKeyRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         let (running, id) = (self.running()?, checked(request)?.id);
-        let key = running.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
+        let key = running.gateway.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
         self.may_change(&key.user.id)?;
-        running.delete_access_key(id).await?;
+        running.gateway.delete_access_key(id).await?;
         changed()
     }
 
@@ -178,7 +162,7 @@ impl IdentityServiceTrait for IdentityService {
         given(&name, "the policy's name")?;
         let running = self.running()?;
         if let Err(error) = syntax::policy_name(&name)
-            && !running.has_policy(&name).await?
+            && !running.gateway.has_policy(&name).await?
         {
             return Err(error.into());
         }
@@ -192,7 +176,7 @@ impl IdentityServiceTrait for IdentityService {
         }
         let older: Vec<&str> =
             METHODS.iter().copied().filter(|method| !SINCE_LEVEL_5.contains(method)).collect();
-        if !running.has_guards() && policy.names_methods_beyond(&older) {
+        if !running.gateway.has_guards() && policy.names_methods_beyond(&older) {
             return Err(Status::failed_precondition(format!(
                 "older builds cannot read a policy that names {}: run `ashlar upgrade finalize` first",
                 SINCE_LEVEL_5.join(", ")
@@ -206,7 +190,7 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         request: Request<wire::DeletePolicyRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        self.running()?.delete_policy(checked(request)?.name).await?;
+        self.running()?.gateway.delete_policy(checked(request)?.name).await?;
         changed()
     }
 
@@ -226,7 +210,7 @@ impl IdentityServiceTrait for IdentityService {
     ) -> Result<Response<wire::AttachPolicyReply>, Status> {
         let wire::AttachPolicyRequest { user, policy } = checked(request)?;
         self.may_change(&user)?;
-        let already = match self.running()?.attach_policy(user, policy).await {
+        let already = match self.running()?.gateway.attach_policy(user, policy).await {
             Err(ChangeError::PolicyAttached) => true,
             attached => attached.map(|()| false)?,
         };
@@ -239,7 +223,7 @@ impl IdentityServiceTrait for IdentityService {
     ) -> Result<Response<wire::Changed>, Status> {
         let wire::DetachPolicyRequest { user, policy } = checked(request)?;
         self.may_change(&user)?;
-        self.running()?.detach_policy(user, policy).await?;
+        self.running()?.gateway.detach_policy(user, policy).await?;
         changed()
     }
 
@@ -247,6 +231,6 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         request: Request<wire::CheckPoliciesRequest>,
     ) -> Result<Response<wire::CheckPoliciesReply>, Status> {
-        Ok(Response::new(policy_check::page(self.running()?, &checked(request)?.after).await?))
+        Ok(Response::new(policy_check::page(&self.running()?.gateway, &checked(request)?.after).await?))
     }
 }

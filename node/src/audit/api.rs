@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 pub struct Audited {
     inner: Arc<MetadataClient>,
-    pub(super) log: AuditLog,
+    log: Arc<AuditLog>,
 }
 
 impl fmt::Debug for Audited {
@@ -28,14 +28,16 @@ impl fmt::Debug for Audited {
     }
 }
 
-impl Audited {
-    pub(crate) fn new(inner: Arc<MetadataClient>, log: AuditLog) -> Arc<Self> {
-        Arc::new(Self { inner, log })
-    }
-
+impl AuditLog {
     /// Writes down a change that is no command.
     pub(crate) fn note(&self, change: serde_json::Value) {
-        self.log.write(actor().as_deref().unwrap_or(NODE), change);
+        self.write(actor().as_deref().unwrap_or(NODE), change);
+    }
+}
+
+impl Audited {
+    pub(crate) fn new(inner: Arc<MetadataClient>, log: Arc<AuditLog>) -> Arc<Self> {
+        Arc::new(Self { inner, log })
     }
 
     /// This node's copy may lack the last change, which would then stand in two lines.

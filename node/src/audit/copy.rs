@@ -3,7 +3,7 @@
 use super::unsent::Unsent;
 use crate::{
     cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET},
-    compose::running::Running,
+    gateway::Gateway,
 };
 use ashlar_runtime::{Env, RngExt};
 use ashlar_s3api::{S3Service, http_date};
@@ -21,20 +21,21 @@ const PIECE: usize = 8 << 20;
 pub(super) const UNWANTED_MAX: u64 = 2 * PIECE as u64;
 
 /// For as long as the front end is there.
-pub(crate) async fn keep(env: Env, running: Arc<OnceLock<Arc<Running>>>, service: Weak<S3Service>) {
+pub(crate) async fn keep(env: Env, gateway: Arc<OnceLock<Arc<Gateway>>>, service: Weak<S3Service>) {
     loop {
         env.clock.sleep(INTERVAL).await;
         let Some(service) = service.upgrade() else { return };
-        let Some(running) = running.get() else { continue };
-        let unsent = &running.metadata.log.unsent;
-        let Some(bucket) = running.upkeep.get(AUDIT_BUCKET).and_then(|setting| target(&setting)) else {
+        let Some(gateway) = gateway.get() else { continue };
+        let unsent = &gateway.audit.unsent;
+        let Some(bucket) = gateway.member.upkeep.get(AUDIT_BUCKET).and_then(|setting| target(&setting))
+        else {
             if let Err(error) = trim(unsent) {
                 tracing::warn!(%error, "old lines for a copy of the audit log are dropped later");
             }
             continue;
         };
         let store = async |lines: Vec<u8>| {
-            let (node, time) = (running.identity.node.0, http_date::format_amz(env.clock.wall()));
+            let (node, time) = (gateway.member.identity.node.0, http_date::format_amz(env.clock.wall()));
             let key = format!("audit/node-{node}/{time}-{:016X}.jsonl", env.rng.u64());
             Ok(service.store(&bucket, &key, lines.into()).await?)
         };

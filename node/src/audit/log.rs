@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-pub(crate) struct AuditLog {
+pub struct AuditLog {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     path: PathBuf,

@@ -5,7 +5,7 @@
 //! snapshot of a group's tables.
 
 use super::{BackupError, IDENTITY, read};
-use crate::{admin::BUILD, compose::running::Running, text::with_causes};
+use crate::{member::Member, text::with_causes};
 use ashlar_metadata::MetadataNode;
 use ashlar_proto::admin::ReceiveBackupReply as Reply;
 use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle};
@@ -49,18 +49,18 @@ impl Drop for Session {
 }
 
 impl Sessions {
-    pub(crate) fn begin(&self, running: &Running, kept: Vec<String>) -> Reply {
-        let env = &running.env;
+    pub(crate) fn begin(&self, member: &Member, kept: Vec<String>) -> Reply {
+        let env = &member.env;
         let (queue, pieces) = mpsc::channel(2);
         let made_ms = env.clock.wall().0;
         let sender = Sender {
             env: env.clone(),
-            metadata: Arc::clone(&running.metadata_node),
-            data_dir: running.data_dir.clone(),
+            metadata: Arc::clone(&member.metadata_node),
+            data_dir: member.data_dir.clone(),
             kept,
             queue,
         };
-        let groups = running.map.borrow().groups.keys().copied().collect();
+        let groups = member.map.borrow().groups.keys().copied().collect();
         let task = env.tasks.spawn("backup", sender.run(groups));
         let session = format!("{:032x}", env.rng.u128());
         let mut sessions = self.lock();
@@ -71,8 +71,8 @@ impl Sessions {
             sessions.remove(&idle);
         }
         sessions.insert(session.clone(), Session { pieces, task, used: env.clock.monotonic() });
-        let (cluster, node) = (running.identity.cluster.to_string(), running.identity.node.0);
-        Reply { session, cluster, node, made_ms, build: BUILD.into(), ..Reply::default() }
+        let (cluster, node) = (member.identity.cluster.to_string(), member.identity.node.0);
+        Reply { session, cluster, node, made_ms, build: member.build.into(), ..Reply::default() }
     }
 
     /// Dropping the future ends the session, because the piece that it was taking would be lost.

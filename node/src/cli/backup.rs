@@ -10,9 +10,9 @@ use crate::{
     backup::{
         Origin,
         receive::{Receiver, kept_files},
-        restore::{Present, Restored, restore},
     },
     config::Config,
+    restore::{Present, Restored, restore},
 };
 use anyhow::Context;
 use ashlar_proto::admin as wire;

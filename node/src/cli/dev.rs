@@ -186,7 +186,12 @@ impl Dev {
                 location: String::new(),
                 documents: BTreeMap::new(),
             };
-            running.buckets.create(create).await.with_context(|| format!("cannot make the bucket {name}"))?;
+            running
+                .gateway
+                .buckets
+                .create(create)
+                .await
+                .with_context(|| format!("cannot make the bucket {name}"))?;
         }
         if let Some(path) = &self.ready_file {
             let shown = Some((keys.access_key.as_str(), keys.secret_key.as_str()));
@@ -395,7 +400,7 @@ impl Dev {
         if let (Some(access), Some(secret)) = given
             && (*access != keys.access_key || *secret != keys.secret_key)
         {
-            running.create_user(root_user(), crate::admin::users::Deleted::Restored, access, secret).await?;
+            running.gateway.create_user(root_user(), crate::users::Deleted::Restored, access, secret).await?;
             return Ok(Keys { access_key: access.clone(), secret_key: secret.clone() });
         }
         Ok(keys)

@@ -1,7 +1,6 @@
 //! `ashlar version`: which build this program is. `packaging/build` derives the package version from it.
 
 use super::print_json;
-use crate::admin::BUILD;
 use ashlar_catalog::command::FEATURE_LEVEL;
 use clap::Args;
 use serde::Serialize;
@@ -29,7 +28,7 @@ struct Build {
 impl Version {
     pub(super) fn run(self) -> anyhow::Result<()> {
         let build = Build {
-            build: BUILD,
+            build: env!("ASHLAR_VERSION"),
             version: env!("CARGO_PKG_VERSION"),
             commit: option_env!("ASHLAR_COMMIT"),
             commit_seconds: option_env!("ASHLAR_COMMIT_SECONDS").map(str::parse).transpose()?,

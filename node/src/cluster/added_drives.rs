@@ -13,8 +13,8 @@ use crate::{
         error::ChangeError,
         identity::{Identity, IdentityDrive, IdentityError, write_durably},
     },
-    compose::running::Running,
     config::{Config, DriveConfig},
+    member::Member,
     shards::drives::{Absence, AbsentDrive, Drives, drive_options},
     text::with_causes,
 };
@@ -129,7 +129,7 @@ pub(crate) fn with_added(
     Ok(config)
 }
 
-impl Running {
+impl Member {
     /// Takes an empty directory as a further drive; `same_device`: also where it shares a device with something else.
     pub async fn add_drive(
         &self,
@@ -246,10 +246,10 @@ impl Running {
 }
 
 /// Takes the new directories of a configuration as soon as the cluster gives them numbers.
-pub(crate) async fn take(node: Weak<Running>, drives: Vec<DriveConfig>) {
+pub(crate) async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
     for drive in drives {
-        while let Some(running) = node.upgrade() {
-            match running.add_drive(drive.clone(), false, None).await {
+        while let Some(member) = node.upgrade() {
+            match member.add_drive(drive.clone(), false, None).await {
                 Ok(_) => break,
                 Err(AddDriveError::Map(error)) => {
                     tracing::info!(path = %drive.path.display(), %error, "a new drive waits for the cluster");
@@ -259,8 +259,8 @@ pub(crate) async fn take(node: Weak<Running>, drives: Vec<DriveConfig>) {
                     break;
                 }
             }
-            let clock = Arc::clone(&running.env.clock);
-            drop(running);
+            let clock = Arc::clone(&member.env.clock);
+            drop(member);
             clock.sleep(PAUSE).await;
         }
     }

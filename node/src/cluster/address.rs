@@ -5,11 +5,10 @@
 
 use crate::{
     cluster::{error::ChangeError, twin::Start},
-    compose::running::Running,
+    member::Member,
     start::StartError,
 };
 use ashlar_catalog::{
-    MetadataApi,
     command::SystemCommand,
     query::{Answer, Query},
 };
@@ -37,19 +36,19 @@ pub struct Advertised {
 
 /// Runs until the node ends, or finds that another machine is this node: then `superseded` is told.
 pub(crate) async fn tell(
-    running: Weak<Running>,
+    member: Weak<Member>,
     advertised: Advertised,
     start: Arc<Start>,
     superseded: watch::Sender<Option<String>>,
 ) {
     let Some((mut map, clock, id)) =
-        running.upgrade().map(|node| (node.map.clone(), Arc::clone(&node.env.clock), node.identity.node))
+        member.upgrade().map(|node| (node.map.clone(), Arc::clone(&node.env.clock), node.identity.node))
     else {
         return;
     };
     // A node that joins is told its map by others; an error means that the node ends.
     while map.wait_for(|map| moved(map, id, &advertised).is_some()).await.is_ok() {
-        let Some(node) = running.upgrade() else { return };
+        let Some(node) = member.upgrade() else { return };
         match node.move_to(&advertised, &start).await {
             Ok(Moved::Told) => {}
             Ok(Moved::Twin { address }) => {
@@ -66,7 +65,7 @@ pub(crate) async fn tell(
     }
 }
 
-impl Running {
+impl Member {
     async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, ChangeError> {
         let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, LIMIT).await.map_err(query_error)?;
         let Answer::Map(Some(known)) = answer else { return Err(ChangeError::Unformed) };

@@ -1,10 +1,7 @@
 //! Errors of changes to the cluster: its members, its map, its users.
 
 use crate::{
-    cluster::{
-        capacity::CapacityError,
-        identity::{Identity, IdentityError},
-    },
+    cluster::{capacity::CapacityError, identity::IdentityError},
     start::StartError,
     text::with_causes,
     tls::TlsError,
@@ -116,3 +113,6 @@ impl From<ChangeError> for Status {
         }
     }
 }
+
+pub(crate) const ANOTHER_ANSWER: ChangeError =
+    ChangeError::Metadata(ObjectError::Internal("group 0 gave another answer than asked"));

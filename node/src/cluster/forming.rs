@@ -5,18 +5,15 @@ use crate::{
         credentials::{JoinToken, token_hash},
         error::ChangeError,
     },
-    compose::running::Running,
+    member::Member,
 };
 use ashlar_catalog::{
-    MetadataApi,
-    command::{Command, Done, Outcome, Refusal, SystemCommand},
+    command::SystemCommand,
     query::{Answer, Query},
 };
-use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_datapath::query_error;
 use ashlar_placement::{ClusterMap, Group, Phase};
-use ashlar_types::{
-    FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, ObjectError, Profile, ProfileId, ReplicaId,
-};
+use ashlar_types::{FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, Profile, ProfileId, ReplicaId};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Partition groups of a new cluster: each has timers and heartbeats of its own, so few; enough that the buckets of
@@ -47,45 +44,7 @@ pub struct Choices {
     pub read_grace: Option<Duration>,
 }
 
-impl Running {
-    /// Proposes one command to group 0.
-    pub(crate) async fn propose_system(&self, command: SystemCommand) -> Result<Outcome, ObjectError> {
-        // A leader of an older release does not check this, and would panic with all other replicas.
-        if command.check_lengths().is_err() {
-            return Ok(Err(Refusal::EntityTooLarge));
-        }
-        let request = self.metadata.begin(GroupId::SYSTEM).await.map_err(query_error)?;
-        let command = Command::System(command);
-        self.metadata
-            .propose(GroupId::SYSTEM, Some(request), command, STEP_DEADLINE)
-            .await
-            .map_err(propose_error)
-    }
-
-    /// The same, with refusals as errors for operators.
-    pub async fn system(&self, command: SystemCommand) -> Result<Done, ChangeError> {
-        command.check_lengths()?;
-        match self.propose_system(command).await? {
-            Ok(done) => Ok(done),
-            Err(Refusal::MapChanged { .. }) => Err(ChangeError::MapChanged),
-            Err(Refusal::NoSuchUser) => Err(ChangeError::NO_SUCH_USER),
-            Err(Refusal::NoSuchPolicy) => Err(ChangeError::Identities(
-                "there is no such policy; `ashlar policy list` shows those there are",
-            )),
-            Err(Refusal::PolicyInUse) => Err(ChangeError::Identities(
-                "a user has the policy: take it away with `ashlar policy detach` first",
-            )),
-            Err(Refusal::AccessKeyTaken) => Err(ChangeError::ACCESS_KEY_TAKEN),
-            Err(Refusal::NoSuchAccessKey) => Err(ChangeError::NO_SUCH_ACCESS_KEY),
-            Err(Refusal::PolicyNotAttached) => Err(ChangeError::POLICY_NOT_ATTACHED),
-            Err(Refusal::PolicyAttached) => Err(ChangeError::PolicyAttached),
-            Err(Refusal::UserExists) => Err(ChangeError::UserExists),
-            Err(Refusal::OwnsBucket { bucket }) => Err(ChangeError::OwnsBucket { bucket }),
-            Err(Refusal::UserWasDeleted) => Err(ChangeError::UserWasDeleted),
-            Err(refusal) => Err(ChangeError::Metadata(object_error(refusal))),
-        }
-    }
-
+impl Member {
     /// A one-time token for the next node.
     pub async fn new_token(&self) -> Result<String, ChangeError> {
         let authority = self.renewal.current().authority.fingerprint();

@@ -1,8 +1,7 @@
 //! Liveness: what a node tells its peers once a second.
 
 use crate::{
-    admin::{BUILD, earlier_policies::EarlierPolicies},
-    cluster::twin::Start,
+    cluster::{earlier_policies::EarlierPolicies, twin::Start},
     shards::{
         drives::{DriveReport, Drives},
         health::Health,
@@ -26,6 +25,7 @@ use tonic::{Request, Response, Status};
 
 pub struct NodeService {
     pub node: NodeId,
+    pub build: &'static str,
     pub drives: Drives,
     pub health: Health,
     pub metadata: Arc<MetadataNode>,
@@ -75,7 +75,7 @@ impl NodeServiceTrait for NodeService {
             certificate: Some(Certificate { expires_ms: outlook.expires.0, overdue: outlook.overdue }),
             feature_level: FEATURE_LEVEL,
             policies_are_checked: self.earlier_policies.are_checked(),
-            build: BUILD.into(),
+            build: self.build.into(),
             metadata_is_short: self.metadata.is_short_of_space(),
             start: self.start.number(),
             background_share: self.health.share(self.node),

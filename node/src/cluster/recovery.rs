@@ -1,6 +1,6 @@
 //! A metadata group that has lost the majority of its voters goes on from one that is left.
 
-use crate::{cluster::error::ChangeError, compose::running::Running};
+use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_metadata::node::{
     GroupStatus, LastEntry, Role,
     anew::{incarnation_at, next_history},
@@ -33,7 +33,7 @@ pub struct Survivors {
     pub voters: BTreeMap<NodeId, Option<LastEntry>>,
 }
 
-impl Running {
+impl Member {
     pub async fn survivors(&self, group: GroupId) -> Result<Survivors, RecoveryError> {
         let listed = self.map.borrow().groups.get(&group).map(|group| group.voters.clone());
         let listed = listed.ok_or(RecoveryError::NoGroup(group))?;
@@ -50,7 +50,12 @@ impl Running {
     }
 
     /// Makes the replica here the only voter of its group. Others join it as in a new cluster.
-    pub async fn recover_group(&self, group: GroupId) -> Result<ReplicaId, RecoveryError> {
+    /// `audit` is called when all checks have passed, before anything changes.
+    pub async fn recover_group(
+        &self,
+        group: GroupId,
+        audit: impl FnOnce(),
+    ) -> Result<ReplicaId, RecoveryError> {
         if let Some(id) = self.leads_unlisted(group) {
             self.list_alone(group, id).await?;
             return Ok(id);
@@ -64,7 +69,7 @@ impl Running {
         if let Some((node, _)) = voters.iter().find(|(_, entry)| **entry > Some(mine)) {
             return Err(RecoveryError::NotNewest { group, node: *node });
         }
-        self.metadata.note(serde_json::json!({ "RecoverGroup": { "group": group } }));
+        audit();
         let id = if group == GroupId::SYSTEM {
             // Nobody else can change the map: it comes with the new beginning.
             let mut map = ClusterMap::clone(&self.map.borrow());

@@ -6,7 +6,7 @@
 //! ```
 //! Only the map changes here. What follows from it, whoever leads the cluster does (`housekeeping::moves`).
 
-use crate::{cluster::error::ChangeError, compose::running::Running};
+use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_placement::{Change, ClusterMap, DriveState, NodeState, Slot, plan_moves, what_if};
 use ashlar_types::{DriveId, NodeId};
 use std::collections::BTreeSet;
@@ -202,7 +202,7 @@ fn check_gone(
     if groups > 0 { Err(RetireError::Needed { what: what.name(), groups }) } else { Ok(()) }
 }
 
-impl Running {
+impl Member {
     /// What a step would cost; with `do_it` it is done.
     pub async fn retire(&self, what: Retired, step: Step, do_it: bool) -> Result<Cost, RetireError> {
         let seen = self.map.borrow().clone();

@@ -3,7 +3,7 @@
 //! A node that moves tells the cluster, through the others. If all have moved at once nobody reaches anybody by the map. So the
 //! configuration can name addresses, and whoever answers there says which node it is. Its certificate proves it.
 
-use crate::compose::running::Running;
+use crate::member::Member;
 use ashlar_proto::node::{PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Target};
 use ashlar_runtime::ClockExt;
@@ -18,8 +18,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs until the node ends.
-pub(crate) async fn seek(running: Weak<Running>, addresses: Vec<String>) {
-    while let Some(node) = running.upgrade() {
+pub(crate) async fn seek(member: Weak<Member>, addresses: Vec<String>) {
+    while let Some(node) = member.upgrade() {
         let map = node.map.borrow().clone();
         node.peers.keep_found(|id, address| map.nodes.get(&id).is_some_and(|known| known.rpc == address));
         if map.nodes.keys().any(|id| !node.health.is_up(*id)) {
@@ -31,7 +31,7 @@ pub(crate) async fn seek(running: Weak<Running>, addresses: Vec<String>) {
     }
 }
 
-impl Running {
+impl Member {
     async fn look_at(&self, address: &str) {
         let mut client = NodeServiceClient::new(self.peers.service(address, Class::Small));
         let ping = client.ping(ashlar_rpc::request(PingRequest::default(), ANSWER_LIMIT));

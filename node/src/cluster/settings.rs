@@ -13,8 +13,8 @@ use crate::{
             NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, Pace, Upkeep,
         },
     },
-    compose::running::Running,
     config::Times,
+    member::Member,
 };
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
 use ashlar_types::{BucketName, DriveId, StorageClass};
@@ -253,18 +253,18 @@ fn of_class(map: &ClusterMap, class: StorageClass) -> Setting {
 
 /// Gives drives a label, or takes theirs with `none`.
 pub async fn label(
-    running: &Running,
+    member: &Member,
     drives: &[DriveId],
     label: &str,
     caution: Caution,
 ) -> Result<(), SettingError> {
-    change_classes(running, caution, |map| classes::set_label(map, drives, label)).await?;
+    change_classes(member, caution, |map| classes::set_label(map, drives, label)).await?;
     tracing::info!(?drives, label, "drives are labelled");
     Ok(())
 }
 
 async fn change_classes(
-    running: &Running,
+    member: &Member,
     caution: Caution,
     change: impl Fn(&mut ClusterMap) -> Result<(), ClassError>,
 ) -> Result<ClusterMap, SettingError> {
@@ -276,38 +276,33 @@ async fn change_classes(
         }
         Ok(())
     };
-    running.change_map(checked).await
+    member.change_map(checked).await
 }
 
 /// Changes one and gives it as it is then. Letter case and `_` for `-` do not matter in the key.
-pub async fn set(
-    running: &Running,
-    key: &str,
-    value: &str,
-    caution: Caution,
-) -> Result<Setting, SettingError> {
+pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> Result<Setting, SettingError> {
     if let Some(class) = find_class(key) {
-        let map = change_classes(running, caution, |map| classes::set_class(map, class, value)).await?;
+        let map = change_classes(member, caution, |map| classes::set_class(map, class, value)).await?;
         tracing::info!(class = class.name(), value, "a storage class has another profile");
         return Ok(of_class(&map, class));
     }
     let spec = find(key)?;
     let setting = match &spec.kept {
         Kept::InMap { set, .. } => {
-            let map = running.change_map(|map| set(map, value, caution)).await?;
-            spec.of(&map, &running.upkeep)
+            let map = member.change_map(|map| set(map, value, caution)).await?;
+            spec.of(&map, &member.upkeep)
         }
         Kept::Beside { check } => {
             let value = check(value, caution)?;
-            if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !running.store.has_keys() {
+            if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
                 return Err(SettingError::Refused(
                     "this node has no keys, and could take no more objects: give all nodes a `key_file` first. \
                      `ashlar key new` makes one"
                         .into(),
                 ));
             }
-            running.put_setting(spec.key.to_owned(), Some(value.clone())).await?;
-            Setting { value, ..spec.of(&running.map.borrow(), &running.upkeep) }
+            member.put_setting(spec.key.to_owned(), Some(value.clone())).await?;
+            Setting { value, ..spec.of(&member.map.borrow(), &member.upkeep) }
         }
     };
     tracing::info!(key = setting.key, value = setting.value, "setting changed");

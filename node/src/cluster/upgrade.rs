@@ -1,7 +1,7 @@
 //! The feature level of the cluster: what all of its nodes understand, raised when an operator says that no
 //! node goes back to an older build.
 
-use crate::{cluster::error::ChangeError, compose::running::Running};
+use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_placement::NodeState;
 use ashlar_types::NodeId;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ impl Levels {
     }
 }
 
-impl Running {
+impl Member {
     /// Asks every member now.
     pub async fn feature_levels(&self) -> Levels {
         let reports = self.metadata_node.survey().await;

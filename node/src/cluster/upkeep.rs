@@ -3,32 +3,15 @@
 //!
 //! Kept as text in group 0; every node has a copy that is some seconds old.
 
-use crate::{
-    cluster::{
-        error::ChangeError,
-        settings::duration::{parse_duration, show_duration},
-    },
-    compose::running::Running,
-    housekeeping::raise_level,
-};
-use ashlar_catalog::{
-    MetadataApi,
-    command::{FEATURE_LEVEL_SETTINGS, SystemCommand},
-    query::{Answer, Query},
-};
+use crate::cluster::settings::duration::parse_duration;
 use ashlar_datapath::Background;
-use ashlar_runtime::ClockExt;
-use ashlar_types::{GroupId, NodeId};
+use ashlar_types::NodeId;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, RwLock, Weak},
+    sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
 
-const REFRESH: Duration = Duration::from_secs(3);
-/// Until the settings were read once, objects are encrypted that nobody asked to be.
-const FIRST_READ_AGAIN: Duration = Duration::from_millis(100);
-const DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) const OUT_AFTER: &str = "out-after";
 pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
@@ -42,9 +25,7 @@ pub(crate) const BACKUP_GRACE: &str = "backup-grace";
 /// Covers the night before the newest backup, which may be the last one that has left the machines.
 pub(crate) const BACKUP_GRACE_DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
 /// Followed by the number of a node, or 0 for all: until when, in milliseconds since 1970.
-const MAINTENANCE: &str = "maintenance/";
-/// Longer is no maintenance but an outage.
-const MAINTENANCE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(crate) const MAINTENANCE: &str = "maintenance/";
 
 /// How much background work takes of a cluster that clients use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -127,6 +108,10 @@ impl Upkeep {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 
+    pub(crate) fn replace(&self, settings: BTreeMap<String, String>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(settings);
+    }
+
     pub(crate) fn is_known(&self) -> bool {
         self.0.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
@@ -141,7 +126,7 @@ impl Upkeep {
 
     /// Whether objects are encrypted with a key of the store where neither their writers nor their buckets say anything of it.
     /// `None`: that is not known yet.
-    fn encrypts_by_default(&self) -> Option<bool> {
+    pub(crate) fn encrypts_by_default(&self) -> Option<bool> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         known.as_ref().map(|settings| settings.get(DEFAULT_ENCRYPTION).is_some_and(|method| method == AES256))
     }
@@ -163,67 +148,6 @@ impl Upkeep {
     /// Whether the node may be away without anybody minding.
     pub fn is_expected(&self, node: NodeId, now_ms: u64) -> bool {
         self.maintenance(now_ms).iter().any(|known| known.node.is_none_or(|known| known == node))
-    }
-}
-
-impl Running {
-    /// Durable on return. `None`: the default.
-    pub(crate) async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
-        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
-            return Err(ChangeError::OldLevel);
-        }
-        // The group follows the map a moment later by itself.
-        raise_level(self, GroupId::SYSTEM).await?;
-        self.system(SystemCommand::PutSetting { name, value }).await?;
-        self.refresh_upkeep().await;
-        Ok(())
-    }
-
-    /// A node that has just started and does not know the setting encrypts if it can: what should have been encrypted and was not
-    /// stays so.
-    pub(crate) fn encrypts_by_default(&self) -> bool {
-        let can = || self.store.has_keys() && self.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS;
-        self.upkeep.encrypts_by_default().unwrap_or_else(can)
-    }
-
-    pub(crate) async fn refresh_upkeep(&self) {
-        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
-            return;
-        }
-        // An old copy is better than none.
-        if let Ok(Answer::Settings(settings)) = self.metadata.local_system(Query::Settings, DEADLINE).await {
-            *self.upkeep.0.write().unwrap_or_else(PoisonError::into_inner) = Some(settings);
-        }
-    }
-
-    /// Until then nobody minds that the node is away, or any node. No time: that is over. Gives those that are known then.
-    pub(crate) async fn maintain(
-        &self,
-        node: Option<NodeId>,
-        time: Option<Duration>,
-    ) -> Result<Vec<Maintenance>, ChangeError> {
-        if time.is_some_and(|time| time > MAINTENANCE_MAX) {
-            return Err(ChangeError::TooLong(show_duration(MAINTENANCE_MAX)));
-        }
-        let until = time.map(|time| self.env.clock.wall().plus(time).0.to_string());
-        self.put_setting(format!("{MAINTENANCE}{}", node.map_or(0, |node| node.0)), until).await?;
-        Ok(self.upkeep.maintenance(self.env.clock.wall().0))
-    }
-}
-
-/// Runs until the node is gone.
-pub(crate) async fn follow(node: Weak<Running>) {
-    while let Some(running) = node.upgrade() {
-        let mut map = running.map.clone();
-        let level = map.borrow().feature_level;
-        running.refresh_upkeep().await;
-        let is_missed = level >= FEATURE_LEVEL_SETTINGS && !running.upkeep.is_known();
-        let clock = Arc::clone(&running.env.clock);
-        drop(running);
-        let raised = async { map.wait_for(|map| map.feature_level != level).await.is_ok() };
-        if let Ok(false) = clock.timeout(if is_missed { FIRST_READ_AGAIN } else { REFRESH }, raised).await {
-            return;
-        }
     }
 }
 

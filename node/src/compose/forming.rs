@@ -24,11 +24,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
 
 /// What `init` hands to the operator; shown once.
-pub struct Formed {
-    pub cluster: ClusterId,
-    pub node: NodeId,
-    pub root: AccessKey,
-    pub join_token: String,
+pub(crate) struct Formed {
+    pub(crate) cluster: ClusterId,
+    pub(crate) node: NodeId,
+    pub(crate) root: AccessKey,
+    pub(crate) join_token: String,
 }
 
 /// A drive about to be formatted.
@@ -44,8 +44,8 @@ impl Shared {
             return Err(ChangeError::AlreadyFormed(running.identity.cluster));
         }
         // Before the cluster exists: it would have no root key.
-        crate::admin::users::syntax::access_key(access)?;
-        crate::admin::users::syntax::secret_key(secret)?;
+        crate::users::syntax::access_key(access)?;
+        crate::users::syntax::secret_key(secret)?;
         let rng = &*self.env.rng;
         let cluster = ClusterId(rng.u128());
         let node = NodeId(1);
@@ -73,7 +73,7 @@ impl Shared {
         let running = self.run(identity).await?;
 
         let root =
-            running.create_user(root_user(), crate::admin::users::Deleted::Refused, access, secret).await?;
+            running.gateway.create_user(root_user(), crate::users::Deleted::Refused, access, secret).await?;
         let join_token = running.new_token().await?;
         tracing::info!(%cluster, "cluster made");
         Ok(Formed { cluster, node, root, join_token })

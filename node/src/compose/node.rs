@@ -8,12 +8,14 @@ use crate::{
     admin::json::JsonCalls,
     audit::{self, ByOperator},
     budgets::Budgets,
-    cluster::{added_drives::with_added, address, entry::Entry, identity::Identity},
+    cluster::{added_drives::with_added, entry::Entry, identity::Identity},
     compose::{
-        running::{Running, recognise, until},
+        health::NodeHealth,
+        running::Running,
         shared::{Addresses, Shared},
     },
     config::Config,
+    member::until,
     metrics_server,
     s3::{
         access_log::AccessLogWriter,
@@ -21,6 +23,7 @@ use crate::{
         bucket_logs::{self, BucketLogWriter},
         certificate::ServedCertificate,
     },
+    shards::drives::recognise,
     start::StartError,
 };
 use ashlar_rpc::RpcIdentity;
@@ -122,6 +125,7 @@ impl Node {
             budgets,
             rpc_identity,
             running: Arc::clone(&running),
+            gateway: Arc::default(),
             addresses,
             rpc: Mutex::new(Some(rpc)),
             superseded: watch::channel(None).0,
@@ -129,8 +133,9 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let (end, ended) = watch::channel(false);
         let (tasks, last_tasks) = (TaskSet::new(), TaskSet::new());
-        let backend = NodeBackend::new(running).until(stopped.clone());
-        let backend = Arc::new(if identity.is_some() { backend.starting() } else { backend });
+        let health = NodeHealth::new(running).until(stopped.clone());
+        let health = if identity.is_some() { health.starting() } else { health };
+        let backend = Arc::new(NodeBackend::new(Arc::clone(&shared.gateway), Arc::new(health)));
         last_tasks.push(
             env.tasks.spawn("metrics-upkeep", metrics_server::keep_up(env.clone(), until(ended.clone()))),
         );
@@ -171,7 +176,7 @@ impl Node {
                 }
             }
         }));
-        let copying = audit::keep_copy(env.clone(), Arc::clone(&shared.running), Arc::downgrade(&service));
+        let copying = audit::keep_copy(env.clone(), Arc::clone(&shared.gateway), Arc::downgrade(&service));
         tasks.push(env.tasks.spawn("audit-copy", {
             let stopped = until(stopped.clone());
             async move {

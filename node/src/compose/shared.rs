@@ -10,8 +10,10 @@ use crate::{
         seek::seek,
         twin::Start,
     },
-    compose::running::{Running, Secured},
+    compose::running::Running,
     config::Config,
+    gateway::Gateway,
+    member::start::Secured,
     start::StartError,
     tls::Renewal,
 };
@@ -38,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) budgets: Budgets,
     pub(crate) rpc_identity: RpcIdentity,
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
+    /// Of `running`, for the S3 port.
+    pub(crate) gateway: Arc<OnceLock<Arc<Gateway>>>,
     pub(crate) addresses: Addresses,
     /// Taken by whoever forms the node; held so that two never do.
     pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
@@ -120,13 +124,15 @@ impl Shared {
             listener,
         )
         .await?;
-        let telling = address::tell(Arc::downgrade(&running), advertised, start, self.superseded.clone());
+        let telling =
+            address::tell(Arc::downgrade(&running.member), advertised, start, self.superseded.clone());
         running.begin("address", telling);
         let (map, node) = (running.map.clone(), running.identity.node);
         running.begin("removed", removed::hear(map, node, self.superseded.clone()));
         if !self.config.rpc_peers.is_empty() {
-            running.begin("seek", seek(Arc::downgrade(&running), self.config.rpc_peers.clone()));
+            running.begin("seek", seek(Arc::downgrade(&running.member), self.config.rpc_peers.clone()));
         }
+        self.gateway.get_or_init(|| Arc::clone(&running.gateway));
         Ok(Arc::clone(self.running.get_or_init(|| running)))
     }
 }

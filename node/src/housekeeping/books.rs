@@ -2,7 +2,7 @@
 //! has come back.
 
 use super::{give_way, groups};
-use crate::compose::running::Running;
+use crate::context::Context;
 use ashlar_catalog::command::{FEATURE_LEVEL_UPKEEP, Walk};
 use ashlar_datapath::Compared;
 use ashlar_types::{DriveId, GroupId, ObjectError};
@@ -25,21 +25,21 @@ struct Books {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
+pub(super) async fn keep(node: Weak<Context>) {
     let mut books = Books::default();
-    while let Some(running) = node.upgrade() {
-        let clock = Arc::clone(&running.env.clock);
-        books.look(&running).await;
-        drop(running);
+    while let Some(context) = node.upgrade() {
+        let clock = Arc::clone(&context.member.env.clock);
+        books.look(&context).await;
+        drop(context);
         clock.sleep(INTERVAL).await;
     }
 }
 
 impl Books {
-    async fn look(&mut self, running: &Running) {
-        let map = Arc::clone(&running.map.borrow());
+    async fn look(&mut self, context: &Context) {
+        let map = Arc::clone(&context.member.map.borrow());
         let away: BTreeSet<DriveId> =
-            map.drives.keys().copied().filter(|drive| !running.health.answers(&map, *drive)).collect();
+            map.drives.keys().copied().filter(|drive| !context.member.health.answers(&map, *drive)).collect();
         if !self.away.is_subset(&away) {
             self.returns += 1;
         }
@@ -47,19 +47,19 @@ impl Books {
         if map.feature_level < FEATURE_LEVEL_UPKEEP {
             return;
         }
-        let led: BTreeSet<GroupId> = groups(running)
+        let led: BTreeSet<GroupId> = groups(context)
             .into_iter()
-            .filter(|group| *group != GroupId::SYSTEM && running.leads(*group))
+            .filter(|group| *group != GroupId::SYSTEM && context.member.leads(*group))
             .collect();
         self.compared.retain(|group, _| led.contains(group));
         for group in led {
-            let now = running.env.clock.monotonic();
+            let now = context.member.env.clock.monotonic();
             // A new leader does not know when the last one looked: its week begins with its election.
             let (last, returns) = *self.compared.entry(group).or_insert((now, self.returns));
-            if now.saturating_sub(last) < running.times.books && returns == self.returns {
+            if now.saturating_sub(last) < context.member.times.books && returns == self.returns {
                 continue;
             }
-            match compare(running, group).await {
+            match compare(context, group).await {
                 Ok(compared) => {
                     self.compared.insert(group, (now, self.returns));
                     if compared.queued > 0 {
@@ -72,14 +72,14 @@ impl Books {
     }
 }
 
-async fn compare(running: &Running, group: GroupId) -> Result<Compared, ObjectError> {
+async fn compare(context: &Context, group: GroupId) -> Result<Compared, ObjectError> {
     let (mut all, mut at) = (Compared::default(), Walk::Begin);
-    while at != Walk::Ended && running.leads(group) {
-        let began = running.env.clock.monotonic();
-        let (compared, next) = running.store.compare(group, at).await?;
+    while at != Walk::Ended && context.member.leads(group) {
+        let began = context.member.env.clock.monotonic();
+        let (compared, next) = context.member.store.compare(group, at).await?;
         all.add(compared);
         at = next;
-        give_way(running, began).await;
+        give_way(context, began).await;
     }
     Ok(all)
 }

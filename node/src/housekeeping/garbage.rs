@@ -11,7 +11,7 @@
 //! One task does both kinds of pass. Two passes at once could delete a shard again after its slot was filled on that drive.
 
 use super::groups;
-use crate::{backup::grace::BackupGrace, compose::running::Running, shards::fill::DriveSeen};
+use crate::{context::Context, housekeeping::backup_grace::BackupGrace, shards::fill::DriveSeen};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{EARLY_GRACE, HoldsTaken};
 use ashlar_placement::DriveState;
@@ -30,38 +30,40 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
+pub(super) async fn keep(node: Weak<Context>) {
     let mut last_pass: Option<Duration> = None;
     let mut refusals = 0;
-    while let Some(running) = node.upgrade() {
-        let clock = Arc::clone(&running.env.clock);
-        let grace = Duration::from_millis(running.map.borrow().read_grace_ms);
+    while let Some(context) = node.upgrade() {
+        let clock = Arc::clone(&context.member.env.clock);
+        let grace = Duration::from_millis(context.member.map.borrow().read_grace_ms);
         let interval = (grace / LOOKS_PER_GRACE).clamp(INTERVAL_MIN, INTERVAL_MAX);
         if last_pass.is_none_or(|last| clock.monotonic() >= last + interval) {
-            collect(&running, grace).await;
+            collect(&context, grace).await;
             last_pass = Some(clock.monotonic());
         }
-        let refused: u64 = running.drives.iter().map(|(_, store)| store.refusals()).sum();
+        let refused: u64 = context.member.drives.iter().map(|(_, store)| store.refusals()).sum();
         let has_refused = std::mem::replace(&mut refusals, refused) < refused;
-        if grace > EARLY_GRACE && (has_refused || is_short(&running)) {
-            collect_early(&running, grace).await;
+        if grace > EARLY_GRACE && (has_refused || is_short(&context)) {
+            collect_early(&context, grace).await;
         }
-        drop(running);
+        drop(context);
         clock.sleep(interval.min(SPACE_INTERVAL)).await;
     }
 }
 
-fn led_groups(running: &Running) -> impl Iterator<Item = GroupId> {
-    groups(running).into_iter().filter(|group| *group != GroupId::SYSTEM && running.leads(*group))
+fn led_groups(context: &Context) -> impl Iterator<Item = GroupId> {
+    groups(context).into_iter().filter(|group| *group != GroupId::SYSTEM && context.member.leads(*group))
 }
 
 /// Until nothing is due in any group that this node leads.
-async fn collect(running: &Running, grace: Duration) {
-    for group in led_groups(running) {
-        while running.leads(group) {
+async fn collect(context: &Context, grace: Duration) {
+    for group in led_groups(context) {
+        while context.member.leads(group) {
             // A copy of the metadata that is restored must not name what is gone.
-            let Some(grace) = running.copies.grace(grace, running.env.clock.monotonic()) else { return };
-            match running.store.collect_garbage(group, grace).await {
+            let Some(grace) = context.copies.grace(grace, context.member.env.clock.monotonic()) else {
+                return;
+            };
+            match context.member.store.collect_garbage(group, grace).await {
                 Ok(0) => break,
                 Ok(rows) => tracing::debug!(group = group.0, rows, "garbage collected"),
                 Err(error) => {
@@ -74,9 +76,9 @@ async fn collect(running: &Running, grace: Duration) {
 }
 
 /// Whether a drive of the cluster that is in use is full or nearly so.
-fn is_short(running: &Running) -> bool {
-    let map = running.map.borrow().clone();
-    let health = &running.health;
+fn is_short(context: &Context) -> bool {
+    let map = context.member.map.borrow().clone();
+    let health = &context.member.health;
     let in_use =
         map.drives.iter().filter(|(_, drive)| drive.state == DriveState::In && health.is_up(drive.node));
     in_use
@@ -85,19 +87,19 @@ fn is_short(running: &Running) -> bool {
 }
 
 /// One pass over the groups that have garbage, the one with the oldest first.
-async fn collect_early(running: &Running, grace: Duration) {
-    let oldest = |group| Some((running.health.work(group)?.oldest_garbage?, group));
-    let mut waiting: Vec<(Timestamp, GroupId)> = led_groups(running).filter_map(oldest).collect();
-    if waiting.is_empty() || running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+async fn collect_early(context: &Context, grace: Duration) {
+    let oldest = |group| Some((context.member.health.work(group)?.oldest_garbage?, group));
+    let mut waiting: Vec<(Timestamp, GroupId)> = led_groups(context).filter_map(oldest).collect();
+    if waiting.is_empty() || context.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
         return;
     }
     waiting.sort_unstable();
-    running.copies.ask_for_one();
+    context.copies.ask_for_one();
     let waits =
-        waiting.into_iter().map(async |(_, group)| (group, running.store.wait_for_holds(group).await));
+        waiting.into_iter().map(async |(_, group)| (group, context.member.store.wait_for_holds(group).await));
     for (group, taken) in join_all(waits).await {
         let collected = match taken {
-            Ok(Some(taken)) if running.leads(group) => collect_unneeded(running, taken, grace).await,
+            Ok(Some(taken)) if context.member.leads(group) => collect_unneeded(context, taken, grace).await,
             Ok(_) => Ok(0),
             Err(error) => Err(error),
         };
@@ -117,19 +119,19 @@ async fn collect_early(running: &Running, grace: Duration) {
 
 /// Collects what no backup of the metadata needs; returns how many rows.
 async fn collect_unneeded(
-    running: &Running,
+    context: &Context,
     taken: HoldsTaken,
     grace: Duration,
 ) -> Result<usize, ObjectError> {
     // Another node may just have made a backup.
-    running.refresh_upkeep().await;
-    let clock = &running.env.clock;
+    context.member.refresh_upkeep().await;
+    let clock = &context.member.env.clock;
     let (Some(backups), Some(copy_age)) =
-        (BackupGrace::of(&running.upkeep), running.copies.needed_for(clock.monotonic()))
+        (BackupGrace::of(&context.member.upkeep), context.copies.needed_for(clock.monotonic()))
     else {
         return Ok(0);
     };
     let taken = taken.older_than(copy_age);
     let taken = backups.needs_garbage_from(grace, clock.wall()).map_or(taken, |began| taken.before(began));
-    running.store.collect_garbage_early(taken).await
+    context.member.store.collect_garbage_early(taken).await
 }

@@ -4,8 +4,8 @@
 //! The walk begins when no gateway writes by a map of the old level any more: such a one makes no rows for crowded slots,
 //! and what it writes behind the walk would never be looked at.
 
-use super::{give_way, groups, older_maps::OlderMaps, raise_level};
-use crate::compose::running::Running;
+use super::{give_way, groups, older_maps::OlderMaps};
+use crate::context::Context;
 use ashlar_catalog::command::FEATURE_LEVEL_UPKEEP;
 use ashlar_datapath::WalkStep;
 use ashlar_types::{GroupId, MapEpoch};
@@ -32,31 +32,31 @@ struct Levels {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
+pub(super) async fn keep(node: Weak<Context>) {
     let mut levels = Levels::default();
-    while let Some(running) = node.upgrade() {
-        levels.look(&running).await;
-        let clock = Arc::clone(&running.env.clock);
-        drop(running);
+    while let Some(context) = node.upgrade() {
+        levels.look(&context).await;
+        let clock = Arc::clone(&context.member.env.clock);
+        drop(context);
         clock.sleep(INTERVAL).await;
     }
 }
 
 impl Levels {
-    async fn look(&mut self, running: &Running) {
+    async fn look(&mut self, context: &Context) {
         let (level, epoch) = {
-            let map = running.map.borrow();
+            let map = context.member.map.borrow();
             (map.feature_level, map.epoch)
         };
         let led: BTreeSet<GroupId> =
-            groups(running).into_iter().filter(|group| running.leads(*group)).collect();
+            groups(context).into_iter().filter(|group| context.member.leads(*group)).collect();
         self.followed.retain(|(group, followed)| led.contains(group) && *followed == level);
         self.walked.retain(|group| led.contains(group));
         for group in &led {
             if self.followed.contains(&(*group, level)) {
                 continue;
             }
-            match raise_level(running, *group).await {
+            match context.member.raise_level(*group).await {
                 Ok(()) => drop(self.followed.insert((*group, level))),
                 Err(error) => {
                     tracing::debug!(%error, %group, "the feature level could not be raised; trying again");
@@ -66,35 +66,39 @@ impl Levels {
         if level < FEATURE_LEVEL_UPKEEP {
             return;
         }
-        self.older_maps.since(*self.raised.get_or_insert(epoch), running.env.clock.monotonic());
+        self.older_maps.since(*self.raised.get_or_insert(epoch), context.member.env.clock.monotonic());
         for group in led.into_iter().filter(|group| *group != GroupId::SYSTEM) {
             if self.followed.contains(&(group, level)) && !self.walked.contains(&group) {
-                self.walk(running, group).await;
+                self.walk(context, group).await;
             }
         }
     }
 
     /// Some steps, until the group is walked or cannot go on for now.
-    async fn walk(&mut self, running: &Running, group: GroupId) {
+    async fn walk(&mut self, context: &Context, group: GroupId) {
         for _ in 0..STEPS {
-            match running.store.is_walked(group).await {
+            match context.member.store.is_walked(group).await {
                 Ok(true) => {
                     self.walked.insert(group);
                     return;
                 }
-                Ok(false) if !self.older_maps.are_gone(running).await || !running.leads(group) => return,
+                Ok(false)
+                    if !self.older_maps.are_gone(&context.member).await || !context.member.leads(group) =>
+                {
+                    return;
+                }
                 Ok(false) => {}
                 Err(error) => {
                     tracing::debug!(%error, %group, "the walk for crowded slots waits");
                     return;
                 }
             }
-            let began = running.env.clock.monotonic();
-            match running.store.walk_crowded(group).await {
+            let began = context.member.env.clock.monotonic();
+            match context.member.store.walk_crowded(group).await {
                 Ok(WalkStep::Ended) => tracing::info!(%group, "all chunks were looked at for crowded slots"),
                 Ok(WalkStep::More { chunks }) => {
                     tracing::debug!(%group, chunks, "looked for crowded slots");
-                    give_way(running, began).await;
+                    give_way(context, began).await;
                 }
                 Err(error) => {
                     tracing::debug!(%error, %group, "the walk for crowded slots waits");

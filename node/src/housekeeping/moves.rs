@@ -8,10 +8,9 @@
 //! without a majority holds up the ends of moves, not the making of shards.
 
 use super::{give_way, groups, older_maps::OlderMaps};
-use crate::{cluster::error::ChangeError, compose::running::Running};
-use ashlar_catalog::{
-    MetadataApi,
-    command::{Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk},
+use crate::{cluster::error::ChangeError, context::Context};
+use ashlar_catalog::command::{
+    Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
 };
 use ashlar_datapath::{
     Displaced,
@@ -50,14 +49,14 @@ struct Moves {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
+pub(super) async fn keep(node: Weak<Context>) {
     let mut moves = Moves::default();
-    while let Some(running) = node.upgrade() {
-        let clock = Arc::clone(&running.env.clock);
+    while let Some(context) = node.upgrade() {
+        let clock = Arc::clone(&context.member.env.clock);
         let begun = clock.monotonic();
         let mut pause = INTERVAL;
-        if running.leads(GroupId::SYSTEM) {
-            match moves.go_on(&running).await {
+        if context.member.leads(GroupId::SYSTEM) {
+            match moves.go_on(&context).await {
                 Ok(true) => {
                     let took = clock.monotonic().saturating_sub(begun);
                     pause = (took * LOOK_FACTOR).clamp(INTERVAL, LOOK_PAUSE_MAX);
@@ -68,16 +67,16 @@ pub(super) async fn keep(node: Weak<Running>) {
         } else {
             moves = Moves::default();
         }
-        drop(running);
+        drop(context);
         clock.sleep(pause).await;
     }
 }
 
 impl Moves {
     /// Whether there is anything to move.
-    async fn go_on(&mut self, running: &Running) -> Result<bool, ChangeError> {
-        self.count_lost(running).await?;
-        let epoch = running.map.borrow().epoch;
+    async fn go_on(&mut self, context: &Context) -> Result<bool, ChangeError> {
+        self.count_lost(context).await?;
+        let epoch = context.member.map.borrow().epoch;
         if self.settled != Some(epoch) {
             let begin = |map: &mut ClusterMap| {
                 // Groups of an older level have no rows for shards that move.
@@ -86,9 +85,9 @@ impl Moves {
                 }
                 Ok::<_, ChangeError>(())
             };
-            self.settled = Some(running.change_map(begin).await?.epoch);
+            self.settled = Some(context.member.change_map(begin).await?.epoch);
         }
-        let map = Arc::clone(&running.map.borrow());
+        let map = Arc::clone(&context.member.map.borrow());
         if Some(map.epoch) < self.settled {
             // Word of it has not come back yet.
             return Ok(false);
@@ -103,7 +102,7 @@ impl Moves {
         let left = map.drives.iter().filter(|(id, drive)| map.is_leaving(**id) && !is_done(drive));
         let leaving: BTreeSet<DriveId> = left.map(|(id, _)| *id).collect();
         if self.leaving != leaving {
-            self.older_maps.since(map.epoch, running.env.clock.monotonic());
+            self.older_maps.since(map.epoch, context.member.env.clock.monotonic());
             self.empty.retain(|drive| leaving.contains(drive));
             self.leaving = leaving;
         }
@@ -111,10 +110,10 @@ impl Moves {
         if map.feature_level < FEATURE_LEVEL_UPKEEP || (moving.is_empty() && to_empty.is_empty()) {
             return Ok(false);
         }
-        self.fence(running, &map, &moving).await;
-        let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(running).await;
+        self.fence(context, &map, &moving).await;
+        let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(&context.member).await;
         let wanted = |pg: PgId| !to_empty.is_empty() || moving.contains_key(&pg);
-        let Some(found) = look(running, wanted).await else { return Ok(true) };
+        let Some(found) = look(context, wanted).await else { return Ok(true) };
         tracing::info!(shards = found.shards, placement_groups = moving.len(), "shards that have to move");
 
         let is_fenced = |pg: PgId, interval: Interval| {
@@ -147,7 +146,7 @@ impl Moves {
             }
             Ok::<_, ChangeError>(())
         };
-        running.change_map(end).await?;
+        context.member.change_map(end).await?;
         for drive in &emptied {
             tracing::info!(%drive, "no object has a shard on this drive any more");
         }
@@ -155,18 +154,20 @@ impl Moves {
         Ok(true)
     }
 
-    async fn count_lost(&mut self, running: &Running) -> Result<(), ChangeError> {
-        let (map, now) = (Arc::clone(&running.map.borrow()), running.env.clock.monotonic());
+    async fn count_lost(&mut self, context: &Context) -> Result<(), ChangeError> {
+        let (map, now) = (Arc::clone(&context.member.map.borrow()), context.member.env.clock.monotonic());
         if map.feature_level < FEATURE_LEVEL_UPKEEP {
             return Ok(());
         }
-        let (wall, out_after) =
-            (running.env.clock.wall().0, running.upkeep.out_after(running.times.lost_after));
-        let answers = |drive: DriveId| running.health.answers(&map, drive);
+        let (wall, out_after) = (
+            context.member.env.clock.wall().0,
+            context.member.upkeep.out_after(context.member.times.lost_after),
+        );
+        let answers = |drive: DriveId| context.member.health.answers(&map, drive);
         // Those that are away on purpose have all of their time again afterwards.
         let is_missed = |drive: DriveId| {
             let node = map.drives.get(&drive).map(|drive| drive.node);
-            !answers(drive) && !node.is_some_and(|node| running.upkeep.is_expected(node, wall))
+            !answers(drive) && !node.is_some_and(|node| context.member.upkeep.is_expected(node, wall))
         };
         self.away.retain(|drive, _| is_missed(*drive));
         for drive in map.drives.keys().filter(|drive| is_missed(**drive)) {
@@ -192,22 +193,22 @@ impl Moves {
                 ashlar_placement::count_lost(map, &away, answers);
                 Ok::<_, ChangeError>(())
             };
-            running.change_map(count).await?;
+            context.member.change_map(count).await?;
         }
         Ok(())
     }
 
     /// From here on no group takes a write whose shards are where the moving slots were.
-    async fn fence(&mut self, running: &Running, map: &ClusterMap, moving: &BTreeMap<PgId, Interval>) {
+    async fn fence(&mut self, context: &Context, map: &ClusterMap, moving: &BTreeMap<PgId, Interval>) {
         self.fenced.retain(|(_, pg, interval)| moving.get(pg) == Some(interval));
-        for group in groups(running).into_iter().filter(|group| *group != GroupId::SYSTEM) {
+        for group in groups(context).into_iter().filter(|group| *group != GroupId::SYSTEM) {
             for (pg, interval) in moving {
                 if self.fenced.contains(&(group, *pg, *interval)) {
                     continue;
                 }
                 let Some(fence) = fence(map, *pg) else { continue };
                 let command = Command::Partition(PartitionCommand::FencePg(fence));
-                match running.metadata.propose(group, None, command, DEADLINE).await {
+                match context.member.metadata.propose(group, None, command, DEADLINE).await {
                     Ok(Ok(_)) => drop(self.fenced.insert((group, *pg, *interval))),
                     Ok(Err(refusal)) => tracing::warn!(%group, ?refusal, "a fence was refused"),
                     Err(error) => {
@@ -231,20 +232,20 @@ fn fence(map: &ClusterMap, pg: PgId) -> Option<FencePg> {
 }
 
 /// All that has not followed yet; `None`: a group did not answer, so that it is not known.
-async fn look(running: &Running, wanted: impl Fn(PgId) -> bool) -> Option<Displaced> {
+async fn look(context: &Context, wanted: impl Fn(PgId) -> bool) -> Option<Displaced> {
     let (mut found, mut is_whole) = (Displaced::default(), true);
     if planted(Plant::MovedUnseen) {
         return Some(found);
     }
-    for group in groups(running).into_iter().filter(|group| *group != GroupId::SYSTEM) {
+    for group in groups(context).into_iter().filter(|group| *group != GroupId::SYSTEM) {
         let mut at = Walk::Begin;
         while at != Walk::Ended {
-            let began = running.env.clock.monotonic();
-            match running.store.queue_displaced(group, at, &wanted).await {
+            let began = context.member.env.clock.monotonic();
+            match context.member.store.queue_displaced(group, at, &wanted).await {
                 Ok((displaced, next)) => {
                     found.add(displaced);
                     at = next;
-                    give_way(running, began).await;
+                    give_way(context, began).await;
                 }
                 Err(error) => {
                     tracing::debug!(%group, %error, "shards that have to move are looked for again later");

@@ -1,6 +1,6 @@
 //! Whether a gateway may still write by a cluster map that is older than one which changed something.
 
-use crate::compose::running::Running;
+use crate::member::Member;
 use ashlar_types::MapEpoch;
 use std::time::Duration;
 
@@ -26,16 +26,16 @@ impl OlderMaps {
     }
 
     /// Whether no write by an older map can come any more.
-    pub(super) async fn are_gone(&mut self, running: &Running) -> bool {
+    pub(super) async fn are_gone(&mut self, member: &Member) -> bool {
         let Some((epoch, seen)) = self.first else { return false };
-        let now = running.env.clock.monotonic();
+        let now = member.env.clock.monotonic();
         if now >= seen + MAP_AGE_MAX + PROPOSALS_END {
             return true;
         }
         if self.known.is_none() {
-            let answers = running.metadata_node.survey().await;
+            let answers = member.metadata_node.survey().await;
             let all = answers.values().all(|report| report.as_ref().is_some_and(|is| is.epoch >= epoch));
-            self.known = all.then(|| running.env.clock.monotonic());
+            self.known = all.then(|| member.env.clock.monotonic());
         }
         self.known.is_some_and(|known| now >= known + PROPOSALS_END)
     }

@@ -3,8 +3,7 @@
 //! How far each has come is kept in `DATA_DIR/scrub.json`: a restart goes on there.
 
 use crate::{
-    cluster::identity::write_durably, compose::running::Running, shards::drives::ReadThrough,
-    verify::Verified,
+    cluster::identity::write_durably, context::Context, shards::drives::ReadThrough, verify::Verified,
 };
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_storage::{DriveStore, ScrubLimits};
@@ -71,45 +70,50 @@ impl Progress {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
-    let Some((clock, times)) = node.upgrade().map(|running| (Arc::clone(&running.env.clock), running.times))
+pub(super) async fn keep(node: Weak<Context>) {
+    let Some((clock, times)) =
+        node.upgrade().map(|context| (Arc::clone(&context.member.env.clock), context.member.times))
     else {
         return;
     };
-    let Some(mut progress) = node.upgrade().map(|running| {
-        let known = load(&*running.env.disk, &running.data_dir);
-        tell(&running, &known);
+    let Some(mut progress) = node.upgrade().map(|context| {
+        let known = load(&*context.member.env.disk, &context.member.data_dir);
+        tell(&context, &known);
         known
     }) else {
         return;
     };
     clock.sleep(times.scrub_after_start).await;
-    while let Some(running) = node.upgrade() {
-        let is_busy = round(&running, &mut progress).await;
-        tell(&running, &progress);
-        drop(running);
+    while let Some(context) = node.upgrade() {
+        let is_busy = round(&context, &mut progress).await;
+        tell(&context, &progress);
+        drop(context);
         if !is_busy {
             clock.sleep(PAUSE).await;
         }
     }
 }
 
-fn tell(running: &Running, progress: &BTreeMap<u32, Progress>) {
+fn tell(context: &Context, progress: &BTreeMap<u32, Progress>) {
     for (drive, known) in progress {
-        running.drives.set_read_through(DriveId(*drive), known.read_through());
+        context.member.drives.set_read_through(DriveId(*drive), known.read_through());
     }
 }
 
 /// A page of each drive that is due; `false`: none is.
-async fn round(running: &Running, progress: &mut BTreeMap<u32, Progress>) -> bool {
-    let (now, pass) = (running.env.clock.wall().0, running.times.scrub_pass);
-    let due: Vec<(DriveId, DriveStore)> =
-        running.drives.iter().filter(|(id, _)| progress.entry(id.0).or_default().is_due(now, pass)).collect();
+async fn round(context: &Context, progress: &mut BTreeMap<u32, Progress>) -> bool {
+    let (now, pass) = (context.member.env.clock.wall().0, context.member.times.scrub_pass);
+    let due: Vec<(DriveId, DriveStore)> = context
+        .member
+        .drives
+        .iter()
+        .filter(|(id, _)| progress.entry(id.0).or_default().is_due(now, pass))
+        .collect();
     let pages = due.iter().map(|(id, store)| {
         let rate = (store.usage().live / pass.as_secs().max(1)).max(RATE_MIN);
         let limits = ScrubLimits { bytes_per_second: rate, bytes: rate * PAGE_SECONDS };
         let after = progress.get(&id.0).and_then(Progress::after);
-        async move { (*id, running.verify(*id, after, limits).await) }
+        async move { (*id, context.verify(*id, after, limits).await) }
     });
     let mut is_busy = false;
     for (id, page) in join_all(pages).await {
@@ -127,7 +131,7 @@ async fn round(running: &Running, progress: &mut BTreeMap<u32, Progress>) -> boo
             tracing::info!(drive = %id, shards = known.shards, damaged = known.damaged, "the drive was read whole");
         }
     }
-    if is_busy && let Err(error) = note(&*running.env.disk, &running.data_dir, progress) {
+    if is_busy && let Err(error) = note(&*context.member.env.disk, &context.member.data_dir, progress) {
         tracing::warn!(%error, "how far drives were read could not be noted");
     }
     is_busy

@@ -1,6 +1,6 @@
 //! Works off the transitions, restores and releases of the groups that this node leads.
 
-use crate::{backup::grace::BackupGrace, compose::running::Running};
+use crate::{context::Context, housekeeping::backup_grace::BackupGrace};
 use ashlar_catalog::command::{Transfer, TransferKind};
 use ashlar_types::{GroupId, ObjectError};
 use futures_util::{StreamExt, stream};
@@ -33,22 +33,22 @@ struct Pass {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>, kind: TransferKind) {
+pub(super) async fn keep(node: Weak<Context>, kind: TransferKind) {
     let mut passes: BTreeMap<GroupId, Pass> = BTreeMap::new();
-    while let Some(running) = node.upgrade() {
-        let map = running.map.borrow().clone();
+    while let Some(context) = node.upgrade() {
+        let map = context.member.map.borrow().clone();
         // No row is written before a class has had a profile, and nodes of older builds would not know the question.
         let groups =
             map.groups.keys().filter(|group| **group != GroupId::SYSTEM && !map.classes.profiles.is_empty());
         for group in groups {
-            if running.leads(*group) {
-                passes.entry(*group).or_default().go_on(&running, *group, kind).await;
+            if context.member.leads(*group) {
+                passes.entry(*group).or_default().go_on(&context, *group, kind).await;
             } else {
                 passes.remove(group);
             }
         }
-        let clock = Arc::clone(&running.env.clock);
-        drop(running);
+        let clock = Arc::clone(&context.member.env.clock);
+        drop(context);
         if passes.values().all(|pass| pass.after.is_none()) {
             clock.sleep(if kind == TransferKind::Release { RELEASE_INTERVAL } else { INTERVAL }).await;
         }
@@ -65,28 +65,30 @@ fn name(kind: TransferKind) -> &'static str {
 
 impl Pass {
     /// One page of rows.
-    async fn go_on(&mut self, running: &Running, group: GroupId, kind: TransferKind) {
-        let now = running.env.clock.monotonic();
+    async fn go_on(&mut self, context: &Context, group: GroupId, kind: TransferKind) {
+        let now = context.member.env.clock.monotonic();
         if now < self.not_before {
             return;
         }
         let mut rows =
-            running.store.transfers(group, kind, self.after.take(), PAGE).await.unwrap_or_else(|error| {
-                tracing::debug!(%error, %group, "transfers are looked for later");
-                Vec::new()
-            });
+            context.member.store.transfers(group, kind, self.after.take(), PAGE).await.unwrap_or_else(
+                |error| {
+                    tracing::debug!(%error, %group, "transfers are looked for later");
+                    Vec::new()
+                },
+            );
         if kind == TransferKind::Release {
-            let (grace, now) = (BackupGrace::of(&running.upkeep), running.env.clock.wall());
+            let (grace, now) = (BackupGrace::of(&context.member.upkeep), context.member.env.clock.wall());
             rows.retain(|row| grace.as_ref().is_some_and(|grace| grace.is_over(row.due, now)));
         }
         if rows.is_empty() {
             return self.end(group, kind, now);
         }
         self.after = rows.last().cloned();
-        let at_once = running.upkeep.pace().repairs(running.store.background_share() == 100);
-        let labels = [("node", running.identity.node.to_string()), ("kind", name(kind).to_owned())];
-        let work =
-            stream::iter(rows).map(|row| async move { (running.store.transfer(group, &row).await, row) });
+        let at_once = context.member.upkeep.pace().repairs(context.member.store.background_share() == 100);
+        let labels = [("node", context.member.identity.node.to_string()), ("kind", name(kind).to_owned())];
+        let work = stream::iter(rows)
+            .map(|row| async move { (context.member.store.transfer(group, &row).await, row) });
         let mut work = work.buffer_unordered(at_once);
         while let Some((result, row)) = work.next().await {
             match result {

@@ -5,7 +5,7 @@
 //! something: then nothing is deleted until a person says so.
 
 use super::give_way;
-use crate::compose::running::Running;
+use crate::context::Context;
 use ashlar_datapath::{Floors, ShardError, Standing};
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
 use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat, Timestamp};
@@ -78,7 +78,7 @@ pub(crate) struct Checked {
     pub deleted: u64,
 }
 
-impl Running {
+impl Context {
     /// Looks at some shards of a drive; deletes those that no object needs, if a person says so.
     pub(crate) async fn check_drive(
         &self,
@@ -86,8 +86,8 @@ impl Running {
         after: Option<ShardId>,
         deleting: Deleting,
     ) -> Result<Checked, BooksError> {
-        let store = self.drives.get(drive).map_err(|_: ShardError| BooksError::NotHere(drive))?;
-        let floors = self.store.floors().await?;
+        let store = self.member.drives.get(drive).map_err(|_: ShardError| BooksError::NotHere(drive))?;
+        let floors = self.member.store.floors().await?;
         let Page { books, unnamed, before_restore, next } =
             self.judge_page(drive, &store, after, &floors).await?;
         let unnamed = unnamed.into_iter().map(|(shard, copy, _)| (shard, copy));
@@ -101,7 +101,7 @@ impl Running {
             tracing::info!(%drive, shards = deleted, "shards that belong to no object were deleted by an operator");
         }
         if deleting.unnamed && next.is_none() {
-            self.drives.note(drive, None);
+            self.member.drives.note(drive, None);
         }
         Ok(Checked { books, next, usage: store.usage(), deleted })
     }
@@ -117,7 +117,7 @@ impl Running {
         let copies = store.copies(after, PAGE).await?;
         let next = copies.last().map(|(stat, _)| stat.meta.id).filter(|_| copies.len() == PAGE);
         let judged = stream::iter(copies).map(async |(stat, copy): (ShardStat, ShardCopy)| {
-            let standing = self.store.standing(drive, &stat.meta, floors).await?;
+            let standing = self.member.store.standing(drive, &stat.meta, floors).await?;
             Ok::<_, ObjectError>((stat, copy, standing))
         });
         let judged: Vec<_> = judged.buffered(QUESTIONS).try_collect().await?;
@@ -140,20 +140,20 @@ impl Running {
 }
 
 /// Runs until the node is gone.
-pub(super) async fn keep(node: Weak<Running>) {
+pub(super) async fn keep(node: Weak<Context>) {
     let mut known: BTreeMap<DriveId, Known> = BTreeMap::new();
-    while let Some(running) = node.upgrade() {
-        let clock = Arc::clone(&running.env.clock);
-        for (drive, store) in running.drives.iter() {
+    while let Some(context) = node.upgrade() {
+        let clock = Arc::clone(&context.member.env.clock);
+        for (drive, store) in context.member.drives.iter() {
             let known = known.entry(drive).or_default();
-            if !known.is_due(clock.monotonic(), running.times.books, running.times.unnamed) {
+            if !known.is_due(clock.monotonic(), context.member.times.books, context.member.times.unnamed) {
                 continue;
             }
-            if let Err(error) = known.pass(&running, drive, &store).await {
+            if let Err(error) = known.pass(&context, drive, &store).await {
                 tracing::debug!(%drive, %error, "what nothing names is looked for later");
             }
         }
-        drop(running);
+        drop(context);
         clock.sleep(INTERVAL).await;
     }
 }
@@ -167,15 +167,15 @@ impl Known {
 
     async fn pass(
         &mut self,
-        running: &Running,
+        context: &Context,
         drive: DriveId,
         store: &DriveStore,
     ) -> Result<(), BooksError> {
-        let floors = running.store.floors().await?;
+        let floors = context.member.store.floors().await?;
         let (mut found, mut after) = (BTreeMap::new(), None);
         loop {
-            let began = running.env.clock.monotonic();
-            let page = running.judge_page(drive, store, after, &floors).await?;
+            let began = context.member.env.clock.monotonic();
+            let page = context.judge_page(drive, store, after, &floors).await?;
             for (shard, copy, clock) in page.unnamed {
                 let first = self.since.get(&(shard, copy)).copied().unwrap_or(clock);
                 found.insert((shard, copy), (first, clock));
@@ -184,18 +184,18 @@ impl Known {
             if after.is_none() || found.len() as u64 > MOST {
                 break;
             }
-            give_way(running, began).await;
+            give_way(context, began).await;
         }
-        self.passed = Some(running.env.clock.monotonic());
+        self.passed = Some(context.member.env.clock.monotonic());
         let limit = (store.usage().shards / PART).clamp(LEAST, MOST);
         let is_too_much = found.len() as u64 > limit;
-        running.drives.note(drive, is_too_much.then(|| too_much(found.len())));
+        context.member.drives.note(drive, is_too_much.then(|| too_much(found.len())));
         if is_too_much {
             tracing::error!(%drive, shards = found.len(), "too many shards belong to no object: they are kept");
             self.since.clear();
             return Ok(());
         }
-        let age = u64::try_from(running.times.unnamed.as_millis()).unwrap_or(u64::MAX);
+        let age = u64::try_from(context.member.times.unnamed.as_millis()).unwrap_or(u64::MAX);
         let (old, young): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|(_, (first, clock))| clock.0.saturating_sub(first.0) >= age);
         self.since = young.into_iter().map(|(copy, (first, _))| (copy, first)).collect();

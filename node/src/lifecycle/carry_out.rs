@@ -7,9 +7,8 @@ use super::{
     ANOTHER_ANSWER, DEADLINE, DOCUMENT, command, now, over, plan, query,
     waiting::{NAMED_MAX, Waiting},
 };
-use crate::{compose::running::Running, housekeeping::give_way};
+use crate::{context::Context, housekeeping::give_way};
 use ashlar_catalog::{
-    MetadataApi,
     command::{AgeStep, Command, Done, FEATURE_LEVEL_SETTINGS, Looked, PartitionCommand},
     query::{Ages, Aging, Answer, BucketPhase, Query},
 };
@@ -49,27 +48,28 @@ struct Known {
 }
 
 /// Runs until the node is gone.
-pub(crate) async fn keep(node: Weak<Running>) {
+pub(crate) async fn keep(node: Weak<Context>) {
     let mut known = Known::default();
-    while let Some(running) = node.upgrade() {
-        let interval = running.times.calendar().step().min(INTERVAL_MAX);
-        let began = running.env.clock.monotonic();
-        if running.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS
-            && let Err(error) = known.look(&running).await
+    while let Some(context) = node.upgrade() {
+        let interval = context.member.times.calendar().step().min(INTERVAL_MAX);
+        let began = context.member.env.clock.monotonic();
+        if context.member.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS
+            && let Err(error) = known.look(&context).await
         {
             tracing::debug!(%error, "lifecycle rules are read later");
         }
-        let clock = Arc::clone(&running.env.clock);
-        histogram!("lifecycle_pass_seconds", "node" => running.identity.node.to_string())
+        let clock = Arc::clone(&context.member.env.clock);
+        histogram!("lifecycle_pass_seconds", "node" => context.member.identity.node.to_string())
             .record(clock.monotonic().saturating_sub(began).as_secs_f64());
-        drop(running);
+        drop(context);
         clock.sleep(interval).await;
     }
 }
 
 impl Known {
-    async fn look(&mut self, running: &Running) -> Result<(), ObjectError> {
-        let rows = running.metadata.local_system(Query::BucketRows, DEADLINE).await.map_err(query_error)?;
+    async fn look(&mut self, context: &Context) -> Result<(), ObjectError> {
+        let rows =
+            context.member.metadata.local_system(Query::BucketRows, DEADLINE).await.map_err(query_error)?;
         let Answer::Buckets(rows) = rows else { return Err(ANOTHER_ANSWER) };
         let buckets: Vec<BucketInfo> =
             rows.into_iter().filter(|row| row.phase == BucketPhase::Active).map(|row| row.info).collect();
@@ -78,34 +78,34 @@ impl Known {
         self.counts.retain(|bucket, _| ids.contains(bucket));
         let mut waiting = Vec::new();
         for info in &buckets {
-            let rules = self.rules(running, info).await?;
+            let rules = self.rules(context, info).await?;
             if rules.as_ref().is_some_and(|rules| !rules.are_in_force()) {
                 let is_named = waiting.len() < NAMED_MAX;
-                waiting.push(if is_named { self.count(running, info).await } else { Waiting::default() });
+                waiting.push(if is_named { self.count(context, info).await } else { Waiting::default() });
             }
-            if !leads(running, info) {
+            if !leads(context, info) {
                 self.bare.remove(&info.id);
                 self.uploads.remove(&info.id);
                 continue;
             }
             let rules = rules.filter(|rules| rules.are_in_force());
-            if let Err(error) = self.carry_out(running, info, rules.as_deref()).await {
+            if let Err(error) = self.carry_out(context, info, rules.as_deref()).await {
                 tracing::debug!(%error, bucket = %info.name, "lifecycle rules are carried out later");
             }
         }
-        running.waiting_rules.set(waiting);
+        context.waiting_rules.set(waiting);
         Ok(())
     }
 
     /// Goes on counting for a second at most. A whole count holds until more can be due.
-    async fn count(&mut self, running: &Running, info: &BucketInfo) -> Waiting {
-        let today = running.times.calendar().latest(running.env.clock.wall());
+    async fn count(&mut self, context: &Context, info: &BucketInfo) -> Waiting {
+        let today = context.member.times.calendar().latest(context.member.env.clock.wall());
         let known = self.counts.remove(&info.id).filter(|(day, count)| *day == today || count.next.is_some());
         let begun =
             || Waiting { bucket: info.name.to_string(), next: Some(String::new()), ..Waiting::default() };
         let (day, mut count) = known.unwrap_or_else(|| (today, begun()));
         if let Some(after) = count.next.clone()
-            && let Ok(page) = plan(running, &info.name, after, "").await
+            && let Ok(page) = plan(context, &info.name, after, "").await
         {
             count.versions += page.versions;
             count.bytes += page.bytes;
@@ -117,7 +117,7 @@ impl Known {
 
     async fn rules(
         &mut self,
-        running: &Running,
+        context: &Context,
         info: &BucketInfo,
     ) -> Result<Option<Arc<ExpiryRules>>, ObjectError> {
         if info.settings == Revision(0) {
@@ -128,7 +128,7 @@ impl Known {
         {
             return Ok(rules.clone());
         }
-        let settings = running.buckets.settings(info.id).await?;
+        let settings = context.gateway.buckets.settings(info.id).await?;
         let document = settings.documents.get(DOCUMENT);
         let rules = document.and_then(|text| {
             let rules = ExpiryRules::of(text);
@@ -144,18 +144,18 @@ impl Known {
 
     async fn carry_out(
         &mut self,
-        running: &Running,
+        context: &Context,
         info: &BucketInfo,
         rules: Option<&ExpiryRules>,
     ) -> Result<(), ObjectError> {
         let of_versions = rules.filter(|rules| rules.expire_versions());
         let of_uploads = rules.filter(|rules| rules.abort_uploads());
         if of_versions.is_none() && !self.bare.contains(&info.id) {
-            if ages(running, info).await?.0 != Ages::None {
-                while step(running, info, AgeStep::Drop { limit: AT_ONCE }).await?
+            if ages(context, info).await?.0 != Ages::None {
+                while step(context, info, AgeStep::Drop { limit: AT_ONCE }).await?
                     == (Done::Purged { more: true })
                 {
-                    give_way(running, running.env.clock.monotonic()).await;
+                    give_way(context, context.member.env.clock.monotonic()).await;
                 }
             }
             self.bare.insert(info.id);
@@ -163,16 +163,16 @@ impl Known {
         if of_versions.is_none() && of_uploads.is_none() {
             return Ok(());
         }
-        let calendar = running.times.calendar();
-        let clock = now(running, info, calendar).await?;
+        let calendar = context.member.times.calendar();
+        let clock = now(context, info, calendar).await?;
         let moment = calendar.latest(clock);
         if let Some(rules) = of_versions {
-            expire(running, info, rules, clock, moment).await?;
+            expire(context, info, rules, clock, moment).await?;
         }
         if let Some(rules) = of_uploads {
             let looked = Looked { rules: rules.digest(), at: moment };
             if self.uploads.get(&info.id) != Some(&looked) {
-                abort_uploads(running, info, rules, moment).await?;
+                abort_uploads(context, info, rules, moment).await?;
                 self.uploads.insert(info.id, looked);
             }
         }
@@ -180,20 +180,20 @@ impl Known {
     }
 }
 
-fn leads(running: &Running, info: &BucketInfo) -> bool {
-    info.group != GroupId::SYSTEM && running.leads(info.group)
+fn leads(context: &Context, info: &BucketInfo) -> bool {
+    info.group != GroupId::SYSTEM && context.member.leads(info.group)
 }
 
-async fn ages(running: &Running, info: &BucketInfo) -> Result<(Ages, Option<Looked>), ObjectError> {
-    let Answer::Ages(state) = query(running, info, Query::Ages { bucket: info.id }).await? else {
+async fn ages(context: &Context, info: &BucketInfo) -> Result<(Ages, Option<Looked>), ObjectError> {
+    let Answer::Ages(state) = query(context, info, Query::Ages { bucket: info.id }).await? else {
         return Err(ANOTHER_ANSWER);
     };
     state.map(|state| (state.rows, state.looked)).ok_or(ObjectError::NoSuchBucket)
 }
 
 /// A rule that is taken back while it deletes must delete no more.
-async fn check_unchanged(running: &Running, info: &BucketInfo) -> Result<(), ObjectError> {
-    let known = running.buckets.get(&info.name).await?;
+async fn check_unchanged(context: &Context, info: &BucketInfo) -> Result<(), ObjectError> {
+    let known = context.gateway.buckets.get(&info.name).await?;
     if (known.id, known.settings) == (info.id, info.settings) {
         Ok(())
     } else {
@@ -201,49 +201,52 @@ async fn check_unchanged(running: &Running, info: &BucketInfo) -> Result<(), Obj
     }
 }
 
-async fn step(running: &Running, info: &BucketInfo, step: AgeStep) -> Result<Done, ObjectError> {
-    if !leads(running, info) {
+async fn step(context: &Context, info: &BucketInfo, step: AgeStep) -> Result<Done, ObjectError> {
+    if !leads(context, info) {
         return Err(ObjectError::Unavailable("another node leads the bucket's group now"));
     }
-    check_unchanged(running, info).await?;
+    check_unchanged(context, info).await?;
     let command = Command::Partition(PartitionCommand::Age { bucket: info.id, step });
-    let outcome = running.metadata.propose(info.group, None, command, DEADLINE).await;
+    let outcome = context.member.metadata.propose(info.group, None, command, DEADLINE).await;
     outcome.map_err(propose_error)?.map_err(object_error)
 }
 
 async fn expire(
-    running: &Running,
+    context: &Context,
     info: &BucketInfo,
     rules: &ExpiryRules,
     clock: Timestamp,
     moment: Timestamp,
 ) -> Result<(), ObjectError> {
-    let (mut rows, looked) = ages(running, info).await?;
+    let (mut rows, looked) = ages(context, info).await?;
     if rows != Ages::Whole {
         tracing::info!(bucket = %info.name, "the bucket's versions are read once for its lifecycle rules");
     }
     while rows != Ages::Whole {
-        let began = running.env.clock.monotonic();
-        if step(running, info, AgeStep::Keep { limit: AT_ONCE }).await? == (Done::Purged { more: false }) {
+        let began = context.member.env.clock.monotonic();
+        if step(context, info, AgeStep::Keep { limit: AT_ONCE }).await? == (Done::Purged { more: false }) {
             rows = Ages::Whole;
         }
-        give_way(running, began).await;
+        give_way(context, began).await;
     }
     let last = looked.filter(|looked| looked.rules == rules.digest()).map(|looked| looked.at);
-    let spans =
-        if last == Some(moment) { Vec::new() } else { rules.spans(running.times.calendar(), last, moment) };
+    let spans = if last == Some(moment) {
+        Vec::new()
+    } else {
+        rules.spans(context.member.times.calendar(), last, moment)
+    };
     let awaited = (true, Timestamp(0), clock);
     let (mut expired, mut moved) = (0, 0);
     for (awaited, from, until) in spans.into_iter().map(|(from, until)| (false, from, until)).chain([awaited])
     {
         let mut after = None;
         loop {
-            let began = running.env.clock.monotonic();
+            let began = context.member.env.clock.monotonic();
             // Awaited rows are removed by one command.
             let limit = if awaited { AT_ONCE } else { AGED_AT_ONCE };
             let aged = Aging { awaited, from, until, after };
             let Answer::Aged(page) =
-                query(running, info, Query::Aged { bucket: info.id, aged, limit }).await?
+                query(context, info, Query::Aged { bucket: info.id, aged, limit }).await?
             else {
                 return Err(ANOTHER_ANSWER);
             };
@@ -255,7 +258,7 @@ async fn expire(
             let keys = Vec::from_iter(keys);
             let batches: Vec<_> = keys
                 .chunks(BATCH)
-                .map(|keys| expire_keys(running, info, rules, clock, keys.to_vec()))
+                .map(|keys| expire_keys(context, info, rules, clock, keys.to_vec()))
                 .collect();
             let mut batches = stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE);
             while let Some((deleted, colder)) = batches.next().await.transpose()? {
@@ -263,11 +266,11 @@ async fn expire(
             }
             if awaited {
                 let (looked, salt) = (page.keys, 0);
-                step(running, info, AgeStep::Expire { versions: Vec::new(), looked, salt }).await?;
+                step(context, info, AgeStep::Expire { versions: Vec::new(), looked, salt }).await?;
             }
             after = page.next;
             // Clients come first; where there are none, nothing is waited for.
-            running.store.rest(running.env.clock.monotonic().saturating_sub(began)).await;
+            context.member.store.rest(context.member.env.clock.monotonic().saturating_sub(began)).await;
             if after.is_none() {
                 break;
             }
@@ -280,29 +283,29 @@ async fn expire(
         tracing::info!(bucket = %info.name, versions = moved, "lifecycle rules changed storage classes");
     }
     if last != Some(moment) {
-        step(running, info, AgeStep::Looked(Looked { rules: rules.digest(), at: moment })).await?;
+        step(context, info, AgeStep::Looked(Looked { rules: rules.digest(), at: moment })).await?;
     }
     Ok(())
 }
 
 /// Applies the rules to these keys. Gives how many versions were deleted, and how many got another class.
 async fn expire_keys(
-    running: &Running,
+    context: &Context,
     info: &BucketInfo,
     rules: &ExpiryRules,
     clock: Timestamp,
     keys: Vec<ObjectKey>,
 ) -> Result<(u64, u64), ObjectError> {
-    let over = over(running, info, rules, clock, keys).await?;
+    let over = over(context, info, rules, clock, keys).await?;
     let (mut deleted, mut colder) = (0, 0);
     for versions in over.chunks(usize::try_from(AT_ONCE).unwrap_or(usize::MAX)) {
-        let level = running.map.borrow().feature_level;
-        let expire = command::step(versions, level, running.env.rng.u128());
-        let Done::Deleted(results) = step(running, info, expire).await? else { return Err(ANOTHER_ANSWER) };
+        let level = context.member.map.borrow().feature_level;
+        let expire = command::step(versions, level, context.member.env.rng.u128());
+        let Done::Deleted(results) = step(context, info, expire).await? else { return Err(ANOTHER_ANSWER) };
         // Apply queues the keys of locked and of changed versions to be checked again.
         let done = || versions.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let expired = done().filter(|(over, _)| over.is_deleted()).count() as u64;
-        counter!("lifecycle_expired_versions_total", "node" => running.identity.node.to_string())
+        counter!("lifecycle_expired_versions_total", "node" => context.member.identity.node.to_string())
             .increment(expired);
         deleted += expired;
         colder += done().count() as u64 - expired;
@@ -311,7 +314,7 @@ async fn expire_keys(
 }
 
 async fn abort_uploads(
-    running: &Running,
+    context: &Context,
     info: &BucketInfo,
     rules: &ExpiryRules,
     moment: Timestamp,
@@ -319,13 +322,13 @@ async fn abort_uploads(
     let mut uploads = UploadQuery { max_entries: AT_ONCE, ..UploadQuery::default() };
     let mut aborted = 0;
     loop {
-        let began = running.env.clock.monotonic();
-        let page = running.store.list_uploads(info, uploads.clone()).await?;
-        check_unchanged(running, info).await?;
+        let began = context.member.env.clock.monotonic();
+        let page = context.member.store.list_uploads(info, uploads.clone()).await?;
+        check_unchanged(context, info).await?;
         for upload in &page.uploads {
-            let end = rules.end_of_upload(running.times.calendar(), &upload.key, upload.initiated);
+            let end = rules.end_of_upload(context.member.times.calendar(), &upload.key, upload.initiated);
             if end.is_some_and(|(at, _)| at <= moment) {
-                match running.store.abort_upload(info, &upload.key, upload.upload).await {
+                match context.member.store.abort_upload(info, &upload.key, upload.upload).await {
                     Ok(()) => aborted += 1,
                     // Its client was faster.
                     Err(ObjectError::NoSuchUpload) => {}
@@ -333,12 +336,12 @@ async fn abort_uploads(
                 }
             }
         }
-        give_way(running, began).await;
+        give_way(context, began).await;
         let Some((key_after, upload_after)) = page.next else { break };
         uploads = UploadQuery { key_after, upload_after, ..uploads };
     }
     if aborted > 0 {
-        counter!("lifecycle_aborted_uploads_total", "node" => running.identity.node.to_string())
+        counter!("lifecycle_aborted_uploads_total", "node" => context.member.identity.node.to_string())
             .increment(aborted);
         tracing::info!(bucket = %info.name, uploads = aborted, "lifecycle rules aborted uploads");
     }

@@ -1,7 +1,7 @@
 //! What rules would delete, and rules of earlier builds that begin.
 
 use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
-use crate::{admin::position, compose::running::Running};
+use crate::{context::Context, position};
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
     query::{Ages, Answer, Query},
@@ -28,29 +28,29 @@ pub(crate) enum PlanError {
 
 /// Counts for about a second from a [`position`] on.
 pub(crate) async fn plan(
-    running: &Running,
+    context: &Context,
     name: &BucketName,
     mut after: String,
     document: &str,
 ) -> Result<wire::LifecyclePlanReply, PlanError> {
-    let info = running.buckets.get(name).await?;
+    let info = context.gateway.buckets.get(name).await?;
     let rules = if document.is_empty() {
-        let kept = kept(running, name).await?;
+        let kept = kept(context, name).await?;
         ExpiryRules::of(&kept).ok_or_else(|| PlanError::BadRules("put them again".into()))?
     } else {
         ExpiryRules::of_client(document).map_err(PlanError::BadRules)?
     };
-    let now = now(running, &info, running.times.calendar()).await?;
+    let now = now(context, &info, context.member.times.calendar()).await?;
     let mut reply = wire::LifecyclePlanReply { in_force: rules.are_in_force(), ..Default::default() };
-    if let Answer::Ages(Some(state)) = query(running, &info, Query::Ages { bucket: info.id }).await?
+    if let Answer::Ages(Some(state)) = query(context, &info, Query::Ages { bucket: info.id }).await?
         && let Ages::Growing { versions } = state.rows
     {
         reply.read_versions = Some(versions);
     }
-    let began = running.env.clock.monotonic();
+    let began = context.member.env.clock.monotonic();
     loop {
         let page =
-            query(running, &info, Query::Versions { bucket: info.id, query: position::page_at(&after) })
+            query(context, &info, Query::Versions { bucket: info.id, query: position::page_at(&after) })
                 .await?;
         let Answer::Versions(page) = page else { return Err(ANOTHER_ANSWER.into()) };
         reply.looked_at += page.entries.len() as u64;
@@ -64,7 +64,7 @@ pub(crate) async fn plan(
             .collect();
         let last = keys.last().map(ToString::to_string);
         let concerned = keys.into_iter().filter(|key| rules.concern(key)).collect();
-        for found in over(running, &info, &rules, now, concerned).await? {
+        for found in over(context, &info, &rules, now, concerned).await? {
             if !found.is_deleted() {
                 reply.colder += 1;
                 continue;
@@ -84,7 +84,7 @@ pub(crate) async fn plan(
             // A page is empty where it has passed many deleted rows.
             (Some((key, version)), None) => position::behind(&key, version),
         };
-        if running.env.clock.monotonic() >= began + CALL {
+        if context.member.env.clock.monotonic() >= began + CALL {
             reply.next = after;
             return Ok(reply);
         }
@@ -92,12 +92,12 @@ pub(crate) async fn plan(
 }
 
 /// Rules that an earlier build kept are carried out from here on.
-pub(crate) async fn start(running: &Running, name: &BucketName) -> Result<(), PlanError> {
-    let info = running.buckets.get(name).await?;
-    let kept = kept(running, name).await?;
+pub(crate) async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError> {
+    let info = context.gateway.buckets.get(name).await?;
+    let kept = kept(context, name).await?;
     let document = ExpiryRules::begun(&kept);
-    if running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
-        running.buckets.set_document(&info, DOCUMENT, Some(document)).await?;
+    if context.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        context.gateway.buckets.set_document(&info, DOCUMENT, Some(document)).await?;
         return Ok(());
     }
     // Rules that their owner changed or deleted meanwhile must not come back.
@@ -107,7 +107,7 @@ pub(crate) async fn start(running: &Running, name: &BucketName) -> Result<(), Pl
         expected: kept,
         document,
     };
-    match running.propose_system(command).await? {
+    match context.member.propose_system(command).await? {
         Ok(_) => Ok(()),
         Err(Refusal::Conflict) => Err(PlanError::BadRules(
             "the bucket's rules were changed meanwhile; check them with `ashlar bucket lifecycle plan`"
@@ -117,11 +117,11 @@ pub(crate) async fn start(running: &Running, name: &BucketName) -> Result<(), Pl
     }
 }
 
-async fn kept(running: &Running, name: &BucketName) -> Result<String, PlanError> {
-    let info = running.buckets.get(name).await?;
+async fn kept(context: &Context, name: &BucketName) -> Result<String, PlanError> {
+    let info = context.gateway.buckets.get(name).await?;
     let settings = match info.settings.0 {
         0 => None,
-        _ => Some(running.buckets.settings(info.id).await?),
+        _ => Some(context.gateway.buckets.settings(info.id).await?),
     };
     settings
         .and_then(|mut settings| settings.documents.remove(DOCUMENT))

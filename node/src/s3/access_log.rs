@@ -5,7 +5,7 @@
 
 use crate::{config::AccessLogTarget, start::StartError};
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode};
-use ashlar_s3api::access_log::{AccessLines, AccessLogFormat};
+use ashlar_s3api::access_log::AccessLines;
 use std::{
     io::{self, Write},
     path::{Path, PathBuf},
@@ -139,9 +139,26 @@ mod tests {
     use crate::s3::backend::NodeBackend;
     use ashlar_runtime::RealDisk;
     use ashlar_s3api::{S3Config, S3Service, access_log::AccessLog};
+    use ashlar_s3api::{
+        access_log::AccessLogFormat,
+        backend::Health,
+        health::{Check, Question},
+    };
     use bytes::Bytes;
     use http_body_util::Full;
     use std::fs;
+
+    struct Starting;
+
+    impl Health for Starting {
+        fn refusal(&self) -> Option<&'static str> {
+            Some("starting")
+        }
+
+        fn check(&self, _: Question) -> Check {
+            Check::failing("starting")
+        }
+    }
 
     #[tokio::test]
     async fn a_log_that_has_ended_is_whole_whoever_renamed_it() {
@@ -151,7 +168,7 @@ mod tests {
         let (log, lines) = AccessLog::new(AccessLogFormat::Common, Arc::from("n"));
         let writer = AccessLogWriter::start(&env, &AccessLogTarget::File(path.clone()), lines).unwrap();
         // It refuses all requests, and each is told.
-        let backend = Arc::new(NodeBackend::new(Arc::default()));
+        let backend = Arc::new(NodeBackend::new(Arc::default(), Arc::new(Starting)));
         let config = S3Config { access_log: Some(log), ..S3Config::default() };
         let service = S3Service::new(backend, env.clone(), config);
         for number in 0..200 {

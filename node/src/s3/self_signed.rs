@@ -23,7 +23,7 @@ fn files(dir: &Path) -> CertificateFiles {
 /// The pair in this directory: the one that is there, whoever made it, or a new one.
 pub(crate) fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     let files = files(dir);
-    match files.expiry(env) {
+    match super::certificate::expiry(&files, env) {
         Ok(expires) if expires > env.clock.wall().plus(LEFT_MIN) => Ok(files),
         Ok(_) | Err(_) => make(env, dir),
     }

@@ -2,16 +2,16 @@
 
 use super::Warning;
 use crate::{
-    admin::{keys, status::certificate},
-    backup::grace::BackupGrace,
     compose::running::Running,
+    housekeeping::backup_grace::BackupGrace,
+    key_state,
     shards::{
         fill::DriveSeen,
         work::{self, sum},
     },
     tls::Outlook,
 };
-use ashlar_catalog::{command::FEATURE_LEVEL, query::Work};
+use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, NodeState};
 use ashlar_types::{DriveId, GroupId, NodeId};
 use std::{
@@ -72,7 +72,7 @@ impl Seen {
             groups: map.groups.keys().map(group).collect(),
             failed_replicas: health.failed_replicas(),
             short,
-            understood: understood(running, &map),
+            understood: running.understood(&map),
             others: others(running, &map),
             map,
         }
@@ -133,20 +133,11 @@ impl Seen {
     }
 }
 
-/// The highest feature level that all members understand; `None`: one has not said.
-pub(crate) fn understood(running: &Running, map: &ClusterMap) -> Option<u32> {
-    let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out);
-    let level = |id: NodeId| {
-        if id == running.identity.node { Some(FEATURE_LEVEL) } else { running.health.feature_level(id) }
-    };
-    members.map(|(id, _)| level(*id)).try_fold(u32::MAX, |least, level| Some(least.min(level?)))
-}
-
 /// Certificates, what opening this node's drives found, and policies and rules of older builds.
 fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
     let now = running.env.clock.wall();
     let overdue = |id: &NodeId| {
-        let outlook = certificate(running, *id).filter(|outlook| outlook.state(now) != "ok")?;
+        let outlook = running.certificate(*id).filter(|outlook| outlook.state(now) != "ok")?;
         let day = Outlook::day(outlook.expires.0);
         Some(Warning {
             what: format!(
@@ -159,7 +150,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         what,
         to_do: "check the device; `ashlar drive inspect` shows more while the node is stopped".into(),
     });
-    let copies = running.copies.problem(running.env.clock.monotonic()).map(|problem| Warning {
+    let copies = running.jobs.copies.problem(running.env.clock.monotonic()).map(|problem| Warning {
         what: format!("no drive keeps a new copy of the metadata: {problem}"),
         to_do: "make room on the drives, or run `ashlar backup metadata DIR`".into(),
     });
@@ -169,9 +160,9 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         .filter_map(overdue)
         .chain(of_drives)
         .chain(running.earlier_policies.warning())
-        .chain(running.waiting_rules.warning())
-        .chain(keys::troubles(running))
-        .chain(keys::warning(running))
+        .chain(running.jobs.waiting_rules.warning())
+        .chain(key_state::troubles(running))
+        .chain(key_state::warning(running))
         .chain(copies)
         .chain(backup.and_then(|grace| grace.warning(running.env.clock.wall())))
         .collect()

@@ -7,8 +7,9 @@ use ashlar_metadata::MetadataConfig;
 use ashlar_node::{
     budgets::Budgets,
     cluster::{entry::Entry, identity::Identity, twin::Start},
-    compose::running::{Running, Secured},
+    compose::running::Running,
     config::{Config, DriveConfig, Times},
+    member::start::Secured,
     tls::Renewal,
 };
 use ashlar_placement::Labels;

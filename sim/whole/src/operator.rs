@@ -148,12 +148,16 @@ impl Operator {
                 location: String::new(),
                 documents: BTreeMap::new(),
             };
-            let info = running.buckets.create(create).await?;
+            let info = running.gateway.buckets.create(create).await?;
             if [BUCKETS[1], ENDING].contains(&name) {
-                running.buckets.set_versioning(&info, Versioning::Enabled).await?;
+                running.gateway.buckets.set_versioning(&info, Versioning::Enabled).await?;
             }
             if name == ENDING {
-                running.buckets.set_document(&info, "lifecycle", Some(ExpiryRules::begun(RULES))).await?;
+                running
+                    .gateway
+                    .buckets
+                    .set_document(&info, "lifecycle", Some(ExpiryRules::begun(RULES)))
+                    .await?;
             }
             shared.clients.know(Arc::new(info));
         }

@@ -8,7 +8,7 @@ use crate::{
         settings::duration::parse_duration,
         upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, Upkeep},
     },
-    compose::running::Running,
+    member::Member,
     warning::Warning,
 };
 use ashlar_types::Timestamp;
@@ -65,8 +65,8 @@ impl BackupGrace {
 }
 
 /// Records a whole backup that began at this time. The backup is good also where that fails.
-pub(crate) async fn note_backup(running: &Running, began: Timestamp) {
-    match running.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
+pub(crate) async fn note_backup(member: &Member, began: Timestamp) {
+    match member.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
         // Below the feature level of settings there are no transitions.
         Ok(()) | Err(ChangeError::OldLevel) => {}
         Err(error) => tracing::warn!(%error, "the backup is made, but `backup-grace` does not count from it"),

@@ -2,7 +2,7 @@
 //!
 //! A restored copy must not name shards that are gone: garbage is deleted once a copy was made that does not name it any more.
 
-use crate::compose::running::Running;
+use crate::{backup::Kept, context::Context};
 use ashlar_runtime::{ClockExt, sync::Mutex};
 use ashlar_types::DriveId;
 use std::{
@@ -42,7 +42,7 @@ enum State {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DriveCopies {
+pub struct DriveCopies {
     state: Mutex<State>,
     asked: Arc<Notify>,
 }
@@ -115,14 +115,14 @@ impl DriveCopies {
 }
 
 /// Runs until the node is gone.
-pub(crate) async fn keep(node: Weak<Running>) {
-    while let Some(running) = node.upgrade() {
-        let clock = Arc::clone(&running.env.clock);
+pub(crate) async fn keep(node: Weak<Context>) {
+    while let Some(context) = node.upgrade() {
+        let clock = Arc::clone(&context.member.env.clock);
         let begun = clock.monotonic();
-        let state = running.copy_to_drives(begun).await;
-        running.copies.set(state);
-        let asked = Arc::clone(&running.copies.asked);
-        drop(running);
+        let state = context.copy_to_drives(begun).await;
+        context.copies.set(state);
+        let asked = Arc::clone(&context.copies.asked);
+        drop(context);
         let took = clock.monotonic().saturating_sub(begun);
         let pause = (took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         let least = (took * PAUSE_FACTOR_ASKED).min(pause);
@@ -132,16 +132,16 @@ pub(crate) async fn keep(node: Weak<Running>) {
     }
 }
 
-impl Running {
+impl Context {
     async fn copy_to_drives(&self, now: Duration) -> State {
-        if self.map.borrow().nodes.len() != 1 {
+        if self.member.map.borrow().nodes.len() != 1 {
             self.remove_copies();
             return State::NotNeeded;
         }
-        let device = |path: &std::path::Path| self.env.disk.usage(path).map(|usage| usage.device).ok();
-        let metadata = device(&self.data_dir);
-        let elsewhere = self.drives.iter().filter_map(|(id, _)| {
-            let path = self.drive_path(id)?;
+        let device = |path: &std::path::Path| self.member.env.disk.usage(path).map(|usage| usage.device).ok();
+        let metadata = device(&self.member.data_dir);
+        let elsewhere = self.member.drives.iter().filter_map(|(id, _)| {
+            let path = self.member.drive_path(id)?;
             (device(&path) != metadata).then(|| (id, path.join(DIR)))
         });
         let targets: Vec<(DriveId, PathBuf)> = elsewhere.take(DRIVES).collect();
@@ -151,10 +151,10 @@ impl Running {
         let mut drives = Vec::new();
         let mut problem = String::new();
         for (id, dir) in targets {
-            match self.back_up(&dir, super::Kept::Trusted).await {
+            match self.member.back_up(&dir, Kept::Trusted).await {
                 Ok(made) => {
                     drives.push(id);
-                    if let Ok(store) = self.drives.get(id) {
+                    if let Ok(store) = self.member.drives.get(id) {
                         store.set_kept(made.bytes);
                     }
                 }
@@ -169,13 +169,13 @@ impl Running {
 
     /// Those of a time when the cluster had one node: they take space, and nobody would restore them.
     fn remove_copies(&self) {
-        for (id, store) in self.drives.iter() {
-            let Some(dir) = self.drive_path(id).map(|path| path.join(DIR)) else { continue };
+        for (id, store) in self.member.drives.iter() {
+            let Some(dir) = self.member.drive_path(id).map(|path| path.join(DIR)) else { continue };
             // Mostly there is none.
-            if self.env.disk.list_dir(&dir).is_err() {
+            if self.member.env.disk.list_dir(&dir).is_err() {
                 continue;
             }
-            if let Err(error) = self.env.disk.remove_tree(&dir) {
+            if let Err(error) = self.member.env.disk.remove_tree(&dir) {
                 tracing::warn!(drive = id.0, %error, "an old copy of metadata stays on the drive");
             }
             store.set_kept(0);

@@ -1,13 +1,10 @@
 //! Encrypts the data keys of a bucket's versions with the store keys that encrypt now, a page at a time.
 
-use super::{
-    CALL, UPLOADS_PAGE,
-    survey::{Ask, Survey},
-};
 use crate::{
-    admin::{position, refused},
+    admin::refused,
     compose::running::Running,
-    housekeeping::raise_level,
+    key_state::survey::{Ask, Survey},
+    position::{self, CALL, UPLOADS_PAGE},
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};
@@ -46,9 +43,9 @@ async fn page(
     name: &BucketName,
     mut after: String,
 ) -> Result<wire::RewrapKeysReply, ObjectError> {
-    let info = Arc::new(running.buckets.get(name).await?);
+    let info = Arc::new(running.gateway.buckets.get(name).await?);
     // The group follows the map a moment later by itself.
-    raise_level(running, info.group).await?;
+    running.raise_level(info.group).await?;
     let began = running.env.clock.monotonic();
     let mut reply = wire::RewrapKeysReply::default();
     // Uploads first: one that is completed during the walk may become a version behind it.

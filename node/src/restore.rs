@@ -3,9 +3,9 @@
 //! What it had acknowledged since the backup is lost; its shards stay on the drives, and nobody names them. The node is then the
 //! only one that has metadata: the others get theirs from it, and give up what they held.
 
-use super::{BackupError, IDENTITY, Manifest, copy_file};
 use crate::{
     audit::{AuditLog, OPERATOR},
+    backup::{BackupError, IDENTITY, Manifest, copy_file},
     cluster::{age, entry::Entry, identity::Identity},
 };
 use ashlar_metadata::{

@@ -7,26 +7,19 @@
 //!
 //! `ashlar policy check` on one node ends the warnings of all that hear of it.
 
-use crate::{
-    admin::policy_check, cluster::identity::write_durably, compose::running::Running, verdict::understood,
-    warning::Warning,
-};
-use ashlar_catalog::command::FEATURE_LEVEL_OWNERS;
+use crate::{cluster::identity::write_durably, warning::Warning};
 use ashlar_runtime::{Disk, OpenMode};
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 const FILE: &str = "earlier-policies";
 const LEN_MAX: u64 = 64;
 const CHECKED: &str = "checked";
-/// Between two looks at what is stored, and at what other nodes say.
-const INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+pub(crate) enum State {
     /// So many until now; an older node may still take one.
     Counting(usize),
     /// So many were there when the last older node was gone.
@@ -55,11 +48,11 @@ impl EarlierPolicies {
         Self { disk: Arc::clone(disk), path, state: Mutex::new(state) }
     }
 
-    fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         *self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, state: State) {
+    pub(crate) fn set(&self, state: State) {
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
         let text = match state {
             State::Counting(_) => return,
@@ -98,35 +91,6 @@ impl EarlierPolicies {
             what: format!("{count} {policies} {were} stored by an earlier build and may decide otherwise"),
             to_do: "run `ashlar policy check`".into(),
         })
-    }
-
-    /// Until there is nothing left to warn of.
-    pub async fn watch(running: Weak<Running>) {
-        while let Some(node) = running.upgrade() {
-            let policies = &node.earlier_policies;
-            if node.health.policies_are_checked() {
-                policies.check();
-            }
-            match policies.state() {
-                State::Checked | State::Counted(0) => return,
-                State::Counted(_) => {}
-                State::Counting(_) => {
-                    // Asked first: what an older node takes while this one counts may be missed otherwise.
-                    let level = understood(&node, &node.map.borrow());
-                    let all_check = level.is_some_and(|level| level >= FEATURE_LEVEL_OWNERS);
-                    match policy_check::stored(&node).await {
-                        // The operator may have been faster.
-                        _ if policies.are_checked() => return,
-                        Ok(count) if all_check => policies.set(State::Counted(count)),
-                        Ok(count) => policies.set(State::Counting(count)),
-                        Err(error) => tracing::debug!(%error, "policies are counted later"),
-                    }
-                }
-            }
-            let clock = Arc::clone(&node.env.clock);
-            drop(node);
-            clock.sleep(INTERVAL).await;
-        }
     }
 }
 

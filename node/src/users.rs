@@ -3,10 +3,14 @@
 //! From feature level 5 on each is one command whose apply checks what it relies on. Below, the same checks run
 //! before the older commands are proposed, one change at a time on each node.
 
-use super::{ANOTHER_ANSWER, syntax};
+pub(crate) mod syntax;
+
 use crate::{
-    cluster::{credentials::access_key, error::ChangeError},
-    compose::running::Running,
+    cluster::{
+        credentials::access_key,
+        error::{ANOTHER_ANSWER, ChangeError},
+    },
+    gateway::Gateway,
 };
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, SystemCommand},
@@ -23,7 +27,7 @@ pub enum Deleted {
     Restored,
 }
 
-impl Running {
+impl Gateway {
     /// A key for a user, who is created if there is none of this id.
     pub async fn create_user(
         &self,
@@ -39,7 +43,7 @@ impl Running {
     }
 
     /// Fails with `UserExists` if the id is taken. An empty display name becomes the id.
-    pub(super) async fn create_new_user(
+    pub(crate) async fn create_new_user(
         &self,
         mut user: User,
         deleted: Deleted,
@@ -60,24 +64,24 @@ impl Running {
         if user.display_name.is_empty() {
             user.display_name.clone_from(&user.id);
         }
-        let key = access_key(&*self.env.rng, user.clone(), access, secret);
+        let key = access_key(&*self.member.env.rng, user.clone(), access, secret);
         let (id, secret, restore) = (key.id.clone(), key.secret.clone(), deleted == Deleted::Restored);
         if self.has_guards() {
-            self.system(SystemCommand::CreateUser { user, access_key: id, secret, restore }).await?;
+            self.member.system(SystemCommand::CreateUser { user, access_key: id, secret, restore }).await?;
             return Ok(key);
         }
-        match self.system(SystemCommand::PutUser { user: user.clone() }).await {
+        match self.member.system(SystemCommand::PutUser { user: user.clone() }).await {
             Err(ChangeError::UserWasDeleted) if restore => {
-                self.system(SystemCommand::RestoreUser { user }).await
+                self.member.system(SystemCommand::RestoreUser { user }).await
             }
             put => put,
         }?;
-        self.system(SystemCommand::PutAccessKey { id, secret, user: key.user.id.clone() }).await?;
+        self.member.system(SystemCommand::PutAccessKey { id, secret, user: key.user.id.clone() }).await?;
         Ok(key)
     }
 
     /// Names of `user` that are empty stay as they are.
-    pub(super) async fn add_access_key(
+    pub(crate) async fn add_access_key(
         &self,
         user: User,
         access: &str,
@@ -99,16 +103,16 @@ impl Running {
             email: or_known(&change.email, &known.email),
             id: known.id.clone(),
         };
-        let key = access_key(&*self.env.rng, user.clone(), access, secret);
+        let key = access_key(&*self.member.env.rng, user.clone(), access, secret);
         let (id, secret) = (key.id.clone(), key.secret.clone());
         if self.has_guards() {
-            self.system(SystemCommand::AddAccessKey { user: change, access_key: id, secret }).await?;
+            self.member.system(SystemCommand::AddAccessKey { user: change, access_key: id, secret }).await?;
             return Ok(key);
         }
         if user != known {
-            self.system(SystemCommand::PutUser { user }).await?;
+            self.member.system(SystemCommand::PutUser { user }).await?;
         }
-        self.system(SystemCommand::PutAccessKey { id, secret, user: known.id }).await?;
+        self.member.system(SystemCommand::PutAccessKey { id, secret, user: known.id }).await?;
         Ok(key)
     }
 
@@ -124,7 +128,7 @@ impl Running {
 
     /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
     /// the command, once its feature level says so; until then this look is all there is.
-    pub(super) async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
+    pub(crate) async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
             return Err(ChangeError::NotFound(
                 "there is no such user; `ashlar user list` shows those there are",
@@ -133,18 +137,18 @@ impl Running {
         if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
             return Err(ChangeError::OwnsBucket { bucket: owned.name });
         }
-        self.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
+        self.member.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
     }
 
-    pub(super) async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
+    pub(crate) async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
         if self.has_guards() {
-            return self.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
+            return self.member.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
         }
         self.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
-        self.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
+        self.member.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
     }
 
-    pub(super) async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
+    pub(crate) async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
             return Err(ChangeError::NotFound(
                 "there is no such policy; `ashlar policy list` shows those there are",
@@ -155,13 +159,13 @@ impl Running {
         } else {
             SystemCommand::DeletePolicy { name }
         };
-        self.system(command).await.map(|_| ())
+        self.member.system(command).await.map(|_| ())
     }
 
     /// Fails with `PolicyAttached` if the user has it already.
-    pub(super) async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
+    pub(crate) async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
-            return self.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
+            return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
@@ -169,12 +173,12 @@ impl Running {
             return Err(ChangeError::PolicyAttached);
         }
         policies.push(policy);
-        self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
+        self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub(super) async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
+    pub(crate) async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
-            return self.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
+            return self.member.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
@@ -182,37 +186,40 @@ impl Running {
             return Err(ChangeError::POLICY_NOT_ATTACHED);
         }
         policies.retain(|name| *name != policy);
-        self.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
+        self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub(super) fn has_guards(&self) -> bool {
-        self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+    pub(crate) fn has_guards(&self) -> bool {
+        self.member.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
     }
 
-    pub(super) async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
-        let Answer::Policies(policies) = self.system_query(Query::Policies).await? else {
+    pub(crate) async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
+        let Answer::Policies(policies) = self.member.system_query(Query::Policies).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(policies.iter().any(|policy| policy.name == name))
     }
 
-    pub(super) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
+    pub(crate) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
         if id.is_empty() {
             return Ok(None);
         }
-        let Answer::AccessKey(key) = self.system_query(Query::AccessKey { id: id.to_owned() }).await? else {
+        let Answer::AccessKey(key) = self.member.system_query(Query::AccessKey { id: id.to_owned() }).await?
+        else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(key)
     }
 
-    pub(super) async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
-        let Answer::Users(users) = self.system_query(Query::Users).await? else { return Err(ANOTHER_ANSWER) };
+    pub(crate) async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
+        let Answer::Users(users) = self.member.system_query(Query::Users).await? else {
+            return Err(ANOTHER_ANSWER);
+        };
         Ok(users)
     }
 
     async fn user(&self, id: &str) -> Result<Option<User>, ChangeError> {
-        let Answer::User(user) = self.system_query(Query::User { id: id.to_owned() }).await? else {
+        let Answer::User(user) = self.member.system_query(Query::User { id: id.to_owned() }).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(user)

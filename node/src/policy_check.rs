@@ -3,7 +3,10 @@
 //! In pages, so that neither a call nor the memory for documents grows with the cluster: a page goes on after the position at
 //! which the last one ended, whatever was put or deleted meanwhile.
 
-use crate::{admin::users::ANOTHER_ANSWER, cluster::error::ChangeError, compose::running::Running};
+use crate::{
+    cluster::error::{ANOTHER_ANSWER, ChangeError},
+    gateway::Gateway,
+};
 use ashlar_catalog::query::{Answer, BucketPhase, Query};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::policy_check::{Acls, Finding, Outcome, Policies, check};
@@ -30,10 +33,10 @@ enum Position {
 }
 
 /// The findings after a position, which is empty or `next` of a page.
-pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
+pub(crate) async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
     // A position of another build means nothing here: the check begins anew.
     let after: Option<Position> = serde_json::from_str(after).ok();
-    let buckets = buckets(running).await?;
+    let buckets = buckets(gateway).await?;
     let mut reply = wire::CheckPoliciesReply::default();
     let mut looked_at = 0;
     let mut is_full = |reply: &mut wire::CheckPoliciesReply, done: Position| {
@@ -45,9 +48,9 @@ pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPo
         is_full
     };
     if !matches!(after, Some(Position::Bucket(_))) {
-        let documents = documents(running).await?;
-        let acls = acls_anywhere(running, &buckets).await?;
-        for (names, user) in held_together(running, &documents).await? {
+        let documents = documents(gateway).await?;
+        let acls = acls_anywhere(gateway, &buckets).await?;
+        for (names, user) in held_together(gateway, &documents).await? {
             let position = Position::OfUsers(names);
             if after.as_ref().is_some_and(|after| position <= *after) {
                 continue;
@@ -71,7 +74,7 @@ pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPo
         if after.as_ref().is_some_and(|after| position <= *after) {
             continue;
         }
-        let Some(settings) = settings(running, &info).await? else { continue };
+        let Some(settings) = settings(gateway, &info).await? else { continue };
         let Some(policies) = Policies::of_bucket(&info, &settings) else { continue };
         let findings = check(policies, Acls::of(&settings)).into_iter().map(to_wire);
         reply
@@ -81,15 +84,15 @@ pub(crate) async fn page(running: &Running, after: &str) -> Result<wire::CheckPo
             return Ok(reply);
         }
     }
-    running.earlier_policies.check();
+    gateway.member.earlier_policies.check();
     Ok(reply)
 }
 
 /// How many policies there are, of users and of buckets.
-pub(crate) async fn stored(running: &Running) -> Result<usize, ChangeError> {
-    let mut count = documents(running).await?.len();
-    for info in buckets(running).await?.values() {
-        let settings = settings(running, info).await?;
+pub(crate) async fn stored(gateway: &Gateway) -> Result<usize, ChangeError> {
+    let mut count = documents(gateway).await?.len();
+    for info in buckets(gateway).await?.values() {
+        let settings = settings(gateway, info).await?;
         count += usize::from(settings.is_some_and(|settings| Policies::of_bucket(info, &settings).is_some()));
     }
     Ok(count)
@@ -116,8 +119,8 @@ fn to_wire(finding: Finding) -> wire::PolicyFinding {
 }
 
 /// Policies of users, by name.
-async fn documents(running: &Running) -> Result<BTreeMap<String, String>, ChangeError> {
-    let Answer::Policies(policies) = running.system_query(Query::Policies).await? else {
+async fn documents(gateway: &Gateway) -> Result<BTreeMap<String, String>, ChangeError> {
+    let Answer::Policies(policies) = gateway.member.system_query(Query::Policies).await? else {
         return Err(ANOTHER_ANSWER);
     };
     Ok(policies.into_iter().map(|policy| (policy.name, policy.text)).collect())
@@ -125,10 +128,12 @@ async fn documents(running: &Running) -> Result<BTreeMap<String, String>, Change
 
 /// Policies that decide together, and a user who has them. One that nobody has stands alone.
 async fn held_together(
-    running: &Running,
+    gateway: &Gateway,
     documents: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<BTreeSet<String>, String>, ChangeError> {
-    let Answer::Users(users) = running.system_query(Query::Users).await? else { return Err(ANOTHER_ANSWER) };
+    let Answer::Users(users) = gateway.member.system_query(Query::Users).await? else {
+        return Err(ANOTHER_ANSWER);
+    };
     let mut held = BTreeMap::new();
     let mut unheld: BTreeSet<&String> = documents.keys().collect();
     for row in users.into_iter().filter(|row| !row.policies.is_empty()) {
@@ -141,8 +146,8 @@ async fn held_together(
 }
 
 /// Buckets for which something was set, by name.
-async fn buckets(running: &Running) -> Result<BTreeMap<BucketName, BucketInfo>, ChangeError> {
-    let Answer::Buckets(rows) = running.system_query(Query::BucketRows).await? else {
+async fn buckets(gateway: &Gateway) -> Result<BTreeMap<BucketName, BucketInfo>, ChangeError> {
+    let Answer::Buckets(rows) = gateway.member.system_query(Query::BucketRows).await? else {
         return Err(ANOTHER_ANSWER);
     };
     let set = rows.into_iter().filter(|row| row.phase == BucketPhase::Active && row.info.settings.0 > 0);
@@ -150,8 +155,8 @@ async fn buckets(running: &Running) -> Result<BTreeMap<BucketName, BucketInfo>, 
 }
 
 /// `None`: the bucket went meanwhile.
-async fn settings(running: &Running, info: &BucketInfo) -> Result<Option<BucketSettings>, ChangeError> {
-    match running.buckets.settings(info.id).await {
+async fn settings(gateway: &Gateway, info: &BucketInfo) -> Result<Option<BucketSettings>, ChangeError> {
+    match gateway.buckets.settings(info.id).await {
         Ok(settings) => Ok(Some(settings)),
         Err(ObjectError::BucketBusy) => Ok(None),
         Err(error) => Err(ChangeError::Metadata(error)),
@@ -160,11 +165,11 @@ async fn settings(running: &Running, info: &BucketInfo) -> Result<Option<BucketS
 
 /// A user's policies may be about any bucket.
 async fn acls_anywhere(
-    running: &Running,
+    gateway: &Gateway,
     buckets: &BTreeMap<BucketName, BucketInfo>,
 ) -> Result<Acls, ChangeError> {
     for info in buckets.values() {
-        if settings(running, info).await?.is_some_and(|settings| Acls::of(&settings) == Acls::InForce) {
+        if settings(gateway, info).await?.is_some_and(|settings| Acls::of(&settings) == Acls::InForce) {
             return Ok(Acls::InForce);
         }
     }

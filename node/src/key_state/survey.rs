@@ -3,7 +3,7 @@
 //! The answers of the regular pings are not used: they may come from a process that has ended since.
 
 use crate::{
-    compose::running::Running,
+    member::Member,
     store_keys::{Fingerprint, Fingerprints, KeyReport, KeysOfNodes, NodeKeys},
 };
 use ashlar_placement::NodeState;
@@ -28,28 +28,28 @@ struct Answer {
 }
 
 /// Every member of the cluster. `None`: it did not answer.
-pub(super) struct Survey(BTreeMap<NodeId, Option<Answer>>);
+pub(crate) struct Survey(BTreeMap<NodeId, Option<Answer>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(crate) enum Ask {
     All,
     /// Nodes that are known to be down count as silent, without a wait.
     ThoseUp,
 }
 
 /// The keys that are to be erased, and the one that takes their place.
-pub(super) struct Erasure {
-    pub(super) keys: BTreeSet<Fingerprint>,
-    pub(super) successor: Fingerprint,
+pub(crate) struct Erasure {
+    pub(crate) keys: BTreeSet<Fingerprint>,
+    pub(crate) successor: Fingerprint,
 }
 
 impl Survey {
-    pub(super) async fn take(running: &Running, ask: Ask) -> Self {
-        let map = running.map.borrow().clone();
+    pub(crate) async fn take(member: &Member, ask: Ask) -> Self {
+        let map = member.map.borrow().clone();
         let members = map.nodes.iter().filter(|(id, _)| !crate::cluster::removed::is_removed(&map, **id));
         let answers = members.map(|(id, node)| async move {
-            let is_asked = ask == Ask::All || running.health.is_up(*id);
-            let answer = if is_asked { answer_of(running, *id, &node.rpc).await } else { None };
+            let is_asked = ask == Ask::All || member.health.is_up(*id);
+            let answer = if is_asked { answer_of(member, *id, &node.rpc).await } else { None };
             // A node that was given up is not expected to answer.
             (answer.is_some() || node.state != NodeState::Out).then_some((*id, answer))
         });
@@ -71,16 +71,16 @@ impl Survey {
         })
     }
 
-    pub(super) fn compared(&self) -> Vec<u32> {
+    pub(crate) fn compared(&self) -> Vec<u32> {
         self.reports().filter(|(_, report)| report.is_ok()).map(|(node, _)| node.0).collect()
     }
 
-    pub(super) fn not_compared(&self) -> Vec<String> {
+    pub(crate) fn not_compared(&self) -> Vec<String> {
         self.reports().filter_map(|(_, report)| report.err()).collect()
     }
 
     /// Fails if a node would have other keys after a restart, or has other keys than the rest.
-    pub(super) fn allows_rewrap(&self) -> Result<(), String> {
+    pub(crate) fn allows_rewrap(&self) -> Result<(), String> {
         let stale = self.reports().filter_map(|(node, report)| {
             let KeyReport { running, file, .. } = report.ok()?;
             match file {
@@ -95,7 +95,7 @@ impl Survey {
     }
 
     /// Fails unless every node encrypts with the successor and with none of the keys, now and after a restart.
-    pub(super) fn allows(&self, erasure: &Erasure) -> Result<(), String> {
+    pub(crate) fn allows(&self, erasure: &Erasure) -> Result<(), String> {
         let Erasure { keys, successor } = erasure;
         let old_key_of = |of: &Fingerprints| of.encrypting.intersection(keys).next().copied();
         none_of(self.reports().filter_map(|(node, report)| {
@@ -125,7 +125,7 @@ impl Survey {
     }
 
     /// Changes when a node restarts, joins or leaves.
-    pub(super) fn roster(&self) -> u64 {
+    pub(crate) fn roster(&self) -> u64 {
         let mut hash = digest::Context::new(&digest::SHA256);
         for (node, report) in self.reports() {
             hash.update(&node.0.to_be_bytes());
@@ -135,15 +135,15 @@ impl Survey {
     }
 }
 
-async fn answer_of(running: &Running, node: NodeId, address: &str) -> Option<Answer> {
-    if node == running.identity.node {
-        let keyring = running.store.keyring();
+async fn answer_of(member: &Member, node: NodeId, address: &str) -> Option<Answer> {
+    if node == member.identity.node {
+        let keyring = member.store.keyring();
         return Some(Answer { keys: NodeKeys::of(keyring), report: KeyReport::of(keyring) });
     }
-    let mut client = NodeServiceClient::new(running.peers.service(Target::node(node, address), Class::Small));
+    let mut client = NodeServiceClient::new(member.peers.service(Target::node(node, address), Class::Small));
     let request =
         ashlar_rpc::request(PingRequest { report_keys: true, ..PingRequest::default() }, ANSWER_LIMIT);
-    let reply = running.env.clock.timeout(ANSWER_LIMIT, client.ping(request)).await.ok()?.ok()?.into_inner();
+    let reply = member.env.clock.timeout(ANSWER_LIMIT, client.ping(request)).await.ok()?.ok()?.into_inner();
     // Another process may have taken over the address.
     (reply.node == node.0)
         .then(|| Answer { keys: NodeKeys::from(&reply), report: reply.keys.map(Into::into) })

@@ -1,8 +1,8 @@
 //! One change of the cluster map, made again when another one came first.
 
-use crate::{cluster::error::ChangeError, compose::running::Running};
+use super::Member;
+use crate::cluster::error::ChangeError;
 use ashlar_catalog::{
-    MetadataApi,
     command::SystemCommand,
     query::{Answer, Query},
 };
@@ -15,7 +15,7 @@ use std::time::Duration;
 const TRIES_MAX: usize = 10;
 const DEADLINE: Duration = Duration::from_secs(20);
 
-impl Running {
+impl Member {
     /// Gives the map as it is afterwards. Nothing is proposed if `change` leaves it as it was.
     pub(crate) async fn change_map<E: From<ChangeError>>(
         &self,

@@ -1,8 +1,12 @@
 //! The place in a bucket at which a call that walks its versions goes on, as text for the caller to send back.
 
 use ashlar_types::{VersionId, VersionQuery};
+use std::time::Duration;
 
 const PAGE: u32 = 1000;
+/// Of one call, so that its caller can say how far it is.
+pub(crate) const CALL: Duration = Duration::from_secs(1);
+pub(crate) const UPLOADS_PAGE: u32 = 1000;
 
 /// The place behind a version, or behind all versions of a key. Never empty.
 pub(crate) fn behind(key: &str, version: Option<VersionId>) -> String {

@@ -8,17 +8,15 @@
 //!  - A multipart upload keeps its key and may become a version at any time, so a bucket's uploads are scanned before
 //!    its versions. Nothing else moves a key: a copy gets a new one.
 
-use super::{
-    CALL, UPLOADS_PAGE,
-    survey::{Ask, Erasure, Survey},
-};
 use crate::{
-    admin::{position, refused, users::ANOTHER_ANSWER},
+    admin::refused,
+    cluster::error::ANOTHER_ANSWER,
     compose::running::Running,
+    key_state::survey::{Ask, Erasure, Survey},
+    position::{self, CALL, UPLOADS_PAGE},
     store_keys::Fingerprint,
 };
 use ashlar_catalog::{
-    MetadataApi,
     command::{Command, FEATURE_LEVEL_FIRST},
     query::{Answer, Query},
 };
@@ -150,7 +148,7 @@ impl Scan<'_> {
     async fn buckets(&mut self, from: Cursor) -> Result<Option<Cursor>, Status> {
         // Not from this node's cache, in which a name may still stand for a bucket that was deleted.
         let rows = self.running.system_query(Query::BucketRows).await.map_err(Status::from)?;
-        let Answer::Buckets(rows) = rows else { return Err(failed(&ANOTHER_ANSWER)) };
+        let Answer::Buckets(rows) = rows else { return Err(ANOTHER_ANSWER.into()) };
         let Cursor { roster, bucket: first, step } = from;
         let mut buckets: Vec<BucketInfo> =
             rows.into_iter().map(|row| row.info).filter(|bucket| bucket.id >= first).collect();

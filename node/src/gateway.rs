@@ -1,0 +1,20 @@
+//! The S3 side of a member: the bucket directory, users and the audit log.
+
+use crate::{audit::AuditLog, member::Member, s3::buckets::Buckets};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+pub struct Gateway {
+    pub member: Arc<Member>,
+    pub buckets: Buckets,
+    pub audit: Arc<AuditLog>,
+    /// Held while users are read and written back, which takes two steps below feature level 5.
+    pub(crate) changing_users: Mutex<()>,
+}
+
+impl Gateway {
+    pub fn new(member: Arc<Member>, audit: Arc<AuditLog>) -> Self {
+        let buckets = Buckets::new(Arc::clone(&member.metadata), member.env.clone());
+        Self { member, buckets, audit, changing_users: Mutex::new(()) }
+    }
+}
