@@ -13,6 +13,13 @@ pub mod users;
 
 use crate::{
     admin::{explain::explain, limits::checked, status::status},
+    compose::{running::Running, shared::Shared},
+    housekeeping::{Deleting, backup_grace::note_backup},
+    lifecycle::{self, PlanError},
+    stopping::{MayStop, Place},
+};
+use ashlar_datapath::Standing;
+use ashlar_member::{
     backup::{Kept, private_tmp},
     cluster::{
         added_drives::AddDriveError,
@@ -24,15 +31,10 @@ use crate::{
         upgrade::{Levels, UpgradeError},
         upkeep::Maintenance,
     },
-    compose::{running::Running, shared::Shared},
     config::DriveConfig,
-    housekeeping::{Deleting, backup_grace::note_backup},
     key_state,
-    lifecycle::{self, PlanError},
-    stopping::{MayStop, Place},
     text::with_causes,
 };
-use ashlar_datapath::Standing;
 use ashlar_metadata::node::LastEntry;
 use ashlar_proto::{
     admin as wire,

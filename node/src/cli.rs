@@ -51,7 +51,8 @@ mod upgrade;
 mod user;
 mod version;
 
-use crate::{cluster::settings::duration::parse_duration, metrics_server};
+use crate::metrics_server;
+use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_runtime::RealDisk;
 use clap::{Parser, Subcommand};
 use door::Admin;

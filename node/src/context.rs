@@ -1,9 +1,9 @@
 //! What background jobs work on, and the state that they publish for `ashlar status`.
 
 use crate::{
-    gateway::Gateway, housekeeping::metadata_copy::DriveCopies, lifecycle::WaitingRules, member::Member,
-    progress::Progress,
+    gateway::Gateway, housekeeping::metadata_copy::DriveCopies, lifecycle::WaitingRules, progress::Progress,
 };
+use ashlar_member::member::Member;
 use std::sync::Arc;
 
 pub struct Context {

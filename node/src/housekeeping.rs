@@ -17,8 +17,9 @@ mod unnamed;
 
 pub(crate) use unnamed::Deleting;
 
-use crate::{config::VaultConfig, context::Context, lifecycle, work};
+use crate::{context::Context, lifecycle, work};
 use ashlar_catalog::command::TransferKind;
+use ashlar_member::config::VaultConfig;
 use ashlar_runtime::TaskSet;
 use ashlar_types::{GroupId, ObjectError};
 use std::{sync::Arc, time::Duration};

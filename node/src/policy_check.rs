@@ -3,11 +3,9 @@
 //! In pages, so that neither a call nor the memory for documents grows with the cluster: a page goes on after the position at
 //! which the last one ended, whatever was put or deleted meanwhile.
 
-use crate::{
-    cluster::error::{ANOTHER_ANSWER, ChangeError},
-    gateway::Gateway,
-};
+use crate::gateway::Gateway;
 use ashlar_catalog::query::{Answer, BucketPhase, Query};
+use ashlar_member::cluster::error::{ANOTHER_ANSWER, ChangeError};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::policy_check::{Acls, Finding, Outcome, Policies, check};
 use ashlar_types::{

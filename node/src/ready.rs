@@ -1,6 +1,7 @@
 //! The ready file: how scripts learn that listeners are up, and where.
 
-use crate::{cluster::identity::write_durably, compose::node::Node};
+use crate::compose::node::Node;
+use ashlar_member::cluster::identity::write_durably;
 use ashlar_runtime::Disk;
 use serde::Serialize;
 use std::{io, path::Path};

@@ -2,7 +2,6 @@
 
 use crate::{
     compose::running::Running,
-    text::counted,
     verdict::{Level, domain_name, verdict, without},
 };
 use ashlar_catalog::{
@@ -10,6 +9,7 @@ use ashlar_catalog::{
     query::{Answer, BucketRow, Query},
 };
 use ashlar_datapath::Needed;
+use ashlar_member::text::counted;
 use ashlar_metadata::node::Condition;
 use ashlar_placement::NodeState;
 use ashlar_types::{BucketId, BucketName, DriveId, GroupId, NodeId, ObjectError, ObjectKey};

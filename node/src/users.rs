@@ -5,16 +5,14 @@
 
 pub(crate) mod syntax;
 
-use crate::{
-    cluster::{
-        credentials::access_key,
-        error::{ANOTHER_ANSWER, ChangeError},
-    },
-    gateway::Gateway,
-};
+use crate::gateway::Gateway;
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, SystemCommand},
     query::{Answer, Query, UserRow},
+};
+use ashlar_member::cluster::{
+    credentials::access_key,
+    error::{ANOTHER_ANSWER, ChangeError},
 };
 use ashlar_types::service::{AccessKey, User};
 

@@ -10,8 +10,9 @@ mod warnings;
 
 pub use seen::{GroupSeen, Seen};
 
-use crate::{compose::running::Running, text::counted, warning::Warning};
+use crate::compose::running::Running;
 use ashlar_catalog::query::Work;
+use ashlar_member::{text::counted, warning::Warning};
 use ashlar_placement::{ClusterMap, Domain, DriveState, Group, Node, NodeState, Phase, PlacementGroup};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, Profile};
 use std::collections::BTreeMap;

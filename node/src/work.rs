@@ -1,14 +1,12 @@
 //! What waits to be done in the metadata groups, in numbers: each leader counts its own groups' rows, and
 //! tells them with the answer to a ping.
 
-use crate::{
-    context::Context,
-    shards::work::{none, sum},
-};
+use crate::context::Context;
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP},
     query::{Answer, Query, Work},
 };
+use ashlar_member::shards::work::{none, sum};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::Env;
 use ashlar_types::{GroupId, NodeId};

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 20] = [
+const ARROWS: [(&str, &[&str]); 21] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -29,6 +29,24 @@ const ARROWS: [(&str, &[&str]); 20] = [
     ("datapath", &["types", "erasure", "hashing", "placement", "catalog", "runtime"]),
     ("s3api", &["types", "runtime", "hashing"]),
     ("preflight", &["runtime"]),
+    (
+        "member",
+        &[
+            "types",
+            "hashing",
+            "runtime",
+            "placement",
+            "proto",
+            "rpc",
+            "storage",
+            "catalog",
+            "kv",
+            "metadata",
+            "datapath",
+            "s3api",
+            "preflight",
+        ],
+    ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime"]),
     ("sim", SIMULATED),
@@ -50,6 +68,7 @@ const LIBRARIES: &[&str] = &[
     "metadata",
     "datapath",
     "s3api",
+    "member",
     "preflight",
     "bench",
 ];
@@ -82,6 +101,7 @@ const WHOLE: &[&str] = &[
     "metadata",
     "datapath",
     "s3api",
+    "member",
     "node",
     "sim",
 ];

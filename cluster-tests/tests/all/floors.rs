@@ -25,6 +25,7 @@ const WITH_FLOORS: &[&str] = &[
     "s3api",
     "preflight",
     "storage",
+    "member",
 ];
 
 /// Crates that still have rings. One that loses its last ring moves up.

@@ -1,17 +1,15 @@
 //! `ashlar bucket`: exact counters and quotas, for operators.
 
-use crate::{
-    cluster::{
-        error::{ANOTHER_ANSWER, ChangeError},
-        upkeep::NewBuckets,
-    },
-    compose::running::Running,
-};
+use crate::compose::running::Running;
 use ashlar_catalog::{
     command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
     query::{Answer, BucketPhase, BucketStats, Counters, Query},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_member::cluster::{
+    error::{ANOTHER_ANSWER, ChangeError},
+    upkeep::NewBuckets,
+};
 use ashlar_proto::admin as wire;
 use ashlar_types::{
     BucketName, ObjectError,

@@ -2,9 +2,9 @@
 
 use crate::{
     admin::{AdminService, users::IdentityService},
-    cluster::credentials::ROOT_USER,
     compose::shared::Shared,
 };
+use ashlar_member::cluster::credentials::ROOT_USER;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::administration::{Administration, Caller, Refusal};
 use async_trait::async_trait;

@@ -10,17 +10,19 @@
 
 use crate::{
     admin::refused,
-    cluster::error::ANOTHER_ANSWER,
     compose::running::Running,
-    key_state::survey::{Ask, Erasure, Survey},
     position::{self, CALL, UPLOADS_PAGE},
-    store_keys::Fingerprint,
 };
 use ashlar_catalog::{
     command::{Command, FEATURE_LEVEL_FIRST},
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error};
+use ashlar_member::{
+    cluster::error::ANOTHER_ANSWER,
+    key_state::survey::{Ask, Erasure, Survey},
+    store_keys::Fingerprint,
+};
 use ashlar_proto::admin as wire;
 use ashlar_types::{
     BucketId, GroupId, ListEntry, ObjectError, ObjectKey, ObjectMetadata, UploadId, UploadQuery,

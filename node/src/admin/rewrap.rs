@@ -3,9 +3,9 @@
 use crate::{
     admin::refused,
     compose::running::Running,
-    key_state::survey::{Ask, Survey},
     position::{self, CALL, UPLOADS_PAGE},
 };
+use ashlar_member::key_state::survey::{Ask, Survey};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};
 use futures_util::{StreamExt, TryStreamExt, stream};

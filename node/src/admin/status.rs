@@ -5,9 +5,9 @@ mod free_space;
 use crate::{
     compose::{running::Running, shared::Shared},
     verdict::{Level, Verdict, domain_name, verdict},
-    warning::Warning,
 };
 use ashlar_catalog::query::Work;
+use ashlar_member::warning::Warning;
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
 use ashlar_types::{DriveId, GroupId, StorageClass};

@@ -3,10 +3,6 @@
 
 use crate::{
     admin::limits::checked,
-    cluster::{
-        credentials::ROOT_USER,
-        error::{ANOTHER_ANSWER, ChangeError},
-    },
     compose::{running::Running, shared::Shared},
     policy_check,
     users::{Deleted, syntax},
@@ -14,6 +10,10 @@ use crate::{
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_OWNERS, SystemCommand},
     query::{Answer, Query},
+};
+use ashlar_member::cluster::{
+    credentials::ROOT_USER,
+    error::{ANOTHER_ANSWER, ChangeError},
 };
 use ashlar_proto::{
     admin as wire,

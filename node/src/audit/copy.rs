@@ -1,10 +1,8 @@
 //! A copy of the audit log in a bucket: its new lines become an object each minute, at least once.
 
 use super::unsent::Unsent;
-use crate::{
-    cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET},
-    gateway::Gateway,
-};
+use crate::gateway::Gateway;
+use ashlar_member::cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET};
 use ashlar_runtime::{Env, RngExt};
 use ashlar_s3api::{S3Service, http_date};
 use ashlar_types::BucketName;

@@ -1,6 +1,6 @@
 //! A change of the cluster map as an operator means it: settings, states and labels, without the slots that follow from them.
 
-use crate::cluster::{settings::settings, upkeep::Upkeep};
+use ashlar_member::cluster::{settings::settings, upkeep::Upkeep};
 use ashlar_placement::ClusterMap;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! The first line of the file waits for nothing: it is empty, or the last one that was sent. So the file always has the end of the chain.
 
 use super::line::{self, Link};
-use crate::cluster::identity::write_durably;
+use ashlar_member::cluster::identity::write_durably;
 use ashlar_runtime::{Disk, OpenMode};
 use std::{
     io,

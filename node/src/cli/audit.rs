@@ -1,8 +1,9 @@
 //! `ashlar audit`: who changed what.
 
 use super::print_json;
-use crate::{audit, text_file};
+use crate::audit;
 use anyhow::Context;
+use ashlar_member::text_file;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::path::PathBuf;

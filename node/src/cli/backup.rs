@@ -6,15 +6,15 @@ use super::{
     print_json,
     status::size,
 };
-use crate::{
+use crate::restore::{Present, Restored, restore};
+use anyhow::Context;
+use ashlar_member::{
     backup::{
         Origin,
         receive::{Receiver, kept_files},
     },
     config::Config,
-    restore::{Present, Restored, restore},
 };
-use anyhow::Context;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, Env, RealClock, RealDisk};
 use ashlar_types::Timestamp;
@@ -158,7 +158,7 @@ impl Restore {
         }
         println!(
             "node {node} has the metadata of {groups} groups again, as of {}",
-            crate::tls::Outlook::day(made.0)
+            ashlar_member::tls::Outlook::day(made.0)
         );
         if let Some(aside) = aside {
             println!("what was there is in {}", aside.display());

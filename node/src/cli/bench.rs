@@ -3,12 +3,12 @@
 mod space;
 
 use super::{Hangup, Signals, dev, door, print_json, print_text};
-use crate::{cluster::settings::duration::parse_duration, size::parse_size, text_file};
 use anyhow::{Context, anyhow, bail};
 use ashlar_bench::{
     Difference, Endpoint, Operation, Plan, Progress, Report, RunError, Running, Signer, Space, Weighted,
     compare, merge, page, run, table,
 };
+use ashlar_member::{cluster::settings::duration::parse_duration, size::parse_size, text_file};
 use ashlar_runtime::{Env, TaskHandle};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use ashlar_types::Timestamp;

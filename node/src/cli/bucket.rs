@@ -7,8 +7,8 @@ use super::{
     print_json,
     status::size,
 };
-use crate::size::parse_size;
 use anyhow::anyhow;
+use ashlar_member::size::parse_size;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 

@@ -10,17 +10,15 @@ mod keys;
 mod moved;
 
 use super::{Hangup, Signals, parse_duration, passphrase};
-use crate::{
-    budgets::Budgets,
-    cluster::{credentials::root_user, forming::Choices},
-    compose::node::Node,
-    config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
-    ready,
-    s3::self_signed,
-    store_keys,
-};
+use crate::{compose::node::Node, ready, s3::self_signed};
 use anyhow::{Context, bail};
 use ashlar_datapath::TagHashing;
+use ashlar_member::{
+    budgets::Budgets,
+    cluster::{credentials::root_user, forming::Choices},
+    config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
+    store_keys,
+};
 use ashlar_placement::{Labels, Phase};
 use ashlar_runtime::{ClockExt, Disk, Env};
 use ashlar_types::{BucketName, service::CreateBucket};

@@ -6,8 +6,9 @@
 mod keys;
 mod remote;
 
-use crate::{compose::node::ADMIN_SOCKET, text_file};
+use crate::compose::node::ADMIN_SOCKET;
 use anyhow::{Context, bail};
+use ashlar_member::text_file;
 use ashlar_proto::admin::{Call, StatusRequest};
 use ashlar_runtime::{Connection, Net, RealNet};
 use clap::Args;

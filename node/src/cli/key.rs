@@ -3,8 +3,8 @@
 mod rotation;
 
 use super::{Admin, passphrase, print_changed, print_json};
-use crate::store_keys::{self, Former, Saved, TransitKey};
 use anyhow::{Context, bail, ensure};
+use ashlar_member::store_keys::{self, Former, Saved, TransitKey};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{RealDisk, rng::RealRng};
 use clap::{Args, Subcommand};

@@ -1,8 +1,8 @@
 //! `ashlar bucket lifecycle`: what the rules of a bucket delete.
 
 use super::{Admin, print_changed, print_json, status::size};
-use crate::text_file;
 use anyhow::Context;
+use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! `ashlar maintenance`: machines that are away on purpose.
 
 use super::{Admin, parse_duration, print_json};
-use crate::tls::Outlook;
+use ashlar_member::tls::Outlook;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Passphrases: typed by a person and not shown, or a line of standard input, as programs give them, or kept by Vault.
 
-use crate::store_keys::{self, Keeper, Secret, TransitKey, Vault};
+use ashlar_member::store_keys::{self, Keeper, Secret, TransitKey, Vault};
 use async_trait::async_trait;
 use std::{
     env,

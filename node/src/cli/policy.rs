@@ -7,8 +7,8 @@ use super::{
     door::{Client, is_denied, is_older},
     print_changed, print_json, print_removed, print_text,
 };
-use crate::text_file;
 use anyhow::{Context, anyhow};
+use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! `ashlar preflight`: whether this machine is fit to be a node.
 
 use super::{Hangup, Signals, print_json};
-use crate::config::{Config, default_memory_limit};
+use ashlar_member::config::{Config, default_memory_limit};
 use ashlar_preflight::{
     Request,
     finding::State,
@@ -99,7 +99,7 @@ impl Preflight {
         Ok(if report.state == State::Failed { ExitCode::from(FAILED) } else { ExitCode::SUCCESS })
     }
 
-    fn request(&self) -> Result<Request, crate::config::ConfigError> {
+    fn request(&self) -> Result<Request, ashlar_member::config::ConfigError> {
         let named = !self.drive.is_empty() || self.data_dir.is_some();
         let by_default = || (!named && Path::new(CONFIG).exists()).then(|| PathBuf::from(CONFIG));
         let Some(path) = self.config.clone().or_else(by_default) else {

@@ -2,16 +2,14 @@
 
 use super::{Hangup, Signals, service_manager::ServiceManager};
 use crate::{
-    budgets::Budgets,
-    cluster::identity::Identity,
     compose::{
         node::{Node, check},
         shared::Shared,
     },
-    config::Config,
     ready,
 };
 use anyhow::{Context, bail};
+use ashlar_member::{budgets::Budgets, cluster::identity::Identity, config::Config};
 use ashlar_runtime::Env;
 use clap::Args;
 use std::{path::PathBuf, sync::Arc};

@@ -1,9 +1,10 @@
 //! `ashlar status`.
 
-pub(super) use crate::size::show_size as size;
+pub(super) use ashlar_member::size::show_size as size;
 
 use super::{Admin, escape, print_json};
-use crate::{cluster::settings::duration::show_duration, tls::Outlook, verdict::Level};
+use crate::verdict::Level;
+use ashlar_member::{cluster::settings::duration::show_duration, tls::Outlook};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use clap::Args;

@@ -3,7 +3,7 @@
 mod stopping;
 
 use super::{Admin, print_json};
-use crate::cluster::settings::duration::parse_duration;
+use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::{process::ExitCode, time::Duration};

@@ -1,6 +1,7 @@
 //! `cluster init` and `cluster join`: how a node gets its identity and formats its drives.
 
-use crate::{
+use crate::compose::{running::Running, shared::Shared};
+use ashlar_member::{
     cluster::{
         capacity::capacities,
         credentials::{JoinToken, root_user},
@@ -8,7 +9,6 @@ use crate::{
         error::ChangeError,
         identity::{Identity, IdentityDrive},
     },
-    compose::{running::Running, shared::Shared},
     start::StartError,
     tls::{Authority, Certificates, Issued, NodeKey},
 };
@@ -133,12 +133,15 @@ impl Shared {
                 expires: Timestamp(reply.expires_ms),
             },
         };
-        let map: ClusterMap = crate::shards::wire::decode(&reply.map).map_err(|_| malformed())?;
+        let map: ClusterMap = ashlar_member::shards::wire::decode(&reply.map).map_err(|_| malformed())?;
         let numbers = reply
             .drives
             .iter()
             .map(|drive| {
-                Ok((crate::cluster::join::uuid(&drive.uuid).map_err(|_| malformed())?, DriveId(drive.id)))
+                Ok((
+                    ashlar_member::cluster::join::uuid(&drive.uuid).map_err(|_| malformed())?,
+                    DriveId(drive.id),
+                ))
             })
             .collect::<Result<BTreeMap<_, _>, ChangeError>>()?;
         let identity = Identity {

@@ -7,15 +7,11 @@
 use crate::{
     admin::json::JsonCalls,
     audit::{self, ByOperator},
-    budgets::Budgets,
-    cluster::{added_drives::with_added, entry::Entry, identity::Identity},
     compose::{
         health::NodeHealth,
         running::Running,
         shared::{Addresses, Shared},
     },
-    config::Config,
-    member::until,
     metrics_server,
     s3::{
         access_log::AccessLogWriter,
@@ -23,6 +19,12 @@ use crate::{
         bucket_logs::{self, BucketLogWriter},
         certificate::ServedCertificate,
     },
+};
+use ashlar_member::{
+    budgets::Budgets,
+    cluster::{added_drives::with_added, entry::Entry, identity::Identity},
+    config::Config,
+    member::until,
     shards::drives::recognise,
     start::StartError,
 };

@@ -1,6 +1,7 @@
 //! The state of a node before and after it joins a cluster, and the step from one to the other.
 
-use crate::{
+use crate::{compose::running::Running, gateway::Gateway};
+use ashlar_member::{
     budgets::Budgets,
     cluster::{
         address::{self, Advertised},
@@ -10,9 +11,7 @@ use crate::{
         seek::seek,
         twin::Start,
     },
-    compose::running::Running,
     config::Config,
-    gateway::Gateway,
     member::start::Secured,
     start::StartError,
     tls::Renewal,

@@ -3,18 +3,19 @@
 use super::running::Running;
 use crate::{
     audit::{AuditLog, Audited},
+    context::Context,
+    gateway::Gateway,
+    housekeeping, metrics,
+};
+use ashlar_member::{
     backup::send::Sessions,
     budgets::Budgets,
     cluster::identity::Identity,
     config::Config,
-    context::Context,
-    gateway::Gateway,
-    housekeeping,
     member::{
         Member,
         start::{Audit, Parts, Secured},
     },
-    metrics,
     start::StartError,
 };
 use ashlar_metadata::MetadataConfig;

@@ -2,7 +2,7 @@
 //!
 //! The grace counts back from the newest backup, so that this one stays whole however old it gets.
 
-use crate::{
+use ashlar_member::{
     cluster::{
         error::ChangeError,
         settings::duration::parse_duration,

@@ -11,9 +11,10 @@
 //! One task does both kinds of pass. Two passes at once could delete a shard again after its slot was filled on that drive.
 
 use super::groups;
-use crate::{context::Context, housekeeping::backup_grace::BackupGrace, shards::fill::DriveSeen};
+use crate::{context::Context, housekeeping::backup_grace::BackupGrace};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{EARLY_GRACE, HoldsTaken};
+use ashlar_member::shards::fill::DriveSeen;
 use ashlar_placement::DriveState;
 use ashlar_types::{GroupId, ObjectError, Timestamp};
 use futures_util::future::join_all;

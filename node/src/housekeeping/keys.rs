@@ -1,8 +1,8 @@
 //! Unlocks the store's keys through Vault, and records their first use.
 
-use crate::{
+use crate::context::Context;
+use ashlar_member::{
     config::VaultConfig,
-    context::Context,
     key_state::{USED, unlock},
     store_keys,
     text::with_causes,

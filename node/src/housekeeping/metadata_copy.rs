@@ -2,7 +2,8 @@
 //!
 //! A restored copy must not name shards that are gone: garbage is deleted once a copy was made that does not name it any more.
 
-use crate::{backup::Kept, context::Context};
+use crate::context::Context;
+use ashlar_member::backup::Kept;
 use ashlar_runtime::{ClockExt, sync::Mutex};
 use ashlar_types::DriveId;
 use std::{
@@ -159,7 +160,7 @@ impl Context {
                     }
                 }
                 Err(error) => {
-                    problem = crate::text::with_causes(&error);
+                    problem = ashlar_member::text::with_causes(&error);
                     tracing::warn!(drive = id.0, problem, "metadata could not be copied to a drive");
                 }
             }

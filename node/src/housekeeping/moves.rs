@@ -8,7 +8,7 @@
 //! without a majority holds up the ends of moves, not the making of shards.
 
 use super::{give_way, groups, older_maps::OlderMaps};
-use crate::{cluster::error::ChangeError, context::Context};
+use crate::context::Context;
 use ashlar_catalog::command::{
     Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
 };
@@ -16,6 +16,7 @@ use ashlar_datapath::{
     Displaced,
     planted::{Plant, planted},
 };
+use ashlar_member::cluster::error::ChangeError;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Phase, begin_moves, end_moves, is_placed_on};
 use ashlar_types::{DriveId, GroupId, Interval, MapEpoch, PgId, SlotIndex};
 use std::{

@@ -1,6 +1,6 @@
 //! Whether a gateway may still write by a cluster map that is older than one which changed something.
 
-use crate::member::Member;
+use ashlar_member::member::Member;
 use ashlar_types::MapEpoch;
 use std::time::Duration;
 

@@ -2,9 +2,8 @@
 //!
 //! How far each has come is kept in `DATA_DIR/scrub.json`: a restart goes on there.
 
-use crate::{
-    cluster::identity::write_durably, context::Context, shards::drives::ReadThrough, verify::Verified,
-};
+use crate::{context::Context, verify::Verified};
+use ashlar_member::{cluster::identity::write_durably, shards::drives::ReadThrough};
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_storage::{DriveStore, ScrubLimits};
 use ashlar_types::{DriveId, ShardId};
@@ -156,7 +155,7 @@ fn note(disk: &dyn Disk, data_dir: &Path, progress: &BTreeMap<u32, Progress>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shards::drives::Drives;
+    use ashlar_member::shards::drives::Drives;
     use ashlar_runtime::RealDisk;
     use ashlar_types::{BlobId, ChunkId, SlotIndex};
 

@@ -1,6 +1,6 @@
 //! Buckets whose rules are not carried out, because an earlier build kept them.
 
-use crate::{size::show_size, text::counted, warning::Warning};
+use ashlar_member::{size::show_size, text::counted, warning::Warning};
 use std::sync::{Mutex, PoisonError};
 
 /// Buckets that a warning names.

@@ -3,7 +3,7 @@
 //! A thread of its own writes, so that a slow disk costs lines and no request waits. The file may be renamed, removed or
 //! emptied at any time: before each write it is held against what has its name now.
 
-use crate::{config::AccessLogTarget, start::StartError};
+use ashlar_member::{config::AccessLogTarget, start::StartError};
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode};
 use ashlar_s3api::access_log::AccessLines;
 use std::{

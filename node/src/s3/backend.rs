@@ -1,8 +1,9 @@
 //! The object service that the S3 front end calls: names resolved to buckets, then the data path.
 
-use crate::{cluster::upkeep::NewBuckets, gateway::Gateway, s3::buckets::Buckets};
+use crate::{gateway::Gateway, s3::buckets::Buckets};
 use ashlar_catalog::query::{Answer, Query};
 use ashlar_datapath::query_error;
+use ashlar_member::cluster::upkeep::NewBuckets;
 use ashlar_s3api::{
     backend,
     health::{Check, Question},

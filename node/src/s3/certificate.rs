@@ -3,7 +3,7 @@
 //! The files are looked at once a minute and when the operator asks. A pair that cannot be used is told, and what was
 //! used before stays; so does a pair of which only one file was replaced yet.
 
-use crate::{
+use ashlar_member::{
     config::{CertificateFiles, CertificateFilesError},
     text::with_causes,
     tls::Outlook,

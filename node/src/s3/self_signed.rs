@@ -1,7 +1,7 @@
 //! A certificate for trying TLS out on one machine: nobody but its own files vouches for it.
 
-use crate::{cluster::identity::write_durably, config::CertificateFiles};
 use anyhow::Context;
+use ashlar_member::{cluster::identity::write_durably, config::CertificateFiles};
 use ashlar_runtime::Env;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};

@@ -1,6 +1,6 @@
 //! The syntax of new user ids, policy names and keys. Names that exist already are never checked.
 
-use crate::cluster::error::ChangeError;
+use ashlar_member::cluster::error::ChangeError;
 use ashlar_s3api::auth::ANONYMOUS_USER_ID;
 use ashlar_types::service::User;
 

@@ -1,9 +1,9 @@
 //! What a verdict is made from: the map, and what this node last heard of the nodes, drives and groups in it.
 
 use super::Warning;
-use crate::{
-    compose::running::Running,
-    housekeeping::backup_grace::BackupGrace,
+use crate::{compose::running::Running, housekeeping::backup_grace::BackupGrace};
+use ashlar_catalog::query::Work;
+use ashlar_member::{
     key_state,
     shards::{
         fill::DriveSeen,
@@ -11,7 +11,6 @@ use crate::{
     },
     tls::Outlook,
 };
-use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, NodeState};
 use ashlar_types::{DriveId, GroupId, NodeId};
 use std::{

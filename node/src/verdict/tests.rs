@@ -1,7 +1,7 @@
 //! What happens to a cluster, and the verdict on it.
 
 use super::*;
-use crate::{
+use ashlar_member::{
     cluster::forming::{Choices, settle},
     shards::fill::DriveSeen,
 };

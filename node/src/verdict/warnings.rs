@@ -1,8 +1,8 @@
 //! What an operator is warned of, each with what to do.
 
 use super::{Seen, Standing, Warning};
-use crate::shards::fill::DriveSeen;
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_member::shards::fill::DriveSeen;
 use ashlar_placement::{DriveState, NodeState};
 use ashlar_types::NodeId;
 use std::collections::BTreeMap;

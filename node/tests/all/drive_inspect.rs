@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use ashlar_hashing::crc64nvme;
-use ashlar_node::shards::drives::Drives;
+use ashlar_member::shards::drives::Drives;
 use ashlar_runtime::Env;
 use ashlar_storage::{DriveIdentity, DriveOptions, DriveStore, FormatOptions, Housekeeping, ShardUnit};
 use ashlar_types::{

@@ -2,11 +2,11 @@
 //! and only while everything is whole: more than that no store promises to bear.
 
 use crate::cluster::Cluster;
-use ashlar_node::{
+use ashlar_member::{
     cluster::retiring::{Retired, Step},
-    compose::running::Running,
     config::DriveConfig,
 };
+use ashlar_node::compose::running::Running;
 use ashlar_placement::DriveState;
 use ashlar_runtime::{
     Disk, OpenMode, SimDisk,

@@ -3,15 +3,15 @@
 //! Lifecycle: made -> boots -> (dies by power cut or kill, or ends in order) -> boots again.
 
 use crate::{clients::ending::DAY, mounts::Mounts, operator::Operator, run::Shared};
-use ashlar_metadata::MetadataConfig;
-use ashlar_node::{
+use ashlar_member::{
     budgets::Budgets,
     cluster::{entry::Entry, identity::Identity, twin::Start},
-    compose::running::Running,
     config::{Config, DriveConfig, Times},
     member::start::Secured,
     tls::Renewal,
 };
+use ashlar_metadata::MetadataConfig;
+use ashlar_node::compose::running::Running;
 use ashlar_placement::Labels;
 use ashlar_rpc::RpcIdentity;
 use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors, sync::lock};

@@ -7,17 +7,17 @@ use crate::{
     run::Shared,
 };
 use ashlar_catalog::command::{Done, JoinDrive, JoinNode, SystemCommand};
-use ashlar_node::{
+use ashlar_member::{
     cluster::{
         entry::Entry,
         forming::Choices,
         identity::{Identity, IdentityDrive},
         settings::{self, Caution},
     },
-    compose::running::Running,
     config::Config,
     tls::Certificates,
 };
+use ashlar_node::compose::running::Running;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_runtime::{ClockExt, Env, RngExt, sync::lock};
 use ashlar_s3api::expiry::ExpiryRules;

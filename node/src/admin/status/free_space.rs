@@ -3,7 +3,8 @@
 //! Nodes report capacity and use of their drives. What reserves and other users of a device leave of that, a node knows of its
 //! own drives only, and it takes the others to be alike.
 
-use crate::{cluster::capacity, compose::running::Running};
+use crate::compose::running::Running;
+use ashlar_member::cluster::capacity;
 use ashlar_placement::ClusterMap;
 use ashlar_types::DriveId;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The free space of the store that `ashlar bench` loads, and the messages about it.
 
-use crate::{http_client::Endpoint, size::show_size};
 use ashlar_bench::{LoadBytes, NoRoom, Sizing, Space};
+use ashlar_member::{http_client::Endpoint, size::show_size};
 use ashlar_proto::admin::{Call, StatusReply, StatusRequest};
 use ashlar_runtime::{Clock, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};

@@ -6,18 +6,22 @@
 //!
 //! Invariant: nothing is removed below a directory that has a partition group or a record on a drive.
 
-use crate::{
+use anyhow::{Context, bail};
+use ashlar_member::{
     cluster::{
         entry::Entry,
         identity::{Identity, write_durably},
     },
     start::StartError,
 };
-use anyhow::{Context, bail};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, OpenMode};
 use serde::{Deserialize, Serialize};
-use std::{fmt, io, net::SocketAddr, path::Path, path::PathBuf};
+use std::{
+    fmt, io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 const FILE: &str = "dev.json";
 const FORMAT_VERSION: u32 = 1;

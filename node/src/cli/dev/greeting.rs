@@ -1,7 +1,8 @@
 //! What `ashlar dev` prints when it is up: end points, keys, and commands to paste. It fits 80 columns.
 
 use super::keys::Keys;
-use crate::{compose::node::Node, config::CertificateFiles};
+use crate::compose::node::Node;
+use ashlar_member::config::CertificateFiles;
 use ashlar_types::BucketName;
 use std::path::Path;
 

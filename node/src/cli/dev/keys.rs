@@ -1,11 +1,9 @@
 //! The root key of a directory of `ashlar dev`, kept in it so that the next start answers to the same key.
 
 use super::folder::read;
-use crate::{
-    cluster::{credentials::root_user, identity::write_durably},
-    compose::running::Running,
-};
+use crate::compose::running::Running;
 use anyhow::Context;
+use ashlar_member::cluster::{credentials::root_user, identity::write_durably};
 use ashlar_runtime::Disk;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

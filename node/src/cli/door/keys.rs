@@ -1,8 +1,8 @@
 //! The keys that commands sign with, where other S3 tools of the same person have them
 //! (<https://docs.aws.amazon.com/cli/latest/userguide/cli-configure-files.html>).
 
-use crate::text_file;
 use anyhow::{Context, anyhow};
+use ashlar_member::text_file;
 use std::{ffi::OsString, path::PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

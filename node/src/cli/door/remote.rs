@@ -1,8 +1,8 @@
 //! Administration from any machine: signed requests to `/-/admin/METHOD` at the S3 address of a node.
 
 use super::{Refused, keys};
-use crate::http_client::{self, Endpoint};
 use anyhow::{Context, bail};
+use ashlar_member::http_client::{self, Endpoint};
 use ashlar_proto::admin::Call;
 use ashlar_runtime::{Clock, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};

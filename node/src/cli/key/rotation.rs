@@ -1,11 +1,9 @@
 //! The steps of a key rotation after `ashlar key new`: promote, rewrap, erase.
 
 use super::warn_of;
-use crate::{
-    cli::{Admin, passphrase, print_json, retire},
-    store_keys::{Edit, Fingerprint, Plan},
-};
+use crate::cli::{Admin, passphrase, print_json, retire};
 use anyhow::{Context, bail};
+use ashlar_member::store_keys::{Edit, Fingerprint, Plan};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock, RealDisk, rng::RealRng};
 use clap::Args;

@@ -1,0 +1,238 @@
+//! Backups of metadata: copies of all groups, and who the node is.
+//!
+//! ```text
+//! DIR/backup.json                     names the files that belong to it; replaced once they are durable
+//! DIR/group-<id>-<number>.tables      a group; see `ashlar_metadata::node::copying`
+//! DIR/node.json, tls.json, entry, drives.json   of the node that made it
+//! ```
+//! The same directory takes the next backup, for which only groups are copied that have changed. What is in it opens the cluster
+//! to whoever reads it, so that its files are for their owner alone.
+
+pub mod private_tmp;
+pub mod receive;
+pub mod send;
+
+use crate::{
+    cluster::identity::{IdentityError, write_durably},
+    member::Member,
+};
+use ashlar_metadata::node::copying::Copy;
+pub use ashlar_metadata::node::copying::Kept;
+use ashlar_runtime::{Disk, OpenMode};
+use ashlar_types::{GroupId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+const MANIFEST: &str = "backup.json";
+const FORMAT_VERSION: u32 = 1;
+const LOCK: &str = "lock";
+/// Who the node is: without them nobody else lets it in.
+pub const IDENTITY: [&str; 4] = ["node.json", "tls.json", "entry", "drives.json"];
+const FILE_MAX: u64 = 256 << 20;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    format_version: u32,
+    pub cluster: String,
+    node: u32,
+    pub made_ms: u64,
+    build: String,
+    pub groups: Vec<GroupFile>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct GroupFile {
+    pub group: u32,
+    pub file: String,
+    bytes: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error("cannot use {}; it must be a directory that the user who writes the backup can write", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{} holds something else than a backup of metadata; name an empty directory, or one that does not exist", path.display())]
+    NotEmpty { path: PathBuf },
+    #[error("{} is of another cluster ({found}); name another directory", path.display())]
+    OtherCluster { path: PathBuf, found: String },
+    #[error("another backup is being written to {}", path.display())]
+    Busy { path: PathBuf },
+    #[error("cannot store the backup in {}; an earlier one there is unchanged", path.display())]
+    Receive { path: PathBuf, source: io::Error },
+    #[error("metadata group {group} cannot be copied")]
+    Group { group: GroupId, source: io::Error },
+    #[error("{} holds no backup of metadata: `{MANIFEST}` is missing", path.display())]
+    None { path: PathBuf },
+    #[error("{} is damaged: {problem}; take another backup", path.display())]
+    Damaged { path: PathBuf, problem: String },
+    #[error("{} was written by a newer version (format {found}); use that version", path.display())]
+    Newer { path: PathBuf, found: u32 },
+    #[error("{} is there: nothing that a node has acknowledged is replaced unasked. `--replace` sets it aside", path.display())]
+    MetadataThere { path: PathBuf },
+    #[error("{} is in use by another ashlar process; stop that one first", path.display())]
+    NodeRuns { path: PathBuf },
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error("the metadata cannot be made from the backup")]
+    Restore(#[from] ashlar_metadata::node::anew::RestoreError),
+}
+
+/// A backup that was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Made {
+    pub at: Timestamp,
+    pub groups: usize,
+    pub bytes: u64,
+    /// Of groups that had changed since the one before.
+    pub copied_bytes: u64,
+}
+
+impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
+    fn from(made: Made) -> Self {
+        let Made { at, groups, bytes, copied_bytes } = made;
+        Self { made_ms: at.0, groups: u32::try_from(groups).unwrap_or(u32::MAX), bytes, copied_bytes }
+    }
+}
+
+impl Member {
+    /// Everything that was acknowledged before the call is in the backup when it returns.
+    pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<Made, BackupError> {
+        let disk = Arc::clone(&self.env.disk);
+        let cluster = self.identity.cluster.to_string();
+        let _lock = claim(&*disk, dir, &cluster)?;
+        let at = self.env.clock.wall();
+        let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
+        let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());
+        for group in groups {
+            let copy = self.metadata_node.copy(group, dir.to_owned(), kept).await;
+            copies.push(copy.map_err(|source| BackupError::Group { group, source })?);
+        }
+        for name in IDENTITY {
+            copy_file(&*disk, &self.data_dir.join(name), dir, name)?;
+        }
+        finish(
+            &*disk,
+            dir,
+            Origin { cluster, node: self.identity.node.0, at, build: self.build.into() },
+            copies,
+        )
+    }
+}
+
+/// Who made a backup, and when it began.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub cluster: String,
+    pub node: u32,
+    pub at: Timestamp,
+    pub build: String,
+}
+
+/// Checks that the directory can take a backup of the cluster, and locks it until the result is dropped.
+fn claim(disk: &dyn Disk, dir: &Path, cluster: &str) -> Result<Box<dyn Send + Sync>, BackupError> {
+    let failed = |source| BackupError::Io { path: dir.to_owned(), source };
+    disk.create_dir_all(dir).map_err(failed)?;
+    match Manifest::load(disk, dir)? {
+        Some(before) if before.cluster != cluster => {
+            return Err(BackupError::OtherCluster { path: dir.to_owned(), found: before.cluster });
+        }
+        None if disk.list_dir(dir).map_err(failed)?.iter().any(|name| !is_ours(name)) => {
+            return Err(BackupError::NotEmpty { path: dir.to_owned() });
+        }
+        Some(_) | None => {}
+    }
+    match disk.lock(&dir.join(LOCK)) {
+        Ok(lock) => Ok(Box::new(lock)),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(BackupError::Busy { path: dir.to_owned() })
+        }
+        Err(error) => Err(failed(error)),
+    }
+}
+
+/// Makes the files, which are durable, the backup in the directory.
+fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Result<Made, BackupError> {
+    let failed = |source| BackupError::Io { path: dir.to_owned(), source };
+    let Origin { cluster, node, at, build } = origin;
+    let made = Made {
+        at,
+        groups: copies.len(),
+        bytes: copies.iter().map(|copy| copy.bytes).sum(),
+        copied_bytes: copies.iter().filter(|copy| !copy.kept).map(|copy| copy.bytes).sum(),
+    };
+    let files = copies.into_iter().map(|Copy { group, name, bytes, kept: _ }| GroupFile {
+        group: group.0,
+        file: name,
+        bytes,
+    });
+    let manifest = Manifest {
+        format_version: FORMAT_VERSION,
+        cluster,
+        node,
+        made_ms: at.0,
+        build,
+        groups: files.collect(),
+    };
+    manifest.store(disk, dir)?;
+    // Those of the backup before, and what a crash left.
+    let is_old =
+        |name: &String| name.starts_with("group-") && manifest.groups.iter().all(|group| group.file != *name);
+    for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| is_old(name)) {
+        disk.unlink(&dir.join(name)).map_err(failed)?;
+    }
+    Ok(made)
+}
+
+/// What a backup that was broken off leaves.
+fn is_ours(name: &str) -> bool {
+    name == LOCK || name.starts_with("group-") || IDENTITY.iter().any(|ours| name.starts_with(ours))
+}
+
+impl Manifest {
+    /// `None`: there is no backup in the directory.
+    pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, BackupError> {
+        let path = dir.join(MANIFEST);
+        let Some(bytes) = read(disk, &path)? else { return Ok(None) };
+        let damaged = |problem: String| BackupError::Damaged { path: path.clone(), problem };
+        let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
+        if manifest.format_version > FORMAT_VERSION {
+            return Err(BackupError::Newer { path, found: manifest.format_version });
+        }
+        if manifest.groups.iter().any(|group| !group.file.starts_with("group-") || group.file.contains('/')) {
+            return Err(damaged("it names files that no backup has".into()));
+        }
+        Ok(Some(manifest))
+    }
+
+    fn store(&self, disk: &dyn Disk, dir: &Path) -> Result<(), BackupError> {
+        let path = dir.join(MANIFEST);
+        let bytes = serde_json::to_vec_pretty(self).expect("plain data serialises");
+        write_durably(disk, &dir.join(format!("{MANIFEST}.new")), &path, &bytes)
+            .map_err(|source| BackupError::Io { path, source })
+    }
+}
+
+pub fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result<(), BackupError> {
+    let Some(bytes) = read(disk, from)? else { return Ok(()) };
+    let path = dir.join(name);
+    write_durably(disk, &dir.join(format!("{name}.new")), &path, &bytes)
+        .map_err(|source| BackupError::Io { path, source })
+}
+
+/// `None`: there is no such file.
+fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
+    let failed = |source| BackupError::Io { path: path.to_owned(), source };
+    let file = match disk.open(path, OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened.map_err(failed)?,
+    };
+    let len = file.len().map_err(failed)?;
+    let len = Some(len).filter(|len| *len <= FILE_MAX).and_then(|len| usize::try_from(len).ok());
+    let mut bytes = vec![0; len.ok_or_else(|| failed(io::ErrorKind::FileTooLarge.into()))?];
+    file.read_exact_at(&mut bytes, 0).map_err(failed)?;
+    Ok(Some(bytes))
+}

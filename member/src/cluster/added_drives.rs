@@ -1,0 +1,267 @@
+//! Drives that a running node takes in addition to those of its configuration.
+//!
+//! ```text
+//! format the directory -> a number in the cluster map -> DATA_DIR/drives.json -> open
+//! ```
+//! Each step finds what the one before it left: a node that dies in between goes on when the command is given again. Writers that
+//! meet the drive before it is open take another one.
+
+use crate::{
+    cluster::{
+        capacity,
+        classes::{self, ClassError},
+        error::ChangeError,
+        identity::{Identity, IdentityDrive, IdentityError, write_durably},
+    },
+    config::{Config, DriveConfig},
+    member::Member,
+    shards::drives::{Absence, AbsentDrive, Drives, drive_options},
+    text::with_causes,
+};
+use ashlar_placement as placement;
+use ashlar_placement::{ClusterMap, Drive};
+use ashlar_runtime::{Disk, OpenMode, RngExt};
+use ashlar_storage::{DriveIdentity, DriveState, DriveStore, FormatOptions, OpenError};
+use ashlar_types::{DriveId, DriveUuid};
+use serde::{Deserialize, Serialize};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+const FILE: &str = "drives.json";
+const FORMAT_VERSION: u32 = 1;
+const LEN_MAX: u64 = 1 << 20;
+/// Between two tries.
+const PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Deserialize)]
+struct File {
+    format_version: u32,
+    drives: Vec<FileDrive>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct FileDrive {
+    uuid: String,
+    id: u32,
+    path: PathBuf,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AddDriveError {
+    #[error(transparent)]
+    Label(#[from] ClassError),
+    #[error("{} is no absolute path: name the directory as the node sees it", _0.display())]
+    Relative(PathBuf),
+    #[error("{} is a drive of this node already", _0.display())]
+    Known(PathBuf),
+    #[error(
+        "{} lies on the device of {}, so it is no disk of its own, or its disk is not mounted. Mount it; or say --same-device if \
+         that is meant",
+        path.display(), other.display()
+    )]
+    SameDevice { path: PathBuf, other: PathBuf },
+    #[error("{} holds a drive that is in use elsewhere: empty the directory if its data is not needed", _0.display())]
+    Foreign(PathBuf),
+    #[error("{} cannot be used: {problem}", path.display())]
+    Unusable { path: PathBuf, problem: String },
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Map(#[from] ChangeError),
+}
+
+/// Those that were added to this node, in order.
+fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<IdentityDrive>, IdentityError> {
+    let path = data_dir.join(FILE);
+    let failed = |source| IdentityError::Io { path: path.clone(), source };
+    let file = match disk.open(&path, OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        opened => opened.map_err(failed)?,
+    };
+    let len = usize::try_from(file.len().map_err(failed)?.min(LEN_MAX)).expect("bounded by 1 MiB");
+    let mut bytes = vec![0; len];
+    file.read_exact_at(&mut bytes, 0).map_err(failed)?;
+    let damaged = |problem: String| IdentityError::Damaged { path: path.clone(), problem };
+    let file: File = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
+    if file.format_version > FORMAT_VERSION {
+        return Err(IdentityError::Newer { path, found: file.format_version });
+    }
+    let drive = |FileDrive { uuid, id, path }| {
+        let uuid = uuid.parse().map_err(|_| damaged(format!("drive uuid `{uuid}`")))?;
+        Ok(IdentityDrive { uuid, id: DriveId(id), path: Some(path) })
+    };
+    file.drives.into_iter().map(drive).collect()
+}
+
+fn note(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<(), IdentityError> {
+    let path = data_dir.join(FILE);
+    let drives = drives.iter().map(|drive| FileDrive {
+        uuid: drive.uuid.to_string(),
+        id: drive.id.0,
+        path: drive.path.clone().unwrap_or_default(),
+    });
+    let file = File { format_version: FORMAT_VERSION, drives: drives.collect() };
+    let bytes = serde_json::to_vec_pretty(&file).expect("plain data serialises");
+    write_durably(disk, &data_dir.join(format!("{FILE}.new")), &path, &bytes)
+        .map_err(|source| IdentityError::Io { path, source })
+}
+
+/// Configuration and identity with the drives that were added. One that is in both is one drive.
+pub fn with_added(
+    disk: &dyn Disk,
+    config: &Config,
+    identity: &mut Identity,
+) -> Result<Config, IdentityError> {
+    let mut config = config.clone();
+    for drive in load(disk, &config.data_dir)? {
+        let path = drive.path.clone().unwrap_or_default();
+        if config.drives.iter().all(|known| known.path != path) {
+            config.drives.push(DriveConfig { path, capacity: None });
+        }
+        if identity.drives.iter().all(|known| known.uuid != drive.uuid) {
+            identity.drives.push(drive);
+        }
+    }
+    Ok(config)
+}
+
+impl Member {
+    /// Takes an empty directory as a further drive; `same_device`: also where it shares a device with something else.
+    pub async fn add_drive(
+        &self,
+        drive: DriveConfig,
+        same_device: bool,
+        label: Option<&str>,
+    ) -> Result<DriveId, AddDriveError> {
+        let (disk, path) = (&self.env.disk, drive.path.clone());
+        if !path.is_absolute() {
+            return Err(AddDriveError::Relative(path));
+        }
+        let label = label.map(|label| classes::new_label(&self.map.borrow(), label)).transpose()?.flatten();
+        let _one = self.adding.lock().await;
+        // Where a drive is dead or away, another one may stand in its place.
+        let open = self.drives.iter().filter_map(|(id, store)| Some((id, store, self.drive_path(id)?)));
+        let (in_use, gone): (Vec<_>, Vec<_>) = open
+            .partition(|(id, store, path)| store.state() == DriveState::Ok && self.is_still_there(*id, path));
+        let in_use: Vec<PathBuf> = in_use.into_iter().map(|(.., path)| path).collect();
+        let replaced: Vec<DriveId> =
+            gone.into_iter().filter(|(.., place)| *place == path).map(|(id, ..)| id).collect();
+        if in_use.contains(&path) {
+            return Err(AddDriveError::Known(path));
+        }
+        if !same_device && let Some(other) = capacity::shares_device(&**disk, &path, &in_use, &self.data_dir)
+        {
+            return Err(AddDriveError::SameDevice { path, other });
+        }
+        // Before anything is made there: they would go on writing to it.
+        for old in replaced {
+            self.drives.lose(old, AbsentDrive { path: Some(path.clone()), why: Absence::Replaced });
+        }
+        let unusable = |problem: String| AddDriveError::Unusable { path: path.clone(), problem };
+        disk.create_dir_all(&path).map_err(|error| unusable(error.to_string()))?;
+        let mut sharing: Vec<DriveConfig> =
+            in_use.into_iter().map(|path| DriveConfig { path, capacity: None }).collect();
+        sharing.push(drive.clone());
+        let capacity_bytes =
+            capacity::of(&sharing, &self.env, &drive).map_err(|error| unusable(with_causes(&error)))?;
+        let identity = self.formatted(&path, capacity_bytes)?;
+        let id = self.numbered(&path, identity, capacity_bytes, label.as_deref()).await?;
+
+        let mut added = load(&**disk, &self.data_dir)?;
+        added.retain(|known| known.uuid != identity.drive);
+        added.push(IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) });
+        note(&**disk, &self.data_dir, &added)?;
+        let store = DriveStore::open(&self.env, &path, identity, drive_options(capacity_bytes)).await;
+        let store = store.map_err(|error| unusable(with_causes(&error)))?;
+        Drives::log_opened(id, &path, identity.drive, &store);
+        self.drives.insert(id, path, store);
+        self.report();
+        Ok(id)
+    }
+
+    /// A device that was pulled and replaced is missed by nobody until something is written.
+    fn is_still_there(&self, id: DriveId, path: &Path) -> bool {
+        let uuid = self.map.borrow().drives.get(&id).map(|drive| drive.uuid);
+        match DriveStore::identity(&self.env.disk, path) {
+            Ok(found) => found.map(|found| found.drive) == uuid,
+            Err(_) => true,
+        }
+    }
+
+    /// Who the drive in the directory is, which is made if there is none.
+    fn formatted(&self, path: &Path, capacity_bytes: u64) -> Result<DriveIdentity, AddDriveError> {
+        let unusable = |error: OpenError| {
+            let problem = with_causes(&error);
+            AddDriveError::Unusable { path: path.to_owned(), problem }
+        };
+        let (disk, cluster) = (&self.env.disk, self.identity.cluster);
+        match DriveStore::identity(disk, path).map_err(unusable)? {
+            // From a try before this one, unless another node has it.
+            Some(found) if found.cluster == cluster => Ok(found),
+            Some(_) => Err(AddDriveError::Foreign(path.to_owned())),
+            None => {
+                let identity = DriveIdentity { cluster, drive: DriveUuid(self.env.rng.u128()) };
+                let options = FormatOptions::for_capacity(capacity_bytes, self.segment_bytes_max);
+                DriveStore::format(disk, path, identity, options).map_err(unusable)?;
+                Ok(identity)
+            }
+        }
+    }
+
+    /// The number that the cluster map has for the drive, or gives it.
+    async fn numbered(
+        &self,
+        path: &Path,
+        identity: DriveIdentity,
+        capacity_bytes: u64,
+        label: Option<&str>,
+    ) -> Result<DriveId, AddDriveError> {
+        let node = self.identity.node;
+        let number = |map: &ClusterMap| {
+            let known = map.drives.iter().find(|(_, drive)| drive.uuid == identity.drive);
+            known.map(|(id, drive)| (*id, drive.clone()))
+        };
+        let numbered = self.change_map(|map| match number(map) {
+            Some((_, known)) if known.node != node || known.state == placement::DriveState::Out => {
+                Err(AddDriveError::Foreign(path.to_owned()))
+            }
+            Some(_) => Ok(()),
+            None => {
+                // Drives stay in the map for good, so that no number is given twice.
+                let id = DriveId(map.drives.last_key_value().map_or(1, |(last, _)| last.0 + 1));
+                let state = placement::DriveState::In;
+                map.drives.insert(id, Drive { uuid: identity.drive, node, capacity_bytes, state });
+                // In the same change, so that no slot of another profile sets out for the drive.
+                map.classes.drive_labels.extend(label.map(|label| (id, label.to_owned())));
+                Ok(())
+            }
+        });
+        let map = numbered.await?;
+        Ok(number(&map).ok_or(ChangeError::MapChanged)?.0)
+    }
+}
+
+/// Takes the new directories of a configuration as soon as the cluster gives them numbers.
+pub async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
+    for drive in drives {
+        while let Some(member) = node.upgrade() {
+            match member.add_drive(drive.clone(), false, None).await {
+                Ok(_) => break,
+                Err(AddDriveError::Map(error)) => {
+                    tracing::info!(path = %drive.path.display(), %error, "a new drive waits for the cluster");
+                }
+                Err(error) => {
+                    tracing::error!(error = with_causes(&error), "a new drive is left out");
+                    break;
+                }
+            }
+            let clock = Arc::clone(&member.env.clock);
+            drop(member);
+            clock.sleep(PAUSE).await;
+        }
+    }
+}

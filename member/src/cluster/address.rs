@@ -1,0 +1,131 @@
+//! Tells the cluster where this node is now.
+//!
+//! The map has the addresses that a node gave when it formed or joined the cluster. Its configuration may name others since:
+//! then this node, which still reaches the others, has the map changed. Certificates name nodes, not addresses.
+
+use crate::{
+    cluster::{error::ChangeError, twin::Start},
+    member::Member,
+    start::StartError,
+};
+use ashlar_catalog::{
+    command::SystemCommand,
+    query::{Answer, Query},
+};
+use ashlar_datapath::query_error;
+use ashlar_placement::ClusterMap;
+use ashlar_types::{GroupId, MapEpoch, NodeId};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+/// Between two tries.
+const PAUSE: Duration = Duration::from_secs(2);
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// What others connect to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advertised {
+    /// `host:port`
+    pub rpc: String,
+    /// URL
+    pub s3: String,
+}
+
+/// Runs until the node ends, or finds that another machine is this node: then `superseded` is told.
+pub async fn tell(
+    member: Weak<Member>,
+    advertised: Advertised,
+    start: Arc<Start>,
+    superseded: watch::Sender<Option<String>>,
+) {
+    let Some((mut map, clock, id)) =
+        member.upgrade().map(|node| (node.map.clone(), Arc::clone(&node.env.clock), node.identity.node))
+    else {
+        return;
+    };
+    // A node that joins is told its map by others; an error means that the node ends.
+    while map.wait_for(|map| moved(map, id, &advertised).is_some()).await.is_ok() {
+        let Some(node) = member.upgrade() else { return };
+        match node.move_to(&advertised, &start).await {
+            Ok(Moved::Told) => {}
+            Ok(Moved::Twin { address }) => {
+                let twin = StartError::Twin { node: id, address };
+                tracing::error!("{twin}");
+                // Without a receiver the node ends already.
+                superseded.send_replace(Some(twin.to_string()));
+                return;
+            }
+            Err(error) => tracing::info!(%error, "the cluster does not know this node's new address yet"),
+        }
+        drop(node);
+        clock.sleep(PAUSE).await;
+    }
+}
+
+impl Member {
+    async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, ChangeError> {
+        let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, LIMIT).await.map_err(query_error)?;
+        let Answer::Map(Some(known)) = answer else { return Err(ChangeError::Unformed) };
+        let Some(next) = moved(&known, self.identity.node, advertised) else { return Ok(Moved::Told) };
+        let address = known.nodes.get(&self.identity.node).map(|node| node.rpc.clone()).unwrap_or_default();
+        if start.has_twin_at(&address, self.identity.node, &self.env, &self.peers).await {
+            return Ok(Moved::Twin { address });
+        }
+        let update = SystemCommand::UpdateMap { expected: known.epoch, map: Box::new(next) };
+        self.system(update).await?;
+        tracing::info!(rpc = advertised.rpc, s3 = advertised.s3, "the cluster knows this node's new address");
+        Ok(Moved::Told)
+    }
+}
+
+/// What came of telling the cluster a new address.
+enum Moved {
+    Told,
+    /// Another machine is this node there.
+    Twin {
+        address: String,
+    },
+}
+
+/// The map with this node where it is now; `None`: it says so already, or does not list the node.
+fn moved(map: &ClusterMap, id: NodeId, advertised: &Advertised) -> Option<ClusterMap> {
+    let known = map.nodes.get(&id)?;
+    if (&known.rpc, &known.s3) == (&advertised.rpc, &advertised.s3) {
+        return None;
+    }
+    let mut next = map.clone();
+    next.epoch = MapEpoch(map.epoch.0 + 1);
+    let node = next.nodes.get_mut(&id)?;
+    node.rpc.clone_from(&advertised.rpc);
+    node.s3.clone_from(&advertised.s3);
+    Some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ashlar_placement::{Labels, Node, NodeState};
+    use ashlar_types::ClusterId;
+
+    #[test]
+    fn the_map_is_changed_only_for_a_node_that_is_elsewhere() {
+        let advertised = |rpc: &str, s3: &str| Advertised { rpc: rpc.to_owned(), s3: s3.to_owned() };
+        let first = Node {
+            rpc: "a:1".into(),
+            s3: "http://a:2".into(),
+            labels: Labels::default(),
+            state: NodeState::Draining,
+        };
+        let map = ClusterMap::forming(ClusterId(1), first);
+        assert_eq!(moved(&map, NodeId(1), &advertised("a:1", "http://a:2")), None);
+        assert_eq!(moved(&map, NodeId(2), &advertised("b:1", "http://a:2")), None);
+        for to in [advertised("b:1", "http://a:2"), advertised("a:1", "http://b:2")] {
+            let next = moved(&map, NodeId(1), &to).unwrap();
+            assert_eq!((&next.nodes[&NodeId(1)].rpc, &next.nodes[&NodeId(1)].s3), (&to.rpc, &to.s3));
+            assert_eq!((next.epoch.0, next.nodes[&NodeId(1)].state), (map.epoch.0 + 1, NodeState::Draining));
+        }
+    }
+}

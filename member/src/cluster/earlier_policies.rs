@@ -1,0 +1,137 @@
+//! Whether an operator still has to look at what policies of an older build decide now.
+//!
+//! Policies do not tell which build took them. So they are counted until every node runs a build that checks them when they are
+//! put: what is stored then may be of an older one, and what comes later is not. The number is kept in a file of the data
+//! directory, for which older builds have no use. It is 0 from the start on a node that enters a cluster with this build:
+//! either there is no older node, or the older ones count.
+//!
+//! `ashlar policy check` on one node ends the warnings of all that hear of it.
+
+use crate::{cluster::identity::write_durably, warning::Warning};
+use ashlar_runtime::{Disk, OpenMode};
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+const FILE: &str = "earlier-policies";
+const LEN_MAX: u64 = 64;
+const CHECKED: &str = "checked";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// So many until now; an older node may still take one.
+    Counting(usize),
+    /// So many were there when the last older node was gone.
+    Counted(usize),
+    /// An operator was told what changed.
+    Checked,
+}
+
+/// What this node knows of them.
+#[derive(Debug)]
+pub struct EarlierPolicies {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    state: Mutex<State>,
+}
+
+impl EarlierPolicies {
+    /// Without a file that can be read, counting begins anew.
+    pub fn load(disk: &Arc<dyn Disk>, data_dir: &Path) -> Self {
+        let path = data_dir.join(FILE);
+        let state = match read(&**disk, &path).as_deref() {
+            Some(CHECKED) => State::Checked,
+            Some(count) => count.parse().map_or(State::Counting(0), State::Counted),
+            None => State::Counting(0),
+        };
+        Self { disk: Arc::clone(disk), path, state: Mutex::new(state) }
+    }
+
+    pub fn state(&self) -> State {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn set(&self, state: State) {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        let text = match state {
+            State::Counting(_) => return,
+            State::Counted(count) => count.to_string(),
+            State::Checked => CHECKED.to_owned(),
+        };
+        let temporary = self.path.with_extension("new");
+        if let Err(error) = write_durably(&*self.disk, &temporary, &self.path, text.as_bytes()) {
+            let path = self.path.display();
+            tracing::warn!(%error, %path, "after a restart, older policies are counted and warned of again");
+        }
+    }
+
+    /// This node makes its cluster, or enters it.
+    pub fn enter(&self) {
+        if self.state() == State::Counting(0) {
+            self.set(State::Counted(0));
+        }
+    }
+
+    /// An operator was told what changed.
+    pub fn check(&self) {
+        if !self.are_checked() {
+            self.set(State::Checked);
+        }
+    }
+
+    pub fn are_checked(&self) -> bool {
+        self.state() == State::Checked
+    }
+
+    pub fn warning(&self) -> Option<Warning> {
+        let (State::Counting(count @ 1..) | State::Counted(count @ 1..)) = self.state() else { return None };
+        let (policies, were) = if count == 1 { ("policy", "was") } else { ("policies", "were") };
+        Some(Warning {
+            what: format!("{count} {policies} {were} stored by an earlier build and may decide otherwise"),
+            to_do: "run `ashlar policy check`".into(),
+        })
+    }
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> Option<String> {
+    let file = disk.open(path, OpenMode::Read).ok()?;
+    let len = file.len().ok().filter(|len| *len <= LEN_MAX)?;
+    let mut bytes = vec![0; usize::try_from(len).ok()?];
+    file.read_exact_at(&mut bytes, 0).ok()?;
+    String::from_utf8(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ashlar_runtime::RealDisk;
+
+    #[test]
+    fn a_node_warns_until_somebody_looked_also_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let load = || EarlierPolicies::load(&disk, dir.path());
+        let policies = load();
+        assert_eq!(policies.warning(), None);
+        policies.set(State::Counting(1));
+        assert!(policies.warning().unwrap().what.starts_with("1 policy was stored"));
+        assert_eq!(load().state(), State::Counting(0), "an older node may still take one");
+        policies.set(State::Counted(12));
+        assert!(load().warning().unwrap().to_string().starts_with("12 policies were stored"));
+        load().enter();
+        assert!(load().warning().is_some(), "only who enters has nothing to warn of");
+        load().check();
+        assert_eq!((load().state(), load().warning()), (State::Checked, None));
+        std::fs::write(dir.path().join(FILE), "\u{0}").unwrap();
+        assert_eq!(load().state(), State::Counting(0));
+    }
+
+    #[test]
+    fn a_node_that_enters_a_cluster_has_nothing_to_warn_of() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        EarlierPolicies::load(&disk, dir.path()).enter();
+        assert_eq!(EarlierPolicies::load(&disk, dir.path()).state(), State::Counted(0));
+    }
+}

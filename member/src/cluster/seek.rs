@@ -1,0 +1,45 @@
+//! Finds nodes that have moved, where the operator says they may be.
+//!
+//! A node that moves tells the cluster, through the others. If all have moved at once nobody reaches anybody by the map. So the
+//! configuration can name addresses, and whoever answers there says which node it is. Its certificate proves it.
+
+use crate::member::Member;
+use ashlar_proto::node::{PingRequest, node_service_client::NodeServiceClient};
+use ashlar_rpc::{Class, Target};
+use ashlar_runtime::ClockExt;
+use ashlar_types::NodeId;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+/// Between two rounds while a node is missed.
+const PAUSE: Duration = Duration::from_secs(2);
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// Runs until the node ends.
+pub async fn seek(member: Weak<Member>, addresses: Vec<String>) {
+    while let Some(node) = member.upgrade() {
+        let map = node.map.borrow().clone();
+        node.peers.keep_found(|id, address| map.nodes.get(&id).is_some_and(|known| known.rpc == address));
+        if map.nodes.keys().any(|id| !node.health.is_up(*id)) {
+            futures_util::future::join_all(addresses.iter().map(|address| node.look_at(address))).await;
+        }
+        let clock = Arc::clone(&node.env.clock);
+        drop(node);
+        clock.sleep(PAUSE).await;
+    }
+}
+
+impl Member {
+    async fn look_at(&self, address: &str) {
+        let mut client = NodeServiceClient::new(self.peers.service(address, Class::Small));
+        let ping = client.ping(ashlar_rpc::request(PingRequest::default(), ANSWER_LIMIT));
+        let Ok(Ok(reply)) = self.env.clock.timeout(ANSWER_LIMIT, ping).await else { return };
+        let id = NodeId(reply.into_inner().node);
+        let known = self.map.borrow().nodes.get(&id).map(|node| node.rpc.clone());
+        let Some(known) = known.filter(|known| known != address && id != self.identity.node) else { return };
+        tracing::info!(node = %id, from = known, to = address, "found a node at another address than the cluster knows");
+        self.peers.found(Target::node(id, &known), address);
+    }
+}

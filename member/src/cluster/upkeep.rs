@@ -1,0 +1,171 @@
+//! Settings that operators change while the cluster runs: the pace of repair and moves, when a silent drive counts as lost, machines
+//! that are away on purpose, whether new buckets can be public and new objects are encrypted.
+//!
+//! Kept as text in group 0; every node has a copy that is some seconds old.
+
+use crate::cluster::settings::duration::parse_duration;
+use ashlar_datapath::Background;
+use ashlar_types::NodeId;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, PoisonError, RwLock},
+    time::Duration,
+};
+
+pub(crate) const OUT_AFTER: &str = "out-after";
+pub(crate) const BACKGROUND: &str = "background";
+pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
+pub(crate) const DEFAULT_ENCRYPTION: &str = "default-encryption";
+pub(crate) const AES256: &str = "aes256";
+/// The bucket that gets a copy of the audit log.
+pub const AUDIT_BUCKET: &str = "audit-bucket";
+/// The value that turns copies off. Any user could make a bucket of this name.
+pub const NO_BUCKET: &str = "none";
+pub const BACKUP_GRACE: &str = "backup-grace";
+/// Covers the night before the newest backup, which may be the last one that has left the machines.
+pub const BACKUP_GRACE_DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
+/// Followed by the number of a node, or 0 for all: until when, in milliseconds since 1970.
+pub(crate) const MAINTENANCE: &str = "maintenance/";
+
+/// How much background work takes of a cluster that clients use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pace {
+    Gentle,
+    #[default]
+    Normal,
+    Fast,
+}
+
+impl Pace {
+    pub const ALL: [(Self, &str); 3] =
+        [(Self::Gentle, "gentle"), (Self::Normal, "normal"), (Self::Fast, "fast")];
+
+    pub fn name(self) -> &'static str {
+        Self::ALL.into_iter().find(|(pace, _)| *pace == self).map_or("", |(_, name)| name)
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let wanted = text.trim().to_ascii_lowercase();
+        Self::ALL.into_iter().find(|(_, name)| *name == wanted).map(|(pace, _)| pace)
+    }
+
+    pub fn background(self) -> Background {
+        match self {
+            Self::Gentle => Background { floor: 5, latency: 115 },
+            Self::Normal => Background { floor: 15, latency: 130 },
+            Self::Fast => Background { floor: 50, latency: 200 },
+        }
+    }
+
+    /// Large shards that a node makes again at a time; what no client uses is taken by all but the gentle.
+    pub fn repairs(self, is_idle: bool) -> usize {
+        match (self, is_idle) {
+            (Self::Gentle, false) => 1,
+            (Self::Gentle, true) | (Self::Normal, false) => 2,
+            (Self::Normal, true) | (Self::Fast, _) => 8,
+        }
+    }
+}
+
+/// Whether policies and ACLs can open a new bucket to the public.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NewBuckets {
+    #[default]
+    Open,
+    /// Until their owner removes the block.
+    Blocked,
+}
+
+impl NewBuckets {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Blocked => "blocked",
+        }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let wanted = text.trim().to_ascii_lowercase();
+        [Self::Open, Self::Blocked].into_iter().find(|access| access.name() == wanted)
+    }
+}
+
+/// This node's copy; `None` until it was read once. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Upkeep(Arc<RwLock<Option<BTreeMap<String, String>>>>);
+
+/// A machine that is away on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Maintenance {
+    /// `None`: any.
+    pub node: Option<NodeId>,
+    /// In milliseconds since 1970.
+    pub until: u64,
+}
+
+impl Upkeep {
+    pub fn get(&self, name: &str) -> Option<String> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
+    }
+
+    pub fn replace(&self, settings: BTreeMap<String, String>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(settings);
+    }
+
+    pub fn is_known(&self) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    pub fn pace(&self) -> Pace {
+        self.get(BACKGROUND).and_then(|text| Pace::parse(&text)).unwrap_or_default()
+    }
+
+    pub fn new_buckets(&self) -> NewBuckets {
+        self.get(NEW_BUCKET_ACCESS).and_then(|text| NewBuckets::parse(&text)).unwrap_or_default()
+    }
+
+    /// Whether objects are encrypted with a key of the store where neither their writers nor their buckets say anything of it.
+    /// `None`: that is not known yet.
+    pub fn encrypts_by_default(&self) -> Option<bool> {
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        known.as_ref().map(|settings| settings.get(DEFAULT_ENCRYPTION).is_some_and(|method| method == AES256))
+    }
+
+    pub fn out_after(&self, default: Duration) -> Duration {
+        self.get(OUT_AFTER).and_then(|text| parse_duration(&text).ok()).unwrap_or(default)
+    }
+
+    /// Those that have not run out.
+    pub fn maintenance(&self, now_ms: u64) -> Vec<Maintenance> {
+        let settings = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let named = settings.iter().flatten().filter_map(|(name, value)| {
+            let node: u32 = name.strip_prefix(MAINTENANCE)?.parse().ok()?;
+            Some(Maintenance { node: (node > 0).then_some(NodeId(node)), until: value.parse().ok()? })
+        });
+        named.filter(|maintenance| maintenance.until > now_ms).collect()
+    }
+
+    /// Whether the node may be away without anybody minding.
+    pub fn is_expected(&self, node: NodeId, now_ms: u64) -> bool {
+        self.maintenance(now_ms).iter().any(|known| known.node.is_none_or(|known| known == node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maintenance_runs_out_and_is_of_one_node_or_all() {
+        let upkeep = Upkeep::default();
+        let settings = [("maintenance/3", "500"), ("maintenance/0", "200"), (BACKGROUND, "Fast")];
+        assert_eq!(upkeep.encrypts_by_default(), None, "nothing was read yet");
+        let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        *upkeep.0.write().unwrap() = Some(settings.collect());
+        assert_eq!(upkeep.encrypts_by_default(), Some(false));
+        assert!(upkeep.is_expected(NodeId(1), 199) && !upkeep.is_expected(NodeId(1), 200));
+        assert!(upkeep.is_expected(NodeId(3), 499) && !upkeep.is_expected(NodeId(3), 500));
+        assert_eq!(upkeep.pace(), Pace::Fast);
+        assert_eq!(upkeep.out_after(Duration::from_secs(9)), Duration::from_secs(9));
+    }
+}

@@ -1,0 +1,79 @@
+//! Keys of the store: whether they are locked, whether there is a copy of them elsewhere, and objects that still need an old one.
+
+pub mod survey;
+
+use crate::{
+    cluster::error::ChangeError,
+    member::Member,
+    store_keys::{self, KeyFileError, KeysOfNodes, NodeKeys},
+    warning::Warning,
+};
+use ashlar_proto::admin as wire;
+use tokio::sync::oneshot;
+use zeroize::Zeroizing;
+
+/// Name of the setting with the mark of the keys of which there is a copy.
+const COPIED: &str = "copied-keys";
+/// Name of the setting that says that objects were encrypted with keys of the store.
+pub const USED: &str = "used-keys";
+
+pub fn keys(member: &Member) -> wire::StoreKeysReply {
+    let mark = member.store.keyring().mark();
+    wire::StoreKeysReply {
+        file: member.key_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
+        copied: mark.is_some() && member.upkeep.get(COPIED) == mark,
+        mark: mark.unwrap_or_default(),
+    }
+}
+
+pub async fn copied(member: &Member, mark: String) -> Result<(), ChangeError> {
+    member.put_setting(COPIED.to_owned(), Some(mark)).await
+}
+
+/// Gives this node the keys of its file, if it lies encrypted with that passphrase.
+pub async fn unlock(member: &Member, passphrase: impl Into<Zeroizing<String>>) -> Result<(), KeyFileError> {
+    let passphrase = passphrase.into();
+    let keyring = member.store.keyring().clone();
+    let Some(path) = member.key_file.clone().filter(|_| keyring.is_locked()) else { return Ok(()) };
+    let (sender, opened) = oneshot::channel();
+    // It takes the time and the memory that make guessing expensive.
+    let _runs_on = member.env.tasks.worker("key-unlock", move || {
+        let _nobody_waits = sender.send(store_keys::unlock(&keyring, &path, &passphrase));
+    });
+    if let Ok(unlocked) = opened.await {
+        unlocked?;
+        tracing::info!("the store's keys are unlocked");
+    }
+    Ok(())
+}
+
+/// The keys of this node and of the peers that answer.
+pub(crate) fn of_nodes(member: &Member) -> KeysOfNodes {
+    let mut nodes = member.health.keys();
+    nodes.insert(member.identity.node, NodeKeys::of(member.store.keyring()));
+    KeysOfNodes(nodes)
+}
+
+/// Nodes wait for a passphrase, lack a key, or have other keys than the rest.
+pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
+    let nodes = of_nodes(member);
+    let locked = nodes.locked().map(|what| Warning {
+        what,
+        to_do: match &*member.vault_trouble.borrow() {
+            Some(trouble) if member.store.keyring().is_locked() => format!("see to Vault, which is asked again and again: {trouble}"),
+            _ => "run `ashlar key unlock` there; where Vault keeps the keys, `ashlar status` there says why it does not open them".into(),
+        },
+    });
+    [locked, nodes.lacking(), nodes.different()].into_iter().flatten()
+}
+
+/// Objects need keys that may be on these machines alone.
+pub fn warning(member: &Member) -> Option<Warning> {
+    let (keyring, keys) = (member.store.keyring(), keys(member));
+    let is_needed = keyring.is_needed() || (!keys.mark.is_empty() && member.upkeep.get(USED).is_some());
+    (is_needed && !keyring.is_locked() && !keys.copied).then(|| Warning {
+        what: "encrypted objects are lost without the store's keys, of which there is no copy elsewhere"
+            .into(),
+        to_do: "run `ashlar key backup FILE`, and keep the file apart from these machines".into(),
+    })
+}

@@ -1,0 +1,160 @@
+//! A node as a member of its cluster: identity, map, metadata replicas, drives and the data path.
+//!
+//! Owns the tasks that keep it a member (pings, certificate renewal, settings). Knows nothing of S3 requests or of
+//! background jobs. Lifecycle: `start` -> serves its peers -> `shutdown`, or is dropped, which aborts its tasks.
+
+use crate::{
+    cluster::{age, capacity, earlier_policies::EarlierPolicies, identity::Identity, upkeep::Upkeep},
+    config::Times,
+    shards::{
+        client::ShardClient,
+        drives::Drives,
+        health::{GroupView, Health},
+    },
+    tls::{Outlook, Renewal},
+};
+use ashlar_catalog::{MetadataApi, command::FEATURE_LEVEL, query::Query};
+use ashlar_datapath::ObjectStore;
+use ashlar_metadata::{MetadataNode, node::Condition};
+use ashlar_placement::{ClusterMap, NodeState, Phase};
+use ashlar_rpc::Peers;
+use ashlar_runtime::{Env, TaskSet};
+use ashlar_types::{DriveId, GroupId, NodeId};
+use std::{path::PathBuf, sync::Arc, time::Duration};
+use tokio::sync::{Mutex, watch};
+
+mod map_change;
+mod settings;
+pub mod start;
+mod system;
+
+/// One try of a group that may still be electing.
+const READY_STEP: Duration = Duration::from_secs(5);
+const READY_PAUSE: Duration = Duration::from_millis(50);
+
+pub struct Member {
+    pub identity: Identity,
+    /// Version, commit and date of the program.
+    pub build: &'static str,
+    pub data_dir: PathBuf,
+    /// The file with the store's encryption keys.
+    pub key_file: Option<PathBuf>,
+    /// Why Vault has not unlocked the keys, once it was asked.
+    pub vault_trouble: watch::Sender<Option<String>>,
+    pub env: Env,
+    /// Changes made through it are written to the audit log.
+    pub metadata: Arc<dyn MetadataApi>,
+    pub metadata_node: Arc<MetadataNode>,
+    pub map: watch::Receiver<Arc<ClusterMap>>,
+    pub drives: Drives,
+    pub health: Health,
+    pub shards: ShardClient,
+    pub store: ObjectStore,
+    pub peers: Peers,
+    pub renewal: Arc<Renewal>,
+    pub earlier_policies: Arc<EarlierPolicies>,
+    pub times: Times,
+    /// The cluster settings that are not in the map.
+    pub upkeep: Upkeep,
+    /// Held while a drive is added.
+    pub adding: Mutex<()>,
+    /// For drives that this node formats.
+    pub segment_bytes_max: u64,
+    ages: Arc<age::Recorder>,
+    stop: watch::Sender<bool>,
+    tasks: TaskSet,
+}
+
+impl Member {
+    /// Runs a task for as long as the node.
+    pub fn begin(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.push(self.env.tasks.spawn(name, task));
+    }
+
+    /// Waits until the cluster is bootstrapped and every group answers this node. The caller sets the deadline.
+    pub async fn wait_until_ready(&self) {
+        let mut map = self.map.clone();
+        // An error means that the node is being stopped, which ends the wait as well.
+        let _ = map.wait_for(|map| map.phase == Phase::Ready).await;
+        let groups: Vec<_> = self.map.borrow().groups.keys().copied().collect();
+        for group in groups {
+            while self.metadata.query(group, Query::GroupState, READY_STEP).await.is_err() {
+                self.env.clock.sleep(READY_PAUSE).await;
+            }
+        }
+        self.refresh_upkeep().await;
+    }
+
+    /// Where a drive of this node is.
+    pub fn drive_path(&self, id: DriveId) -> Option<PathBuf> {
+        let known = self.identity.drives.iter().find(|drive| drive.id == id);
+        known.and_then(|drive| drive.path.clone()).or_else(|| self.drives.added().remove(&id))
+    }
+
+    /// Tells the drives what their devices have left.
+    pub fn measure_drives(&self) {
+        for (id, store) in self.drives.iter() {
+            let left = self.drive_path(id).map(|path| capacity::left(&*self.env.disk, &path, &self.data_dir));
+            // A device that cannot be asked has what the capacity says.
+            if let Some(Ok(left)) = left {
+                store.set_left(left);
+            }
+        }
+    }
+
+    /// What this node knows of the groups, for peers and for status.
+    pub fn report(&self) {
+        self.drives.report(&self.health);
+        let status = self.metadata_node.status();
+        self.health.set_short(self.identity.node, self.metadata_node.is_short_of_space());
+        self.health.set_share(self.identity.node, self.store.background_share());
+        self.store.set_background(self.upkeep.pace().background(), self.health.others_share());
+        let this = Some(self.identity.node);
+        let leads = status.iter().filter(|group| group.leader == this).map(|group| group.group);
+        self.health.set_leads(self.identity.node, &leads.collect());
+        for group in status {
+            let view = GroupView {
+                leader: group.leader,
+                term: group.term,
+                last_applied: group.last_applied.unwrap_or(0),
+            };
+            self.health.set_group(group.group, view);
+            self.health.set_replica(group.group, self.identity.node, group.condition == Condition::Failed);
+        }
+    }
+
+    /// Whether this node's replica leads the group now.
+    pub fn leads(&self, group: GroupId) -> bool {
+        let this = Some(self.identity.node);
+        self.metadata_node.status().iter().any(|status| status.group == group && status.leader == this)
+    }
+
+    /// Leads away, stops serving, closes what is open; in this order, so that nothing acknowledged is in flight.
+    pub async fn shutdown(&self) {
+        let _ = self.stop.send(true);
+        self.metadata_node.shutdown().await;
+        self.tasks.abort_all();
+        self.ages.record(self.metadata_node.log_age()).await;
+        self.drives.close().await;
+    }
+
+    /// When a node's certificate expires; `None`: it has not reported that.
+    pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
+        if node == self.identity.node { Some(self.renewal.outlook()) } else { self.health.certificate(node) }
+    }
+
+    /// The highest feature level that all members understand; `None`: one has not said.
+    pub fn understood(&self, map: &ClusterMap) -> Option<u32> {
+        let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out);
+        let level = |id: NodeId| {
+            if id == self.identity.node { Some(FEATURE_LEVEL) } else { self.health.feature_level(id) }
+        };
+        members.map(|(id, _)| level(*id)).try_fold(u32::MAX, |least, level| Some(least.min(level?)))
+    }
+}
+
+/// Ends when the flag is raised or its owner is gone.
+pub async fn until(mut flag: watch::Receiver<bool>) {
+    // An error means that the owner was dropped, which ends the wait as well.
+    let _ = flag.wait_for(|raised| *raised).await;
+}

@@ -1,0 +1,45 @@
+//! One change of the cluster map, made again when another one came first.
+
+use super::Member;
+use crate::cluster::error::ChangeError;
+use ashlar_catalog::{
+    command::SystemCommand,
+    query::{Answer, Query},
+};
+use ashlar_datapath::query_error;
+use ashlar_placement::ClusterMap;
+use ashlar_types::{GroupId, MapEpoch};
+use std::time::Duration;
+
+/// A map that others change more often within moments is not at rest: a person should look first.
+const TRIES_MAX: usize = 10;
+const DEADLINE: Duration = Duration::from_secs(20);
+
+impl Member {
+    /// Gives the map as it is afterwards. Nothing is proposed if `change` leaves it as it was.
+    pub async fn change_map<E: From<ChangeError>>(
+        &self,
+        change: impl Fn(&mut ClusterMap) -> Result<(), E>,
+    ) -> Result<ClusterMap, E> {
+        for _ in 0..TRIES_MAX {
+            let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, DEADLINE).await;
+            let Answer::Map(Some(known)) = answer.map_err(|error| ChangeError::from(query_error(error)))?
+            else {
+                return Err(ChangeError::Unformed.into());
+            };
+            let expected = known.epoch;
+            let mut map = ClusterMap::clone(&known);
+            change(&mut map)?;
+            if map == *known {
+                return Ok(map);
+            }
+            map.epoch = MapEpoch(expected.0 + 1);
+            match self.system(SystemCommand::UpdateMap { expected, map: Box::new(map.clone()) }).await {
+                Ok(_) => return Ok(map),
+                Err(ChangeError::MapChanged) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(ChangeError::MapChanged.into())
+    }
+}

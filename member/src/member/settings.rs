@@ -1,0 +1,86 @@
+//! Writes cluster settings to group 0, and keeps this node's copy of them current.
+
+use super::Member;
+use crate::cluster::{
+    error::ChangeError,
+    settings::duration::show_duration,
+    upkeep::{MAINTENANCE, Maintenance},
+};
+use ashlar_catalog::{
+    command::{FEATURE_LEVEL_SETTINGS, SystemCommand},
+    query::{Answer, Query},
+};
+use ashlar_runtime::ClockExt;
+use ashlar_types::{GroupId, NodeId};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+const REFRESH: Duration = Duration::from_secs(3);
+/// Until the settings were read once, objects are encrypted that nobody asked to be.
+const FIRST_READ_AGAIN: Duration = Duration::from_millis(100);
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Longer is no maintenance but an outage.
+const MAINTENANCE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+impl Member {
+    /// Durable on return. `None`: the default.
+    pub async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
+        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
+            return Err(ChangeError::OldLevel);
+        }
+        // The group follows the map a moment later by itself.
+        self.raise_level(GroupId::SYSTEM).await?;
+        self.system(SystemCommand::PutSetting { name, value }).await?;
+        self.refresh_upkeep().await;
+        Ok(())
+    }
+
+    /// A node that has just started and does not know the setting encrypts if it can: what should have been encrypted and was not
+    /// stays so.
+    pub fn encrypts_by_default(&self) -> bool {
+        let can = || self.store.has_keys() && self.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS;
+        self.upkeep.encrypts_by_default().unwrap_or_else(can)
+    }
+
+    pub async fn refresh_upkeep(&self) {
+        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
+            return;
+        }
+        // An old copy is better than none.
+        if let Ok(Answer::Settings(settings)) = self.metadata.local_system(Query::Settings, DEADLINE).await {
+            self.upkeep.replace(settings);
+        }
+    }
+
+    /// Until then nobody minds that the node is away, or any node. No time: that is over. Gives those that are known then.
+    pub async fn maintain(
+        &self,
+        node: Option<NodeId>,
+        time: Option<Duration>,
+    ) -> Result<Vec<Maintenance>, ChangeError> {
+        if time.is_some_and(|time| time > MAINTENANCE_MAX) {
+            return Err(ChangeError::TooLong(show_duration(MAINTENANCE_MAX)));
+        }
+        let until = time.map(|time| self.env.clock.wall().plus(time).0.to_string());
+        self.put_setting(format!("{MAINTENANCE}{}", node.map_or(0, |node| node.0)), until).await?;
+        Ok(self.upkeep.maintenance(self.env.clock.wall().0))
+    }
+}
+
+/// Runs until the node is gone.
+pub(super) async fn follow(node: Weak<Member>) {
+    while let Some(member) = node.upgrade() {
+        let mut map = member.map.clone();
+        let level = map.borrow().feature_level;
+        member.refresh_upkeep().await;
+        let is_missed = level >= FEATURE_LEVEL_SETTINGS && !member.upkeep.is_known();
+        let clock = Arc::clone(&member.env.clock);
+        drop(member);
+        let raised = async { map.wait_for(|map| map.feature_level != level).await.is_ok() };
+        if let Ok(false) = clock.timeout(if is_missed { FIRST_READ_AGAIN } else { REFRESH }, raised).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Commands and queries to group 0, and the feature level of groups.
+
+use super::Member;
+use crate::cluster::error::ChangeError;
+use ashlar_catalog::{
+    command::{Command, Done, Outcome, Refusal, SystemCommand},
+    query::{Answer, Query},
+};
+use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_types::{GroupId, ObjectError};
+use std::time::Duration;
+
+/// Within which a group must elect a leader and commit.
+const STEP_DEADLINE: Duration = Duration::from_secs(20);
+const QUERY_DEADLINE: Duration = Duration::from_secs(10);
+
+impl Member {
+    /// Proposes one command to group 0.
+    pub async fn propose_system(&self, command: SystemCommand) -> Result<Outcome, ObjectError> {
+        // A leader of an older release does not check this, and would panic with all other replicas.
+        if command.check_lengths().is_err() {
+            return Ok(Err(Refusal::EntityTooLarge));
+        }
+        let request = self.metadata.begin(GroupId::SYSTEM).await.map_err(query_error)?;
+        let command = Command::System(command);
+        self.metadata
+            .propose(GroupId::SYSTEM, Some(request), command, STEP_DEADLINE)
+            .await
+            .map_err(propose_error)
+    }
+
+    /// The same, with refusals as errors for operators.
+    pub async fn system(&self, command: SystemCommand) -> Result<Done, ChangeError> {
+        command.check_lengths()?;
+        match self.propose_system(command).await? {
+            Ok(done) => Ok(done),
+            Err(Refusal::MapChanged { .. }) => Err(ChangeError::MapChanged),
+            Err(Refusal::NoSuchUser) => Err(ChangeError::NO_SUCH_USER),
+            Err(Refusal::NoSuchPolicy) => Err(ChangeError::Identities(
+                "there is no such policy; `ashlar policy list` shows those there are",
+            )),
+            Err(Refusal::PolicyInUse) => Err(ChangeError::Identities(
+                "a user has the policy: take it away with `ashlar policy detach` first",
+            )),
+            Err(Refusal::AccessKeyTaken) => Err(ChangeError::ACCESS_KEY_TAKEN),
+            Err(Refusal::NoSuchAccessKey) => Err(ChangeError::NO_SUCH_ACCESS_KEY),
+            Err(Refusal::PolicyNotAttached) => Err(ChangeError::POLICY_NOT_ATTACHED),
+            Err(Refusal::PolicyAttached) => Err(ChangeError::PolicyAttached),
+            Err(Refusal::UserExists) => Err(ChangeError::UserExists),
+            Err(Refusal::OwnsBucket { bucket }) => Err(ChangeError::OwnsBucket { bucket }),
+            Err(Refusal::UserWasDeleted) => Err(ChangeError::UserWasDeleted),
+            Err(refusal) => Err(ChangeError::Metadata(object_error(refusal))),
+        }
+    }
+
+    pub async fn system_query(&self, query: Query) -> Result<Answer, ChangeError> {
+        let answer = self.metadata.query(GroupId::SYSTEM, query, QUERY_DEADLINE).await;
+        Ok(answer.map_err(query_error)?)
+    }
+
+    /// The map says what the whole cluster understands; each group is told by its leader.
+    pub async fn raise_level(&self, group: GroupId) -> Result<(), ObjectError> {
+        let level = self.map.borrow().feature_level;
+        let answer = self.metadata.query(group, Query::GroupState, QUERY_DEADLINE).await;
+        let Answer::GroupState(state) = answer.map_err(query_error)? else {
+            return Err(ObjectError::Internal("a group gave another answer than asked"));
+        };
+        if state.feature_level < level {
+            let command = Command::SetFeatureLevel { level };
+            let outcome = self.metadata.propose(group, None, command, QUERY_DEADLINE).await;
+            outcome.map_err(propose_error)?.map_err(object_error)?;
+            tracing::info!(group = group.0, level, "feature level raised");
+        }
+        Ok(())
+    }
+}

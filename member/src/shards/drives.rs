@@ -1,0 +1,324 @@
+//! The drives of this node by their number in the cluster map: opened stores, and those that could not be
+//! opened.
+
+mod recognise;
+#[cfg(test)]
+mod tests;
+
+pub use recognise::{Absence, AbsentDrive, PresentDrive, Recognised, recognise};
+
+use crate::{
+    cluster::capacity,
+    config::Config,
+    shards::health::{DriveHealth, Health},
+    start::StartError,
+    text::with_causes,
+};
+use ashlar_datapath::ShardError;
+use ashlar_proto::node::DriveCondition;
+use ashlar_runtime::Env;
+use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
+use ashlar_types::{DriveId, DriveUuid, ShardId};
+use std::{
+    collections::BTreeMap,
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
+    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+};
+
+/// Reader threads of a drive: one a core, because each keeps buffers of its own in the allocator; enough at
+/// the least that one slow read does not hold up the next.
+const READERS_MIN: usize = 2;
+/// A drive serves no more reads at once any faster.
+const READERS_MAX: usize = 8;
+
+/// Drives may come while the node runs, and stay until it stops; cheap to clone.
+#[derive(Clone)]
+pub struct Drives(Arc<RwLock<Inner>>);
+
+struct Inner {
+    stores: BTreeMap<DriveId, DriveStore>,
+    absent: BTreeMap<DriveId, AbsentDrive>,
+    /// Of those that were added since the start.
+    added: BTreeMap<DriveId, PathBuf>,
+    /// What is the matter with drives that work, and what to do.
+    notes: BTreeMap<DriveId, (String, String)>,
+    read_through: BTreeMap<DriveId, ReadThrough>,
+}
+
+/// How far a drive was read again by itself: in order of the shards, over and over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReadThrough {
+    /// When this pass and the one before it began, in milliseconds since 1970; 0: there was none.
+    pub began_ms: u64,
+    pub before_ms: u64,
+    /// The last shard of this pass so far.
+    pub last: Option<ShardId>,
+    pub is_done: bool,
+}
+
+impl ReadThrough {
+    /// Since when the shard has been read, at the least.
+    fn since_ms(&self, shard: ShardId) -> u64 {
+        if self.is_done || self.last.is_some_and(|last| shard <= last) {
+            self.began_ms
+        } else {
+            self.before_ms
+        }
+    }
+}
+
+impl Drives {
+    pub fn new(stores: BTreeMap<DriveId, DriveStore>) -> Self {
+        Self::with_absent(stores, BTreeMap::new())
+    }
+
+    /// The second are drives that the cluster map gives to this node, too.
+    pub fn with_absent(
+        stores: BTreeMap<DriveId, DriveStore>,
+        absent: BTreeMap<DriveId, AbsentDrive>,
+    ) -> Self {
+        Self(Arc::new(RwLock::new(Inner {
+            stores,
+            absent,
+            added: BTreeMap::new(),
+            notes: BTreeMap::new(),
+            read_through: BTreeMap::new(),
+        })))
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Inner> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes one more.
+    pub fn insert(&self, id: DriveId, path: PathBuf, store: DriveStore) {
+        let mut inner = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        inner.absent.remove(&id);
+        inner.stores.insert(id, store);
+        inner.added.insert(id, path);
+    }
+
+    /// It is not there any more.
+    pub fn lose(&self, id: DriveId, absent: AbsentDrive) {
+        let mut inner = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(store) = inner.stores.remove(&id) {
+            store.give_up("it is not there any more");
+        }
+        inner.added.remove(&id);
+        inner.absent.insert(id, absent);
+    }
+
+    /// Says what an operator should know of a drive that works; `None`: nothing any more.
+    pub fn note(&self, id: DriveId, note: Option<(String, String)>) {
+        let notes = &mut self.0.write().unwrap_or_else(PoisonError::into_inner).notes;
+        match note {
+            Some(note) => drop(notes.insert(id, note)),
+            None => drop(notes.remove(&id)),
+        }
+    }
+
+    pub fn set_read_through(&self, id: DriveId, read: ReadThrough) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).read_through.insert(id, read);
+    }
+
+    /// Since when the drive has read a shard by itself, in milliseconds since 1970; 0: that is not known.
+    pub fn read_since_ms(&self, id: DriveId, shard: ShardId) -> u64 {
+        self.read().read_through.get(&id).map_or(0, |read| read.since_ms(shard))
+    }
+
+    /// Where those are that were added since the start.
+    pub fn added(&self) -> BTreeMap<DriveId, PathBuf> {
+        self.read().added.clone()
+    }
+
+    /// Opens all that can be opened. A drive whose files are damaged is left out: other nodes and drives have
+    /// what it had, and this node's metadata and other drives are needed.
+    pub async fn open(config: &Config, env: &Env, found: Recognised) -> Result<Self, StartError> {
+        let Recognised { present, mut absent, new: _ } = found;
+        // An empty directory may lie on another device than the drive that belongs there.
+        let is_empty = |drive: &AbsentDrive| drive.why == Absence::Empty;
+        let empty: Vec<_> =
+            absent.values().filter(|drive| is_empty(drive)).map(|drive| drive.path.clone()).collect();
+        let mut sharing = config.drives.clone();
+        sharing.retain(|drive| !empty.contains(&Some(drive.path.clone())));
+        let mut stores = BTreeMap::new();
+        for PresentDrive { id, identity, config: drive } in present {
+            let unusable =
+                |text| AbsentDrive { path: Some(drive.path.clone()), why: Absence::Unusable(text) };
+            let capacity = match capacity::of(&sharing, env, &drive) {
+                Ok(capacity) => capacity,
+                Err(error) => {
+                    absent.insert(id, unusable(with_causes(&error)));
+                    continue;
+                }
+            };
+            match DriveStore::open(env, &drive.path, identity, drive_options(capacity)).await {
+                Ok(store) => {
+                    Self::log_opened(id, &drive.path, identity.drive, &store);
+                    stores.insert(id, store);
+                }
+                Err(error) if recognise::can_do_without(&error) => {
+                    absent.insert(id, unusable(with_causes(&error)));
+                }
+                Err(source) => return Err(StartError::Drive { path: drive.path, source }),
+            }
+        }
+        for (id, drive) in &absent {
+            let (problem, to_do) = drive.told();
+            tracing::error!(drive = id.0, problem, to_do, "drive is left out");
+        }
+        Ok(Self::with_absent(stores, absent))
+    }
+
+    /// `NotMine` for a drive of another node; `Failed` for one of this node that is not open, so that its
+    /// shards go to another one.
+    pub fn get(&self, drive: DriveId) -> Result<DriveStore, ShardError> {
+        let inner = self.read();
+        let missing =
+            || if inner.absent.contains_key(&drive) { ShardError::Failed } else { ShardError::NotMine };
+        inner.stores.get(&drive).cloned().ok_or_else(missing)
+    }
+
+    /// Those that are open.
+    pub fn iter(&self) -> impl Iterator<Item = (DriveId, DriveStore)> + use<> {
+        self.read().stores.clone().into_iter()
+    }
+
+    /// What this node says of its drives to others, those that are not open too.
+    pub fn reports(&self) -> impl Iterator<Item = DriveReport> + use<> {
+        let notes = self.read().notes.clone();
+        let open = self.iter().map(move |(id, store)| DriveReport {
+            id,
+            health: Self::health(&store),
+            problem: match store.state() {
+                DriveState::Ok if store.is_crowded_out() => Some((
+                    "its device has no room left for shards, which others use too".into(),
+                    "make room there; until then its shards go to others".into(),
+                )),
+                DriveState::Ok => notes.get(&id).cloned(),
+                DriveState::Failed { reason } => Some((
+                    format!("it takes no writes any more: {reason}"),
+                    "look at the kernel's log and the device, then restart the node or replace the drive"
+                        .into(),
+                )),
+            },
+        });
+        let absent = self.read().absent.clone().into_iter().map(|(id, drive)| DriveReport {
+            id,
+            health: DriveHealth {
+                condition: DriveCondition::Failed,
+                capacity_bytes: 0,
+                used_bytes: 0,
+                shards: 0,
+            },
+            problem: Some(drive.told()),
+        });
+        open.chain(absent)
+    }
+
+    /// Whether the drive would take a new shard.
+    pub fn health(store: &DriveStore) -> DriveHealth {
+        let usage = store.usage();
+        let condition = match store.state() {
+            DriveState::Failed { .. } => DriveCondition::Failed,
+            DriveState::Ok if usage.free == 0 => DriveCondition::Full,
+            DriveState::Ok => DriveCondition::Ok,
+        };
+        DriveHealth {
+            condition,
+            capacity_bytes: usage.capacity,
+            used_bytes: usage.used,
+            shards: usage.shards,
+        }
+    }
+
+    /// Tells the health view about this node's own drives, which nobody pings.
+    pub fn report(&self, health: &Health) {
+        for report in self.reports() {
+            health.set_drive(report.id, report.health);
+            health.set_problem(report.id, report.problem);
+        }
+    }
+
+    /// What opening this node's own drives found that an operator should know.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (id, store) in self.iter() {
+            let report = store.recovery();
+            if !report.lost.is_empty() || !report.damaged.is_empty() {
+                warnings.push(format!(
+                    "the log of drive {id} was damaged in {} place(s) when it was opened, {} shard(s) known to be lost",
+                    report.damaged.len(),
+                    report.lost.len()
+                ));
+            }
+            if report.rebuilt {
+                warnings.push(format!(
+                    "no checkpoint of drive {id} verified when it was opened: it was read from the whole log, and \
+                     deleted shards may be back"
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// Waits for the drives' workers.
+    pub async fn close(&self) {
+        for (_, store) in self.iter() {
+            store.close().await;
+        }
+    }
+
+    /// Ties the drive's number and its directory to its uuid, and says what opening it found.
+    pub(crate) fn log_opened(id: DriveId, dir: &Path, uuid: DriveUuid, store: &DriveStore) {
+        let (report, usage) = (store.recovery(), store.usage());
+        tracing::info!(
+            drive = id.0,
+            %uuid,
+            dir = %dir.display(),
+            took = ?report.took,
+            checkpoint = report.checkpoint,
+            replayed_records = report.replayed_records,
+            replayed_bytes = report.replayed_bytes,
+            torn_tail = report.torn_tail,
+            damaged_regions = report.damaged.len(),
+            lost_shards = report.lost.len(),
+            rebuilt = report.rebuilt,
+            shards = usage.shards,
+            live_bytes = usage.live,
+            dead_bytes = usage.dead,
+            "drive is in use"
+        );
+    }
+}
+
+/// As this node opens a drive of so many bytes.
+pub(crate) fn drive_options(capacity: u64) -> DriveOptions {
+    let cores = std::thread::available_parallelism().map_or(READERS_MIN, NonZeroUsize::get);
+    let readers = cores.clamp(READERS_MIN, READERS_MAX);
+    DriveOptions { capacity: Some(capacity), readers, ..DriveOptions::default() }
+}
+
+/// A drive as its node reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DriveReport {
+    pub id: DriveId,
+    pub health: DriveHealth,
+    /// What is the matter, and what to do.
+    pub problem: Option<(String, String)>,
+}
+
+/// What a drive's answer means to the data path.
+pub fn shard_error(error: StoreError) -> ShardError {
+    match error {
+        StoreError::NotFound => ShardError::NotFound,
+        StoreError::Corrupt { unit } => ShardError::Corrupt { unit },
+        StoreError::Full => ShardError::Full,
+        StoreError::Overloaded => ShardError::Busy,
+        StoreError::NoSuchUnit { .. } => ShardError::NotFound,
+        StoreError::Failed(_) | StoreError::CrcMismatch | StoreError::TooLarge | StoreError::Closed => {
+            ShardError::Failed
+        }
+    }
+}

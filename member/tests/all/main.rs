@@ -1,0 +1,6 @@
+//! Tests of a member through its public interface.
+
+mod certificates;
+mod isolation;
+mod shard_contract;
+mod shards;
