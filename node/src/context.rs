@@ -1,8 +1,7 @@
 //! What background jobs work on, and the state that they publish for `ashlar status`.
 
-use crate::{
-    gateway::Gateway, housekeeping::metadata_copy::DriveCopies, lifecycle::WaitingRules, progress::Progress,
-};
+use crate::{housekeeping::metadata_copy::DriveCopies, lifecycle::WaitingRules, progress::Progress};
+use ashlar_gateway::gateway::Gateway;
 use ashlar_member::member::Member;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 //! What it had acknowledged since the backup is lost; its shards stay on the drives, and nobody names them. The node is then the
 //! only one that has metadata: the others get theirs from it, and give up what they held.
 
-use crate::audit::{AuditLog, OPERATOR};
+use ashlar_gateway::audit::{AuditLog, OPERATOR};
 use ashlar_member::{
     backup::{BackupError, IDENTITY, Manifest, copy_file},
     cluster::{age, entry::Entry, identity::Identity},

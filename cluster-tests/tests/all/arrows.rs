@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 21] = [
+const ARROWS: [(&str, &[&str]); 22] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -47,6 +47,21 @@ const ARROWS: [(&str, &[&str]); 21] = [
             "preflight",
         ],
     ),
+    (
+        "gateway",
+        &[
+            "types",
+            "hashing",
+            "runtime",
+            "placement",
+            "proto",
+            "catalog",
+            "metadata",
+            "datapath",
+            "s3api",
+            "member",
+        ],
+    ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime"]),
     ("sim", SIMULATED),
@@ -69,6 +84,7 @@ const LIBRARIES: &[&str] = &[
     "datapath",
     "s3api",
     "member",
+    "gateway",
     "preflight",
     "bench",
 ];
@@ -102,6 +118,7 @@ const WHOLE: &[&str] = &[
     "datapath",
     "s3api",
     "member",
+    "gateway",
     "node",
     "sim",
 ];

@@ -25,6 +25,7 @@ const WITH_FLOORS: &[&str] = &[
     "s3api",
     "preflight",
     "storage",
+    "gateway",
     "member",
 ];
 

@@ -8,16 +8,13 @@
 //!  - A multipart upload keeps its key and may become a version at any time, so a bucket's uploads are scanned before
 //!    its versions. Nothing else moves a key: a copy gets a new one.
 
-use crate::{
-    admin::refused,
-    compose::running::Running,
-    position::{self, CALL, UPLOADS_PAGE},
-};
+use crate::{admin::refused, compose::running::Running};
 use ashlar_catalog::{
     command::{Command, FEATURE_LEVEL_FIRST},
     query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error};
+use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
 use ashlar_member::{
     cluster::error::ANOTHER_ANSWER,
     key_state::survey::{Ask, Erasure, Survey},

@@ -1,10 +1,7 @@
 //! Encrypts the data keys of a bucket's versions with the store keys that encrypt now, a page at a time.
 
-use crate::{
-    admin::refused,
-    compose::running::Running,
-    position::{self, CALL, UPLOADS_PAGE},
-};
+use crate::{admin::refused, compose::running::Running};
+use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
 use ashlar_member::key_state::survey::{Ask, Survey};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};

@@ -4,12 +4,14 @@
 use crate::{
     admin::limits::checked,
     compose::{running::Running, shared::Shared},
-    policy_check,
-    users::{Deleted, syntax},
 };
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_OWNERS, SystemCommand},
     query::{Answer, Query},
+};
+use ashlar_gateway::{
+    policy_check,
+    users::{Deleted, syntax},
 };
 use ashlar_member::cluster::{
     credentials::ROOT_USER,

@@ -1,8 +1,8 @@
 //! `ashlar audit`: who changed what.
 
 use super::print_json;
-use crate::audit;
 use anyhow::Context;
+use ashlar_gateway::audit;
 use ashlar_member::text_file;
 use clap::{Args, Subcommand};
 use serde_json::json;

@@ -10,9 +10,10 @@ mod keys;
 mod moved;
 
 use super::{Hangup, Signals, parse_duration, passphrase};
-use crate::{compose::node::Node, ready, s3::self_signed};
+use crate::{compose::node::Node, ready};
 use anyhow::{Context, bail};
 use ashlar_datapath::TagHashing;
+use ashlar_gateway::self_signed;
 use ashlar_member::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
@@ -398,7 +399,10 @@ impl Dev {
         if let (Some(access), Some(secret)) = given
             && (*access != keys.access_key || *secret != keys.secret_key)
         {
-            running.gateway.create_user(root_user(), crate::users::Deleted::Restored, access, secret).await?;
+            running
+                .gateway
+                .create_user(root_user(), ashlar_gateway::users::Deleted::Restored, access, secret)
+                .await?;
             return Ok(Keys { access_key: access.clone(), secret_key: secret.clone() });
         }
         Ok(keys)

@@ -44,8 +44,8 @@ impl Shared {
             return Err(ChangeError::AlreadyFormed(running.identity.cluster));
         }
         // Before the cluster exists: it would have no root key.
-        crate::users::syntax::access_key(access)?;
-        crate::users::syntax::secret_key(secret)?;
+        ashlar_gateway::users::syntax::access_key(access)?;
+        ashlar_gateway::users::syntax::secret_key(secret)?;
         let rng = &*self.env.rng;
         let cluster = ClusterId(rng.u128());
         let node = NodeId(1);
@@ -72,8 +72,10 @@ impl Shared {
         Entry::Form(Box::new(map)).store(&identity, &*self.env.disk, &self.config.data_dir)?;
         let running = self.run(identity).await?;
 
-        let root =
-            running.gateway.create_user(root_user(), crate::users::Deleted::Refused, access, secret).await?;
+        let root = running
+            .gateway
+            .create_user(root_user(), ashlar_gateway::users::Deleted::Refused, access, secret)
+            .await?;
         let join_token = running.new_token().await?;
         tracing::info!(%cluster, "cluster made");
         Ok(Formed { cluster, node, root, join_token })

@@ -6,19 +6,19 @@
 
 use crate::{
     admin::json::JsonCalls,
-    audit::{self, ByOperator},
     compose::{
         health::NodeHealth,
         running::Running,
         shared::{Addresses, Shared},
     },
     metrics_server,
-    s3::{
-        access_log::AccessLogWriter,
-        backend::NodeBackend,
-        bucket_logs::{self, BucketLogWriter},
-        certificate::ServedCertificate,
-    },
+};
+use ashlar_gateway::{
+    access_log::AccessLogWriter,
+    audit::{self, ByOperator},
+    backend::NodeBackend,
+    bucket_logs::{self, BucketLogWriter},
+    certificate::ServedCertificate,
 };
 use ashlar_member::{
     budgets::Budgets,

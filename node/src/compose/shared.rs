@@ -1,6 +1,7 @@
 //! The state of a node before and after it joins a cluster, and the step from one to the other.
 
-use crate::{compose::running::Running, gateway::Gateway};
+use crate::compose::running::Running;
+use ashlar_gateway::gateway::Gateway;
 use ashlar_member::{
     budgets::Budgets,
     cluster::{

@@ -1,11 +1,10 @@
 //! Starts the member, the gateway and the jobs of a node that has an identity.
 
 use super::running::Running;
-use crate::{
+use crate::{context::Context, housekeeping, metrics};
+use ashlar_gateway::{
     audit::{AuditLog, Audited},
-    context::Context,
     gateway::Gateway,
-    housekeeping, metrics,
 };
 use ashlar_member::{
     backup::send::Sessions,

@@ -1,7 +1,8 @@
 //! Counts the policies that an older build stored, for the warning of `ashlar status`.
 
-use crate::{context::Context, policy_check};
+use crate::context::Context;
 use ashlar_catalog::command::FEATURE_LEVEL_OWNERS;
+use ashlar_gateway::policy_check;
 use ashlar_member::cluster::earlier_policies::State;
 use std::{
     sync::{Arc, Weak},

@@ -1,12 +1,13 @@
 //! What rules would delete, and rules of earlier builds that begin.
 
 use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
-use crate::{context::Context, position};
+use crate::context::Context;
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
     query::{Ages, Answer, Query},
 };
 use ashlar_datapath::object_error;
+use ashlar_gateway::position;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::expiry::ExpiryRules;
 use ashlar_types::{BucketName, ListEntry, ObjectError, ObjectKey};

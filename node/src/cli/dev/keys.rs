@@ -31,7 +31,10 @@ impl Keys {
             return Ok(keys);
         }
         println!("warning: {} is missing or damaged; root gets a new key", path.display());
-        let root = running.gateway.create_user(root_user(), crate::users::Deleted::Restored, "", "").await?;
+        let root = running
+            .gateway
+            .create_user(root_user(), ashlar_gateway::users::Deleted::Restored, "", "")
+            .await?;
         let keys = Self { access_key: root.id, secret_key: root.secret };
         keys.store(disk, dir)?;
         Ok(keys)

@@ -9,11 +9,11 @@ use std::{
 use tonic::server::NamedService;
 use tower_service::Service;
 
-pub(crate) const OPERATOR: &str = "operator";
+pub const OPERATOR: &str = "operator";
 
 /// A service whose calls are done for the operator.
 #[derive(Clone, Debug)]
-pub(crate) struct ByOperator<S>(pub(crate) S);
+pub struct ByOperator<S>(pub S);
 
 impl<S: NamedService> NamedService for ByOperator<S> {
     const NAME: &'static str = S::NAME;

@@ -18,14 +18,14 @@ use tokio::sync::{Notify, oneshot};
 const END_LIMIT: Duration = Duration::from_secs(5);
 
 /// The thread that writes the log of one node.
-pub(crate) struct AccessLogWriter {
+pub struct AccessLogWriter {
     reopen: Arc<Notify>,
     ended: oneshot::Receiver<()>,
 }
 
 impl AccessLogWriter {
     /// Fails if the file cannot be opened.
-    pub(crate) fn start(env: &Env, target: &AccessLogTarget, lines: AccessLines) -> Result<Self, StartError> {
+    pub fn start(env: &Env, target: &AccessLogTarget, lines: AccessLines) -> Result<Self, StartError> {
         let mut sink = match target {
             AccessLogTarget::File(path) => {
                 let file = LogFile::open(Arc::clone(&env.disk), path.clone());
@@ -44,12 +44,12 @@ impl AccessLogWriter {
         Ok(Self { reopen, ended })
     }
 
-    pub(crate) fn reopen(&self) {
+    pub fn reopen(&self) {
         self.reopen.notify_one();
     }
 
     /// Ready when all lines are written. Nobody may have an `AccessLog` of it any more.
-    pub(crate) async fn end(self, clock: &dyn Clock) {
+    pub async fn end(self, clock: &dyn Clock) {
         if clock.timeout(END_LIMIT, self.ended).await.is_err() {
             tracing::warn!("the access log took no more lines in time; its last ones are lost");
         }
@@ -136,7 +136,7 @@ fn open(disk: &dyn Disk, path: &Path) -> io::Result<(Box<dyn DiskFile>, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::s3::backend::NodeBackend;
+    use crate::backend::NodeBackend;
     use ashlar_runtime::RealDisk;
     use ashlar_s3api::{S3Config, S3Service, access_log::AccessLog};
     use ashlar_s3api::{

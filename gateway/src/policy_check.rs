@@ -31,7 +31,7 @@ enum Position {
 }
 
 /// The findings after a position, which is empty or `next` of a page.
-pub(crate) async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
+pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
     // A position of another build means nothing here: the check begins anew.
     let after: Option<Position> = serde_json::from_str(after).ok();
     let buckets = buckets(gateway).await?;
@@ -87,7 +87,7 @@ pub(crate) async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPo
 }
 
 /// How many policies there are, of users and of buckets.
-pub(crate) async fn stored(gateway: &Gateway) -> Result<usize, ChangeError> {
+pub async fn stored(gateway: &Gateway) -> Result<usize, ChangeError> {
     let mut count = documents(gateway).await?.len();
     for info in buckets(gateway).await?.values() {
         let settings = settings(gateway, info).await?;

@@ -35,10 +35,10 @@ const KEPT: Duration = Duration::from_secs(24 * 3600);
 const END_LIMIT: Duration = Duration::from_secs(5);
 
 /// The task that writes lines down.
-pub(crate) struct BucketLogWriter(oneshot::Receiver<()>);
+pub struct BucketLogWriter(oneshot::Receiver<()>);
 
 impl BucketLogWriter {
-    pub(crate) fn start(env: &Env, data_dir: &Path, records: mpsc::Receiver<LogRecord>) -> io::Result<Self> {
+    pub fn start(env: &Env, data_dir: &Path, records: mpsc::Receiver<LogRecord>) -> io::Result<Self> {
         let dir = data_dir.join(DIR);
         env.disk.create_dir_all(&dir)?;
         // Of a process that was killed.
@@ -57,7 +57,7 @@ impl BucketLogWriter {
     }
 
     /// Ready when all lines are written. Nobody may have a `BucketLog` of it any more.
-    pub(crate) async fn end(self, clock: &dyn Clock) {
+    pub async fn end(self, clock: &dyn Clock) {
         if clock.timeout(END_LIMIT, self.0).await.is_err() {
             tracing::warn!(
                 "the last lines of access logs of buckets are lost: the disk took them not in time"
@@ -129,7 +129,7 @@ fn close(disk: &dyn Disk, dir: &Path, name: &str) {
 }
 
 /// Delivers what is closed, for as long as the front end is there.
-pub(crate) async fn deliver(env: Env, data_dir: PathBuf, service: Weak<S3Service>) {
+pub async fn deliver(env: Env, data_dir: PathBuf, service: Weak<S3Service>) {
     let dir = data_dir.join(DIR);
     loop {
         let Some(service) = service.upgrade() else { return };

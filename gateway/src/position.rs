@@ -5,16 +5,16 @@ use std::time::Duration;
 
 const PAGE: u32 = 1000;
 /// Of one call, so that its caller can say how far it is.
-pub(crate) const CALL: Duration = Duration::from_secs(1);
-pub(crate) const UPLOADS_PAGE: u32 = 1000;
+pub const CALL: Duration = Duration::from_secs(1);
+pub const UPLOADS_PAGE: u32 = 1000;
 
 /// The place behind a version, or behind all versions of a key. Never empty.
-pub(crate) fn behind(key: &str, version: Option<VersionId>) -> String {
+pub fn behind(key: &str, version: Option<VersionId>) -> String {
     format!("{} {key}", version.map(|version| version.to_string()).unwrap_or_default())
 }
 
 /// The page from a place on. Empty text is the beginning.
-pub(crate) fn page_at(position: &str) -> VersionQuery {
+pub fn page_at(position: &str) -> VersionQuery {
     let (version, key) = position.split_once(' ').unwrap_or_default();
     VersionQuery {
         key_after: key.to_owned(),

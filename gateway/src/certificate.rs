@@ -64,7 +64,7 @@ fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Keeps the certificate that new connections are shown the one of the files.
-pub(crate) struct ServedCertificate {
+pub struct ServedCertificate {
     env: Env,
     /// Label of metrics.
     node: Arc<str>,
@@ -84,11 +84,7 @@ struct State {
 }
 
 impl ServedCertificate {
-    pub(crate) fn load(
-        env: &Env,
-        node: Arc<str>,
-        files: CertificateFiles,
-    ) -> Result<Self, CertificateFilesError> {
+    pub fn load(env: &Env, node: Arc<str>, files: CertificateFiles) -> Result<Self, CertificateFilesError> {
         let read = read_pair(&files, env, None)?;
         let (certificate, digests) = read.expect("nothing is known that it could be");
         let state = State { digests, expires: certificate.expires(), problem: None, warned: None };
@@ -98,12 +94,12 @@ impl ServedCertificate {
         Ok(served)
     }
 
-    pub(crate) fn tls(&self) -> S3Tls {
+    pub fn tls(&self) -> S3Tls {
         self.tls.clone()
     }
 
     /// Until the task is aborted.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         loop {
             self.env.clock.sleep(INTERVAL).await;
             self.look();
@@ -111,7 +107,7 @@ impl ServedCertificate {
     }
 
     /// The operator asks: what is wrong is told again.
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         self.state().problem = None;
         self.look();
     }
@@ -169,7 +165,7 @@ fn record_expiry(node: &Arc<str>, expires: Timestamp) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::s3::self_signed;
+    use crate::self_signed;
 
     fn served(dir: &Path) -> (Env, ServedCertificate) {
         let env = Env::real();

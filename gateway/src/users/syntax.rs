@@ -18,25 +18,25 @@ pub(crate) fn user_id(id: &str) -> Result<(), ChangeError> {
     name("a user id", id, NAME_SIGNS)
 }
 
-pub(crate) fn policy_name(policy: &str) -> Result<(), ChangeError> {
+pub fn policy_name(policy: &str) -> Result<(), ChangeError> {
     name("a policy name", policy, NAME_SIGNS)
 }
 
 /// An empty one is generated.
-pub(crate) fn access_key(id: &str) -> Result<(), ChangeError> {
+pub fn access_key(id: &str) -> Result<(), ChangeError> {
     if id.is_empty() { Ok(()) } else { name("an access key", id, ACCESS_KEY_SIGNS) }
 }
 
-pub(crate) fn secret_key(secret: &str) -> Result<(), ChangeError> {
+pub fn secret_key(secret: &str) -> Result<(), ChangeError> {
     text("a secret key", secret)
 }
 
-pub(crate) fn names(user: &User) -> Result<(), ChangeError> {
+pub fn names(user: &User) -> Result<(), ChangeError> {
     text("a display name", &user.display_name)?;
     text("an email address", &user.email)
 }
 
-pub(crate) fn text(what: &str, text: &str) -> Result<(), ChangeError> {
+pub fn text(what: &str, text: &str) -> Result<(), ChangeError> {
     if text.len() > TEXT_LEN_MAX || text.contains(char::is_control) {
         return Err(ChangeError::Invalid(format!(
             "{what} has at most {TEXT_LEN_MAX} bytes and no control characters"

@@ -1,6 +1,6 @@
 //! The object service that the S3 front end calls: names resolved to buckets, then the data path.
 
-use crate::{gateway::Gateway, s3::buckets::Buckets};
+use crate::{buckets::Buckets, gateway::Gateway};
 use ashlar_catalog::query::{Answer, Query};
 use ashlar_datapath::query_error;
 use ashlar_member::cluster::upkeep::NewBuckets;

@@ -19,7 +19,7 @@ const PIECE: usize = 8 << 20;
 pub(super) const UNWANTED_MAX: u64 = 2 * PIECE as u64;
 
 /// For as long as the front end is there.
-pub(crate) async fn keep(env: Env, gateway: Arc<OnceLock<Arc<Gateway>>>, service: Weak<S3Service>) {
+pub async fn keep(env: Env, gateway: Arc<OnceLock<Arc<Gateway>>>, service: Weak<S3Service>) {
     loop {
         env.clock.sleep(INTERVAL).await;
         let Some(service) = service.upgrade() else { return };

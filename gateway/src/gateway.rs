@@ -1,6 +1,6 @@
 //! The S3 side of a member: the bucket directory, users and the audit log.
 
-use crate::{audit::AuditLog, s3::buckets::Buckets};
+use crate::{audit::AuditLog, buckets::Buckets};
 use ashlar_member::member::Member;
 use std::sync::Arc;
 use tokio::sync::Mutex;

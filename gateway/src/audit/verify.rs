@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 /// Lines that follow from each other. They may begin and end anywhere in the log.
 #[derive(Debug, Default)]
-pub(crate) struct Chain {
-    pub(crate) changes: u64,
+pub struct Chain {
+    pub changes: u64,
     /// Number and time of the first and of the last.
-    pub(crate) from: Option<(u64, String)>,
-    pub(crate) until: Option<(u64, String)>,
+    pub from: Option<(u64, String)>,
+    pub until: Option<(u64, String)>,
     links: BTreeSet<Link>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Broken {
+pub enum Broken {
     #[error("line {line} is not as it was written")]
     Changed { line: usize },
     #[error("lines are missing before line {line}, or stand elsewhere")]
@@ -23,7 +23,7 @@ pub(crate) enum Broken {
 
 impl Chain {
     /// Takes the next file. It may begin with lines of earlier files once more, as a copy does that was delivered twice.
-    pub(crate) fn extend(&mut self, text: &str) -> Result<(), Broken> {
+    pub fn extend(&mut self, text: &str) -> Result<(), Broken> {
         let mut before: Option<Link> = None;
         for (line, text) in (1..).zip(text.lines()) {
             let (entry, link) = Entry::of_line(text).ok_or(Broken::Changed { line })?;

@@ -3,7 +3,7 @@
 //! From feature level 5 on each is one command whose apply checks what it relies on. Below, the same checks run
 //! before the older commands are proposed, one change at a time on each node.
 
-pub(crate) mod syntax;
+pub mod syntax;
 
 use crate::gateway::Gateway;
 use ashlar_catalog::{
@@ -41,7 +41,7 @@ impl Gateway {
     }
 
     /// Fails with `UserExists` if the id is taken. An empty display name becomes the id.
-    pub(crate) async fn create_new_user(
+    pub async fn create_new_user(
         &self,
         mut user: User,
         deleted: Deleted,
@@ -79,7 +79,7 @@ impl Gateway {
     }
 
     /// Names of `user` that are empty stay as they are.
-    pub(crate) async fn add_access_key(
+    pub async fn add_access_key(
         &self,
         user: User,
         access: &str,
@@ -126,7 +126,7 @@ impl Gateway {
 
     /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
     /// the command, once its feature level says so; until then this look is all there is.
-    pub(crate) async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
+    pub async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
             return Err(ChangeError::NotFound(
                 "there is no such user; `ashlar user list` shows those there are",
@@ -138,7 +138,7 @@ impl Gateway {
         self.member.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
     }
 
-    pub(crate) async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
+    pub async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.member.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
         }
@@ -146,7 +146,7 @@ impl Gateway {
         self.member.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
     }
 
-    pub(crate) async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
+    pub async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
             return Err(ChangeError::NotFound(
                 "there is no such policy; `ashlar policy list` shows those there are",
@@ -161,7 +161,7 @@ impl Gateway {
     }
 
     /// Fails with `PolicyAttached` if the user has it already.
-    pub(crate) async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
+    pub async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
@@ -174,7 +174,7 @@ impl Gateway {
         self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub(crate) async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
+    pub async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
             return self.member.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
         }
@@ -187,18 +187,18 @@ impl Gateway {
         self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub(crate) fn has_guards(&self) -> bool {
+    pub fn has_guards(&self) -> bool {
         self.member.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
     }
 
-    pub(crate) async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
+    pub async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
         let Answer::Policies(policies) = self.member.system_query(Query::Policies).await? else {
             return Err(ANOTHER_ANSWER);
         };
         Ok(policies.iter().any(|policy| policy.name == name))
     }
 
-    pub(crate) async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
+    pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
         if id.is_empty() {
             return Ok(None);
         }
@@ -209,7 +209,7 @@ impl Gateway {
         Ok(key)
     }
 
-    pub(crate) async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
+    pub async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
         let Answer::Users(users) = self.member.system_query(Query::Users).await? else {
             return Err(ANOTHER_ANSWER);
         };

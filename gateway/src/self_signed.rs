@@ -21,7 +21,7 @@ fn files(dir: &Path) -> CertificateFiles {
 }
 
 /// The pair in this directory: the one that is there, whoever made it, or a new one.
-pub(crate) fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
+pub fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     let files = files(dir);
     match super::certificate::expiry(&files, env) {
         Ok(expires) if expires > env.clock.wall().plus(LEFT_MIN) => Ok(files),
@@ -30,7 +30,7 @@ pub(crate) fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
 }
 
 /// A new pair for this machine's own names.
-pub(crate) fn make(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
+pub fn make(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     // ECDSA, because not all clients know Ed25519. Its key comes from the system, as all that is random in `dev`.
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(NAMES.map(str::to_owned))?;

@@ -16,10 +16,10 @@ mod unsent;
 mod verify;
 
 pub use api::Audited;
-pub(crate) use copy::keep as keep_copy;
-pub(crate) use door::{ByOperator, OPERATOR};
+pub use copy::keep as keep_copy;
+pub use door::{ByOperator, OPERATOR};
 pub use log::AuditLog;
-pub(crate) use verify::Chain;
+pub use verify::Chain;
 
 /// Below the data directory.
 pub const FILE: &str = "audit.log";

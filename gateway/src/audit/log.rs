@@ -27,7 +27,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    pub(crate) fn open(
+    pub fn open(
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
         data_dir: &Path,
@@ -45,7 +45,7 @@ impl AuditLog {
     }
 
     /// Durable on return. What cannot be written is in the log of the process.
-    pub(crate) fn write(&self, by: &str, change: Value) {
+    pub fn write(&self, by: &str, change: Value) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = Entry {
             number: last.number + 1,

@@ -30,13 +30,13 @@ impl fmt::Debug for Audited {
 
 impl AuditLog {
     /// Writes down a change that is no command.
-    pub(crate) fn note(&self, change: serde_json::Value) {
+    pub fn note(&self, change: serde_json::Value) {
         self.write(actor().as_deref().unwrap_or(NODE), change);
     }
 }
 
 impl Audited {
-    pub(crate) fn new(inner: Arc<MetadataClient>, log: Arc<AuditLog>) -> Arc<Self> {
+    pub fn new(inner: Arc<MetadataClient>, log: Arc<AuditLog>) -> Arc<Self> {
         Arc::new(Self { inner, log })
     }
 

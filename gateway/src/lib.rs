@@ -1,0 +1,13 @@
+//! The S3 side of a node: the backend of the S3 API, buckets, users, and the access and audit logs.
+
+pub mod access_log;
+pub mod audit;
+pub mod backend;
+pub mod bucket_logs;
+mod buckets;
+pub mod certificate;
+pub mod gateway;
+pub mod policy_check;
+pub mod position;
+pub mod self_signed;
+pub mod users;
