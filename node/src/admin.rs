@@ -14,11 +14,13 @@ pub mod users;
 use crate::{
     admin::{explain::explain, limits::checked, status::status},
     compose::{running::Running, shared::Shared},
-    housekeeping::{Deleting, backup_grace::note_backup},
-    lifecycle::{self, PlanError},
     stopping::{MayStop, Place},
 };
 use ashlar_datapath::Standing;
+use ashlar_jobs::{
+    housekeeping::{Deleting, backup_grace::note_backup},
+    lifecycle::{self, PlanError},
+};
 use ashlar_member::{
     backup::{Kept, private_tmp},
     cluster::{

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 22] = [
+const ARROWS: [(&str, &[&str]); 23] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -62,6 +62,21 @@ const ARROWS: [(&str, &[&str]); 22] = [
             "member",
         ],
     ),
+    (
+        "jobs",
+        &[
+            "types",
+            "runtime",
+            "placement",
+            "proto",
+            "storage",
+            "catalog",
+            "datapath",
+            "s3api",
+            "member",
+            "gateway",
+        ],
+    ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime"]),
     ("sim", SIMULATED),
@@ -85,6 +100,7 @@ const LIBRARIES: &[&str] = &[
     "s3api",
     "member",
     "gateway",
+    "jobs",
     "preflight",
     "bench",
 ];
@@ -119,6 +135,7 @@ const WHOLE: &[&str] = &[
     "s3api",
     "member",
     "gateway",
+    "jobs",
     "node",
     "sim",
 ];

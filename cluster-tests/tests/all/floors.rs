@@ -25,12 +25,14 @@ const WITH_FLOORS: &[&str] = &[
     "s3api",
     "preflight",
     "storage",
+    "node",
+    "jobs",
     "gateway",
     "member",
 ];
 
 /// Crates that still have rings. One that loses its last ring moves up.
-const WITHOUT: &[&str] = &["rpc", "kv", "catalog", "metadata", "node"];
+const WITHOUT: &[&str] = &["rpc", "kv", "catalog", "metadata"];
 
 /// The imports that hold a ring together, for each ring that crosses a folder.
 fn crossing_rings(sources: &Sources) -> Vec<BTreeSet<Import>> {

@@ -11,14 +11,12 @@ use anyhow::{Context, Result, ensure};
 use ashlar_datapath::{ShardIo, Unit};
 use ashlar_erasure::{Codec, Geometry, SlotSet};
 use ashlar_hashing::crc64nvme;
+use ashlar_jobs::housekeeping;
 use ashlar_member::{
     budgets::Budgets,
     config::{Config, DriveConfig, Times, default_memory_limit},
 };
-use ashlar_node::{
-    compose::{node::Node, running::Running},
-    housekeeping,
-};
+use ashlar_node::compose::{node::Node, running::Running};
 use ashlar_placement::Labels;
 use ashlar_runtime::Env;
 use ashlar_storage::ScrubLimits;

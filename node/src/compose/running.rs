@@ -1,7 +1,7 @@
 //! A node that belongs to a cluster: its member, its gateway and its background jobs.
 
-use crate::context::Context;
 use ashlar_gateway::gateway::Gateway;
+use ashlar_jobs::context::Context;
 use ashlar_member::{backup::send::Sessions, member::Member};
 use ashlar_runtime::TaskSet;
 use std::{ops::Deref, sync::Arc};

@@ -1,11 +1,12 @@
 //! Starts the member, the gateway and the jobs of a node that has an identity.
 
 use super::running::Running;
-use crate::{context::Context, housekeeping, metrics};
+use crate::metrics;
 use ashlar_gateway::{
     audit::{AuditLog, Audited},
     gateway::Gateway,
 };
+use ashlar_jobs::{context::Context, housekeeping};
 use ashlar_member::{
     backup::send::Sessions,
     budgets::Budgets,

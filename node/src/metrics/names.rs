@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn the_table_has_what_the_program_records() {
         let mut files = Vec::new();
-        for name in ["node", "gateway", "member", "s3api", "datapath", "storage", "metadata"] {
+        for name in ["node", "jobs", "gateway", "member", "s3api", "datapath", "storage", "metadata"] {
             sources(&workspace().join(name).join("src"), &mut files);
         }
         let read = |file: PathBuf| recorded(&fs::read_to_string(file).unwrap());

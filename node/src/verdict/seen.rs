@@ -1,8 +1,9 @@
 //! What a verdict is made from: the map, and what this node last heard of the nodes, drives and groups in it.
 
 use super::Warning;
-use crate::{compose::running::Running, housekeeping::backup_grace::BackupGrace};
+use crate::compose::running::Running;
 use ashlar_catalog::query::Work;
+use ashlar_jobs::housekeeping::backup_grace::BackupGrace;
 use ashlar_member::{
     key_state,
     shards::{

@@ -8,8 +8,8 @@ mod command;
 mod plan;
 mod waiting;
 
-pub(crate) use carry_out::keep;
-pub(crate) use plan::{PlanError, plan, start};
+pub use carry_out::keep;
+pub use plan::{PlanError, plan, start};
 pub use waiting::WaitingRules;
 
 use crate::context::Context;

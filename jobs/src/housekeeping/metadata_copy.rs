@@ -59,7 +59,7 @@ impl DriveCopies {
 
     /// How long garbage is kept, which is asked to be kept for `grace`. Where no copy can be made that is all. `None`: all of it,
     /// for now.
-    pub(crate) fn grace(&self, grace: Duration, now: Duration) -> Option<Duration> {
+    pub fn grace(&self, grace: Duration, now: Duration) -> Option<Duration> {
         match self.state() {
             State::Unknown => None,
             State::Made { at, .. } => Some(grace.max(now.saturating_sub(at))),
@@ -85,7 +85,7 @@ impl DriveCopies {
     }
 
     /// For people; empty: there is nothing to say.
-    pub(crate) fn told(&self, now: Duration) -> String {
+    pub fn told(&self, now: Duration) -> String {
         match self.state() {
             State::Unknown | State::NotNeeded => String::new(),
             State::NoOtherDevice => {
@@ -104,7 +104,7 @@ impl DriveCopies {
     }
 
     /// What is wrong with them.
-    pub(crate) fn problem(&self, now: Duration) -> Option<String> {
+    pub fn problem(&self, now: Duration) -> Option<String> {
         match self.state() {
             State::Failed(problem) => Some(problem),
             State::Made { at, .. } if now.saturating_sub(at) > OLD => {
@@ -116,7 +116,7 @@ impl DriveCopies {
 }
 
 /// Runs until the node is gone.
-pub(crate) async fn keep(node: Weak<Context>) {
+pub async fn keep(node: Weak<Context>) {
     while let Some(context) = node.upgrade() {
         let clock = Arc::clone(&context.member.env.clock);
         let begun = clock.monotonic();

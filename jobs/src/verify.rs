@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// What a look at some shards found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verified {
+pub struct Verified {
     /// Where to go on; `None`: that was all.
     pub next: Option<ShardId>,
     pub shards: u64,
@@ -18,7 +18,7 @@ pub(crate) struct Verified {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VerifyError {
+pub enum VerifyError {
     #[error("drive {0} is not open on this node: ask the node that has it")]
     NotHere(DriveId),
     #[error(transparent)]
@@ -26,7 +26,7 @@ pub(crate) enum VerifyError {
 }
 
 impl Context {
-    pub(crate) async fn verify(
+    pub async fn verify(
         &self,
         drive: DriveId,
         after: Option<ShardId>,

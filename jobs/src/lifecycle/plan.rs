@@ -18,7 +18,7 @@ const CALL: Duration = Duration::from_secs(1);
 const EXAMPLES: usize = 10;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PlanError {
+pub enum PlanError {
     #[error("bucket {0} has no lifecycle rules")]
     NoRules(BucketName),
     #[error("the rules cannot be used: {0}")]
@@ -28,7 +28,7 @@ pub(crate) enum PlanError {
 }
 
 /// Counts for about a second from a [`position`] on.
-pub(crate) async fn plan(
+pub async fn plan(
     context: &Context,
     name: &BucketName,
     mut after: String,
@@ -93,7 +93,7 @@ pub(crate) async fn plan(
 }
 
 /// Rules that an earlier build kept are carried out from here on.
-pub(crate) async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError> {
+pub async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError> {
     let info = context.gateway.buckets.get(name).await?;
     let kept = kept(context, name).await?;
     let document = ExpiryRules::begun(&kept);

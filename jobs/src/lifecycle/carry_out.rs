@@ -48,7 +48,7 @@ struct Known {
 }
 
 /// Runs until the node is gone.
-pub(crate) async fn keep(node: Weak<Context>) {
+pub async fn keep(node: Weak<Context>) {
     let mut known = Known::default();
     while let Some(context) = node.upgrade() {
         let interval = context.member.times.calendar().step().min(INTERVAL_MAX);

@@ -2,7 +2,7 @@
 //! creates and deletes whose gateway died, carries out lifecycle rules, raises the feature level of groups to the map's, walks them for crowded slots, moves
 //! slots off drives that are to be left, reads its drives again, compares what they have with what metadata names, and keeps its health view of itself fresh.
 
-pub(crate) mod backup_grace;
+pub mod backup_grace;
 mod books;
 mod garbage;
 mod keys;
@@ -15,7 +15,7 @@ mod scrub;
 pub mod transfers;
 mod unnamed;
 
-pub(crate) use unnamed::Deleting;
+pub use unnamed::Deleting;
 
 use crate::{context::Context, lifecycle, work};
 use ashlar_catalog::command::TransferKind;

@@ -20,7 +20,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A backup of this age was forgotten, and holds space for good.
 const FORGOTTEN_DAYS: u64 = 14;
 
-pub(crate) struct BackupGrace {
+pub struct BackupGrace {
     grace: Duration,
     /// `None` also where the grace is zero: then backups keep nothing.
     newest: Option<Timestamp>,
@@ -28,7 +28,7 @@ pub(crate) struct BackupGrace {
 
 impl BackupGrace {
     /// `None` until the node has read the settings.
-    pub(crate) fn of(upkeep: &Upkeep) -> Option<Self> {
+    pub fn of(upkeep: &Upkeep) -> Option<Self> {
         upkeep.is_known().then(|| {
             let grace = upkeep.get(BACKUP_GRACE).and_then(|text| parse_duration(&text).ok());
             Self::new(
@@ -53,7 +53,7 @@ impl BackupGrace {
         self.newest.filter(|newest| now < newest.plus(read_grace))
     }
 
-    pub(crate) fn warning(&self, now: Timestamp) -> Option<Warning> {
+    pub fn warning(&self, now: Timestamp) -> Option<Warning> {
         let days = now.0.saturating_sub(self.newest?.0) / DAY_MS;
         (days >= FORGOTTEN_DAYS).then(|| Warning {
             what: format!(
@@ -65,7 +65,7 @@ impl BackupGrace {
 }
 
 /// Records a whole backup that began at this time. The backup is good also where that fails.
-pub(crate) async fn note_backup(member: &Member, began: Timestamp) {
+pub async fn note_backup(member: &Member, began: Timestamp) {
     match member.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
         // Below the feature level of settings there are no transitions.
         Ok(()) | Err(ChangeError::OldLevel) => {}

@@ -64,14 +64,14 @@ struct Known {
 
 /// What an operator has deleted of the shards that no object needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Deleting {
+pub struct Deleting {
     pub unnamed: bool,
     /// A newer copy of the metadata than that which was restored may still name them.
     pub before_restore: bool,
 }
 
 /// A page of a drive as an operator sees it.
-pub(crate) struct Checked {
+pub struct Checked {
     pub books: Books,
     pub next: Option<ShardId>,
     pub usage: DriveUsage,
@@ -80,7 +80,7 @@ pub(crate) struct Checked {
 
 impl Context {
     /// Looks at some shards of a drive; deletes those that no object needs, if a person says so.
-    pub(crate) async fn check_drive(
+    pub async fn check_drive(
         &self,
         drive: DriveId,
         after: Option<ShardId>,
