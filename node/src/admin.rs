@@ -490,6 +490,13 @@ impl AdminServiceTrait for AdminService {
         made.map(Response::new).map_err(|error| refused(&name, &error))
     }
 
+    async fn delete_bucket(
+        &self,
+        _: Request<wire::DeleteBucketRequest>,
+    ) -> Result<Response<wire::Changed>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
+    }
+
     async fn bucket_stats(
         &self,
         request: Request<wire::BucketStatsRequest>,
@@ -557,6 +564,35 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = checked(request)?;
         rewrap::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
+    }
+
+    async fn rewrap_all(
+        &self,
+        _: Request<wire::RewrapAllRequest>,
+    ) -> Result<Response<wire::RewrapAllReply>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
+    }
+
+    async fn jobs(&self, _: Request<wire::JobsRequest>) -> Result<Response<wire::JobsReply>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
+    }
+
+    async fn pause_job(
+        &self,
+        _: Request<wire::PauseJobRequest>,
+    ) -> Result<Response<wire::JobChanged>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
+    }
+
+    async fn resume_job(
+        &self,
+        _: Request<wire::ResumeJobRequest>,
+    ) -> Result<Response<wire::JobChanged>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
+    }
+
+    async fn run_job(&self, _: Request<wire::RunJobRequest>) -> Result<Response<wire::JobChanged>, Status> {
+        Err(Status::unimplemented("this build does not have the method"))
     }
 
     async fn key_use(

@@ -18,6 +18,7 @@ pub const METHODS: &[&str] = &[
     "Explain",
     "ListBuckets",
     "CreateBucket",
+    "DeleteBucket",
     "BucketStats",
     "SetBucketQuota",
     "ChangeBucketQuota",
@@ -28,6 +29,7 @@ pub const METHODS: &[&str] = &[
     "StoreKeysCopied",
     "UnlockKeys",
     "RewrapKeys",
+    "RewrapAll",
     "KeyUse",
     "Groups",
     "Settings",
@@ -46,6 +48,10 @@ pub const METHODS: &[&str] = &[
     "VerifyDrive",
     "CheckDrive",
     "Maintenance",
+    "Jobs",
+    "PauseJob",
+    "ResumeJob",
+    "RunJob",
     "CreateUser",
     "AddAccessKey",
     "ListUsers",
@@ -61,8 +67,20 @@ pub const METHODS: &[&str] = &[
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
-pub const SINCE_LEVEL_5: &[&str] =
-    &["ChangeBucketQuota", "KeyUse", "ReceiveBackup", "AddAccessKey", "AttachPolicy", "DetachPolicy"];
+pub const SINCE_LEVEL_5: &[&str] = &[
+    "ChangeBucketQuota",
+    "DeleteBucket",
+    "KeyUse",
+    "ReceiveBackup",
+    "AddAccessKey",
+    "AttachPolicy",
+    "DetachPolicy",
+    "RewrapAll",
+    "Jobs",
+    "PauseJob",
+    "ResumeJob",
+    "RunJob",
+];
 
 /// No policy gives these: a backup holds every secret key.
 pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup"];
@@ -71,6 +89,7 @@ pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup"];
 pub(crate) fn covered_by(method: &str) -> Option<&'static str> {
     match method {
         "AttachPolicy" | "DetachPolicy" => Some("SetUserPolicies"),
+        "RewrapAll" => Some("RewrapKeys"),
         "ChangeBucketQuota" => Some("SetBucketQuota"),
         _ => None,
     }

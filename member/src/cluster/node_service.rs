@@ -50,6 +50,7 @@ impl NodeServiceTrait for NodeService {
                 shards: health.shards,
                 problem,
                 to_do,
+                ..DriveHealth::default()
             }
         });
         let groups = self.metadata.status().into_iter().map(|group| GroupView {
@@ -79,6 +80,7 @@ impl NodeServiceTrait for NodeService {
             metadata_is_short: self.metadata.is_short_of_space(),
             start: self.start.number(),
             background_share: self.health.share(self.node),
+            troubled_jobs: self.health.troubled_jobs(self.node),
             keys_are_locked: keys.are_locked,
             keys_mark: keys.mark,
             lacks_a_key: keys.lack_one,

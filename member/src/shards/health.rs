@@ -51,6 +51,8 @@ struct Seen {
     short: BTreeSet<NodeId>,
     keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
+    /// Names of background jobs that are stuck or overdue.
+    troubled_jobs: BTreeMap<NodeId, Vec<String>>,
     /// Percent of its time that background work may take for the clients of a node; 0: it does not say.
     shares: BTreeMap<NodeId, u32>,
 }
@@ -163,6 +165,7 @@ impl Health {
             seen.feature_levels.insert(node, reply.feature_level);
             seen.policies_are_checked |= reply.policies_are_checked;
             seen.builds.insert(node, reply.build.clone());
+            seen.troubled_jobs.insert(node, reply.troubled_jobs.clone());
             seen.keys.insert(node, NodeKeys::from(reply));
         });
         self.set_short(node, reply.metadata_is_short);
@@ -236,6 +239,15 @@ impl Health {
             let up = seen.keys.iter().filter(|(node, _)| seen.up.get(node).copied().unwrap_or(true));
             up.map(|(node, keys)| (*node, keys.clone())).collect()
         })
+    }
+
+    pub fn set_troubled_jobs(&self, node: NodeId, names: Vec<String>) {
+        self.write(|seen| seen.troubled_jobs.insert(node, names));
+    }
+
+    /// Names of the node's background jobs that are stuck or overdue, as it reported last.
+    pub fn troubled_jobs(&self, node: NodeId) -> Vec<String> {
+        self.read(|seen| seen.troubled_jobs.get(&node).cloned()).unwrap_or_default()
     }
 
     pub fn set_share(&self, node: NodeId, percent: u32) {

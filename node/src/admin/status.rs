@@ -157,6 +157,7 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         shards: health.map_or(0, |h| h.shards),
         slots: slots.get(&id).copied().unwrap_or(0),
         label: map.classes.drive_labels.get(&id).cloned().unwrap_or_default(),
+        ..wire::Drive::default()
     }
 }
 
