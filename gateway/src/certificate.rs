@@ -8,14 +8,14 @@ use ashlar_member::{
     text::with_causes,
     tls::Outlook,
 };
-use ashlar_runtime::{Disk, Env, OpenMode};
+use ashlar_runtime::{Disk, Env, OpenMode, sync::lock};
 use ashlar_s3api::server::{S3Tls, ServerCertificate};
 use ashlar_types::Timestamp;
 use metrics::gauge;
 use std::{
     io,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -151,7 +151,7 @@ impl ServedCertificate {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

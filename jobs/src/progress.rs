@@ -1,10 +1,7 @@
 //! How quickly shards that are missing, or stand in the wrong place, get fewer: what `status` says of the end of a repair.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use ashlar_runtime::sync::lock;
+use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 /// What lies further back says little of the rate now.
 const WINDOW: Duration = Duration::from_secs(120);
@@ -38,7 +35,7 @@ pub struct Whole {
 impl Progress {
     /// Takes note of what is left now.
     pub fn note(&self, now: Duration, left: u64) -> Option<Whole> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.0);
         if left == 0 {
             state.seen.clear();
             let (since, shards) = state.since.take()?;
@@ -59,7 +56,7 @@ impl Progress {
 
     /// `None`: nothing is left, or nothing is getting less.
     pub fn rate(&self) -> Option<Rate> {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = lock(&self.0);
         let ((began, first), (now, left)) = (state.seen.front()?, state.seen.back()?);
         let took = now.saturating_sub(*began).as_secs_f64();
         let done = first.checked_sub(*left).filter(|done| *done > 0)?;

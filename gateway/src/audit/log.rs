@@ -7,14 +7,14 @@ use super::{
     line::{self, Entry, Link},
     unsent::Unsent,
 };
-use ashlar_runtime::{Clock, Disk};
+use ashlar_runtime::{Clock, Disk, sync::lock};
 use ashlar_s3api::http_date;
 use ashlar_types::NodeId;
 use serde_json::Value;
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 pub struct AuditLog {
@@ -46,7 +46,7 @@ impl AuditLog {
 
     /// Durable on return. What cannot be written is in the log of the process.
     pub fn write(&self, by: &str, change: Value) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         let entry = Entry {
             number: last.number + 1,
             time: http_date::format_iso(self.clock.wall()),

@@ -4,11 +4,11 @@
 
 use super::line::{self, Link};
 use ashlar_member::cluster::identity::write_durably;
-use ashlar_runtime::{Disk, OpenMode};
+use ashlar_runtime::{Disk, OpenMode, sync::lock};
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// Below the data directory.
@@ -26,7 +26,7 @@ impl Unsent {
     }
 
     fn path(&self) -> MutexGuard<'_, PathBuf> {
-        self.path.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.path)
     }
 
     pub(super) fn last_link(&self) -> io::Result<Link> {

@@ -4,11 +4,14 @@
 
 use crate::context::Context;
 use ashlar_member::backup::Kept;
-use ashlar_runtime::{ClockExt, sync::Mutex};
+use ashlar_runtime::{
+    ClockExt,
+    sync::{Mutex, lock},
+};
 use ashlar_types::DriveId;
 use std::{
     path::PathBuf,
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -50,11 +53,11 @@ pub struct DriveCopies {
 
 impl DriveCopies {
     fn state(&self) -> State {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.state).clone()
     }
 
     fn set(&self, state: State) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *lock(&self.state) = state;
     }
 
     /// How long garbage is kept, which is asked to be kept for `grace`. Where no copy can be made that is all. `None`: all of it,

@@ -1,7 +1,8 @@
 //! Buckets whose rules are not carried out, because an earlier build kept them.
 
 use ashlar_member::{size::show_size, text::counted, warning::Warning};
-use std::sync::{Mutex, PoisonError};
+use ashlar_runtime::sync::lock;
+use std::sync::Mutex;
 
 /// Buckets that a warning names.
 pub(super) const NAMED_MAX: usize = 3;
@@ -31,11 +32,11 @@ impl Waiting {
 
 impl WaitingRules {
     pub(super) fn set(&self, buckets: Vec<Waiting>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = buckets;
+        *lock(&self.0) = buckets;
     }
 
     pub fn warning(&self) -> Option<Warning> {
-        let buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let buckets = lock(&self.0);
         let first = &buckets.first()?.bucket;
         let mut named = buckets.iter().take(NAMED_MAX).map(Waiting::shown).collect::<Vec<_>>().join(", ");
         if let more @ 1.. = buckets.len().saturating_sub(NAMED_MAX) {

@@ -8,13 +8,13 @@ use super::{BackupError, IDENTITY, read};
 use crate::{member::Member, text::with_causes};
 use ashlar_metadata::MetadataNode;
 use ashlar_proto::admin::ReceiveBackupReply as Reply;
-use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle};
+use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle, sync::lock};
 use ashlar_types::GroupId;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::sync::mpsc;
@@ -93,7 +93,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Session>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

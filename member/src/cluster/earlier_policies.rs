@@ -8,10 +8,10 @@
 //! `ashlar policy check` on one node ends the warnings of all that hear of it.
 
 use crate::{cluster::identity::write_durably, warning::Warning};
-use ashlar_runtime::{Disk, OpenMode};
+use ashlar_runtime::{Disk, OpenMode, sync::lock};
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 const FILE: &str = "earlier-policies";
@@ -49,11 +49,11 @@ impl EarlierPolicies {
     }
 
     pub fn state(&self) -> State {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.state)
     }
 
     pub fn set(&self, state: State) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *lock(&self.state) = state;
         let text = match state {
             State::Counting(_) => return,
             State::Counted(count) => count.to_string(),

@@ -5,10 +5,11 @@
 
 use crate::cluster::settings::duration::parse_duration;
 use ashlar_datapath::Background;
+use ashlar_runtime::sync;
 use ashlar_types::NodeId;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 
@@ -105,15 +106,15 @@ pub struct Maintenance {
 
 impl Upkeep {
     pub fn get(&self, name: &str) -> Option<String> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
+        sync::read(&self.0).as_ref()?.get(name).cloned()
     }
 
     pub fn replace(&self, settings: BTreeMap<String, String>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(settings);
+        *sync::write(&self.0) = Some(settings);
     }
 
     pub fn is_known(&self) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        sync::read(&self.0).is_some()
     }
 
     pub fn pace(&self) -> Pace {
@@ -127,7 +128,7 @@ impl Upkeep {
     /// Whether objects are encrypted with a key of the store where neither their writers nor their buckets say anything of it.
     /// `None`: that is not known yet.
     pub fn encrypts_by_default(&self) -> Option<bool> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = sync::read(&self.0);
         known.as_ref().map(|settings| settings.get(DEFAULT_ENCRYPTION).is_some_and(|method| method == AES256))
     }
 
@@ -137,7 +138,7 @@ impl Upkeep {
 
     /// Those that have not run out.
     pub fn maintenance(&self, now_ms: u64) -> Vec<Maintenance> {
-        let settings = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let settings = sync::read(&self.0);
         let named = settings.iter().flatten().filter_map(|(name, value)| {
             let node: u32 = name.strip_prefix(MAINTENANCE)?.parse().ok()?;
             Some(Maintenance { node: (node > 0).then_some(NodeId(node)), until: value.parse().ok()? })

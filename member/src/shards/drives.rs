@@ -16,14 +16,14 @@ use crate::{
 };
 use ashlar_datapath::ShardError;
 use ashlar_proto::node::DriveCondition;
-use ashlar_runtime::Env;
+use ashlar_runtime::{Env, sync};
 use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
 use ashlar_types::{DriveId, DriveUuid, ShardId};
 use std::{
     collections::BTreeMap,
     num::NonZeroUsize,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    sync::{Arc, RwLock, RwLockReadGuard},
 };
 
 /// Reader threads of a drive: one a core, because each keeps buffers of its own in the allocator; enough at
@@ -88,12 +88,12 @@ impl Drives {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Inner> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        sync::read(&self.0)
     }
 
     /// Takes one more.
     pub fn insert(&self, id: DriveId, path: PathBuf, store: DriveStore) {
-        let mut inner = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = sync::write(&self.0);
         inner.absent.remove(&id);
         inner.stores.insert(id, store);
         inner.added.insert(id, path);
@@ -101,7 +101,7 @@ impl Drives {
 
     /// It is not there any more.
     pub fn lose(&self, id: DriveId, absent: AbsentDrive) {
-        let mut inner = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = sync::write(&self.0);
         if let Some(store) = inner.stores.remove(&id) {
             store.give_up("it is not there any more");
         }
@@ -111,7 +111,7 @@ impl Drives {
 
     /// Says what an operator should know of a drive that works; `None`: nothing any more.
     pub fn note(&self, id: DriveId, note: Option<(String, String)>) {
-        let notes = &mut self.0.write().unwrap_or_else(PoisonError::into_inner).notes;
+        let notes = &mut sync::write(&self.0).notes;
         match note {
             Some(note) => drop(notes.insert(id, note)),
             None => drop(notes.remove(&id)),
@@ -119,7 +119,7 @@ impl Drives {
     }
 
     pub fn set_read_through(&self, id: DriveId, read: ReadThrough) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).read_through.insert(id, read);
+        sync::write(&self.0).read_through.insert(id, read);
     }
 
     /// Since when the drive has read a shard by itself, in milliseconds since 1970; 0: that is not known.

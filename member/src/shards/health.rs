@@ -8,11 +8,11 @@ use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Peers, Target};
-use ashlar_runtime::{ClockExt, Env};
+use ashlar_runtime::{ClockExt, Env, sync};
 use ashlar_types::{DriveId, GroupId, NodeId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -303,11 +303,11 @@ impl Health {
     }
 
     fn read<T>(&self, f: impl FnOnce(&Seen) -> T) -> T {
-        f(&self.seen.read().unwrap_or_else(PoisonError::into_inner))
+        f(&sync::read(&self.seen))
     }
 
     fn write<T>(&self, f: impl FnOnce(&mut Seen) -> T) -> T {
-        f(&mut self.seen.write().unwrap_or_else(PoisonError::into_inner))
+        f(&mut sync::write(&self.seen))
     }
 
     /// Pings all peers of the map, over and over, until the task is aborted.

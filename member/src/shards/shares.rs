@@ -4,11 +4,11 @@
 
 use ashlar_datapath::ShardError;
 use ashlar_rpc::SEND_WINDOW_BYTES;
-use ashlar_runtime::{ByteBudget, Reservation};
+use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
 use ashlar_types::{DriveId, NodeId};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// Bytes that all callers together may have in the transport on their way to the drives of a node, beside those in the
@@ -18,7 +18,7 @@ pub(crate) fn in_transit_bytes(writes: &ByteBudget) -> u64 {
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&mutex)
 }
 
 /// A budget of which one drive can hold half at most.

@@ -6,12 +6,13 @@ use crate::{
     verdict::{Verdict, verdict},
 };
 use ashlar_placement::Phase;
+use ashlar_runtime::sync::lock;
 use ashlar_s3api::{
     backend,
     health::{Check, Question},
 };
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -69,7 +70,7 @@ impl backend::Health for NodeHealth {
             return Check::failing("this node is stopping");
         }
         let now = running.env.clock.monotonic();
-        let mut checks = self.checks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checks = lock(&self.checks);
         checks.retain(|(_, at, _)| *at + CHECK_KEPT > now);
         if let Some((.., check)) = checks.iter().find(|(known, ..)| *known == question) {
             return check.clone();
