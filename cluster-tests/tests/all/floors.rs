@@ -13,26 +13,15 @@ use std::{
     path::Path,
 };
 
-/// Crates whose files have floors.
-const WITH_FLOORS: &[&str] = &[
-    "types",
-    "erasure",
-    "hashing",
-    "runtime",
-    "placement",
-    "proto",
-    "datapath",
-    "s3api",
-    "preflight",
-    "storage",
-    "node",
-    "jobs",
-    "gateway",
-    "member",
-];
-
-/// Crates that still have rings. One that loses its last ring moves up.
-const WITHOUT: &[&str] = &["rpc", "kv", "catalog", "metadata"];
+/// Every folder of the workspace that has a library.
+fn crates() -> Vec<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let names = root.read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names
+        .chain(["sim/whole".to_owned()])
+        .filter(|name| root.join(name).join("src/lib.rs").is_file())
+        .collect()
+}
 
 /// The imports that hold a ring together, for each ring that crosses a folder.
 fn crossing_rings(sources: &Sources) -> Vec<BTreeSet<Import>> {
@@ -95,19 +84,14 @@ fn show(crate_folder: &str, rings: &[BTreeSet<Import>]) -> String {
 
 #[test]
 fn no_ring_of_files_crosses_a_folder() {
-    for crate_folder in WITH_FLOORS {
+    let crates = crates();
+    assert!(crates.len() > 20, "{crates:?}");
+    for crate_folder in &crates {
         let sources = sources(crate_folder);
         assert!(!sources.is_empty(), "{crate_folder} has no sources");
         let rings = crossing_rings(&sources);
         assert!(rings.is_empty(), "{}", show(crate_folder, &rings));
     }
-}
-
-#[test]
-fn a_crate_that_has_floors_is_held_to_them() {
-    let without_rings = |folder: &&&str| crossing_rings(&sources(folder)).is_empty();
-    let found: Vec<_> = WITHOUT.iter().filter(without_rings).collect();
-    assert!(found.is_empty(), "these have floors now, list them so: {found:?}");
 }
 
 fn planted(files: &[(&str, &str)]) -> Vec<BTreeSet<Import>> {
