@@ -1,7 +1,7 @@
-//! Where the access log of the S3 front end goes: a file, or standard output.
+//! Access log writer: appends the S3 access log to a file or to standard output.
 //!
-//! A thread of its own writes, so that a slow disk costs lines and no request waits. The file may be renamed, removed or
-//! emptied at any time: before each write it is held against what has its name now.
+//! A dedicated thread writes, so a slow disk drops lines and never delays a request. The file may be renamed,
+//! removed or truncated at any time: before each write it is compared with the file now at its path.
 
 use ashlar_member::{config::AccessLogTarget, start::StartError};
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode};
@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::sync::{Notify, oneshot};
 
-/// What is left of a log when its node stops; standard output may be a pipe that nobody reads.
+/// How long a stopping node waits for the last lines; standard output may be a pipe that nobody reads.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
 /// The thread that writes the log of one node.
@@ -38,7 +38,7 @@ impl AccessLogWriter {
         let (end, ended) = oneshot::channel();
         let _runs_on = env.tasks.driver("access-log", async move {
             write(&mut sink, lines, &asked).await;
-            // Nobody waits for the end of a node that was dropped.
+            // The receiver is gone if the node was dropped.
             let _ = end.send(());
         });
         Ok(Self { reopen, ended })
@@ -48,7 +48,7 @@ impl AccessLogWriter {
         self.reopen.notify_one();
     }
 
-    /// Ready when all lines are written. Nobody may have an `AccessLog` of it any more.
+    /// Waits until all lines are written. Every `AccessLog` handle must have been dropped.
     pub async fn end(self, clock: &dyn Clock) {
         if clock.timeout(END_LIMIT, self.ended).await.is_err() {
             tracing::warn!("the access log took no more lines in time; its last ones are lost");
@@ -88,7 +88,7 @@ enum Sink {
 }
 
 impl Sink {
-    /// Nothing to write still makes a file that is gone.
+    /// An empty write still recreates a missing file.
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::File(file) => file.append(bytes),
@@ -115,8 +115,8 @@ impl LogFile {
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        // What has the name and is as long as what was written is the same file, or an empty one in place of an empty
-        // one, which comes right with the next write.
+        // If the file at the path has the expected length, it is the same file, or an empty file that
+        // replaced an empty one. The next write corrects the second case.
         let named = self.disk.open(&self.path, OpenMode::Read).and_then(|file| file.len());
         if !named.is_ok_and(|len| len == self.len) {
             (self.file, self.len) = open(&*self.disk, &self.path)?;
@@ -167,7 +167,7 @@ mod tests {
         let env = Env::real();
         let (log, lines) = AccessLog::new(AccessLogFormat::Common, Arc::from("n"));
         let writer = AccessLogWriter::start(&env, &AccessLogTarget::File(path.clone()), lines).unwrap();
-        // It refuses all requests, and each is told.
+        // It refuses all requests, and each is logged.
         let backend = Arc::new(NodeBackend::new(Arc::default(), Arc::new(Starting)));
         let config = S3Config { access_log: Some(log), ..S3Config::default() };
         let service = S3Service::new(backend, env.clone(), config);

@@ -1,7 +1,8 @@
-//! The audit log: who changed users, policies, buckets and the cluster, and when.
+//! Audit log: who changed users, policies, buckets and the cluster, and when.
 //!
-//! Each node writes down what was asked of it and done: a line of JSON with the SHA-256 of itself and of the line before it. So nobody
-//! changes or removes a line unseen but at the end. A bucket can have a copy, locked if need be, for that end.
+//! Each node logs the changes made through it, one JSON line each, with the SHA-256 of that line and of the
+//! previous one. Editing or removing a line is therefore detectable, except at the end of the log. A copy in
+//! a bucket, under object lock if needed, protects the end.
 
 mod api;
 mod copy;
@@ -21,5 +22,5 @@ pub use door::{ByOperator, OPERATOR};
 pub use log::AuditLog;
 pub use verify::Chain;
 
-/// Below the data directory.
+/// Relative to the data directory.
 pub const FILE: &str = "audit.log";

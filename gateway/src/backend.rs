@@ -1,4 +1,4 @@
-//! The object service that the S3 front end calls: names resolved to buckets, then the data path.
+//! Backend of the S3 front end: resolves bucket names, then calls the data path.
 
 use crate::{buckets::Buckets, gateway::Gateway};
 use ashlar_catalog::query::{Answer, Query};

@@ -1,10 +1,10 @@
-//! The bucket directory from a gateway's side: names to buckets, and the steps of create and delete across group 0
-//! and the bucket's own group.
+//! Bucket directory: name lookup, and the steps of create and delete across group 0 and the bucket's own
+//! group.
 //!
-//! A bucket that this node's copy of group 0 names is used without asking, and a request keeps to the bucket that it was
-//! judged for. A bucket id is never used twice, so an aged copy can only lead to a group that does not know the bucket any
-//! more; the request is then refused as busy, after group 0 was asked, and the retry finds the copy renewed. A negative
-//! answer always comes from group 0.
+//! A bucket found in this node's copy of group 0 is used without asking the leader, and a request stays with
+//! the bucket that it was authorised for. Bucket ids are never reused, so a stale copy can only lead to a
+//! group that no longer knows the bucket. Group 0 is then queried, the request is refused as busy, and the
+//! retry sees a fresh copy. A negative answer always comes from group 0.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +22,7 @@ use ashlar_types::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// A step of a directory change; several leaders' elections fit in it.
+/// Deadline of one step of a directory change; long enough for several elections.
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 /// Rows that one purge command drops.
 const PURGE_ROWS: u32 = 1000;
@@ -50,8 +50,8 @@ impl Buckets {
         active(self.query(GroupId::SYSTEM, Query::Bucket { name: name.clone() }).await?)
     }
 
-    /// What an operation on a bucket came to. If the bucket is not known any more, the copy may have been old: group 0
-    /// tells whether the name is free now or has another bucket, for which the caller was not authorised.
+    /// Resolves `NoSuchBucket` from an operation, which may stem from a stale directory copy. Group 0 says
+    /// whether the name is free now or belongs to another bucket, for which the caller was not authorised.
     pub async fn settle<T>(
         &self,
         bucket: &BucketInfo,
@@ -63,7 +63,7 @@ impl Buckets {
         self.ask(&bucket.name).await.and(Err(ObjectError::BucketBusy))
     }
 
-    /// The same for a copy, where either bucket may be the one that is not known.
+    /// The same for a copy, where either bucket may be the missing one.
     pub async fn settle_copy<T>(
         &self,
         source: &BucketInfo,
@@ -85,8 +85,8 @@ impl Buckets {
         Ok(rows.into_iter().map(|row| row.info).collect())
     }
 
-    /// Reserves the name, creates the bucket in a group, activates the name. Each step can be repeated, by this
-    /// gateway or, after its death, by housekeeping.
+    /// Reserves the name, creates the bucket in a group, activates the name. Each step can be repeated, by
+    /// this gateway or, if it dies, by a background job.
     pub async fn create(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {
         let CreateBucket { name, owner, location, documents } = create;
         let group = self.choose_group()?;
@@ -107,35 +107,36 @@ impl Buckets {
         Ok(())
     }
 
-    /// Seals, frees the name, purges. Once the bucket is sealed, housekeeping finishes what this does not.
+    /// Seals the bucket, frees the name, purges the rows. Once it is sealed, a background job finishes the
+    /// rest if this call does not.
     pub async fn delete(&self, info: &BucketInfo) -> Result<(), ObjectError> {
-        // What is sealed can be sealed again: without asking, a bucket that was deleted before would seem to be deleted
-        // now, while another one has its name.
+        // Sealing is idempotent. Without this check, deleting an already deleted bucket would succeed
+        // although another bucket has its name now.
         if self.ask(&info.name).await?.id != info.id {
             return Err(ObjectError::BucketBusy);
         }
         let seal = PartitionCommand::SealBucket { bucket: info.id };
         match self.propose(info.group, Command::Partition(seal)).await {
-            // Another delete has purged it, and freed its name before.
+            // A concurrent delete has freed the name and purged the bucket.
             Ok(_) | Err(ObjectError::NoSuchBucket) => {}
             Err(error) => return Err(error),
         }
         self.free_name(info).await?;
-        // The name is gone, which is what the client asked for; what is left is unreachable rows.
+        // The name is gone, as the client asked; only unreachable rows are left.
         if let Err(error) = self.purge(info).await {
             tracing::warn!(bucket = info.id.0, %error, "bucket removed, its rows are not purged yet");
         }
         Ok(())
     }
 
-    /// The second step of a delete: only of a sealed bucket.
+    /// The second step of a delete. The bucket must be sealed.
     async fn free_name(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         let remove = SystemCommand::RemoveBucket { bucket: info.id };
         self.propose(GroupId::SYSTEM, Command::System(remove)).await?;
         Ok(())
     }
 
-    /// The last one: only of a bucket whose name is free.
+    /// The last step of a delete. The name must be free.
     async fn purge(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         let purge = PartitionCommand::PurgeBucket { bucket: info.id, limit: PURGE_ROWS };
         while let Done::Purged { more: true } =
@@ -144,7 +145,7 @@ impl Buckets {
         Ok(())
     }
 
-    /// Linearizable, from the bucket's group: also proves that the bucket is there.
+    /// Linearizable read from the bucket's group, which also proves that the bucket exists.
     pub async fn versioning(&self, info: &BucketInfo) -> Result<Versioning, ObjectError> {
         let answer = self.query(info.group, Query::BucketState { bucket: info.id }).await?;
         if let Answer::BucketState(Some(state)) = answer
@@ -161,7 +162,7 @@ impl Buckets {
         self.settle(info, result).await.map(|_| ())
     }
 
-    /// For what is written from here on; other nodes hear of it within moments.
+    /// Applies to later writes; other nodes follow within moments.
     pub async fn set_etag_policy(
         &self,
         name: &BucketName,
@@ -175,16 +176,16 @@ impl Buckets {
         Ok(info)
     }
 
-    /// What was set for a bucket, at the revision that the directory row names or a later one.
+    /// The bucket's settings, at the revision in its directory row or a later one.
     pub async fn settings(&self, bucket: BucketId) -> Result<BucketSettings, ObjectError> {
         let query = Query::BucketSettings { bucket };
         let answer = self.metadata.local_system(query, STEP_DEADLINE).await.map_err(query_error)?;
         let Answer::BucketSettings(settings) = answer else { return Err(ANOTHER_ANSWER) };
-        // The directory row said that there are some, so the bucket went meanwhile.
+        // The directory row had settings, so the bucket was deleted meanwhile.
         settings.map(|settings| *settings).ok_or(ObjectError::BucketBusy)
     }
 
-    /// In force on this node when it returns; other nodes hear of it within moments.
+    /// In force on this node on return; other nodes follow within moments.
     pub async fn set_document(
         &self,
         info: &BucketInfo,
@@ -195,11 +196,11 @@ impl Buckets {
         let command = SystemCommand::SetBucketDocument { bucket: info.id, name, document: text };
         let result = self.propose(GroupId::SYSTEM, Command::System(command)).await;
         self.settle(info, result).await?;
-        // Answered by this node's replica, which has applied the change then.
+        // This node's replica answers, so it has applied the change afterwards.
         self.ask(&info.name).await.map(|_| ())
     }
 
-    /// Finishes creates whose gateway died between their steps; gives up those that are too old to be made.
+    /// Finishes creates whose gateway died between two steps, and abandons those that are too old.
     pub async fn finish_reserved(&self) -> Result<(), ObjectError> {
         let Answer::Buckets(rows) = self.query(GroupId::SYSTEM, Query::BucketRows).await? else {
             return Err(ANOTHER_ANSWER);

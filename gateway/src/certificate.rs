@@ -1,7 +1,7 @@
-//! The certificate of the S3 port: read from the operator's files, and again when they change.
+//! TLS certificate of the S3 port: loaded from the operator's files and reloaded when they change.
 //!
-//! The files are looked at once a minute and when the operator asks. A pair that cannot be used is told, and what was
-//! used before stays; so does a pair of which only one file was replaced yet.
+//! The files are checked once a minute and on request. An unusable pair is logged and the previous
+//! certificate stays in use, which also covers a pair with only one file replaced so far.
 
 use ashlar_member::{
     config::{CertificateFiles, CertificateFilesError},
@@ -20,7 +20,7 @@ use std::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Time enough to get another one, also over holidays.
+/// Enough time to get a new certificate, even over holidays.
 const WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const LEN_MAX: u64 = 1 << 20;
@@ -28,7 +28,7 @@ const LEN_MAX: u64 = 1 << 20;
 /// SHA-256 of both files, so that the key is kept in one place only.
 type Digests = [[u8; 32]; 2];
 
-/// The pair, if it is another than `known`.
+/// Reads the pair; `None` if it equals `known`.
 fn read_pair(
     files: &CertificateFiles,
     env: &Env,
@@ -63,7 +63,7 @@ fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Keeps the certificate that new connections are shown the one of the files.
+/// Keeps the certificate for new connections in step with the files.
 pub struct ServedCertificate {
     env: Env,
     /// Label of metrics.
@@ -74,12 +74,12 @@ pub struct ServedCertificate {
 }
 
 struct State {
-    /// Of the pair in use.
+    /// Digests of the pair in use.
     digests: Digests,
     expires: Timestamp,
-    /// What was told last of files that cannot be used.
+    /// The last problem with the files that was logged.
     problem: Option<String>,
-    /// When it was told last, on the monotonic clock, that the certificate expires.
+    /// Monotonic time of the last expiry warning.
     warned: Option<Duration>,
 }
 
@@ -98,7 +98,7 @@ impl ServedCertificate {
         self.tls.clone()
     }
 
-    /// Until the task is aborted.
+    /// Runs until the task is aborted.
     pub async fn run(self: Arc<Self>) {
         loop {
             self.env.clock.sleep(INTERVAL).await;
@@ -106,7 +106,7 @@ impl ServedCertificate {
         }
     }
 
-    /// The operator asks: what is wrong is told again.
+    /// Reloads at the operator's request, and logs any problem again.
     pub fn reload(&self) {
         self.state().problem = None;
         self.look();

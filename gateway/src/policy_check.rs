@@ -1,7 +1,8 @@
-//! `ashlar policy check`: gathers what is stored and lets `s3api` compare it with what older builds made of it.
+//! `ashlar policy check`: collects the stored policies, and has `s3api` compare their meaning with that under
+//! older builds.
 //!
-//! In pages, so that neither a call nor the memory for documents grows with the cluster: a page goes on after the position at
-//! which the last one ended, whatever was put or deleted meanwhile.
+//! The check is paged, so neither a call nor its memory grows with the cluster. A page resumes after the
+//! position where the previous one ended, whatever was put or deleted meanwhile.
 
 use crate::gateway::Gateway;
 use ashlar_catalog::query::{Answer, BucketPhase, Query};
@@ -15,14 +16,14 @@ use ashlar_types::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of one page: policies that are looked at, and findings from which on it ends.
+/// A page ends after this many policies, or once it has this many findings.
 const POLICIES_MAX: usize = 64;
 const FINDINGS_MAX: usize = 500;
 
-/// Who stands for the users of a policy that nobody has.
+/// Stand-in user for a policy that is attached to nobody.
 const SOMEBODY: &str = "ann";
 
-/// What is looked at together, in this order.
+/// A unit of the check. Units are checked in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Position {
     /// Policies that a user has together, by name.
@@ -32,7 +33,7 @@ enum Position {
 
 /// The findings after a position, which is empty or `next` of a page.
 pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
-    // A position of another build means nothing here: the check begins anew.
+    // A position from another build cannot be parsed; the check then starts over.
     let after: Option<Position> = serde_json::from_str(after).ok();
     let buckets = buckets(gateway).await?;
     let mut reply = wire::CheckPoliciesReply::default();
@@ -124,7 +125,7 @@ async fn documents(gateway: &Gateway) -> Result<BTreeMap<String, String>, Change
     Ok(policies.into_iter().map(|policy| (policy.name, policy.text)).collect())
 }
 
-/// Policies that decide together, and a user who has them. One that nobody has stands alone.
+/// Sets of policies that apply together, each with a user who has them. An unattached policy is its own set.
 async fn held_together(
     gateway: &Gateway,
     documents: &BTreeMap<String, String>,
@@ -143,7 +144,7 @@ async fn held_together(
     Ok(held)
 }
 
-/// Buckets for which something was set, by name.
+/// Buckets that have settings, by name.
 async fn buckets(gateway: &Gateway) -> Result<BTreeMap<BucketName, BucketInfo>, ChangeError> {
     let Answer::Buckets(rows) = gateway.member.system_query(Query::BucketRows).await? else {
         return Err(ANOTHER_ANSWER);
@@ -152,7 +153,7 @@ async fn buckets(gateway: &Gateway) -> Result<BTreeMap<BucketName, BucketInfo>, 
     Ok(set.map(|row| (row.info.name.clone(), row.info)).collect())
 }
 
-/// `None`: the bucket went meanwhile.
+/// `None` if the bucket was deleted meanwhile.
 async fn settings(gateway: &Gateway, info: &BucketInfo) -> Result<Option<BucketSettings>, ChangeError> {
     match gateway.buckets.settings(info.id).await {
         Ok(settings) => Ok(Some(settings)),

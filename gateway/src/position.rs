@@ -1,19 +1,19 @@
-//! The place in a bucket at which a call that walks its versions goes on, as text for the caller to send back.
+//! Resume position of a paged scan of a bucket's versions, as text that the caller sends back.
 
 use ashlar_types::{VersionId, VersionQuery};
 use std::time::Duration;
 
 const PAGE: u32 = 1000;
-/// Of one call, so that its caller can say how far it is.
+/// Duration of one call, short enough for the caller to show progress.
 pub const CALL: Duration = Duration::from_secs(1);
 pub const UPLOADS_PAGE: u32 = 1000;
 
-/// The place behind a version, or behind all versions of a key. Never empty.
+/// The position after a version, or after all versions of a key. Never empty.
 pub fn behind(key: &str, version: Option<VersionId>) -> String {
     format!("{} {key}", version.map(|version| version.to_string()).unwrap_or_default())
 }
 
-/// The page from a place on. Empty text is the beginning.
+/// The query for the page after a position. Empty text means the start.
 pub fn page_at(position: &str) -> VersionQuery {
     let (version, key) = position.split_once(' ').unwrap_or_default();
     VersionQuery {

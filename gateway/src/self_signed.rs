@@ -1,4 +1,4 @@
-//! A certificate for trying TLS out on one machine: nobody but its own files vouches for it.
+//! Self-signed certificate for trying TLS on one machine.
 
 use anyhow::Context;
 use ashlar_member::{cluster::identity::write_durably, config::CertificateFiles};
@@ -8,19 +8,20 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsag
 use std::{path::Path, time::Duration};
 use time::OffsetDateTime;
 
-/// What some clients take at most.
+/// The longest lifetime that some clients accept.
 const LIFE: Duration = Duration::from_secs(825 * 24 * 3600);
-/// One that expires sooner is made anew by the next start.
+/// A certificate that expires sooner is replaced at the next start.
 const LEFT_MIN: Duration = Duration::from_secs(30 * 24 * 3600);
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// Of base64 in PEM.
+/// Length of a Base64 line in PEM.
 const LINE_LEN: usize = 64;
 
 fn files(dir: &Path) -> CertificateFiles {
     CertificateFiles { chain: dir.join("s3-cert.pem"), key: dir.join("s3-key.pem") }
 }
 
-/// The pair in this directory: the one that is there, whoever made it, or a new one.
+/// Returns the pair in this directory, whoever created it, or creates one if it is unusable or about to
+/// expire.
 pub fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     let files = files(dir);
     match super::certificate::expiry(&files, env) {
@@ -31,7 +32,8 @@ pub fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
 
 /// A new pair for this machine's own names.
 pub fn make(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
-    // ECDSA, because not all clients know Ed25519. Its key comes from the system, as all that is random in `dev`.
+    // ECDSA, because not all clients support Ed25519. The key comes from the system generator, like all
+    // randomness in `dev`.
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(NAMES.map(str::to_owned))?;
     params.distinguished_name = rcgen::DistinguishedName::new();

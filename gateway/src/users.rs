@@ -1,7 +1,7 @@
-//! Changes of users, keys and policies.
+//! Changes to users, access keys and policies.
 //!
-//! From feature level 5 on each is one command whose apply checks what it relies on. Below, the same checks run
-//! before the older commands are proposed, one change at a time on each node.
+//! From feature level 5 on, each change is one command that checks its preconditions when applied. Below that
+//! level the same checks run before the older commands are proposed, one change at a time on each node.
 
 pub mod syntax;
 
@@ -16,12 +16,12 @@ use ashlar_member::cluster::{
 };
 use ashlar_types::service::{AccessKey, User};
 
-/// The treatment of a new user whose id a deleted one had.
+/// What to do when a new user has the id of a deleted one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deleted {
     /// Another id has to be chosen.
     Refused,
-    /// All that still names the id.
+    /// The user inherits everything that still refers to the id.
     Restored,
 }
 
@@ -114,7 +114,8 @@ impl Gateway {
         Ok(key)
     }
 
-    /// A key that the user has already keeps its id, and its secret if that is given again, whatever their syntax.
+    /// A key that the user has already keeps its id, and its secret if that is given again, whatever their
+    /// syntax.
     async fn check_key(&self, user: &str, access: &str, secret: &str) -> Result<(), ChangeError> {
         match self.stored_key(access).await? {
             Some(known) if known.user.id != user => Err(ChangeError::ACCESS_KEY_TAKEN),
@@ -124,8 +125,8 @@ impl Gateway {
         }
     }
 
-    /// Buckets without an owner could be used by nobody, so a user that has any stays. Group 0 sees to that where it applies
-    /// the command, once its feature level says so; until then this look is all there is.
+    /// Refuses to delete a user who owns buckets, since nobody could use them afterwards. At a high enough
+    /// feature level group 0 enforces that when it applies the command; below it, this is the only check.
     pub async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
             return Err(ChangeError::NotFound(

@@ -1,4 +1,4 @@
-//! Metadata, with each change that is asked of it written down.
+//! A metadata client that writes every requested change to the audit log.
 
 use super::{AuditLog, map, told};
 use ashlar_catalog::{
@@ -13,7 +13,7 @@ use ashlar_types::{GroupId, RequestId};
 use async_trait::async_trait;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// Nobody asked this node for it.
+/// The actor of changes that the node makes on its own.
 const NODE: &str = "node";
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -29,7 +29,7 @@ impl fmt::Debug for Audited {
 }
 
 impl AuditLog {
-    /// Writes down a change that is no command.
+    /// Logs a change that is not a metadata command.
     pub fn note(&self, change: serde_json::Value) {
         self.write(actor().as_deref().unwrap_or(NODE), change);
     }
@@ -40,7 +40,7 @@ impl Audited {
         Arc::new(Self { inner, log })
     }
 
-    /// This node's copy may lack the last change, which would then stand in two lines.
+    /// This node's copy may lack the latest change, which would then be logged twice.
     async fn newest_map(&self) -> Arc<ClusterMap> {
         match self.inner.query(GroupId::SYSTEM, Query::Map, DEADLINE).await {
             Ok(Answer::Map(Some(map))) => map.into(),
@@ -48,7 +48,7 @@ impl Audited {
         }
     }
 
-    /// The number says little to people.
+    /// Replaces a bucket id with the bucket's name.
     async fn name_bucket(&self, change: &mut serde_json::Value) {
         let Some(bucket) = told::bucket(change) else { return };
         if let Ok(Answer::Buckets(rows)) = self.inner.local_system(Query::BucketRows, DEADLINE).await
@@ -85,7 +85,7 @@ impl MetadataApi for Audited {
             }
         }
         let outcome = self.inner.propose(group, request, command, deadline).await;
-        // What may have been done is told too.
+        // A change with an unknown outcome is logged too.
         if !matches!(outcome, Ok(Err(_))) {
             changes.into_iter().for_each(|change| self.log.write(by.as_deref().unwrap_or(NODE), change));
         }

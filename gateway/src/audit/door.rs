@@ -1,4 +1,4 @@
-//! What comes over the node's own socket is an operator's.
+//! Attributes calls on the node's admin socket to the operator.
 
 use ashlar_s3api::actor::acting;
 use http::Request;
@@ -11,7 +11,7 @@ use tower_service::Service;
 
 pub const OPERATOR: &str = "operator";
 
-/// A service whose calls are done for the operator.
+/// A service whose calls are logged as the operator's.
 #[derive(Clone, Debug)]
 pub struct ByOperator<S>(pub S);
 

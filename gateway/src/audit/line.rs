@@ -1,4 +1,4 @@
-//! The lines of an audit log, and files of them.
+//! Audit log lines: their encoding, and reading and appending them in a file.
 
 use ashlar_hashing::checksum;
 use ashlar_runtime::{Disk, DiskFile, OpenMode};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{io, path::Path};
 
-/// Begins the last field of a line.
+/// Starts the last field of a line.
 const HASH: &str = ",\"hash\":\"";
 /// The first read from the end of a file; most lines are much shorter.
 const TAIL: u64 = 4096;
@@ -18,14 +18,14 @@ pub(super) struct Entry {
     pub(super) number: u64,
     pub(super) time: String,
     pub(super) node: u32,
-    /// A user, or `operator` at the node's own socket.
+    /// A user id, or `operator` for the admin socket.
     pub(super) by: String,
     pub(super) change: Value,
     /// Hash of the line before it; empty for the first.
     pub(super) previous: String,
 }
 
-/// The place of a line in its chain. The default stands before the first line.
+/// The position of a line in the hash chain. The default precedes the first line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Link {
     pub(super) number: u64,
@@ -41,7 +41,7 @@ impl Entry {
         (line, Link { number: self.number, hash })
     }
 
-    /// `None`: the line is no entry, or does not match its hash.
+    /// `None` if the line is malformed or does not match its hash.
     pub(super) fn of_line(line: &str) -> Option<(Self, Link)> {
         let (text, rest) = line.rsplit_once(HASH)?;
         let text = format!("{text}}}");
@@ -55,7 +55,8 @@ fn hash(text: &str) -> String {
     checksum(ChecksumAlgorithm::Sha256, text.as_bytes()).to_base64()
 }
 
-/// The last whole line of a file, with its newline. The link is the default where there is none, or it is damaged.
+/// The last complete line of a file, with its newline. The link is the default if that line is missing or
+/// damaged.
 pub(super) fn last(disk: &dyn Disk, path: &Path) -> io::Result<(String, Link)> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
@@ -68,7 +69,7 @@ pub(super) fn last(disk: &dyn Disk, path: &Path) -> io::Result<(String, Link)> {
     Ok((line, link))
 }
 
-/// Writes a line in place of one that a crash cut off. A new file begins with `head`. Durable on return.
+/// Appends a line, replacing one that a crash cut off. A new file starts with `head`. Durable on return.
 pub(super) fn append(disk: &dyn Disk, path: &Path, head: &str, line: &str) -> io::Result<()> {
     let file = disk.open(path, OpenMode::Create)?;
     let len = line_start(&*file, file.len()?)?;
@@ -79,7 +80,7 @@ pub(super) fn append(disk: &dyn Disk, path: &Path, head: &str, line: &str) -> io
     path.parent().filter(|_| len == 0).map_or(Ok(()), |dir| disk.sync_dir(dir))
 }
 
-/// The offset behind the last newline before `end`, or 0.
+/// The offset after the last newline before `end`, or 0.
 pub(super) fn line_start(file: &dyn DiskFile, mut end: u64) -> io::Result<u64> {
     let mut len = TAIL;
     while end > 0 {

@@ -1,6 +1,6 @@
-//! The file of the audit log.
+//! The audit log file.
 //!
-//! Opened anew for each line: after it was moved away, a new file goes on with the same chain.
+//! It is reopened for each line, so after a rotation the new file continues the same chain.
 
 use super::{
     FILE,
@@ -35,7 +35,7 @@ impl AuditLog {
     ) -> io::Result<Self> {
         let (path, unsent) = (data_dir.join(FILE), Unsent::new(Arc::clone(&disk), data_dir));
         let ((line, logged), queued) = (line::last(&*disk, &path)?, unsent.last_link()?);
-        // A crash came between the two writes of a line. A full disk must not keep the node from starting.
+        // A crash fell between the two writes of a line. A full disk must not prevent the start.
         if logged > queued
             && let Err(error) = unsent.add(&line)
         {
@@ -44,7 +44,7 @@ impl AuditLog {
         Ok(Self { disk, clock, path, node, last: Mutex::new(logged.max(queued)), unsent })
     }
 
-    /// Durable on return. What cannot be written is in the log of the process.
+    /// Durable on return. A change that cannot be written goes to the process log.
     pub fn write(&self, by: &str, change: Value) {
         let mut last = lock(&self.last);
         let entry = Entry {

@@ -1,4 +1,4 @@
-//! A change of the cluster map as an operator means it: settings, states and labels, without the slots that follow from them.
+//! Cluster map changes for the audit log: settings, states and labels, without the slots derived from them.
 
 use ashlar_member::cluster::{settings::settings, upkeep::Upkeep};
 use ashlar_placement::ClusterMap;
@@ -20,7 +20,7 @@ fn facts(map: &ClusterMap) -> BTreeMap<String, Value> {
     settings.chain(nodes).chain(drives).chain(groups).chain([level]).collect()
 }
 
-/// The new value of each fact that differs; `null` for one that is gone.
+/// The new value of each fact that differs; `null` for a removed one.
 pub(super) fn difference(before: &ClusterMap, after: &ClusterMap) -> Value {
     let (mut before, mut after) = (facts(before), facts(after));
     after.retain(|name, value| before.remove(name).as_ref() != Some(value));

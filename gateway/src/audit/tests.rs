@@ -1,4 +1,4 @@
-//! The log and its copy, while files are changed, rotated and cut off.
+//! Tests of the audit log and its copy while files are edited, rotated and truncated.
 
 use super::{
     AuditLog, Chain, FILE,

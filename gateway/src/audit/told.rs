@@ -1,13 +1,13 @@
-//! Which commands are changes that somebody asks for, and what of them may be told.
+//! Redaction: selects the commands that are audited and strips their secrets.
 
 use ashlar_catalog::command::{Command, PartitionCommand, SystemCommand};
 use ashlar_types::BucketId;
 use serde_json::{Value, json};
 
-/// Never written down.
+/// Fields that are never logged.
 const SECRET: [&str; 2] = ["secret", "token_hash"];
 
-/// `None`: it is no change of users, policies, buckets or the cluster.
+/// `None` if the command does not change users, policies, buckets or the cluster.
 fn change(command: &Command, is_asked: bool) -> Option<Value> {
     let of_bucket = |name: &str, bucket: &BucketId, value: Value| {
         Some(json!({ name: { "bucket": bucket, "to": value } }))
@@ -33,8 +33,8 @@ fn change(command: &Command, is_asked: bool) -> Option<Value> {
     }
 }
 
-/// The lines of a command. One that checks what an older command does not check is logged as that older command,
-/// so that readers of the log need not know feature levels.
+/// The audit entries of a command. A guarded command is logged as its older, unguarded form, so that readers
+/// of the log need not know feature levels.
 pub(super) fn changes(command: &Command, is_asked: bool) -> Vec<Value> {
     match command {
         Command::System(system) => {
@@ -73,7 +73,7 @@ fn unchecked(command: &SystemCommand) -> Vec<SystemCommand> {
 }
 
 fn of_system(command: &SystemCommand, is_asked: bool) -> Option<Value> {
-    // Steps of what another line tells, and what the cluster does by itself.
+    // Skips later steps of a change that is already logged, and automatic changes.
     let is_told = !matches!(
         command,
         SystemCommand::ActivateBucket { .. }
@@ -89,7 +89,8 @@ fn of_system(command: &SystemCommand, is_asked: bool) -> Option<Value> {
     if let SystemCommand::JoinNode(join) = command {
         return Some(json!({ "JoinNode": { "rpc": join.rpc, "s3": join.s3, "drives": join.drives.len() } }));
     }
-    // A JSON value holds no number of 128 bits: a command with one needs a case above, and gets a line even without.
+    // A JSON value cannot hold a 128-bit number. A command with one needs a case above, but is logged even
+    // without.
     let mut told =
         serde_json::to_value(command).unwrap_or_else(|error| json!({ "Unknown": error.to_string() }));
     for fields in told.as_object_mut()?.values_mut().filter_map(Value::as_object_mut) {
@@ -98,7 +99,7 @@ fn of_system(command: &SystemCommand, is_asked: bool) -> Option<Value> {
     Some(told)
 }
 
-/// The bucket that a change names by its number.
+/// The bucket id field of a change, if it has one.
 pub(super) fn bucket(change: &mut Value) -> Option<&mut Value> {
     let fields = change.as_object_mut()?.values_mut().next()?.as_object_mut()?;
     fields.get_mut("bucket").filter(|bucket| bucket.is_u64())

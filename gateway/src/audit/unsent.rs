@@ -1,6 +1,8 @@
-//! The lines of the audit log that no bucket has yet. They wait in a file of their own, since operators rotate `audit.log` at any time.
+//! Queue of audit lines not yet copied to the audit bucket. It has its own file, because operators may rotate
+//! `audit.log` at any time.
 //!
-//! The first line of the file waits for nothing: it is empty, or the last one that was sent. So the file always has the end of the chain.
+//! The first line of the file is not queued: it is empty, or the last line sent. The file therefore always
+//! holds the end of the chain.
 
 use super::line::{self, Link};
 use ashlar_member::cluster::identity::write_durably;
@@ -11,7 +13,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// Below the data directory.
+/// Relative to the data directory.
 const FILE: &str = "audit.unsent";
 
 pub(super) struct Unsent {
@@ -58,7 +60,7 @@ impl Unsent {
         Ok(lines)
     }
 
-    /// Removes the lines that `oldest` gave last, of `len` bytes. Durable on return.
+    /// Removes the `len` bytes of lines that `oldest` last returned. Durable on return.
     pub(super) fn remove(&self, len: usize) -> io::Result<()> {
         let path = self.path();
         let all = self.read(&path)?;

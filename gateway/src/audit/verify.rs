@@ -1,13 +1,13 @@
-//! Whether an audit log is as it was written.
+//! Verification of the audit log's hash chain.
 
 use super::line::{Entry, Link};
 use std::collections::BTreeSet;
 
-/// Lines that follow from each other. They may begin and end anywhere in the log.
+/// Consecutive lines. They may start and end anywhere in the log.
 #[derive(Debug, Default)]
 pub struct Chain {
     pub changes: u64,
-    /// Number and time of the first and of the last.
+    /// Number and time of the first and the last entry.
     pub from: Option<(u64, String)>,
     pub until: Option<(u64, String)>,
     links: BTreeSet<Link>,
@@ -22,7 +22,7 @@ pub enum Broken {
 }
 
 impl Chain {
-    /// Takes the next file. It may begin with lines of earlier files once more, as a copy does that was delivered twice.
+    /// Adds the next file. It may start by repeating lines of earlier files, as a copy delivered twice does.
     pub fn extend(&mut self, text: &str) -> Result<(), Broken> {
         let mut before: Option<Link> = None;
         for (line, text) in (1..).zip(text.lines()) {

@@ -1,5 +1,5 @@
-//! Creates and deletes that are cut off after any number of steps, by a gateway that dies: housekeeping brings each to an
-//! end, and nothing is left behind.
+//! Tests of creates and deletes whose gateway dies after any step: background work completes each and leaves
+//! nothing behind.
 
 use super::*;
 use ashlar_catalog::{
@@ -26,7 +26,7 @@ struct Metadata {
 struct Inner {
     now: u64,
     sequence: u64,
-    /// Proposals that are applied before the gateway dies, and whether it hears of the last one.
+    /// Number of proposals that are applied before the gateway dies.
     left: Option<usize>,
 }
 
@@ -153,10 +153,10 @@ async fn a_delete_that_was_cut_off_is_finished() {
         let metadata = Metadata::new();
         let info = metadata.gateway(None).create(mine()).await.unwrap();
         let deleted = metadata.gateway(Some(steps)).delete(&info).await;
-        // After the second step the name is free, which is all that the client is told.
+        // After the second step the name is free, which is all that the client sees.
         assert_eq!(deleted.is_ok(), steps >= 2);
         if steps == 1 {
-            // Sealed: neither used nor made until housekeeping was there.
+            // Sealed: the name cannot be used or created until the delete is finished.
             let again = metadata.gateway(None).create(mine()).await;
             assert_eq!(again, Err(ObjectError::BucketBusy));
         }

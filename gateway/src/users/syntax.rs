@@ -22,7 +22,7 @@ pub fn policy_name(policy: &str) -> Result<(), ChangeError> {
     name("a policy name", policy, NAME_SIGNS)
 }
 
-/// An empty one is generated.
+/// An empty id is accepted, and a key is then generated.
 pub fn access_key(id: &str) -> Result<(), ChangeError> {
     if id.is_empty() { Ok(()) } else { name("an access key", id, ACCESS_KEY_SIGNS) }
 }
