@@ -1,5 +1,4 @@
-//! How a node becomes a member of a cluster, and changes that all members follow: forming, joining, identity, settings,
-//! upgrades.
+//! Cluster membership and cluster-wide changes: forming, joining, identity, settings, upgrades.
 
 pub mod added_drives;
 pub mod address;

@@ -1,10 +1,10 @@
-//! Drives that a running node takes in addition to those of its configuration.
+//! Drives added to a running node, beyond those in its configuration.
 //!
 //! ```text
 //! format the directory -> a number in the cluster map -> DATA_DIR/drives.json -> open
 //! ```
-//! Each step finds what the one before it left: a node that dies in between goes on when the command is given again. Writers that
-//! meet the drive before it is open take another one.
+//! Each step picks up what the previous one left, so repeating the command after a crash completes it.
+//! Writers that meet the drive before it is open choose another one.
 
 use crate::{
     cluster::{
@@ -34,7 +34,7 @@ use std::{
 const FILE: &str = "drives.json";
 const FORMAT_VERSION: u32 = 1;
 const LEN_MAX: u64 = 1 << 20;
-/// Between two tries.
+/// Delay between two attempts.
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize)]
@@ -74,7 +74,7 @@ pub enum AddDriveError {
     Map(#[from] ChangeError),
 }
 
-/// Those that were added to this node, in order.
+/// The drives added to this node, in order.
 fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<IdentityDrive>, IdentityError> {
     let path = data_dir.join(FILE);
     let failed = |source| IdentityError::Io { path: path.clone(), source };
@@ -110,7 +110,7 @@ fn note(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<()
         .map_err(|source| IdentityError::Io { path, source })
 }
 
-/// Configuration and identity with the drives that were added. One that is in both is one drive.
+/// Merges the added drives into the configuration and the identity, without duplicates.
 pub fn with_added(
     disk: &dyn Disk,
     config: &Config,
@@ -130,7 +130,7 @@ pub fn with_added(
 }
 
 impl Member {
-    /// Takes an empty directory as a further drive; `same_device`: also where it shares a device with something else.
+    /// Adds an empty directory as a drive. With `same_device` it may share its device with something else.
     pub async fn add_drive(
         &self,
         drive: DriveConfig,
@@ -143,7 +143,7 @@ impl Member {
         }
         let label = label.map(|label| classes::new_label(&self.map.borrow(), label)).transpose()?.flatten();
         let _one = self.adding.lock().await;
-        // Where a drive is dead or away, another one may stand in its place.
+        // A new drive may take the path of a failed or missing one.
         let open = self.drives.iter().filter_map(|(id, store)| Some((id, store, self.drive_path(id)?)));
         let (in_use, gone): (Vec<_>, Vec<_>) = open
             .partition(|(id, store, path)| store.state() == DriveState::Ok && self.is_still_there(*id, path));
@@ -157,7 +157,7 @@ impl Member {
         {
             return Err(AddDriveError::SameDevice { path, other });
         }
-        // Before anything is made there: they would go on writing to it.
+        // Close them before formatting, or they would keep writing to the directory.
         for old in replaced {
             self.drives.lose(old, AbsentDrive { path: Some(path.clone()), why: Absence::Replaced });
         }
@@ -183,7 +183,7 @@ impl Member {
         Ok(id)
     }
 
-    /// A device that was pulled and replaced is missed by nobody until something is written.
+    /// A swapped device goes unnoticed until the next write, so the superblock is read again.
     fn is_still_there(&self, id: DriveId, path: &Path) -> bool {
         let uuid = self.map.borrow().drives.get(&id).map(|drive| drive.uuid);
         match DriveStore::identity(&self.env.disk, path) {
@@ -192,7 +192,7 @@ impl Member {
         }
     }
 
-    /// Who the drive in the directory is, which is made if there is none.
+    /// Returns the identity of the drive in the directory, formatting it if needed.
     fn formatted(&self, path: &Path, capacity_bytes: u64) -> Result<DriveIdentity, AddDriveError> {
         let unusable = |error: OpenError| {
             let problem = with_causes(&error);
@@ -200,7 +200,7 @@ impl Member {
         };
         let (disk, cluster) = (&self.env.disk, self.identity.cluster);
         match DriveStore::identity(disk, path).map_err(unusable)? {
-            // From a try before this one, unless another node has it.
+            // Left by an earlier attempt, or used by another node, which `numbered` detects.
             Some(found) if found.cluster == cluster => Ok(found),
             Some(_) => Err(AddDriveError::Foreign(path.to_owned())),
             None => {
@@ -212,7 +212,7 @@ impl Member {
         }
     }
 
-    /// The number that the cluster map has for the drive, or gives it.
+    /// Returns the drive's id in the cluster map, assigning one if needed.
     async fn numbered(
         &self,
         path: &Path,
@@ -231,11 +231,11 @@ impl Member {
             }
             Some(_) => Ok(()),
             None => {
-                // Drives stay in the map for good, so that no number is given twice.
+                // Drives stay in the map forever, so no id is reused.
                 let id = DriveId(map.drives.last_key_value().map_or(1, |(last, _)| last.0 + 1));
                 let state = placement::DriveState::In;
                 map.drives.insert(id, Drive { uuid: identity.drive, node, capacity_bytes, state });
-                // In the same change, so that no slot of another profile sets out for the drive.
+                // Labelled in the same change, so that no slot of another profile starts moving to the drive.
                 map.classes.drive_labels.extend(label.map(|label| (id, label.to_owned())));
                 Ok(())
             }
@@ -245,7 +245,7 @@ impl Member {
     }
 }
 
-/// Takes the new directories of a configuration as soon as the cluster gives them numbers.
+/// Adds the new directories of the configuration as soon as the cluster can assign them ids.
 pub async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
     for drive in drives {
         while let Some(member) = node.upgrade() {

@@ -1,7 +1,8 @@
-//! Tells the cluster where this node is now.
+//! Address announcement: updates this node's addresses in the cluster map.
 //!
-//! The map has the addresses that a node gave when it formed or joined the cluster. Its configuration may name others since:
-//! then this node, which still reaches the others, has the map changed. Certificates name nodes, not addresses.
+//! The map holds the addresses that a node had when it formed or joined the cluster. If its configuration has
+//! changed since, the node, which can still reach the others, updates the map. Certificates name nodes, not
+//! addresses.
 
 use crate::{
     cluster::{error::ChangeError, twin::Start},
@@ -21,7 +22,7 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Between two tries.
+/// Delay between two attempts.
 const PAUSE: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -34,7 +35,8 @@ pub struct Advertised {
     pub s3: String,
 }
 
-/// Runs until the node ends, or finds that another machine is this node: then `superseded` is told.
+/// Runs until the node stops or finds another machine with its identity, which it reports through
+/// `superseded`.
 pub async fn tell(
     member: Weak<Member>,
     advertised: Advertised,
@@ -46,7 +48,7 @@ pub async fn tell(
     else {
         return;
     };
-    // A node that joins is told its map by others; an error means that the node ends.
+    // A joining node receives its map from others. An error means that the node is stopping.
     while map.wait_for(|map| moved(map, id, &advertised).is_some()).await.is_ok() {
         let Some(node) = member.upgrade() else { return };
         match node.move_to(&advertised, &start).await {
@@ -54,7 +56,7 @@ pub async fn tell(
             Ok(Moved::Twin { address }) => {
                 let twin = StartError::Twin { node: id, address };
                 tracing::error!("{twin}");
-                // Without a receiver the node ends already.
+                // Without a receiver the node is already stopping.
                 superseded.send_replace(Some(twin.to_string()));
                 return;
             }
@@ -81,16 +83,16 @@ impl Member {
     }
 }
 
-/// What came of telling the cluster a new address.
+/// Outcome of announcing a new address.
 enum Moved {
     Told,
-    /// Another machine is this node there.
+    /// Another machine runs as this node at the old address.
     Twin {
         address: String,
     },
 }
 
-/// The map with this node where it is now; `None`: it says so already, or does not list the node.
+/// The map with this node's current addresses; `None` if it has them already or does not list the node.
 fn moved(map: &ClusterMap, id: NodeId, advertised: &Advertised) -> Option<ClusterMap> {
     let known = map.nodes.get(&id)?;
     if (&known.rpc, &known.s3) == (&advertised.rpc, &advertised.s3) {

@@ -1,10 +1,11 @@
-//! Whether the metadata directory is as new as it should be.
+//! Rollback detection for the metadata directory.
 //!
-//! One that was put back from a backup has forgotten votes and acknowledged entries. With it a majority can be made that lacks
-//! them. So each drive of the node keeps how far its Raft log was flushed. A log that ends before that is set aside with all of
-//! its directory, and the node fetches its metadata from the others, as after a loss.
+//! A directory restored from a backup has forgotten votes and acknowledged entries, so it could help form a
+//! majority that lacks them. Each drive of the node therefore records how far the Raft log was flushed. If
+//! the log ends before that mark, the whole directory is moved aside and the node fetches its metadata from
+//! the others, as after a loss.
 //!
-//! A drive that knows less proves nothing: the log is flushed first.
+//! A mark behind the log proves nothing, because the log is flushed first.
 
 use crate::{cluster::entry::Entry, start::StartError};
 use ashlar_metadata::{
@@ -26,12 +27,12 @@ use std::{
 
 /// In each drive's directory.
 const FILE: &str = "metadata-age";
-/// Written at once, in place: a device tears no sector.
+/// Overwritten in place with one write: a device does not tear a sector.
 const FILE_LEN: usize = 512;
 const FORMAT_VERSION: u32 = 1;
-/// Logs of before that are remembered: an old copy of a lost directory comes soon or never.
+/// Number of earlier logs to remember. An old copy of a lost directory turns up soon or never.
 const FORMER_MAX: usize = 12;
-/// Between two looks while the log grows.
+/// Interval between checks of the log's progress.
 const INTERVAL: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(5);
 const SET_ASIDE: &str = "metadata.old";
@@ -46,7 +47,7 @@ struct Mark {
 }
 
 impl Mark {
-    /// `None`: there is none that can be read, which proves nothing.
+    /// `None` if there is no readable mark, which proves nothing.
     fn read(disk: &dyn Disk, drive: &Path) -> Option<Self> {
         let mut bytes = [0; FILE_LEN];
         disk.open(&drive.join(FILE), OpenMode::Read).ok()?.read_exact_at(&mut bytes, 0).ok()?;
@@ -67,7 +68,7 @@ impl Mark {
         (self.log == age.log && self.batch > age.batch) || self.former.contains(&age.log)
     }
 
-    /// What stands after a log has come so far.
+    /// The mark for a log that has reached `age`.
     fn after(before: Option<Self>, age: LogAge) -> Self {
         let mut former = before.as_ref().map(|mark| mark.former.clone()).unwrap_or_default();
         if let Some(before) = before.filter(|before| before.log != age.log) {
@@ -84,8 +85,8 @@ fn is_behind(disk: Arc<dyn Disk>, drives: Vec<PathBuf>) -> IsBehind {
     })
 }
 
-/// Moves a metadata directory away, durably. None is written over: an operator may have tried several copies, and one of them may
-/// be the newest there is.
+/// Moves a metadata directory aside, durably. Nothing is overwritten: an operator may have tried several
+/// copies, and any of them may be the newest.
 pub fn set_aside(disk: &dyn Disk, data_dir: &Path, metadata: &Path) -> io::Result<PathBuf> {
     let names = disk.list_dir(data_dir)?;
     let free = (1..).map(|number| format!("{SET_ASIDE}-{number}")).find(|name| !names.contains(name));
@@ -95,7 +96,7 @@ pub fn set_aside(disk: &dyn Disk, data_dir: &Path, metadata: &Path) -> io::Resul
     Ok(aside)
 }
 
-/// Starts the replicas of this node; from nothing where their directory is older than it should be.
+/// Starts this node's replicas, from scratch if their directory was rolled back.
 pub async fn start(
     data_dir: &Path,
     drives: Vec<PathBuf>,
@@ -129,7 +130,7 @@ fn is_alone(map: &ClusterMap, node: NodeId) -> bool {
     map.groups.values().any(|group| group.voters.iter().all(|voter| voter.node == node))
 }
 
-/// Keeps the drives informed.
+/// Writes the mark to every drive.
 #[derive(Debug)]
 pub struct Recorder {
     disk: Arc<dyn Disk>,
@@ -144,7 +145,7 @@ impl Recorder {
         Self { disk: Arc::clone(&env.disk), drives, pool, clock: Arc::clone(&env.clock) }
     }
 
-    /// Waits for a drive that hangs no longer than `LIMIT`. One that fails is the business of those who use it.
+    /// Waits at most `LIMIT` for a hanging drive. Failed drives are reported by the code that stores shards.
     pub async fn record(&self, age: LogAge) {
         let (disk, drives) = (Arc::clone(&self.disk), self.drives.clone());
         let recording = self.pool.run(move || {
@@ -155,12 +156,12 @@ impl Recorder {
                 }
             }
         });
-        // An error means that the node ends, or that a drive hangs.
+        // An error means that the node is stopping or that a drive hangs.
         let _ = self.clock.timeout(LIMIT, recording).await;
     }
 }
 
-/// Runs until the node ends.
+/// Records the log's progress until the node stops.
 pub async fn keep(clock: Arc<dyn Clock>, node: Weak<MetadataNode>, recorder: Arc<Recorder>) {
     let mut recorded = None;
     while let Some(age) = node.upgrade().map(|node| node.log_age()) {
@@ -206,7 +207,7 @@ mod tests {
                 && !first.proves_older(age(1, 10))
                 && !first.proves_older(age(1, 11))
         );
-        // Another log proves nothing, until it has taken the place of this one.
+        // Another log proves nothing until it has replaced this one.
         assert!(!first.proves_older(age(2, 1)));
         let second = Mark::after(Some(first), age(2, 1));
         assert!(second.proves_older(age(1, 99)) && !second.proves_older(age(2, 1)));

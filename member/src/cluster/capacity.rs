@@ -1,5 +1,5 @@
-//! How many bytes each configured directory may use. Directories that share a device share its bytes, so that
-//! six of them on one disk do not promise it six times.
+//! Drive capacity: the bytes that each configured directory may use. Directories on one device divide its
+//! size, so that it is not counted several times.
 
 use crate::config::{Config, DriveConfig};
 use ashlar_runtime::{Disk, Env};
@@ -15,8 +15,7 @@ pub struct CapacityError {
     source: io::Error,
 }
 
-/// Bytes per drive of a node that has no cluster yet, in the order of the configuration. Makes directories
-/// that do not exist.
+/// Capacities of the drives of an unformed node, in configuration order. Creates missing directories.
 pub fn capacities(config: &Config, env: &Env) -> Result<Vec<u64>, CapacityError> {
     for drive in &config.drives {
         let failed = |source| CapacityError { path: drive.path.clone(), source };
@@ -25,12 +24,13 @@ pub fn capacities(config: &Config, env: &Env) -> Result<Vec<u64>, CapacityError>
     config.drives.iter().map(|drive| of(&config.drives, env, drive)).collect()
 }
 
-/// Kept free for metadata where a drive shares its device: one part in so many, within the limits.
+/// Reserve for metadata on a device that it shares with a drive: 1/50 of the device, within these bounds.
 const METADATA_PART: u64 = 50;
 const METADATA_MIN: u64 = 64 << 20;
 const METADATA_MAX: u64 = 2 << 30;
 
-/// What the device of a drive really has left for new shards: others may have taken what its capacity promises.
+/// Bytes actually free for new shards on the drive's device. Other programs may have used part of its
+/// capacity.
 pub fn left(disk: &dyn Disk, drive: &Path, data_dir: &Path) -> io::Result<u64> {
     let (drive, metadata) = (disk.usage(drive)?, disk.usage(data_dir)?);
     let kept = if drive.device == metadata.device {
@@ -41,7 +41,7 @@ pub fn left(disk: &dyn Disk, drive: &Path, data_dir: &Path) -> io::Result<u64> {
     Ok(drive.available_bytes.saturating_sub(kept))
 }
 
-/// What one of these directories may use. The others count as far as they can be measured.
+/// Capacity of one of these directories. The others count only if they can be measured.
 pub fn of(drives: &[DriveConfig], env: &Env, drive: &DriveConfig) -> Result<u64, CapacityError> {
     if let Some(capacity) = drive.capacity {
         return Ok(capacity);
@@ -56,7 +56,7 @@ pub fn of(drives: &[DriveConfig], env: &Env, drive: &DriveConfig) -> Result<u64,
     Ok(usage.total_bytes / sharing.expect("a configuration names few directories"))
 }
 
-/// What else is on the device on which the path is or would be: then it may be a mount point without its disk.
+/// Finds another path on the same device, which suggests a mount point whose disk is not mounted.
 pub(crate) fn shares_device(
     disk: &dyn Disk,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Storage classes and labels of drives as operators write them: `class.GLACIER` is `8+2 on hdd`.
+//! Storage classes and drive labels in operator syntax: `class.GLACIER` is `8+2 on hdd`.
 
 use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_placement::{
@@ -6,10 +6,10 @@ use ashlar_placement::{
 };
 use ashlar_types::{DriveId, Profile, ProfileError, ProfileId, StorageClass};
 
-/// No profile of a class, and no label of a drive.
+/// Clears the profile of a class or the label of a drive.
 pub(crate) const NONE: &str = "none";
 const LABEL_MAX_LEN: usize = 32;
-/// Each profile adds about 100 slots a drive to the map, for good.
+/// Each profile permanently adds about 100 slots per drive to the map.
 const PROFILES_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +50,7 @@ fn parse_label(text: &str) -> Result<Option<String>, ClassError> {
     if is_label { Ok((label != NONE).then_some(label)) } else { Err(ClassError::Label(text.to_owned())) }
 }
 
-/// The profile of STANDARD, in a cluster all of whose nodes can read a map with classes.
+/// The profile of STANDARD. Fails unless all nodes can read a map with classes.
 fn standard(map: &ClusterMap) -> Result<Profile, ClassError> {
     let profile = map.default_profile.and_then(|id| map.profiles.get(&id)).copied();
     profile.filter(|_| map.feature_level >= FEATURE_LEVEL_SETTINGS).ok_or(ClassError::TooEarly)
@@ -85,7 +85,8 @@ pub(crate) fn set_label(map: &mut ClusterMap, drives: &[DriveId], label: &str) -
     Ok(label_drives(map, drives, label.as_deref())?)
 }
 
-/// Refuses a change after which a profile does not survive the loss of a failure domain, unless that was so before.
+/// Refuses a change after which a profile does not survive the loss of a failure domain, unless that was so
+/// before.
 pub(crate) fn check_sturdy(before: &ClusterMap, after: &ClusterMap) -> Result<(), ClassError> {
     let was_fragile = |id: &ProfileId| before.profiles.contains_key(id) && !survives_a_domain(before, *id);
     match after.profiles.keys().find(|id| !survives_a_domain(after, **id) && !was_fragile(id)) {

@@ -1,4 +1,4 @@
-//! Access keys and join tokens: made here, never logged.
+//! Generation of access keys and join tokens. They are never logged.
 
 use ashlar_rpc::Fingerprint;
 use ashlar_runtime::{Rng, RngExt};
@@ -7,14 +7,14 @@ use std::fmt;
 
 const KEY_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-/// As long as those of AWS, so that every client takes them.
+/// The length of AWS keys, so that every client accepts them.
 const KEY_LEN: usize = 20;
 /// 40 of 62 characters: 238 bits.
 const SECRET_LEN: usize = 40;
 /// 43 of 62 characters: 256 bits.
 const TOKEN_LEN: usize = 43;
 
-/// The identity that `cluster init` makes.
+/// The user that `cluster init` creates.
 pub const ROOT_USER: &str = "root";
 
 fn text(rng: &dyn Rng, alphabet: &[u8], len: usize) -> String {
@@ -39,8 +39,8 @@ pub fn root_user() -> User {
     User { id: ROOT_USER.into(), display_name: ROOT_USER.into(), email: String::new() }
 }
 
-/// What an operator carries from a member to a node that joins: `SECRET.FINGERPRINT`. The secret lets the node in, once;
-/// by the fingerprint of the cluster's authority the node knows that it speaks with that cluster and with nobody else.
+/// `SECRET.FINGERPRINT`, which an operator copies from a member to a joining node. The secret admits the node
+/// once. The fingerprint of the cluster's certificate authority lets the node authenticate the cluster.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     pub secret: String,
@@ -52,7 +52,7 @@ impl JoinToken {
         Self { secret: text(rng, SECRET_ALPHABET, TOKEN_LEN), authority }
     }
 
-    /// `None`: it is not one, or was not copied whole.
+    /// `None` if the token is malformed or incomplete.
     pub fn parse(token: &str) -> Option<Self> {
         let (secret, authority) = token.trim().split_once('.')?;
         if secret.len() != TOKEN_LEN || !secret.bytes().all(|byte| SECRET_ALPHABET.contains(&byte)) {
@@ -82,7 +82,7 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// What the cluster keeps of a token's secret.
+/// The form in which the cluster stores a token's secret.
 pub fn token_hash(secret: &str) -> [u8; 32] {
     ashlar_hashing::sha256(secret.as_bytes())
 }

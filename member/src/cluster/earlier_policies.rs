@@ -1,11 +1,11 @@
-//! Whether an operator still has to look at what policies of an older build decide now.
+//! Warning about policies that an older build stored and that may be evaluated differently now.
 //!
-//! Policies do not tell which build took them. So they are counted until every node runs a build that checks them when they are
-//! put: what is stored then may be of an older one, and what comes later is not. The number is kept in a file of the data
-//! directory, for which older builds have no use. It is 0 from the start on a node that enters a cluster with this build:
-//! either there is no older node, or the older ones count.
+//! A policy does not record which build accepted it. Policies are therefore counted until every node runs a
+//! build that validates them on put: those stored by then may be old, later ones are not. The count is kept
+//! in a file in the data directory, which older builds ignore. It starts at 0 on a node that enters a cluster
+//! with this build: either there is no older node, or the older nodes do the counting.
 //!
-//! `ashlar policy check` on one node ends the warnings of all that hear of it.
+//! `ashlar policy check` on one node clears the warning on every node that learns of it.
 
 use crate::{cluster::identity::write_durably, warning::Warning};
 use ashlar_runtime::{Disk, OpenMode, sync::lock};
@@ -20,15 +20,15 @@ const CHECKED: &str = "checked";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// So many until now; an older node may still take one.
+    /// The count so far; an older node may still accept more.
     Counting(usize),
-    /// So many were there when the last older node was gone.
+    /// The count when the last older node was gone.
     Counted(usize),
-    /// An operator was told what changed.
+    /// An operator has run the check.
     Checked,
 }
 
-/// What this node knows of them.
+/// This node's state of the warning.
 #[derive(Debug)]
 pub struct EarlierPolicies {
     disk: Arc<dyn Disk>,
@@ -37,7 +37,7 @@ pub struct EarlierPolicies {
 }
 
 impl EarlierPolicies {
-    /// Without a file that can be read, counting begins anew.
+    /// Counting starts over if the file cannot be read.
     pub fn load(disk: &Arc<dyn Disk>, data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
         let state = match read(&**disk, &path).as_deref() {
@@ -66,14 +66,14 @@ impl EarlierPolicies {
         }
     }
 
-    /// This node makes its cluster, or enters it.
+    /// Called when this node forms or joins a cluster.
     pub fn enter(&self) {
         if self.state() == State::Counting(0) {
             self.set(State::Counted(0));
         }
     }
 
-    /// An operator was told what changed.
+    /// Records that an operator has run the check.
     pub fn check(&self) {
         if !self.are_checked() {
             self.set(State::Checked);

@@ -1,9 +1,9 @@
-//! How a replica of group 0 comes to be on this node, kept until it is there.
+//! The `entry` file: how this node entered its cluster, and later the newest cluster map.
 //!
-//! Written beside the identity, before it; a node that dies between the two steps of forming or joining finds it at
-//! its next start and goes on. From then on it carries the newest map, for a node that loses its metadata: it finds the others by
-//! it, and neither makes the cluster a second time nor begins groups anew that it voted in. It is ignored while group 0's
-//! replica knows a map.
+//! It is written next to the identity, and before it, so a node that dies between the two steps of forming or
+//! joining resumes at its next start. Afterwards it holds the newest map, for a node that loses its metadata:
+//! that node finds its peers by it, and neither forms the cluster again nor restarts groups in which it has
+//! voted. The file is ignored while the replica of group 0 has a map.
 
 use crate::cluster::identity::{Identity, IdentityError, write_durably};
 use ashlar_placement::ClusterMap;
@@ -26,15 +26,15 @@ const LEN_MAX: u64 = 256 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
-    /// This node makes the cluster.
+    /// This node forms the cluster.
     Form(Box<ClusterMap>),
-    /// The cluster took this node in under this map; the leader will send the rest.
+    /// This node joined under this map; the leader will send the rest.
     Joined(Box<ClusterMap>),
     /// This node has had its replicas of this map.
     Member(Box<ClusterMap>),
 }
 
-/// Writes every new map beside the identity, until the map has no owner any more.
+/// Writes every new map to the file, until the map's sender is dropped.
 pub(crate) async fn follow(
     env: Env,
     data_dir: PathBuf,
@@ -63,7 +63,7 @@ impl Entry {
         }
     }
 
-    /// Durable on return, the identity last: a node has one only if it also has this.
+    /// Durable on return. The identity is written last, so a node with an identity always has this file.
     pub fn store(&self, identity: &Identity, disk: &dyn Disk, data_dir: &Path) -> Result<(), IdentityError> {
         let path = data_dir.join(FILE);
         let temporary = data_dir.join(format!("{FILE}.new"));

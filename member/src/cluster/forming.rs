@@ -16,17 +16,17 @@ use ashlar_placement::{ClusterMap, Group, Phase};
 use ashlar_types::{FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, Profile, ProfileId, ReplicaId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Partition groups of a new cluster: each has timers and heartbeats of its own, so few; enough that the buckets of
-/// one cluster spread over the nodes.
+/// Partition groups of a new cluster: few, because each has its own timers and heartbeats, but enough to
+/// spread buckets over the nodes.
 pub const GROUPS_DEFAULT: u32 = 8;
 /// Each group costs every voter threads and open files, and the number cannot be lowered after the bootstrap.
 const GROUPS_MAX: u32 = 1024;
 /// Long enough for an operator to walk to the next machine.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
-/// Within which a group must elect a leader and commit.
+/// Time for a group to elect a leader and commit.
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
 
-/// What `bootstrap` settled.
+/// The layout that `bootstrap` chose.
 #[derive(Debug)]
 pub struct Settled {
     pub profile: Profile,
@@ -54,7 +54,7 @@ impl Member {
         Ok(token.to_string())
     }
 
-    /// Settles profile, placement groups, metadata groups and voters, in one change of the map.
+    /// Sets profile, placement groups, metadata groups and voters in one map change.
     pub async fn bootstrap(&self, choices: &Choices) -> Result<Settled, ChangeError> {
         let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, STEP_DEADLINE).await;
         let Answer::Map(Some(map)) = answer.map_err(query_error)? else {
@@ -76,7 +76,7 @@ impl Member {
     }
 }
 
-/// Pure: the map of a cluster that is ready, from one that is forming.
+/// Turns the map of a forming cluster into that of a ready one. Pure.
 pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, ChangeError> {
     let drives = map.placeable().count();
     let by_rule = ashlar_placement::default_profile(map).ok_or(ChangeError::NoDrives)?;
@@ -126,7 +126,7 @@ pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, Change
     let planned = ashlar_placement::plan_voters(map, &ids, voters);
     let first = |node: NodeId| ReplicaId { node, incarnation: Incarnation(1) };
     for (group, mut nodes) in planned {
-        // The first one listed begins as the leader: another one for each group.
+        // The first voter starts as leader, so each group gets a different one.
         if let Some(shift) = usize::try_from(group.0).ok().and_then(|group| group.checked_rem(nodes.len())) {
             nodes.rotate_left(shift);
         }

@@ -1,7 +1,6 @@
-//! Who this node is: the small file in the data directory that says which cluster it joined under which
-//! numbers.
+//! Node identity: the file in the data directory with the ids of the cluster, the node and its drives.
 //!
-//! Written once, when the node forms or joins a cluster; a node without it is unformed.
+//! Written when the node forms or joins a cluster; a node without it is unformed.
 
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, NodeId};
@@ -25,7 +24,7 @@ pub struct Identity {
 pub struct IdentityDrive {
     pub uuid: DriveUuid,
     pub id: DriveId,
-    /// Where it was found last, to name it when it is away.
+    /// Last known path, for reporting the drive when it is missing.
     pub path: Option<PathBuf>,
 }
 
@@ -52,7 +51,7 @@ struct File {
 struct FileDrive {
     uuid: String,
     id: u32,
-    /// Builds that do not know it pass over it, and leave it out when they write the file.
+    /// Older builds ignore this field, and drop it when they write the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     path: Option<PathBuf>,
 }

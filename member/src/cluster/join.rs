@@ -1,4 +1,4 @@
-//! Joining: a node without an identity asks a member to be taken in, with a one-time token.
+//! Join service: admits a node that has no identity yet and presents a one-time token.
 
 use crate::{
     cluster::credentials::token_hash,

@@ -1,4 +1,4 @@
-//! Liveness: what a node tells its peers once a second.
+//! Ping service: the state that a node reports to its peers once a second.
 
 use crate::{
     cluster::{earlier_policies::EarlierPolicies, twin::Start},
@@ -58,7 +58,7 @@ impl NodeServiceTrait for NodeService {
             leader: group.leader.map_or(0, |leader| leader.0),
             term: group.term,
             last_applied: group.last_applied.unwrap_or(0),
-            // Of others' groups this node knows only what their leaders said.
+            // Only a group's leader reports its work; other nodes know it second-hand.
             work: self
                 .health
                 .work(group.group)

@@ -1,4 +1,4 @@
-//! A metadata group that has lost the majority of its voters goes on from one that is left.
+//! Recovery of a metadata group that has lost its quorum, from one surviving voter.
 
 use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_metadata::node::{
@@ -25,11 +25,11 @@ pub enum RecoveryError {
     Map(#[from] ChangeError),
 }
 
-/// Who is left of a group.
+/// The remaining voters of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivors {
     pub leader: Option<NodeId>,
-    /// The last entry that each voter has; none: it does not answer, or its replica cannot be read.
+    /// The last log entry of each voter; `None` if it does not answer or its replica is unreadable.
     pub voters: BTreeMap<NodeId, Option<LastEntry>>,
 }
 
@@ -39,7 +39,7 @@ impl Member {
         let listed = listed.ok_or(RecoveryError::NoGroup(group))?;
         let reports = self.metadata_node.survey().await;
         let statuses = reports.values().flatten().flat_map(|report| &report.groups);
-        // Others go on naming a leader that is gone. One that hears from no majority names nobody.
+        // Followers keep naming a dead leader. A leader that hears from no majority names none.
         let leads = |status: &&GroupStatus| status.group == group && status.role == Role::Leader;
         let leader = statuses.filter(leads).find_map(|status| status.leader);
         let mut voters = BTreeMap::new();
@@ -71,7 +71,7 @@ impl Member {
         }
         audit();
         let id = if group == GroupId::SYSTEM {
-            // Nobody else can change the map: it comes with the new beginning.
+            // No one else can change the map, so it is written as part of the recovery.
             let mut map = ClusterMap::clone(&self.map.borrow());
             map.epoch = next_history(map.epoch);
             let incarnation = incarnation_at(map.epoch);
@@ -83,7 +83,7 @@ impl Member {
             let incarnation = incarnation_at(MapEpoch(known.epoch.0 + 1));
             let id = self.metadata_node.begin_anew(group, incarnation, None).await?;
             let listed = self.list_alone(group, id).await;
-            // Without the map's word the next try goes on from here.
+            // If the map was not updated, the next attempt resumes from here.
             self.metadata_node.open_anew(group, id).await?;
             return Ok(listed.map(|()| id)?);
         };
@@ -91,7 +91,8 @@ impl Member {
         Ok(id)
     }
 
-    /// The replica here began its group anew, and the map lists the incarnation before it: a try ended in between.
+    /// Detects an interrupted recovery: this replica has restarted its group, but the map lists its previous
+    /// incarnation.
     fn leads_unlisted(&self, group: GroupId) -> Option<ReplicaId> {
         let status = self.metadata_node.status().into_iter().find(|status| status.group == group)?;
         let map = self.map.borrow();

@@ -1,4 +1,4 @@
-//! A node that was removed takes part no more, also when it is switched on a year later.
+//! Removed nodes: they never take part again, even if they are switched on much later.
 
 use crate::start::StartError;
 use ashlar_placement::{ClusterMap, NodeState};
@@ -6,19 +6,19 @@ use ashlar_types::NodeId;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Whether the cluster has given the node up, and no metadata group counts on its vote any more.
+/// Whether the node was removed and no metadata group lists it as a voter any more.
 pub fn is_removed(map: &ClusterMap, node: NodeId) -> bool {
     let is_out = map.nodes.get(&node).is_some_and(|known| known.state == NodeState::Out);
     is_out && !map.groups.values().flat_map(|group| &group.voters).any(|voter| voter.node == node)
 }
 
-/// Runs until the node ends, or hears that it was removed: then `superseded` is told.
+/// Runs until the node stops or learns that it was removed, which it reports through `superseded`.
 pub async fn hear(
     mut map: watch::Receiver<Arc<ClusterMap>>,
     node: NodeId,
     superseded: watch::Sender<Option<String>>,
 ) {
-    // An error means that the node ends.
+    // An error means that the node is stopping.
     if map.wait_for(|map| is_removed(map, node)).await.is_ok() {
         let removed = StartError::Removed { node };
         tracing::error!("{removed}");

@@ -1,10 +1,10 @@
-//! Drives and nodes that are to be left: what it costs, whether the others can take it, and the map that says so.
+//! Draining and removal of drives and nodes: the cost, the safety checks and the map change.
 //!
 //! ```text
-//! in -drain-> draining -(nothing names it any more)-> out
+//! in -drain-> draining -(no slot uses it any more)--> out
 //!  '--------------remove (it does not answer)---------^
 //! ```
-//! Only the map changes here. What follows from it, whoever leads the cluster does (`housekeeping::moves`).
+//! Only the map changes here. Background jobs move the shards.
 
 use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_placement::{Change, ClusterMap, DriveState, NodeState, Slot, plan_moves, what_if};
@@ -23,15 +23,15 @@ pub enum Retired {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// What is there moves away first.
+    /// Move its data elsewhere first.
     Drain,
     /// It is gone, or empty.
     Remove,
-    /// It is kept after all.
+    /// Cancel a drain.
     Keep,
 }
 
-/// What is known of a drive beside the map.
+/// The state of a drive that the map does not hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Known {
     pub answers: bool,
@@ -39,12 +39,12 @@ pub struct Known {
     pub used_bytes: u64,
 }
 
-/// What a step brings about.
+/// The effect of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
     /// Drives whose state changes.
     pub drives: Vec<DriveId>,
-    /// On them, to be moved or made again elsewhere.
+    /// Bytes on those drives, to be moved or rebuilt elsewhere.
     pub bytes: u64,
     /// Slots of placement groups that get another drive.
     pub slots: usize,
@@ -107,7 +107,7 @@ impl Retired {
     }
 }
 
-/// Changes the map, or says why not. `known`: of each drive.
+/// Applies a step to the map, or says why it is refused. `known` gives the state of each drive.
 pub fn retire(
     map: &mut ClusterMap,
     what: Retired,
@@ -140,7 +140,7 @@ pub fn retire(
     if step == Step::Keep {
         return Ok(Cost { drives: left, ..Cost::default() });
     }
-    // What moves already makes room where it is now.
+    // Plan as if the moves in progress had finished.
     let mut settled = map.clone();
     for slot in settled.pgs.values_mut().flat_map(|pg| &mut pg.slots) {
         *slot = Slot { current: slot.next.or(slot.current), next: None };
@@ -167,7 +167,7 @@ fn check_room(
     known: &impl Fn(DriveId) -> Known,
 ) -> Result<(), RetireError> {
     let label_of = |id: &DriveId| map.classes.drive_labels.get(id);
-    // No profile names the label: what is left on such a drive is on its way to others already.
+    // If no profile uses the label, the drive's shards are already moving to other drives.
     let is_named = |id: &&DriveId| map.profiles.keys().any(|profile| map.suits(**id, *profile));
     for label in left.iter().filter(is_named).map(label_of).collect::<BTreeSet<_>>() {
         let bytes = left.iter().filter(|id| label_of(id) == label).map(|id| known(*id).used_bytes).sum();
@@ -183,7 +183,7 @@ fn check_room(
     Ok(())
 }
 
-/// That nothing is lost which might come back.
+/// Refuses a removal that would give up data which might still come back.
 fn check_gone(
     map: &ClusterMap,
     what: Retired,
@@ -203,10 +203,10 @@ fn check_gone(
 }
 
 impl Member {
-    /// What a step would cost; with `do_it` it is done.
+    /// Returns the cost of a step, and applies the step if `do_it` is set.
     pub async fn retire(&self, what: Retired, step: Step, do_it: bool) -> Result<Cost, RetireError> {
         let seen = self.map.borrow().clone();
-        // What is on a drive that does not answer is about as much as on the others.
+        // A drive that does not answer is assumed to hold the mean of the others.
         let answering = seen.drives.keys().filter(|id| self.health.answers(&seen, **id));
         let used: Vec<u64> = answering.filter_map(|id| Some(self.health.drive(*id)?.used_bytes)).collect();
         let mean = used.iter().sum::<u64>() / u64::try_from(used.len().max(1)).unwrap_or(1);
@@ -283,7 +283,8 @@ mod tests {
 
     #[test]
     fn a_drive_can_be_drained_while_its_successor_is_being_filled() {
-        // One more drive than slots: each group has a single free place, which some slots are on their way to.
+        // One more drive than slots: each group has a single free place, which some slots are on their way
+        // to.
         let mut map = cluster(1, 6);
         let new = Drive { uuid: DriveUuid(99), ..map.drives[&DriveId(1)].clone() };
         map.drives.insert(DriveId(7), new);
@@ -300,7 +301,7 @@ mod tests {
         let gone = |id: DriveId| Known { answers: !matches!(id.0, 3 | 4), ..there(id) };
         retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap();
         assert_eq!(map.nodes[&NodeId(2)].state, NodeState::Out);
-        // Again, and not back.
+        // Removing again succeeds; undoing it does not.
         assert_eq!(retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap(), Cost::default());
         let error = retire(&mut map, Retired::Drive(DriveId(3)), Step::Keep, gone).unwrap_err();
         assert!(matches!(error, RetireError::Gone(_)), "{error}");
@@ -308,7 +309,7 @@ mod tests {
 
     #[test]
     fn what_the_others_need_or_cannot_take_stays() {
-        // 4+2 with three of six nodes away: the shards there are the last ones.
+        // 4+2 with three of six nodes down: their shards are needed.
         let away = |id: DriveId| Known { answers: id.0 > 6, ..there(id) };
         let error = retire(&mut cluster(6, 2), Retired::Node(NodeId(1)), Step::Remove, away).unwrap_err();
         assert!(matches!(error, RetireError::Needed { .. }), "{error}");

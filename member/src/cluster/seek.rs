@@ -1,7 +1,8 @@
-//! Finds nodes that have moved, where the operator says they may be.
+//! Peer discovery through the addresses in `rpc_peers`.
 //!
-//! A node that moves tells the cluster, through the others. If all have moved at once nobody reaches anybody by the map. So the
-//! configuration can name addresses, and whoever answers there says which node it is. Its certificate proves it.
+//! A node with a new address announces it through the others. If all addresses change at once, no node can
+//! reach another by the map. The configuration can therefore list addresses to try. The node that answers
+//! gives its id, and its certificate proves it.
 
 use crate::member::Member;
 use ashlar_proto::node::{PingRequest, node_service_client::NodeServiceClient};
@@ -13,11 +14,11 @@ use std::{
     time::Duration,
 };
 
-/// Between two rounds while a node is missed.
+/// Delay between two rounds while a node is down.
 const PAUSE: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Runs until the node ends.
+/// Runs until the node stops.
 pub async fn seek(member: Weak<Member>, addresses: Vec<String>) {
     while let Some(node) = member.upgrade() {
         let map = node.map.borrow().clone();

@@ -1,6 +1,7 @@
-//! Settings of the whole cluster that may be changed while it runs: one table, a row for each.
+//! Cluster-wide settings that can be changed at run time, as one table.
 //!
-//! Some are fields of the cluster map, others text beside it (`upkeep`); group 0 replicates both, and every node follows them.
+//! Some are fields of the cluster map, the others are stored as text (see `upkeep`). Group 0 replicates both
+//! to every node.
 
 pub mod duration;
 
@@ -21,15 +22,15 @@ use ashlar_types::{BucketName, DriveId, StorageClass};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
 
-/// Less would tear what is deleted or replaced out of downloads that have begun.
+/// With less, deleting or replacing an object would break downloads in progress.
 const READ_GRACE_MIN: Duration = Duration::from_secs(1);
-/// Space comes back after the grace: more than a year is a slip.
+/// Space is freed only after the grace period, so more than a year is a mistake.
 const GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
-/// More than a backup takes, and than clocks differ.
+/// Longer than a backup takes, plus clock skew.
 const BACKUP_GRACE_MIN: Duration = Duration::from_secs(3600);
 
-/// Shorter than a restart, and every restart would move data.
+/// With less than the time of a restart, every restart would move data.
 const OUT_AFTER_MIN: Duration = Duration::from_secs(60);
 const OUT_AFTER_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -46,7 +47,7 @@ enum Kept {
         show: fn(&ClusterMap) -> String,
         set: fn(&mut ClusterMap, &str, Caution) -> Result<(), SettingError>,
     },
-    /// As text; the value as it is shown.
+    /// Stored as text; `check` returns the normalised value.
     Beside { check: fn(&str, Caution) -> Result<String, SettingError> },
 }
 
@@ -174,7 +175,7 @@ fn check_out_after(value: &str, caution: Caution) -> Result<String, SettingError
     Ok(show_duration(time))
 }
 
-/// Whether a value that does harm is taken.
+/// Whether a harmful value is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caution {
     Careful,
@@ -251,7 +252,7 @@ fn of_class(map: &ClusterMap, class: StorageClass) -> Setting {
     }
 }
 
-/// Gives drives a label, or takes theirs with `none`.
+/// Labels drives; `none` removes their label.
 pub async fn label(
     member: &Member,
     drives: &[DriveId],
@@ -279,7 +280,7 @@ async fn change_classes(
     member.change_map(checked).await
 }
 
-/// Changes one and gives it as it is then. Letter case and `_` for `-` do not matter in the key.
+/// Changes a setting and returns its new state. The key is case-insensitive, and `_` equals `-`.
 pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> Result<Setting, SettingError> {
     if let Some(class) = find_class(key) {
         let map = change_classes(member, caution, |map| classes::set_class(map, class, value)).await?;

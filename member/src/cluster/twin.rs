@@ -1,8 +1,9 @@
-//! Two machines with one identity: the disks of a node were copied, and the copy was started.
+//! Detection of two machines with one identity, as when a copy of a node's disks is started.
 //!
-//! Both would vote under one name. So a node that starts elsewhere than its cluster knows it asks there first: where somebody
-//! answers as this node, the newcomer yields. A node that finds itself elsewhere in the map while it runs asks, too. Machines that
-//! share an address are not told apart: the network gives their calls to one of them.
+//! Both would vote under one id. A node that starts at another address than the map has for it therefore
+//! pings that address first, and stops if a machine answers as this node. A running node does the same when
+//! the map moves it. Machines that share an address cannot be distinguished, because the network routes calls
+//! to only one of them.
 
 use ashlar_proto::node::{PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Peers, Target};
@@ -21,13 +22,13 @@ pub struct Start {
     number: u64,
     /// Where others reach it.
     address: String,
-    /// The last twin that the log speaks of.
+    /// Start number of the last twin that was logged.
     twin: AtomicU64,
 }
 
 impl Start {
     pub fn new(env: &Env, address: String) -> Self {
-        // 0 stands for builds that say nothing.
+        // 0 is reserved for builds that send no start number.
         Self { number: env.rng.u64() | 1, address, twin: AtomicU64::new(0) }
     }
 
@@ -57,7 +58,7 @@ impl Start {
         }
     }
 
-    /// Somebody asks how this node is: perhaps its twin, which yields.
+    /// Logs a ping that comes from this node's twin. The twin stops when it gets the reply.
     pub fn hear(&self, node: NodeId, question: &PingRequest) {
         let is_twin = question.node == node.0 && question.start != self.number;
         if is_twin && self.twin.swap(question.start, Ordering::Relaxed) != question.start {

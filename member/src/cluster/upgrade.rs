@@ -1,5 +1,5 @@
-//! The feature level of the cluster: what all of its nodes understand, raised when an operator says that no
-//! node goes back to an older build.
+//! The cluster's feature level: the features that all nodes support. An operator raises it once no node will
+//! be downgraded.
 
 use crate::{cluster::error::ChangeError, member::Member};
 use ashlar_placement::NodeState;
@@ -28,7 +28,7 @@ fn nodes(ids: &[NodeId], one: &str, many: &str) -> String {
     }
 }
 
-/// What each member understands; `None`: it does not answer.
+/// The level that each member supports; `None` if it does not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Levels {
     pub current: u32,
@@ -36,7 +36,7 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// The level that the cluster can be raised to; its own where there is nothing to raise.
+    /// The level to which the cluster can be raised; the current one if there is nothing to raise.
     pub fn target(&self) -> Result<u32, UpgradeError> {
         let silent: Vec<NodeId> =
             self.nodes.iter().filter(|(_, level)| level.is_none()).map(|(id, _)| *id).collect();
@@ -64,8 +64,8 @@ impl Member {
         Levels { current: map.feature_level, nodes: members.map(|(id, _)| (*id, level(id))).collect() }
     }
 
-    /// Raises the cluster to the highest level that all members understand, and gives it. From then on no
-    /// node can go back to a build that does not know this level.
+    /// Raises the cluster to the highest level that all members support, and returns it. Afterwards no node
+    /// can be downgraded to a build without that level.
     pub async fn raise_feature_level(&self) -> Result<u32, UpgradeError> {
         let target = self.feature_levels().await.target()?;
         let map = self

@@ -1,7 +1,7 @@
-//! Settings that operators change while the cluster runs: the pace of repair and moves, when a silent drive counts as lost, machines
-//! that are away on purpose, whether new buckets can be public and new objects are encrypted.
+//! Cluster settings outside the map: the pace of repair and rebalancing, when a down drive counts as lost,
+//! maintenance windows, public access to new buckets and default encryption.
 //!
-//! Kept as text in group 0; every node has a copy that is some seconds old.
+//! Stored as text in group 0. Each node has a copy that may be a few seconds old.
 
 use crate::cluster::settings::duration::parse_duration;
 use ashlar_datapath::Background;
@@ -23,12 +23,12 @@ pub const AUDIT_BUCKET: &str = "audit-bucket";
 /// The value that turns copies off. Any user could make a bucket of this name.
 pub const NO_BUCKET: &str = "none";
 pub const BACKUP_GRACE: &str = "backup-grace";
-/// Covers the night before the newest backup, which may be the last one that has left the machines.
+/// Covers the night before the newest backup, whose predecessor may be the last one stored off-site.
 pub const BACKUP_GRACE_DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
-/// Followed by the number of a node, or 0 for all: until when, in milliseconds since 1970.
+/// Followed by a node id, or 0 for all nodes. The value is the end, in milliseconds since 1970.
 pub(crate) const MAINTENANCE: &str = "maintenance/";
 
-/// How much background work takes of a cluster that clients use.
+/// The share of a busy cluster that background work may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pace {
     Gentle,
@@ -58,7 +58,7 @@ impl Pace {
         }
     }
 
-    /// Large shards that a node makes again at a time; what no client uses is taken by all but the gentle.
+    /// Large shards that a node rebuilds concurrently. Every pace but gentle uses idle capacity fully.
     pub fn repairs(self, is_idle: bool) -> usize {
         match (self, is_idle) {
             (Self::Gentle, false) => 1,
@@ -95,7 +95,7 @@ impl NewBuckets {
 #[derive(Clone, Debug, Default)]
 pub struct Upkeep(Arc<RwLock<Option<BTreeMap<String, String>>>>);
 
-/// A machine that is away on purpose.
+/// A window of planned downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Maintenance {
     /// `None`: any.
@@ -125,8 +125,8 @@ impl Upkeep {
         self.get(NEW_BUCKET_ACCESS).and_then(|text| NewBuckets::parse(&text)).unwrap_or_default()
     }
 
-    /// Whether objects are encrypted with a key of the store where neither their writers nor their buckets say anything of it.
-    /// `None`: that is not known yet.
+    /// Whether objects are encrypted with a store key when neither the request nor the bucket specifies
+    /// encryption. `None` until the settings were read.
     pub fn encrypts_by_default(&self) -> Option<bool> {
         let known = sync::read(&self.0);
         known.as_ref().map(|settings| settings.get(DEFAULT_ENCRYPTION).is_some_and(|method| method == AES256))
@@ -136,7 +136,7 @@ impl Upkeep {
         self.get(OUT_AFTER).and_then(|text| parse_duration(&text).ok()).unwrap_or(default)
     }
 
-    /// Those that have not run out.
+    /// The windows that have not expired.
     pub fn maintenance(&self, now_ms: u64) -> Vec<Maintenance> {
         let settings = sync::read(&self.0);
         let named = settings.iter().flatten().filter_map(|(name, value)| {
@@ -146,7 +146,7 @@ impl Upkeep {
         named.filter(|maintenance| maintenance.until > now_ms).collect()
     }
 
-    /// Whether the node may be away without anybody minding.
+    /// Whether the node is in a maintenance window.
     pub fn is_expected(&self, node: NodeId, now_ms: u64) -> bool {
         self.maintenance(now_ms).iter().any(|known| known.node.is_none_or(|known| known == node))
     }
