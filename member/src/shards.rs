@@ -1,4 +1,4 @@
-//! Shards on the drives of this node and of others: the drives, the service for peers, the client of theirs, who is up.
+//! Shard access: this node's drives, the service for peers, the client for their drives, and peer health.
 
 pub mod client;
 pub mod drives;

@@ -1,4 +1,4 @@
-//! Drives as the data path reaches them: local ones by call, remote ones by gRPC.
+//! Shard client of the data path: local drives by direct call, remote ones by gRPC.
 
 use crate::shards::{
     drives::{Drives, shard_error},
@@ -28,14 +28,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Units on their way to a remote drive besides what HTTP/2 holds.
+/// Units queued for a remote drive in addition to HTTP/2's buffers.
 const PUT_QUEUE_UNITS: usize = 2;
 /// A single call that moves no payload.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A unit that is read takes no longer, or its stripe is rebuilt from others.
+/// If reading a unit takes longer, its stripe is reconstructed from other shards.
 const UNIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A busy drive may hold a writer back for so long, at its opening, for a unit and at the final flush. The data path's
-/// straggler rule is what usually ends the wait.
+/// How long a busy drive may delay the open, a unit or the final flush. The data path's straggler rule
+/// usually ends the wait earlier.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
@@ -47,7 +47,7 @@ pub struct ShardClient {
     pub env: Env,
 }
 
-/// Where a drive is.
+/// How a drive is reached.
 enum Place {
     Here(DriveStore),
     There(NodeId, PeerService),
@@ -67,7 +67,7 @@ pub struct Located {
     pub file: String,
     pub offset: u64,
     pub len: u64,
-    /// Its drive has read it by itself since then, in milliseconds since 1970; 0: not known.
+    /// The shard was scrubbed after this time, in milliseconds since 1970; 0 if unknown.
     pub read_since_ms: u64,
 }
 
@@ -103,8 +103,8 @@ impl ShardClient {
         self.call(node, call).await
     }
 
-    /// A small call with its deadline. A peer that cannot be reached is remembered; one that is only slow is not: it may be
-    /// busy, and its pings tell.
+    /// A small call with its deadline. An unreachable peer is marked down. A slow one is not: it may be busy,
+    /// and pings decide.
     async fn call<T>(
         &self,
         node: NodeId,
@@ -124,7 +124,7 @@ impl ShardClient {
         result
     }
 
-    /// The shard's description and where it lies, whether or not its bytes verify.
+    /// The shard's description and location, whether or not its bytes verify.
     pub async fn locate(
         &self,
         drive: DriveId,
@@ -267,7 +267,7 @@ impl ShardIo for ShardClient {
     }
 }
 
-/// Peers of the first release call a full drive busy: the condition that they report for the drive decides.
+/// Peers of the first release report a full drive as busy, so the drive's reported condition decides.
 fn judged(health: &Health, drive: DriveId, error: ShardError) -> ShardError {
     let is_full = || health.drive(drive).is_some_and(|drive| drive.condition == DriveCondition::Full);
     if error == ShardError::Busy && is_full() { ShardError::Full } else { error }
@@ -317,7 +317,7 @@ impl ShardSource for LocalSource {
         Ok(self.ready.pop_front().map(|unit| Unit { bytes: unit.bytes, sum: unit.sum }))
     }
 
-    /// The drive does, before it hands out what it has read.
+    /// The drive verifies units before it returns them.
     fn verifies(&self) -> bool {
         true
     }
@@ -327,13 +327,14 @@ fn small_calls(service: PeerService) -> ShardServiceClient<PeerService> {
     ShardServiceClient::new(service).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// A shard on its way to another node, which has said that its drive takes it. The answer is awaited in a task of its
-/// own; this end only fills the queue.
+/// A shard being sent to another node, whose drive has accepted it. A separate task awaits the replies; this
+/// end only fills the queue.
 struct RemoteSink {
     frames: mpsc::Sender<PutFrame>,
     /// `None` for a node of an earlier release, which does not confirm units.
     window: Option<Arc<SendWindow>>,
-    /// The part of the window that each unit holds, for the task to drop. The window limits how many there are.
+    /// The part of the window that each unit holds, for the task to drop. The window limits how many there
+    /// are.
     unconfirmed: mpsc::UnboundedSender<InFlight>,
     result: oneshot::Receiver<Result<(), ShardError>>,
     env: Env,
@@ -372,7 +373,7 @@ impl RemoteSink {
             if matches!(outcome, Err(ShardError::Unreachable)) {
                 health.mark_down(node);
             }
-            // The sink may be gone; then nobody asks.
+            // The sink may have been dropped.
             let _ = done.send(outcome);
         });
         Ok(Self { frames, window, unconfirmed, result, env: client.env.clone(), _call: call })
@@ -439,7 +440,7 @@ impl ShardSink for RemoteSink {
         }
     }
 
-    /// Units leave this node as the other one takes them; what it gathers is in its own memory.
+    /// Nothing to flush: the receiver buffers units in its own memory.
     async fn rest(&mut self) -> Result<(), ShardError> {
         Ok(())
     }

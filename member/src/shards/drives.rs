@@ -1,5 +1,4 @@
-//! The drives of this node by their number in the cluster map: opened stores, and those that could not be
-//! opened.
+//! This node's drives by their id in the cluster map: open stores, and drives that could not be opened.
 
 mod recognise;
 #[cfg(test)]
@@ -26,27 +25,27 @@ use std::{
     sync::{Arc, RwLock, RwLockReadGuard},
 };
 
-/// Reader threads of a drive: one a core, because each keeps buffers of its own in the allocator; enough at
-/// the least that one slow read does not hold up the next.
+/// Reader threads of a drive: one per core, because each keeps its own allocator buffers, but enough that one
+/// slow read does not block the next.
 const READERS_MIN: usize = 2;
-/// A drive serves no more reads at once any faster.
+/// More concurrent reads do not make a drive faster.
 const READERS_MAX: usize = 8;
 
-/// Drives may come while the node runs, and stay until it stops; cheap to clone.
+/// Drives can be added while the node runs. Cheap to clone.
 #[derive(Clone)]
 pub struct Drives(Arc<RwLock<Inner>>);
 
 struct Inner {
     stores: BTreeMap<DriveId, DriveStore>,
     absent: BTreeMap<DriveId, AbsentDrive>,
-    /// Of those that were added since the start.
+    /// Paths of the drives added since the start.
     added: BTreeMap<DriveId, PathBuf>,
-    /// What is the matter with drives that work, and what to do.
+    /// Problem and remedy for drives that still work.
     notes: BTreeMap<DriveId, (String, String)>,
     read_through: BTreeMap<DriveId, ReadThrough>,
 }
 
-/// How far a drive was read again by itself: in order of the shards, over and over.
+/// Progress of a drive's scrub, which reads the shards in order, pass after pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadThrough {
     /// When this pass and the one before it began, in milliseconds since 1970; 0: there was none.
@@ -58,7 +57,7 @@ pub struct ReadThrough {
 }
 
 impl ReadThrough {
-    /// Since when the shard has been read, at the least.
+    /// A time after which the shard is known to have been scrubbed.
     fn since_ms(&self, shard: ShardId) -> u64 {
         if self.is_done || self.last.is_some_and(|last| shard <= last) {
             self.began_ms
@@ -73,7 +72,7 @@ impl Drives {
         Self::with_absent(stores, BTreeMap::new())
     }
 
-    /// The second are drives that the cluster map gives to this node, too.
+    /// `absent` are the other drives that the cluster map assigns to this node.
     pub fn with_absent(
         stores: BTreeMap<DriveId, DriveStore>,
         absent: BTreeMap<DriveId, AbsentDrive>,
@@ -91,7 +90,7 @@ impl Drives {
         sync::read(&self.0)
     }
 
-    /// Takes one more.
+    /// Adds an open drive.
     pub fn insert(&self, id: DriveId, path: PathBuf, store: DriveStore) {
         let mut inner = sync::write(&self.0);
         inner.absent.remove(&id);
@@ -99,7 +98,7 @@ impl Drives {
         inner.added.insert(id, path);
     }
 
-    /// It is not there any more.
+    /// Closes a drive that has disappeared.
     pub fn lose(&self, id: DriveId, absent: AbsentDrive) {
         let mut inner = sync::write(&self.0);
         if let Some(store) = inner.stores.remove(&id) {
@@ -109,7 +108,7 @@ impl Drives {
         inner.absent.insert(id, absent);
     }
 
-    /// Says what an operator should know of a drive that works; `None`: nothing any more.
+    /// Sets or clears the problem and remedy reported for a working drive.
     pub fn note(&self, id: DriveId, note: Option<(String, String)>) {
         let notes = &mut sync::write(&self.0).notes;
         match note {
@@ -122,21 +121,21 @@ impl Drives {
         sync::write(&self.0).read_through.insert(id, read);
     }
 
-    /// Since when the drive has read a shard by itself, in milliseconds since 1970; 0: that is not known.
+    /// A time after which the shard was scrubbed, in milliseconds since 1970; 0 if unknown.
     pub fn read_since_ms(&self, id: DriveId, shard: ShardId) -> u64 {
         self.read().read_through.get(&id).map_or(0, |read| read.since_ms(shard))
     }
 
-    /// Where those are that were added since the start.
+    /// Paths of the drives added since the start.
     pub fn added(&self) -> BTreeMap<DriveId, PathBuf> {
         self.read().added.clone()
     }
 
-    /// Opens all that can be opened. A drive whose files are damaged is left out: other nodes and drives have
-    /// what it had, and this node's metadata and other drives are needed.
+    /// Opens every drive that it can. A damaged drive is skipped: its data exists on other drives, and the
+    /// cluster needs this node's metadata and remaining drives.
     pub async fn open(config: &Config, env: &Env, found: Recognised) -> Result<Self, StartError> {
         let Recognised { present, mut absent, new: _ } = found;
-        // An empty directory may lie on another device than the drive that belongs there.
+        // An empty directory may be on another device than the drive that belongs there.
         let is_empty = |drive: &AbsentDrive| drive.why == Absence::Empty;
         let empty: Vec<_> =
             absent.values().filter(|drive| is_empty(drive)).map(|drive| drive.path.clone()).collect();
@@ -180,12 +179,12 @@ impl Drives {
         inner.stores.get(&drive).cloned().ok_or_else(missing)
     }
 
-    /// Those that are open.
+    /// The open drives.
     pub fn iter(&self) -> impl Iterator<Item = (DriveId, DriveStore)> + use<> {
         self.read().stores.clone().into_iter()
     }
 
-    /// What this node says of its drives to others, those that are not open too.
+    /// The reports on all drives of this node, including those that are not open.
     pub fn reports(&self) -> impl Iterator<Item = DriveReport> + use<> {
         let notes = self.read().notes.clone();
         let open = self.iter().map(move |(id, store)| DriveReport {
@@ -233,7 +232,7 @@ impl Drives {
         }
     }
 
-    /// Tells the health view about this node's own drives, which nobody pings.
+    /// Updates the health view with this node's own drives, which it does not ping.
     pub fn report(&self, health: &Health) {
         for report in self.reports() {
             health.set_drive(report.id, report.health);
@@ -241,7 +240,7 @@ impl Drives {
         }
     }
 
-    /// What opening this node's own drives found that an operator should know.
+    /// Damage found when this node's drives were opened.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (id, store) in self.iter() {
@@ -270,7 +269,7 @@ impl Drives {
         }
     }
 
-    /// Ties the drive's number and its directory to its uuid, and says what opening it found.
+    /// Logs the drive's id, directory and uuid, and the result of its recovery.
     pub(crate) fn log_opened(id: DriveId, dir: &Path, uuid: DriveUuid, store: &DriveStore) {
         let (report, usage) = (store.recovery(), store.usage());
         tracing::info!(
@@ -293,7 +292,7 @@ impl Drives {
     }
 }
 
-/// As this node opens a drive of so many bytes.
+/// The options with which this node opens a drive of this capacity.
 pub(crate) fn drive_options(capacity: u64) -> DriveOptions {
     let cores = std::thread::available_parallelism().map_or(READERS_MIN, NonZeroUsize::get);
     let readers = cores.clamp(READERS_MIN, READERS_MAX);
@@ -305,11 +304,11 @@ pub(crate) fn drive_options(capacity: u64) -> DriveOptions {
 pub struct DriveReport {
     pub id: DriveId,
     pub health: DriveHealth,
-    /// What is the matter, and what to do.
+    /// Problem and remedy.
     pub problem: Option<(String, String)>,
 }
 
-/// What a drive's answer means to the data path.
+/// Converts a drive's error for the data path.
 pub fn shard_error(error: StoreError) -> ShardError {
     match error {
         StoreError::NotFound => ShardError::NotFound,

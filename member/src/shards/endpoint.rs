@@ -1,6 +1,7 @@
 //! `ShardEndpoint`, the gRPC service that other nodes call for shards.
 //!
-//! It answers Put and Get itself, because the generated service copies their payload, and leaves the other methods to that one.
+//! It answers Put and Get itself, because the generated service copies their payload, and leaves the other
+//! methods to that one.
 
 use super::{
     service::{Payloads, ShardService},

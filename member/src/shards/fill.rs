@@ -3,7 +3,7 @@
 use crate::shards::health::DriveHealth;
 use ashlar_proto::node::DriveCondition;
 
-/// A drive is nearly full from this part of its capacity on; at 95 % it takes no new shards.
+/// A drive is nearly full from this percentage of its capacity; at 95 % it takes no new shards.
 const NEARLY_FULL_PERCENT: u64 = 85;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum DriveSeen {
     Good,
     NearlyFull,
     Full,
-    /// It takes no writes any more, or is not there.
+    /// It no longer accepts writes, or is missing.
     Failed,
 }
 

@@ -1,7 +1,7 @@
-//! Which peers and drives answer, as this node sees it.
+//! Health of peers and drives, as seen from this node.
 //!
-//! Soft state, outside the cluster map: a peer that fails a ping or a call counts as down until it answers again.
-//! Reads and writes ask here before they try a drive; nothing here decides what exists.
+//! This is soft state, outside the cluster map: a peer that fails a ping or a call counts as down until it
+//! answers again. Reads and writes consult it before they try a drive. It never decides what exists.
 
 use crate::{shards::work, store_keys::NodeKeys, tls::Outlook};
 use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 /// Between two pings of one peer.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while one is down: its drives are missed until it is found to be back.
+/// The interval while a peer is down: its drives stay unused until it is seen again.
 const PING_INTERVAL_DOWN: Duration = Duration::from_millis(250);
 /// A peer that takes longer is treated as down: five missed heartbeats' worth, within which leaders move too.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +39,7 @@ struct Seen {
     drives: BTreeMap<DriveId, DriveHealth>,
     problems: BTreeMap<DriveId, (String, String)>,
     groups: BTreeMap<GroupId, GroupView>,
-    /// Leaders that others name, with the term, and that say themselves that they do not lead.
+    /// Leaders, with their term, that others still name but that deny leading.
     denied: BTreeMap<GroupId, (NodeId, u64)>,
     /// Replicas that stopped after an error.
     failed_replicas: BTreeSet<(GroupId, NodeId)>,
@@ -53,7 +53,7 @@ struct Seen {
     builds: BTreeMap<NodeId, String>,
     /// Names of background jobs that are stuck or overdue.
     troubled_jobs: BTreeMap<NodeId, Vec<String>>,
-    /// Percent of its time that background work may take for the clients of a node; 0: it does not say.
+    /// Percentage of time that background work may use, given each node's client load; 0 if not reported.
     shares: BTreeMap<NodeId, u32>,
 }
 
@@ -103,7 +103,7 @@ impl Health {
         self.is_up(node) && self.drive(drive).is_none_or(|health| wanted(health.condition))
     }
 
-    /// A call found the peer out of reach.
+    /// Records that a call could not reach the peer.
     pub fn mark_down(&self, node: NodeId) {
         self.set_up(node, false);
     }
@@ -112,7 +112,7 @@ impl Health {
         self.write(|seen| seen.drives.insert(drive, health));
     }
 
-    /// What the drive's node says is the matter with it, and what to do.
+    /// Problem and remedy, as the drive's node reports them.
     pub fn problem(&self, drive: DriveId) -> Option<(String, String)> {
         self.read(|seen| seen.problems.get(&drive).cloned())
     }
@@ -173,8 +173,8 @@ impl Health {
         self.set_up(node, true);
     }
 
-    /// All groups that a node says it leads. One that came back without its metadata leads nothing, while the rest of the
-    /// group may name it for as long as nobody else is elected.
+    /// Records the groups that a node claims to lead. A node that came back without its metadata leads none,
+    /// although its followers may name it until the next election.
     pub fn set_leads(&self, node: NodeId, leads: &BTreeSet<GroupId>) {
         self.write(|seen| {
             seen.denied.retain(|group, (denying, _)| *denying != node || !leads.contains(group));
@@ -187,7 +187,7 @@ impl Health {
         });
     }
 
-    /// Keeps what the newest term says.
+    /// Keeps the view with the newest term.
     pub fn set_group(&self, group: GroupId, view: GroupView) {
         self.write(|seen| {
             let denied = seen.denied.get(&group).copied();
@@ -200,7 +200,7 @@ impl Health {
         });
     }
 
-    /// What is known of a group. A leader whose replica has failed leads no more, whatever was heard before.
+    /// The view of a group. A leader whose replica has failed is not reported as leader.
     pub fn group(&self, group: GroupId) -> Option<GroupView> {
         self.read(|seen| {
             let view = seen.groups.get(&group).copied()?;
@@ -258,7 +258,7 @@ impl Health {
         self.read(|seen| seen.shares.get(&node).copied()).unwrap_or_default()
     }
 
-    /// Percent of its time that background work may take for the clients of the other nodes that are up.
+    /// Percentage of time that background work may use, given the client load of the other nodes that are up.
     pub fn others_share(&self) -> u32 {
         self.read(|seen| {
             let others = seen
@@ -273,7 +273,7 @@ impl Health {
         self.read(|seen| seen.failed_replicas.clone())
     }
 
-    /// What waits in the group, as its leader counted last; `None`: it has not said.
+    /// The group's pending work, as its leader last counted it; `None` if not reported.
     pub fn work(&self, group: GroupId) -> Option<Work> {
         self.read(|seen| seen.work.get(&group).copied())
     }
@@ -282,22 +282,22 @@ impl Health {
         self.write(|seen| seen.work.insert(group, work));
     }
 
-    /// The highest that a peer understands, as it said last. A build that says nothing understands the first.
-    /// Of the program that a peer runs; empty: it has not said.
+    /// The build that a peer runs; empty if not reported.
     pub fn build(&self, node: NodeId) -> String {
         self.read(|seen| seen.builds.get(&node).cloned()).unwrap_or_default()
     }
 
+    /// The highest level that a peer last reported. A build that reports none supports the first.
     pub fn feature_level(&self, node: NodeId) -> Option<u32> {
         self.read(|seen| seen.feature_levels.get(&node).copied()).map(|level| level.max(FEATURE_LEVEL_FIRST))
     }
 
-    /// Whether a peer said that an operator was told what policies of older builds decide otherwise now.
+    /// Whether a peer has reported that an operator ran `ashlar policy check`.
     pub fn policies_are_checked(&self) -> bool {
         self.read(|seen| seen.policies_are_checked)
     }
 
-    /// What a peer told last of its certificate.
+    /// The certificate state that a peer last reported.
     pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
         self.read(|seen| seen.certificates.get(&node).copied())
     }
@@ -310,7 +310,7 @@ impl Health {
         f(&mut sync::write(&self.seen))
     }
 
-    /// Pings all peers of the map, over and over, until the task is aborted.
+    /// Pings all peers in the map until the task is aborted.
     pub async fn watch(self, env: Env, peers: Peers, map: watch::Receiver<Arc<ClusterMap>>) {
         loop {
             let nodes: Vec<_> = map
@@ -356,7 +356,7 @@ mod tests {
         health.set_group(group, view);
         assert_eq!((health.group(group), health.votes(group, leader)), (Some(view), true));
         health.set_replica(group, leader, true);
-        // Others go on naming it until one of them is elected.
+        // Others keep naming it until one of them is elected.
         health.set_group(group, view);
         assert_eq!(health.group(group), Some(GroupView { leader: None, ..view }));
         assert!(!health.votes(group, leader) && health.votes(GroupId(4), leader));

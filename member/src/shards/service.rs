@@ -1,7 +1,8 @@
-//! The gRPC shard service: this node's drives for its peers.
+//! The gRPC shard service: serves this node's drives to its peers.
 //!
-//! A put reads the next unit only after the drive's queue took the last, and confirms what it has read, so that its
-//! caller keeps to a send window. A get reads ahead by a few units. Neither keeps memory for a caller that does not go on.
+//! A put reads the next unit only after the drive's queue has taken the previous one, and confirms what it
+//! has read, so that the caller stays within a send window. A get reads ahead by a few units. Neither holds
+//! memory for a stalled caller.
 
 use crate::shards::{
     drives::{Drives, shard_error},
@@ -29,7 +30,8 @@ use tonic::{Request, Response, Status, Streaming};
 const READ_AHEAD_UNITS: usize = READ_BATCH_UNITS as usize;
 /// A sender that is silent for longer leaves nothing in memory here.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// A caller that pauses for longer loses the memory that it holds here: a reader always, a sender when others need it.
+/// A caller that pauses for longer loses the memory that it holds here: a reader always, a sender when others
+/// need it.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Units read from the drive by one call.
 pub(crate) const READ_BATCH_UNITS: u32 = 4;
@@ -46,18 +48,19 @@ pub struct ShardService {
     pub reads: ByteBudget,
 }
 
-/// Bytes of units that a shard being written holds: a piece that is gathered, one on its way to the drive, and a unit.
+/// Memory held by a shard being written: a piece being gathered, one in flight to the drive, and a unit.
 const GATHERED_MAX: u64 = 576 << 10;
 
-/// Checks at the opening of a shard that the drive holds the slot under the interval the writer saw. A handoff
-/// holds no slot of the placement group, so only the interval is checked for drives outside the acting set.
+/// Checks at the opening of a shard that the drive holds the slot under the interval the writer saw. A
+/// handoff holds no slot of the placement group, so only the interval is checked for drives outside the
+/// acting set.
 pub fn check_open(map: &ClusterMap, drive: DriveId, meta: &ShardMeta) -> Result<(), ShardError> {
     let Some(pg) = map.pgs.get(&meta.pg) else { return Ok(()) };
     if meta.interval < pg.interval {
         return Err(ShardError::StaleInterval { current: pg.interval });
     }
     if meta.interval > pg.interval {
-        // The writer's map is newer than ours; its word counts, the commit decides.
+        // The writer's map is newer than ours: accept the shard, and let the commit decide.
         return Ok(());
     }
     let owns = |slot: usize| {
@@ -76,7 +79,7 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Gives back the memory of the oldest units: the drive has them by now.
+    /// Releases the memory of the oldest units, which the drive has by now.
     fn add(&mut self, unit: Memory) {
         self.bytes += unit.bytes();
         self.units.push_back(unit);
@@ -114,7 +117,8 @@ impl Put {
         let received = tokio::select! {
             biased;
             received = self.receive(frames, &replies) => received,
-            // Unread frames of a caller that gave up would fill the connection's window until a slow drive gets to them.
+            // Unread frames of a caller that gave up would fill the connection's window until a slow drive
+            // gets to them.
             () = replies.closed() => return,
         };
         let committed = self.reply(wire::PutStage::Committed);
@@ -161,8 +165,8 @@ impl Put {
         }
     }
 
-    /// Writes out what was gathered while the sender is silent. That is done early when memory is short: the sender may
-    /// be waiting for its send window, which is held by puts that wait for this memory.
+    /// Writes out what was gathered while the sender is silent. That is done early when memory is short: the
+    /// sender may be waiting for its send window, which is held by puts that wait for this memory.
     async fn next_frame(
         &mut self,
         frames: &mut (impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send),
@@ -180,8 +184,8 @@ impl Put {
         frames.next().await.transpose()
     }
 
-    /// Memory is taken unit by unit, in turn. A writer that has to wait for it first writes out what it has gathered: what
-    /// is held then needs nothing of this budget to be given back.
+    /// Reserves memory unit by unit, in order. A writer that must wait first writes out what it has gathered,
+    /// so that releasing memory never depends on this budget.
     async fn memory(&mut self, bytes: u64) -> Result<Memory, Status> {
         if let Some(memory) = self.share.try_reserve(bytes) {
             return Ok(memory);
@@ -220,7 +224,8 @@ impl Get {
         Ok(())
     }
 
-    /// Sends units of the batch while there is room, and drops the batch after its last. `false`: the get is over.
+    /// Sends units of the batch while there is room, and drops the batch after its last. `false`: the get is
+    /// over.
     fn send_ready(&mut self, units: &UnitSender) -> bool {
         while let Some((batch, _)) = &mut self.batch
             && !batch.is_empty()
@@ -238,8 +243,8 @@ impl Get {
         !self.left.is_empty()
     }
 
-    /// Gateways of this release request only what fits their stream window. One that requests a whole shard stops reading
-    /// when its client is slow; its batch is then dropped, and read again when it goes on.
+    /// Gateways of this release request only what fits their stream window. One that requests a whole shard
+    /// stops reading when its client is slow; its batch is then dropped, and read again when it resumes.
     async fn run(mut self, units: UnitSender) {
         loop {
             if self.batch.is_none() {
@@ -284,7 +289,7 @@ impl Payloads {
         }
     }
 
-    /// Writes the shard that the frames have; the replies tell how far it is.
+    /// Writes the shard in the frames; the replies report progress.
     pub(super) async fn write(
         &self,
         caller: Option<NodeId>,
@@ -327,7 +332,8 @@ impl Payloads {
             left: request.first_unit..request.end_unit,
             batch: None,
         };
-        // The first batch is read before the answer begins, so that a missing shard is an error and not a stream.
+        // The first batch is read before the answer begins, so that a missing shard is an error and not a
+        // stream.
         get.read_batch().await.map_err(refuse)?;
         let (units, stream) = mpsc::channel(READ_AHEAD_UNITS);
         if get.send_ready(&units) {

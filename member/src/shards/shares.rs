@@ -1,6 +1,6 @@
-//! How the shard server divides its memory among drives and callers, so that a slow drive cannot take all of it.
+//! Memory shares of the shard server, divided among drives and callers so that a slow drive cannot take all.
 //!
-//! Owns the share of each drive in the two budgets, and the size of the send windows that callers are granted.
+//! Owns each drive's share of the two budgets, and the size of the send windows granted to callers.
 
 use ashlar_datapath::ShardError;
 use ashlar_rpc::SEND_WINDOW_BYTES;
@@ -11,8 +11,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// Bytes that all callers together may have in the transport on their way to the drives of a node, beside those in the
-/// budget for writes.
+/// Bytes that all callers together may have in the transport on their way to the drives of a node, beside
+/// those in the budget for writes.
 pub(crate) fn in_transit_bytes(writes: &ByteBudget) -> u64 {
     writes.limit() / 3
 }
@@ -58,7 +58,7 @@ impl DriveShare {
         Some(Memory { all: self.all.try_reserve(bytes).ok()?, _own: own })
     }
 
-    /// Waits for the drive's share first, so that the callers of a slow drive do not stand in the line of the others.
+    /// Waits for the drive's share first, so that callers of a slow drive do not block the others.
     /// Cancel-safe.
     pub(super) async fn reserve(&self, bytes: u64) -> Result<Memory, ShardError> {
         let own = self.own.reserve(bytes).await.map_err(|_| ShardError::Busy)?;

@@ -1,7 +1,7 @@
 //! Shard calls on the wire: units, errors and self descriptions, converted once at this border.
 //!
-//! Errors travel as a gRPC status whose message names the variant, so that the caller gets back the error that the
-//! drive gave and not a text.
+//! Errors travel as a gRPC status whose message names the variant, so that the caller gets back the error
+//! that the drive gave and not a text.
 
 use ashlar_datapath::{ShardError, Unit};
 use ashlar_proto::shard::{self as wire, put_frame::Frame};
@@ -102,9 +102,9 @@ pub fn unit_from_wire(unit: wire::Unit) -> Result<Unit, Status> {
 
 const NOT_MINE: &str = "not-mine";
 const STALE_INTERVAL: &str = "stale-interval:";
-/// Busy and full alike, as 47e26bb knows them; [`REASON`] tells which.
+/// Covers both busy and full, as release 47e26bb expects; [`REASON`] distinguishes them.
 const OVERLOADED: &str = "overloaded";
-/// Metadata of a refusal. Peers that do not know it pass over it.
+/// Metadata key of a refusal. Older peers ignore it.
 const REASON: &str = "ashlar-reason";
 const FULL: &str = "full";
 const BUSY: &str = "busy";
@@ -133,7 +133,7 @@ fn overloaded(reason: &'static str) -> Status {
     Status::with_metadata(Code::ResourceExhausted, OVERLOADED, metadata)
 }
 
-/// A status that no drive made means that the node could not be asked.
+/// A status that did not come from a drive means that the node was unreachable.
 pub fn error_from_wire(status: &Status) -> ShardError {
     let message = status.message();
     let number = |prefix: &str| message.strip_prefix(prefix).and_then(|text| text.parse::<u64>().ok());
@@ -142,7 +142,7 @@ pub fn error_from_wire(status: &Status) -> ShardError {
     if is(Code::FailedPrecondition, NOT_MINE) {
         ShardError::NotMine
     } else if is(Code::ResourceExhausted, OVERLOADED) {
-        // Without a reason it is an older peer's; then the condition that it reports for the drive decides.
+        // Older peers send no reason; the condition that they report for the drive then decides.
         if status.metadata().get(REASON).is_some_and(|reason| reason == FULL) {
             ShardError::Full
         } else {

@@ -4,12 +4,12 @@ use ashlar_catalog::query::Work;
 use ashlar_proto::node::GroupWork;
 use ashlar_types::Timestamp;
 
-/// Of no group: what a sum begins with.
+/// The starting value of a sum.
 pub fn none() -> Work {
     Work { walked: true, exact: true, garbage_bytes: Some(0), ..Work::default() }
 }
 
-/// Of two groups together.
+/// The work of two groups together.
 pub fn sum(a: Work, b: Work) -> Work {
     Work {
         missing_slots: a.missing_slots + b.missing_slots,

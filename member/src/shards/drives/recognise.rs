@@ -1,7 +1,7 @@
-//! Which drive each configured directory holds, and which drives of this node are in none.
+//! Drive discovery: the drive in each configured directory, and the drives of this node that are missing.
 //!
-//! Changes nothing. A directory without a superblock is never used: where a drive was, it may be the mount
-//! point of a device that is not mounted.
+//! Changes nothing. A directory without a superblock is never used in place of a drive: it may be the mount
+//! point of an unmounted device.
 
 use crate::{
     cluster::{capacity::shares_device, identity::Identity},
@@ -17,12 +17,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The drives of this node's identity, each in one of the first two.
+/// Each drive of this node's identity is either present or absent.
 #[derive(Debug, Default)]
 pub struct Recognised {
     pub present: Vec<PresentDrive>,
     pub absent: BTreeMap<DriveId, AbsentDrive>,
-    /// Empty directories on disks of their own: drives that the node is to have from now on.
+    /// Empty directories on separate disks, which become new drives.
     pub new: Vec<DriveConfig>,
 }
 
@@ -33,10 +33,10 @@ pub struct PresentDrive {
     pub config: DriveConfig,
 }
 
-/// A drive that this node should have and has not open.
+/// A drive of this node that is not open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AbsentDrive {
-    /// Where it was last, or where the configuration seems to want it.
+    /// Its last known path, or the path that the configuration suggests.
     pub path: Option<PathBuf>,
     pub why: Absence,
 }
@@ -44,16 +44,16 @@ pub struct AbsentDrive {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
     NotConfigured,
-    /// The directory is empty, or not there at all.
+    /// The directory is empty or missing.
     Empty,
-    /// Another drive stands in its directory.
+    /// Another drive is in its directory.
     Replaced,
-    /// What its files say does not let it be opened, and what to do about that.
+    /// The drive cannot be opened; the text says why and what to do.
     Unusable(String),
 }
 
 impl AbsentDrive {
-    /// What is the matter, and what to do.
+    /// Problem and remedy.
     pub fn told(&self) -> (String, String) {
         let path = self.path.as_deref().map(Path::display);
         match (&self.why, path) {
@@ -82,9 +82,9 @@ impl AbsentDrive {
     }
 }
 
-/// Whether the node may go on without a drive that cannot be opened for this reason. Not where the directory
-/// holds another drive than it should, or one that another build or process has to do with: that is for a
-/// person to settle before anything is written.
+/// Whether the node may start without a drive that fails to open with this error. It may not if the directory
+/// holds the wrong drive, or one that belongs to another build or process: an operator must resolve that
+/// before anything is written.
 pub(super) fn can_do_without(error: &OpenError) -> bool {
     match error {
         OpenError::NotFormatted { .. }
@@ -102,8 +102,8 @@ pub(super) fn can_do_without(error: &OpenError) -> bool {
     }
 }
 
-/// `map`: the newest that this node has had. Drives that the cluster has given up are not missed, and one that this node was about to
-/// take when it died is new.
+/// `map` is the newest that this node has seen. Removed drives are not reported as absent, and a drive whose
+/// addition was interrupted counts as new.
 pub fn recognise(
     config: &Config,
     env: &Env,
@@ -112,7 +112,7 @@ pub fn recognise(
 ) -> Result<Recognised, StartError> {
     let mut present: Vec<PresentDrive> = Vec::new();
     let mut new = Vec::new();
-    // Directories that hold no drive, with their place in the configuration.
+    // Directories that hold no drive, with their position in the configuration.
     let mut without = Vec::new();
     for (position, drive) in config.drives.iter().enumerate() {
         let path = || drive.path.clone();
@@ -135,7 +135,7 @@ pub fn recognise(
     }
     let is_there: BTreeSet<DriveUuid> = present.iter().map(|drive| drive.identity.drive).collect();
     let mut absent = BTreeMap::new();
-    // Where nothing was written down, the configuration still has the order in which the drives were
+    // Without recorded paths, the configuration still lists the drives in the order in which they were
     // formatted.
     let in_order = config.drives.len() == identity.drives.len();
     for (position, drive) in identity.drives.iter().enumerate() {
@@ -152,11 +152,11 @@ pub fn recognise(
         };
         absent.insert(drive.id, away);
     }
-    // An empty directory that moved with its drive's line is one of those that are away.
+    // An empty directory may be the new path of a missing drive.
     let unplaced = absent.values().filter(|drive| drive.why == Absence::NotConfigured).count();
     for (_, drive, why) in without.into_iter().skip(unplaced) {
         let others: Vec<PathBuf> = config.drives.iter().map(|other| other.path.clone()).collect();
-        // What is no disk of its own may be a mount point without its disk.
+        // A directory that is not a separate disk may be a mount point whose disk is not mounted.
         if why != Absence::Empty
             || shares_device(&*env.disk, &drive.path, &others, &config.data_dir).is_some()
         {
@@ -172,7 +172,7 @@ fn is_removed(map: Option<&ClusterMap>, drive: DriveId) -> bool {
     state == Some(DriveState::Out)
 }
 
-/// Formatted by this node, which died before it had written that down.
+/// Whether this node formatted the drive and died before recording it.
 fn is_half_added(identity: &Identity, map: Option<&ClusterMap>, found: DriveIdentity) -> bool {
     let Some(map) = map else { return false };
     let is_known = identity.drives.iter().any(|known| known.uuid == found.drive);

@@ -1,4 +1,4 @@
-//! Drives that are there, away, damaged, copied, or somebody else's.
+//! Tests with drives that are present, missing, damaged, copied or foreign.
 
 use super::*;
 use crate::{
@@ -106,7 +106,7 @@ fn conditions(drives: &Drives) -> Vec<(u32, DriveCondition)> {
     all
 }
 
-/// What is said of the one drive that is away.
+/// The report on the one missing drive.
 fn problem(drives: &Drives) -> String {
     let problems: Vec<_> = drives.reports().filter_map(|report| report.problem).collect();
     assert_eq!(problems.len(), 1, "{problems:?}");
@@ -130,7 +130,7 @@ async fn a_drive_that_is_away_is_failed_and_not_somebody_elses() {
 async fn a_directory_without_its_drive_is_left_as_it_is() {
     let home = Home::new();
     fs::rename(home.path("d2"), home.path("device")).unwrap();
-    // A directory that is not there is not made: nobody may take it for the drive's.
+    // A missing directory is not created: it could be mistaken for the drive's.
     let drives = home.start(&["d1", "d2", "d3"]).await.unwrap();
     assert!(problem(&drives).contains("d2 is empty or not there: mount"), "{}", problem(&drives));
     assert!(!home.path("d2").exists());
@@ -183,7 +183,7 @@ async fn what_a_person_has_to_settle_stops_the_node() {
     assert!(matches!(refused(&["d1", "foreign", "d3"]).await, StartError::ForeignDrive { .. }));
     assert!(matches!(refused(&["d1", "unknown", "d3"]).await, StartError::UnknownDrive { .. }));
     assert!(matches!(refused(&["d1", "d2", "copy"]).await, StartError::DriveTwice { .. }));
-    // All drives are there: the empty directory is a mistake, or a wish that is not met yet.
+    // All drives are present, so the empty directory is a mistake or an unmounted new disk.
     assert!(matches!(refused(&["d1", "d2", "d3", "new"]).await, StartError::DriveMissing { .. }));
     assert!(!home.path("new").exists());
 }
