@@ -1,4 +1,4 @@
-//! Keys of the store: whether they are locked, whether there is a copy of them elsewhere, and objects that still need an old one.
+//! State of the store's encryption keys: locked or not, backed up or not, and the warnings about them.
 
 pub mod survey;
 
@@ -12,7 +12,7 @@ use ashlar_proto::admin as wire;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
-/// Name of the setting with the mark of the keys of which there is a copy.
+/// Name of the setting that holds the mark of the keys that were backed up.
 const COPIED: &str = "copied-keys";
 /// Name of the setting that says that objects were encrypted with keys of the store.
 pub const USED: &str = "used-keys";
@@ -30,13 +30,13 @@ pub async fn copied(member: &Member, mark: String) -> Result<(), ChangeError> {
     member.put_setting(COPIED.to_owned(), Some(mark)).await
 }
 
-/// Gives this node the keys of its file, if it lies encrypted with that passphrase.
+/// Unlocks this node's encrypted key file with the passphrase.
 pub async fn unlock(member: &Member, passphrase: impl Into<Zeroizing<String>>) -> Result<(), KeyFileError> {
     let passphrase = passphrase.into();
     let keyring = member.store.keyring().clone();
     let Some(path) = member.key_file.clone().filter(|_| keyring.is_locked()) else { return Ok(()) };
     let (sender, opened) = oneshot::channel();
-    // It takes the time and the memory that make guessing expensive.
+    // Key derivation is deliberately slow and memory-hard.
     let _runs_on = member.env.tasks.worker("key-unlock", move || {
         let _nobody_waits = sender.send(store_keys::unlock(&keyring, &path, &passphrase));
     });
@@ -54,7 +54,7 @@ pub(crate) fn of_nodes(member: &Member) -> KeysOfNodes {
     KeysOfNodes(nodes)
 }
 
-/// Nodes wait for a passphrase, lack a key, or have other keys than the rest.
+/// Warnings about nodes whose keys are locked, incomplete or different from the rest.
 pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
     let nodes = of_nodes(member);
     let locked = nodes.locked().map(|what| Warning {
@@ -67,7 +67,7 @@ pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
     [locked, nodes.lacking(), nodes.different()].into_iter().flatten()
 }
 
-/// Objects need keys that may be on these machines alone.
+/// Warns if objects depend on keys that have no backup.
 pub fn warning(member: &Member) -> Option<Warning> {
     let (keyring, keys) = (member.store.keyring(), keys(member));
     let is_needed = keyring.is_needed() || (!keys.mark.is_empty() && member.upkeep.get(USED).is_some());

@@ -1,5 +1,6 @@
-//! `key_file`: the keys with which the store encrypts objects, a line each in Base64, after a name if clients choose it by one. The
-//! first of a name encrypts, all decrypt. The file may lie encrypted with a passphrase, which a person or Vault keeps.
+//! `key_file`: the keys for encryption at rest, one per line in Base64, preceded by a name if clients select
+//! the key by name. The first key of a name encrypts; all keys decrypt. The file may itself be encrypted with
+//! a passphrase, held by a person or by Vault.
 
 mod edit;
 mod fingerprints;
@@ -64,7 +65,8 @@ pub enum KeyFileError {
     NotOverwritten { path: PathBuf, source: io::Error },
 }
 
-/// Begins the name of something that systemd hands to the service, decrypted if need be: `LoadCredentialEncrypted=`.
+/// Prefix of a credential that systemd passes to the service, decrypted if it comes from
+/// `LoadCredentialEncrypted=`.
 const CREDENTIAL: &str = "credential:";
 
 fn located(path: &Path) -> Result<PathBuf, KeyFileError> {
@@ -76,10 +78,10 @@ fn located(path: &Path) -> Result<PathBuf, KeyFileError> {
     Ok(Path::new(&dir).join(name))
 }
 
-/// As long as the longest that S3 takes.
+/// The longest key name that S3 accepts.
 const NAME_MAX_LEN: usize = 2048;
 
-/// What a key file says, and with which passphrase it is encrypted.
+/// The plain text of a key file, and its passphrase if it is encrypted.
 #[derive(Default)]
 struct Opened {
     text: Zeroizing<String>,
@@ -142,12 +144,14 @@ impl Opened {
     }
 }
 
-/// The key of Vault that keeps the passphrase of a file. `None` also for a file that cannot be read: opening it says why.
+/// The Vault key that protects a file's passphrase. Also `None` if the file is unreadable; opening it reports
+/// why.
 pub fn transit_key(path: &Path) -> Option<TransitKey> {
     Some(vault::receipt(&text_of(&located(path).ok()?).ok()?)?.0)
 }
 
-/// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since agents replace it.
+/// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since
+/// agents replace it.
 pub async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<Zeroizing<String>>, KeyFileError> {
     let text = text_of(&located(path)?)?;
     let Some((key, _)) = vault::receipt(&text) else { return Ok(None) };
@@ -158,7 +162,7 @@ pub async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<Zeroi
     Ok(Some(vault.recall(&text).await.map_err(KeyFileError::Passphrase)?.passphrase))
 }
 
-/// The keys of a file; locked if it lies encrypted.
+/// The keys of a file; locked if the file is encrypted.
 pub fn read(path: &Path) -> Result<Keyring, KeyFileError> {
     let path = &located(path)?;
     let text = text_of(path)?;
@@ -189,7 +193,7 @@ fn read_sealed(path: &Path, passphrase: &str) -> Result<Vec<StoreKey>, KeyFileEr
     some_keys(path, &decrypted(path, text_of(path)?, passphrase)?)
 }
 
-/// Encrypts the file with a passphrase, or with another one than before. Gives how many keys it has.
+/// Encrypts the file with a passphrase, or changes its passphrase. Returns the number of keys.
 pub async fn seal(
     disk: &dyn Disk,
     rng: &dyn Rng,
@@ -203,7 +207,8 @@ pub async fn seal(
     Ok(Saved { keys, former: Opened { secret, ..file }.save(disk, rng, path)? })
 }
 
-/// Adds a key behind the others, or makes the file. Gives how many of its name, or without one, there are then. Durable on return.
+/// Appends a key, creating the file if needed. Returns the number of keys with the same name, or with none.
+/// Durable on return.
 pub async fn add(
     disk: &dyn Disk,
     rng: &dyn Rng,
@@ -229,7 +234,8 @@ pub async fn add(
     Ok(Saved { keys: known + 1, former: Opened { text, ..file }.save(disk, rng, path)? })
 }
 
-/// Copies the keys to a file that is not there yet, encrypted if they are, and tells the mark of what the copy has. Durable on return.
+/// Copies the key file, encrypted or not, to a new file, and returns the mark of the copy's keys. Durable on
+/// return.
 pub async fn copy(
     disk: &dyn Disk,
     from: &Path,
@@ -255,7 +261,7 @@ fn some_keys(path: &Path, text: &str) -> Result<Vec<StoreKey>, KeyFileError> {
     if keys.is_empty() { Err(KeyFileError::Empty { path: path.to_owned() }) } else { Ok(keys) }
 }
 
-/// Lines that are empty or begin with `#` are no keys.
+/// Skips empty lines and lines that begin with `#`.
 fn parse(path: &Path, text: &str) -> Result<Vec<StoreKey>, KeyFileError> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));

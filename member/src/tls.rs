@@ -1,8 +1,9 @@
-//! Certificates of this node: made with the cluster or received when it joins, kept in the data directory, renewed.
+//! Node certificates: issued when the node forms or joins a cluster, stored in the data directory, and
+//! renewed.
 //!
-//! Every node holds the key of the cluster's authority, so it renews its own certificate without asking anyone, and
-//! comes back after a downtime that was longer than its certificate lives. `docs/decisions/0010-node-to-node-tls.md`
-//! says why. The rules of verification are `rpc`'s; here is what it is given.
+//! Every node holds the key of the cluster's certificate authority, so it renews its own certificate, even
+//! after a downtime longer than the certificate's lifetime. `docs/decisions/0010-node-to-node-tls.md` gives
+//! the reasons. Verification is in `rpc`.
 
 mod authority;
 mod file;
@@ -21,13 +22,13 @@ use std::{
     time::Duration,
 };
 
-/// How long a node's certificate is valid: what a stolen key is good for after the node it was stolen from is mended.
+/// Lifetime of a node certificate, which bounds the use of a stolen key after its node is secured.
 pub const LIFE: Duration = Duration::from_secs(90 * 24 * 3600);
 /// How far clocks of nodes may differ for a new certificate to be taken at once.
 const BACKDATED: Duration = Duration::from_secs(24 * 3600);
-/// Renewals are tried many times in a day: one that is due for so long fails.
+/// Renewal is tried many times a day, so one that has been due this long is failing.
 const OVERDUE_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// The wall clock may jump, so it is looked at now and then.
+/// The wall clock may jump, so it is checked periodically.
 const LOOK_AGAIN: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +50,7 @@ pub enum TlsError {
 }
 
 impl Certificates {
-    /// Of the first node of a new cluster, and of the cluster itself.
+    /// Creates the authority of a new cluster and the certificate of its first node.
     pub fn first(env: &Env, cluster: ClusterId, node: NodeId) -> Result<Self, TlsError> {
         let now = env.clock.wall();
         let authority = Authority::make(&*env.rng, cluster, now)?;
@@ -66,8 +67,8 @@ impl Certificates {
         }
     }
 
-    /// After two thirds of the life, so that weeks are left in which a renewal may fail; and when the clock says that
-    /// the certificate is not valid yet, for then it was made by a clock that was wrong.
+    /// Renewal is due after two thirds of the lifetime, which leaves weeks for failures. It is also due if
+    /// the certificate is not valid yet, which means that a wrong clock issued it.
     pub fn is_due(&self, now: Timestamp) -> bool {
         now >= self.due() || now.plus(BACKDATED) < self.issued.at
     }
@@ -77,7 +78,7 @@ impl Certificates {
         Timestamp(at.0.saturating_add(expires.0.saturating_sub(at.0) / 3 * 2))
     }
 
-    /// What others are told of it.
+    /// The state reported to other nodes.
     pub fn outlook(&self, now: Timestamp) -> Outlook {
         Outlook { expires: self.issued.expires, overdue: now >= self.due().plus(OVERDUE_AFTER) }
     }
@@ -93,11 +94,11 @@ impl Certificates {
     }
 }
 
-/// How long a node will be known by its certificate.
+/// The expiry state of a node's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outlook {
     pub expires: Timestamp,
-    /// It should have been renewed: somebody has to look before it expires.
+    /// Renewal is failing, and an operator must act before the certificate expires.
     pub overdue: bool,
 }
 
@@ -139,7 +140,7 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    /// Loads the certificates of a node that has an identity, and uses them: new ones, if they are due.
+    /// Loads and installs the certificates of a node that has an identity, renewing them if due.
     pub fn begin(
         env: &Env,
         data_dir: &Path,
@@ -161,7 +162,7 @@ impl Renewal {
         Ok(renewal)
     }
 
-    /// New connections use these, unless this node's are in the clear.
+    /// Installs the certificates for new connections, unless this node does not use TLS.
     fn prove_by(&self, certificates: &Certificates) -> Result<(), TlsError> {
         if self.identity.is_secured() {
             self.identity.install(&certificates.credentials())?;
@@ -194,7 +195,7 @@ impl Renewal {
         Ok(true)
     }
 
-    /// Until the task is aborted.
+    /// Runs until the task is aborted.
     pub async fn run(self: Arc<Self>) {
         loop {
             self.measure();
@@ -305,7 +306,7 @@ mod tests {
         clock.0.store(START + 400 * DAY, Ordering::Relaxed);
         let renewal = begin(&env, dir.path());
         assert_eq!(renewal.current().issued.at, Timestamp(START + 400 * DAY));
-        // And one that a wrong clock made long in the future is made again.
+        // A certificate that a wrong clock dated far in the future is renewed too.
         clock.0.store(START + 2 * DAY, Ordering::Relaxed);
         assert!(renewal.renew_if_due().unwrap());
         assert_eq!(renewal.current().issued.at, Timestamp(START + 2 * DAY));

@@ -1,4 +1,5 @@
-//! Asks every node for its keys, and decides from the answers whether objects may be rewrapped or a key erased.
+//! Asks every node for its keys, and decides from the answers whether objects may be rewrapped or a key
+//! erased.
 //!
 //! The answers of the regular pings are not used: they may come from a process that has ended since.
 
@@ -50,7 +51,7 @@ impl Survey {
         let answers = members.map(|(id, node)| async move {
             let is_asked = ask == Ask::All || member.health.is_up(*id);
             let answer = if is_asked { answer_of(member, *id, &node.rpc).await } else { None };
-            // A node that was given up is not expected to answer.
+            // A removed node is not expected to answer.
             (answer.is_some() || node.state != NodeState::Out).then_some((*id, answer))
         });
         Self(join_all(answers).await.into_iter().flatten().collect())
@@ -94,7 +95,8 @@ impl Survey {
         KeysOfNodes(keys.collect()).different().map_or(Ok(()), |different| Err(different.to_string()))
     }
 
-    /// Fails unless every node encrypts with the successor and with none of the keys, now and after a restart.
+    /// Fails unless every node encrypts with the successor and with none of the keys, now and after a
+    /// restart.
     pub fn allows(&self, erasure: &Erasure) -> Result<(), String> {
         let Erasure { keys, successor } = erasure;
         let old_key_of = |of: &Fingerprints| of.encrypting.intersection(keys).next().copied();

@@ -1,7 +1,8 @@
-//! Promotes and erases the keys of one name, which an editor cannot do in a sealed file.
+//! Promotes and erases the keys of one name, which a text editor cannot do in a sealed file.
 //!
-//! The order of the lines does not tell a key that was just added from one that was just replaced: both are last. So a
-//! promotion notes the keys that it replaces in comments, `# retired: FINGERPRINT`, which every build skips.
+//! Line order cannot distinguish a newly added key from a newly replaced one: both are last. A promotion
+//! therefore records the keys that it replaces in comments, `# retired: FINGERPRINT`, which every build
+//! skips.
 
 use super::{Fingerprint, Former, Keeper, KeyFileError, Opened, joined, key_of, opened, parse};
 use ashlar_runtime::{Disk, Rng};
@@ -17,7 +18,7 @@ const RETIRED: &str = "# retired: ";
 pub enum Edit {
     /// The last becomes the first, and so encrypts, unless an earlier promotion has retired it.
     Promote,
-    /// All but the first go.
+    /// Erases all but the first.
     EraseOld,
     EraseAll,
 }
@@ -29,7 +30,7 @@ pub struct Plan {
     edited: Option<Opened>,
     /// The keys of the name afterwards. The first encrypts.
     pub left: Vec<Fingerprint>,
-    /// The keys that the file has no more, under any name.
+    /// The keys that are no longer in the file under any name.
     pub erased: Vec<Fingerprint>,
     /// Those of them that no promotion is known to have replaced.
     pub never_retired: Vec<Fingerprint>,

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 /// The passphrase of a key file.
 pub struct Secret {
     pub passphrase: Zeroizing<String>,
-    /// A line that stands in the file in the open, for which the keeper gives the passphrase again. A person needs none.
+    /// A plain-text line in the file from which the keeper recovers the passphrase. A person needs none.
     pub receipt: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The state of the store's keys on each node, and the warnings that follow from it. Key files are copied by people, so they can differ.
+//! Key state of each node, and the resulting warnings. Operators copy key files by hand, so they can differ.
 
 use crate::warning::Warning;
 use ashlar_datapath::Keyring;
@@ -17,7 +17,7 @@ pub struct NodeKeys {
 
 impl NodeKeys {
     pub fn of(keyring: &Keyring) -> Self {
-        // The lock first: keys that are unlocked in between must not look like no keys.
+        // Read the lock first: keys unlocked between the two reads must not appear as no keys.
         let are_locked = keyring.is_locked();
         Self { are_locked, mark: keyring.mark().unwrap_or_default(), lack_one: keyring.lacks_a_key() }
     }
@@ -32,7 +32,7 @@ impl From<&PingReply> for NodeKeys {
 pub(crate) struct KeysOfNodes(pub(crate) BTreeMap<NodeId, NodeKeys>);
 
 impl KeysOfNodes {
-    /// `None`: no node is meant.
+    /// Lists the matching nodes; `None` if there are none.
     fn named(&self, is_meant: impl Fn(&NodeKeys) -> bool) -> Option<String> {
         let meant = self.0.iter().filter(|(_, keys)| is_meant(keys));
         let nodes: Vec<String> = meant.map(|(node, _)| node.to_string()).collect();

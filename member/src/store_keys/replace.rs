@@ -1,7 +1,8 @@
-//! Replaces a key file, and overwrites the former one so that its keys do not stay in the file system's free space.
+//! Replaces a key file, and overwrites the former one so that its keys do not stay in the file system's free
+//! space.
 //!
-//! Invariant: at every moment the path names a complete file. The former file is overwritten only after the new one is
-//! durable under that path and was opened again.
+//! Invariant: at every moment the path names a complete file. The former file is overwritten only after the
+//! new one is durable under that path and was opened again.
 
 use super::{KeyFileError, digest, text_of};
 use ashlar_runtime::{Disk, OpenMode};
@@ -23,9 +24,9 @@ pub enum Former {
     StillLinked,
 }
 
-/// `expected` is the digest of the text from which the new one was made; `None`: there was no file. `opens` is given
-/// the text as it is read back. Keeps owner and mode: root changes the file, and the user of the service reads it.
-/// Durable on return.
+/// `expected` is the digest of the text from which the new one was made; `None`: there was no file. `opens`
+/// is given the text as it is read back. Keeps owner and mode: root changes the file, and the user of the
+/// service reads it. Durable on return.
 pub(super) fn replace(
     disk: &dyn Disk,
     path: &Path,

@@ -1,4 +1,5 @@
-//! What a node reports for a key rotation: the keys that it runs with, and those that it would have after a restart.
+//! A node's report for key rotation: the keys that it runs with, and those that it would load after a
+//! restart.
 
 use super::{Fingerprints, digest, parse, sealed, text_of};
 use crate::text::with_causes;

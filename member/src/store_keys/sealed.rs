@@ -1,6 +1,7 @@
-//! Key files that lie encrypted: Argon2id makes a key of a passphrase, and AES-256-GCM uses it once.
+//! Encrypted key files: Argon2id derives a key from a passphrase, and AES-256-GCM uses that key once.
 //!
-//! The file is text. Its first line that is no comment has seven words: `passphrase argon2id MEMORY_KIB PASSES LANES SALT BYTES`.
+//! The file is text. Its first non-comment line has seven words:
+//! `passphrase argon2id MEMORY_KIB PASSES LANES SALT BYTES`.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use ashlar_runtime::Rng;
@@ -12,7 +13,7 @@ const COMMENT: &str = "# Keys of an Ashlar store, encrypted. `ashlar key unlock`
 const KIND: [&str; 2] = ["passphrase", "argon2id"];
 /// KiB, passes and lanes: the second choice of RFC 9106, for machines that have other work.
 const COST: [u32; 3] = [64 << 10, 3, 4];
-/// More of each is a damaged file, and no reason to stand still.
+/// Higher costs indicate a damaged file and must not stall the node.
 const COST_MAX: [u32; 3] = [1 << 20, 100, 100];
 const SALT: usize = 16;
 
@@ -24,10 +25,10 @@ pub enum SealError {
     Damaged,
 }
 
-/// The line that says it all; `None`: the keys lie open.
+/// The line with parameters and ciphertext; `None` if the file is not encrypted.
 fn line(text: &str) -> Option<&str> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    // A key with the name `passphrase` has one word behind it.
+    // A key named `passphrase` is followed by a single word.
     lines.next().filter(|line| line.split_whitespace().take(2).eq(KIND))
 }
 
@@ -47,7 +48,7 @@ pub(super) fn seal(rng: &dyn Rng, passphrase: &str, text: &str) -> Result<String
     Ok(format!("{COMMENT}\n{kind} {memory} {passes} {lanes} {salt} {bytes}\n"))
 }
 
-/// The text as it was.
+/// Returns the plain text.
 pub(super) fn open(passphrase: &str, text: &str) -> Result<Zeroizing<String>, SealError> {
     let words: Vec<&str> =
         line(text).ok_or(SealError::Damaged)?.split_whitespace().skip(KIND.len()).collect();

@@ -1,7 +1,9 @@
-//! Vault's transit engine as the keeper of a key file's passphrase (<https://developer.hashicorp.com/vault/api-docs/secret/transit>).
+//! Vault's transit engine as the keeper of a key file's passphrase
+//! (<https://developer.hashicorp.com/vault/api-docs/secret/transit>).
 //!
-//! The passphrase is 32 random bytes. Vault encrypts them, and the file keeps the result in a line `vault URL MOUNT/KEY CIPHERTEXT`.
-//! So Vault never sees a key of the store, and is asked once for each start of a node.
+//! The passphrase is 32 random bytes. Vault encrypts them, and the file keeps the result in a line
+//! `vault URL MOUNT/KEY CIPHERTEXT`. So Vault never sees a key of the store, and is asked once for each start
+//! of a node.
 
 use super::keeper::{Keeper, Secret};
 use crate::http_client::Endpoint;
@@ -26,13 +28,13 @@ pub struct TransitKey {
 
 pub struct Vault {
     pub key: TransitKey,
-    /// `None`: an agent between adds one.
+    /// `None` if a Vault agent adds the token.
     pub token: Option<Zeroizing<String>>,
     /// `None`: the certificates of the system.
     pub ca_file: Option<PathBuf>,
 }
 
-/// The key that a file names, with what it has encrypted.
+/// The Vault key that a file names, and the encrypted passphrase.
 pub(super) fn receipt(file: &str) -> Option<(TransitKey, &str)> {
     file.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
         ["vault", url, path, ciphertext] => {
@@ -43,7 +45,7 @@ pub(super) fn receipt(file: &str) -> Option<(TransitKey, &str)> {
 }
 
 impl Vault {
-    /// Gives one field of the answer's data.
+    /// Returns one field of the response's data.
     async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<Zeroizing<String>> {
         let TransitKey { url, path } = &self.key;
         let (mount, name) = path.trim_matches('/').rsplit_once('/').with_context(|| {
@@ -92,7 +94,7 @@ impl Vault {
         let passphrase = Zeroizing::new(STANDARD.encode(random.as_slice()));
         let ciphertext =
             self.ask("encrypt", json!({ "plaintext": passphrase.as_str() }), "ciphertext").await?;
-        // The way back is tried before the only readable copy of the keys is replaced.
+        // Test decryption before the only readable copy of the keys is replaced.
         let secret = self.decrypt(&ciphertext).await?;
         ensure!(secret.passphrase == passphrase, "Vault does not give back what it has encrypted");
         Ok(secret)

@@ -1,5 +1,5 @@
-//! The authority of a cluster, the keys of nodes, and the certificates that bind both. Ed25519 throughout: a key is 32
-//! random bytes, so keys come from the environment's generator like all that is random.
+//! The cluster's certificate authority, node keys and their certificates. All keys are Ed25519: 32 random
+//! bytes, drawn from the environment's generator like all randomness.
 
 use super::{BACKDATED, TlsError};
 use ashlar_rpc::{Fingerprint, cluster_name, node_name};
@@ -12,7 +12,7 @@ use rcgen::{
 use std::{fmt, time::Duration};
 use time::OffsetDateTime;
 
-/// Longer than any machine lives: replacing the authority of a running cluster is a matter of its own.
+/// Outlasts any machine, because replacing the authority of a running cluster is a separate problem.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// What precedes the 32 bytes of a private key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -64,7 +64,7 @@ fn pair(seed: &[u8; 32]) -> Result<KeyPair, rcgen::Error> {
     KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8(seed).into(), &PKCS_ED25519)
 }
 
-/// A certificate and its times, which nobody has to read out of it.
+/// A certificate with its validity times, so that it need not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issued {
     /// DER.
@@ -73,7 +73,7 @@ pub struct Issued {
     pub expires: Timestamp,
 }
 
-/// Makes certificates of one cluster's nodes.
+/// Issues the node certificates of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
     cluster: ClusterId,
@@ -135,7 +135,7 @@ impl Authority {
     }
 }
 
-/// What the certificates of an authority's nodes repeat of its own.
+/// The authority's parameters, which node certificates repeat as their issuer.
 fn params(cluster: ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -149,14 +149,14 @@ fn backdated() -> time::Duration {
     time::Duration::try_from(BACKDATED).expect("a day is in range")
 }
 
-/// Certificates know seconds.
+/// Certificate times have a resolution of one second.
 fn time(now: Timestamp, shift: time::Duration) -> OffsetDateTime {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
     let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     now.saturating_add(shift)
 }
 
-/// The key of a node that asks: it is proven to have the private one by whoever lets it speak.
+/// The public key of a requesting node. The TLS handshake later proves that it holds the private key.
 struct PublicKey([u8; 32]);
 
 impl PublicKeyData for PublicKey {

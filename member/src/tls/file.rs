@@ -1,7 +1,8 @@
-//! `tls.json` in the data directory: the node's key and certificate and the authority's, readable by their owner only.
+//! `tls.json` in the data directory: the keys and certificates of the node and the authority, readable by its
+//! owner only.
 //!
-//! Written before the identity when a node forms or joins a cluster, and again, in one piece, at each renewal. Bytes are
-//! DER, in base64.
+//! Written before the identity when a node forms or joins a cluster, and replaced atomically at each renewal.
+//! Values are DER in Base64.
 
 use super::{Authority, Issued, NodeKey, TlsError};
 use crate::cluster::identity::write_durably;
@@ -15,7 +16,7 @@ const FILE: &str = "tls.json";
 const FORMAT_VERSION: u32 = 1;
 const LEN_MAX: u64 = 1 << 20;
 
-/// What one node needs to be known, and to make others known.
+/// What a node needs to authenticate itself and to issue certificates to others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
     pub authority: Authority,
@@ -50,7 +51,7 @@ impl Certificates {
         let mut bytes = vec![0; usize::try_from(len).expect("bounded by 1 MiB")];
         file.read_exact_at(&mut bytes, 0).map_err(failed)?;
         let damaged = |problem: String| TlsError::Damaged { path: path.clone(), problem };
-        // What was wrong is told by place, for the text may hold a key.
+        // Report only the position, because the text may contain a key.
         let file: File = serde_json::from_slice(&bytes)
             .map_err(|error| damaged(format!("line {}, column {}", error.line(), error.column())))?;
         if file.format_version > FORMAT_VERSION {
