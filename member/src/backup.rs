@@ -1,12 +1,12 @@
-//! Backups of metadata: copies of all groups, and who the node is.
+//! Metadata backups: a copy of every group, and the node's identity.
 //!
 //! ```text
 //! DIR/backup.json                     names the files that belong to it; replaced once they are durable
 //! DIR/group-<id>-<number>.tables      a group; see `ashlar_metadata::node::copying`
 //! DIR/node.json, tls.json, entry, drives.json   of the node that made it
 //! ```
-//! The same directory takes the next backup, for which only groups are copied that have changed. What is in it opens the cluster
-//! to whoever reads it, so that its files are for their owner alone.
+//! The next backup reuses the directory and copies only the groups that changed. A backup gives full access
+//! to the cluster, so only its owner may read its files.
 
 pub mod private_tmp;
 pub mod receive;
@@ -30,7 +30,7 @@ use std::{
 const MANIFEST: &str = "backup.json";
 const FORMAT_VERSION: u32 = 1;
 const LOCK: &str = "lock";
-/// Who the node is: without them nobody else lets it in.
+/// The identity files. Other nodes do not accept the node without them.
 pub const IDENTITY: [&str; 4] = ["node.json", "tls.json", "entry", "drives.json"];
 const FILE_MAX: u64 = 256 << 20;
 
@@ -81,13 +81,13 @@ pub enum BackupError {
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
 
-/// A backup that was made.
+/// A completed backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Made {
     pub at: Timestamp,
     pub groups: usize,
     pub bytes: u64,
-    /// Of groups that had changed since the one before.
+    /// Size of the groups that changed since the previous backup.
     pub copied_bytes: u64,
 }
 
@@ -154,7 +154,7 @@ fn claim(disk: &dyn Disk, dir: &Path, cluster: &str) -> Result<Box<dyn Send + Sy
     }
 }
 
-/// Makes the files, which are durable, the backup in the directory.
+/// Commits the backup by writing its manifest. The files must be durable.
 fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Result<Made, BackupError> {
     let failed = |source| BackupError::Io { path: dir.to_owned(), source };
     let Origin { cluster, node, at, build } = origin;
@@ -178,7 +178,7 @@ fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Res
         groups: files.collect(),
     };
     manifest.store(disk, dir)?;
-    // Those of the backup before, and what a crash left.
+    // Removes files of the previous backup and leftovers of a crash.
     let is_old =
         |name: &String| name.starts_with("group-") && manifest.groups.iter().all(|group| group.file != *name);
     for name in disk.list_dir(dir).map_err(failed)?.iter().filter(|name| is_old(name)) {
@@ -187,7 +187,7 @@ fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Res
     Ok(made)
 }
 
-/// What a backup that was broken off leaves.
+/// Whether an interrupted backup could have left this file.
 fn is_ours(name: &str) -> bool {
     name == LOCK || name.starts_with("group-") || IDENTITY.iter().any(|ours| name.starts_with(ours))
 }

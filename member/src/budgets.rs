@@ -1,21 +1,21 @@
-//! How one process's `memory_limit` is divided.
+//! Memory budgets: the division of a process's `memory_limit`.
 //!
-//! Each role has a share of its own, so that a shard server never waits for a gateway, and a copy can write what it reads.
-//! Memory is taken in turn, row by row, before the bytes it stands for are read.
+//! Each role has its own share, so a shard server never waits for a gateway, and a copy can write what it
+//! reads. Memory is reserved in order, row by row, before the bytes are read.
 
 use ashlar_datapath::Memory;
 use ashlar_kv::{FjallMemory, FjallOptions};
 use ashlar_runtime::ByteBudget;
 use ashlar_types::limits::{KIB, MIB};
 
-/// Code, stacks, Raft and the least that tables take: what a node has before the first request, measured with three
-/// metadata groups, and a quarter more; and what six drives hold of shards while they write them.
+/// Code, stacks, Raft and the minimum for tables: a node's use before the first request, measured with three
+/// metadata groups, plus a quarter, plus the write buffers of six drives.
 const BASE_BYTES: u64 = 160 * MIB;
 /// What one client connection may hold in hyper's buffers, both ways.
 const CONNECTION_BYTES: u64 = 512 * KIB;
 const CONNECTIONS_MAX: u64 = 4096;
-/// Of the tables of all metadata groups: with less they only write small files, and past the most they gain little, because
-/// what is not here is in the page cache.
+/// Bounds for the tables of all metadata groups. With less they write only small files; with more they gain
+/// little, because the page cache holds the rest.
 const TABLES_MIN: u64 = 24 * MIB;
 const TABLES_MAX: u64 = 256 * MIB;
 
@@ -71,7 +71,7 @@ mod tests {
         for limit in (MEMORY_LIMIT_MIN..=8 << 30).step_by(16 << 20).chain([64 << 30]) {
             let budgets = Budgets::of(limit);
             let connections = u64::try_from(budgets.connections).unwrap() * CONNECTION_BYTES;
-            // The least of them is in the base.
+            // The minimum for tables is part of the base.
             let tables = tables_bytes(limit - BASE_BYTES) - TABLES_MIN;
             let sum = BASE_BYTES
                 + tables

@@ -1,6 +1,6 @@
-//! `node.toml`: what one node is told on its own machine. Parsed, validated, then immutable; unknown keys fail.
+//! `node.toml`: the configuration of one node. Parsed, validated, then immutable; unknown keys fail.
 //!
-//! Cluster-wide settings are not here: they live in the cluster map.
+//! Cluster-wide settings are in `cluster::settings`.
 
 mod s3_port;
 mod times;
@@ -24,7 +24,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Segments of a drive, if it is not so small that this would leave it with few of them.
+/// Segment size of a drive, unless the drive is too small to have enough of them.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Default of `memory_limit` on machines with 16 GiB or more; a quarter of the memory on smaller ones.
 const MEMORY_LIMIT_MAX: u64 = 4 * GIB;
@@ -41,27 +41,27 @@ pub struct Config {
     pub rpc_listen: SocketAddr,
     /// `host:port` under which other nodes reach this one; default: `rpc_listen`.
     pub rpc_advertise: Option<String>,
-    /// `host:port` of other nodes, where all have moved at once.
+    /// `host:port` of other nodes, for when all addresses have changed at once.
     pub rpc_peers: Vec<String>,
-    /// URL under which clients reach this node, for status and tools; default: the host of `rpc_advertise` and the
-    /// port of `s3_listen`.
+    /// URL under which clients reach this node, for status and tools; default: the host of `rpc_advertise`
+    /// and the port of `s3_listen`.
     pub s3_advertise: Option<String>,
     pub metrics_listen: Option<SocketAddr>,
     pub labels: Labels,
-    /// With which the store encrypts objects; `None`: it cannot.
+    /// Keys for encryption at rest; `None` disables it.
     pub key_file: Option<PathBuf>,
     pub vault: VaultConfig,
     /// Bytes of buffers of this process, all roles together.
     pub memory_limit: u64,
-    /// Length of the drives' segments at most, which counts when they are formatted.
+    /// Upper bound of the segment size when a drive is formatted.
     pub segment_bytes_max: u64,
-    /// Region names that clients are told; any is accepted in signatures.
+    /// Region name reported to clients. Signatures may use any region.
     pub region: String,
-    /// What the S3 port proves itself with; `None`: it is in the clear.
+    /// TLS certificate of the S3 port; `None` means plain HTTP.
     pub s3_certificate: Option<CertificateFiles>,
     /// A line for each S3 request, besides the log of the process.
     pub access_log: Option<AccessLogConfig>,
-    /// Below which each bucket has a host of its own; `None`: the path names the bucket.
+    /// Domain for virtual-hosted-style requests; `None` allows path-style only.
     pub s3_domain: Option<String>,
     /// Whether requests may be signed by Signature Version 2, which is weak; `None`: URLs and forms alone.
     pub sigv2: Option<bool>,
@@ -69,9 +69,9 @@ pub struct Config {
     pub customer_keys_over_http: bool,
     /// Answers as the conformance suite wants them where it differs from AWS; `dev` only.
     pub conformance: bool,
-    /// To measure against; `dev` only.
+    /// For comparative measurements; `dev` only.
     pub tag_hashing: TagHashing,
-    /// Others in simulations only.
+    /// Only simulations change the defaults.
     pub times: Times,
 }
 
@@ -133,7 +133,7 @@ struct FileDrive {
     capacity: Option<Size>,
 }
 
-/// `{ path = "/mnt/d1" }`, or the path alone. An untagged enum would lose what is wrong in the table.
+/// Accepts `{ path = "/mnt/d1" }` or the bare path. An untagged enum would hide errors inside the table.
 fn drives<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FileDrive>, D::Error> {
     struct Drive;
 
@@ -278,7 +278,7 @@ impl<'de> Deserialize<'de> for Listen {
     }
 }
 
-/// `all` is what is meant where no address is given.
+/// `all` is used when the text has no host.
 pub fn parse_listen(text: &str, all: Ipv4Addr) -> Result<SocketAddr, String> {
     let text = text.trim();
     if let Ok(address) = text.parse() {
@@ -401,7 +401,7 @@ pub fn check_advertised(address: &str) -> Result<(), String> {
     }
 }
 
-/// A quarter of what this process may have of the machine's memory, at most 4 GiB.
+/// A quarter of the memory available to this process, at most 4 GiB.
 pub fn default_memory_limit() -> u64 {
     let usable = System::real().memory().usable_bytes().unwrap_or(MEMORY_LIMIT_MAX);
     (usable / 4).clamp(MEMORY_LIMIT_MIN, MEMORY_LIMIT_MAX)

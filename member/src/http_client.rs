@@ -1,4 +1,5 @@
-//! One request with secrets in it to another machine, on a connection of its own: over TLS, or in the clear on loopback.
+//! HTTP client for requests that carry secrets: one connection per request, over TLS unless the host is
+//! loopback.
 
 use anyhow::{Context, anyhow, bail};
 use ashlar_runtime::{ClockExt, Connection, Net, RealClock, RealNet};

@@ -1,7 +1,8 @@
 //! A node as a member of its cluster: identity, map, metadata replicas, drives and the data path.
 //!
-//! Owns the tasks that keep it a member (pings, certificate renewal, settings). Knows nothing of S3 requests or of
-//! background jobs. Lifecycle: `start` -> serves its peers -> `shutdown`, or is dropped, which aborts its tasks.
+//! Owns the tasks that keep it a member (pings, certificate renewal, settings). Knows nothing of S3 requests
+//! or of background jobs. Lifecycle: `start` -> serves its peers -> `shutdown`, or is dropped, which aborts
+//! its tasks.
 
 use crate::{
     cluster::{age, capacity, earlier_policies::EarlierPolicies, identity::Identity, upkeep::Upkeep},
@@ -28,7 +29,7 @@ mod settings;
 pub mod start;
 mod system;
 
-/// One try of a group that may still be electing.
+/// Deadline of one query to a group that may still be electing.
 const READY_STEP: Duration = Duration::from_secs(5);
 const READY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -71,7 +72,8 @@ impl Member {
         self.tasks.push(self.env.tasks.spawn(name, task));
     }
 
-    /// Waits until the cluster is bootstrapped and every group answers this node. The caller sets the deadline.
+    /// Waits until the cluster is bootstrapped and every group answers this node. The caller sets the
+    /// deadline.
     pub async fn wait_until_ready(&self) {
         let mut map = self.map.clone();
         // An error means that the node is being stopped, which ends the wait as well.
@@ -91,18 +93,18 @@ impl Member {
         known.and_then(|drive| drive.path.clone()).or_else(|| self.drives.added().remove(&id))
     }
 
-    /// Tells the drives what their devices have left.
+    /// Updates each drive with the free space of its device.
     pub fn measure_drives(&self) {
         for (id, store) in self.drives.iter() {
             let left = self.drive_path(id).map(|path| capacity::left(&*self.env.disk, &path, &self.data_dir));
-            // A device that cannot be asked has what the capacity says.
+            // If the device cannot be measured, the configured capacity applies.
             if let Some(Ok(left)) = left {
                 store.set_left(left);
             }
         }
     }
 
-    /// What this node knows of the groups, for peers and for status.
+    /// Publishes the state of this node's drives and replicas, for peers and for `status`.
     pub fn report(&self) {
         self.drives.report(&self.health);
         let status = self.metadata_node.status();
@@ -129,7 +131,8 @@ impl Member {
         self.metadata_node.status().iter().any(|status| status.group == group && status.leader == this)
     }
 
-    /// Leads away, stops serving, closes what is open; in this order, so that nothing acknowledged is in flight.
+    /// Stops serving, hands over leadership, then closes the drives, so that no acknowledged write is in
+    /// flight.
     pub async fn shutdown(&self) {
         let _ = self.stop.send(true);
         self.metadata_node.shutdown().await;
@@ -143,7 +146,7 @@ impl Member {
         if node == self.identity.node { Some(self.renewal.outlook()) } else { self.health.certificate(node) }
     }
 
-    /// The highest feature level that all members understand; `None`: one has not said.
+    /// The highest feature level that all members support; `None` if one has not reported it.
     pub fn understood(&self, map: &ClusterMap) -> Option<u32> {
         let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out);
         let level = |id: NodeId| {

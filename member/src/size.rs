@@ -1,7 +1,7 @@
-//! Sizes as people write them: `1073741824`, `512 MiB`, `10GB`, `1.5 TiB`, `10G`.
+//! Parsing and formatting of sizes: `1073741824`, `512 MiB`, `10GB`, `1.5 TiB`, `10G`.
 //!
-//! `KB` to `PB` are powers of 1000, as on the box of a drive; `KiB` to `PiB` are powers of 1024, and so are `K` to `P`, as
-//! the GNU tools have it. Letter case does not matter.
+//! `KB` to `PB` are powers of 1000. `KiB` to `PiB` are powers of 1024, and so are `K` to `P`, as in the GNU
+//! tools. Units are case-insensitive.
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a size: {problem}; write a number and a unit, for example 500 MiB, 10GB or 1.5 TiB")]

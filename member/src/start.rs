@@ -1,4 +1,4 @@
-//! Why a node does not start; each text says what to do. Nothing has been changed when one is returned.
+//! Errors that prevent a node from starting. Each says what to do; nothing has changed when one is returned.
 
 use ashlar_types::{ClusterId, DriveUuid};
 use std::path::PathBuf;

@@ -11,7 +11,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// The word as it follows the number.
+/// The word in singular or plural, to follow the number.
 pub fn counted(count: usize, word: &str) -> String {
     if count == 1 { word.to_owned() } else { format!("{word}s") }
 }

@@ -1,4 +1,5 @@
-//! Files that people write: UTF-8, with or without a byte-order mark, or UTF-16 with one, as Windows saves them.
+//! Reads text files written by people: UTF-8 with or without a byte-order mark, or UTF-16 with one, as
+//! Windows saves them.
 
 use std::{io, path::Path};
 use zeroize::Zeroizing;

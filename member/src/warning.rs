@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Something that a person should know, and what to do about it.
+/// A problem that an operator should know about, and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
     pub what: String,

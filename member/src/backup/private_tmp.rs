@@ -1,17 +1,18 @@
-//! Detects directories that systemd's `PrivateTmp` has replaced: only the service sees them, and they are deleted
-//! when it stops.
+//! Detects directories that systemd's `PrivateTmp` has replaced: only the service sees them, and they are
+//! deleted when it stops.
 
 use std::path::Path;
 
 /// `false` also where the mounts cannot be read.
 pub fn contains(dir: &Path) -> bool {
-    // The directory may not exist yet, and the way to it may have symbolic links.
+    // The directory may not exist yet, and its path may contain symbolic links.
     let existing = dir.ancestors().find_map(|dir| dir.canonicalize().ok());
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     existing.is_some_and(|dir| is_private(&mounts, &dir))
 }
 
-/// The fourth field of a line is the mounted directory in its file system, the fifth the mount point (proc(5)).
+/// The fourth field of a line is the mounted directory in its file system, the fifth the mount point
+/// (proc(5)).
 fn is_private(mounts: &str, dir: &Path) -> bool {
     let mounts = mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(3);

@@ -1,7 +1,7 @@
 //! Writes a backup that a node sends piece by piece into a directory of the caller.
 //!
-//! A file gets its name when it is complete and durable, and `backup.json` is replaced last, so an interrupted
-//! backup leaves the one before it usable.
+//! A file gets its name when it is complete and durable, and `backup.json` is replaced last, so an
+//! interrupted backup leaves the one before it usable.
 
 use super::{BackupError, IDENTITY, Made, Manifest, Origin, claim, finish};
 use ashlar_metadata::node::copying::{Copy, is_sound};
@@ -33,7 +33,7 @@ impl<'a> Receiver<'a> {
         Ok(Self { disk, dir, origin, _lock: lock, open: None, copies: Vec::new() })
     }
 
-    /// Gives the number of bytes written.
+    /// Returns the number of bytes written.
     pub fn write(&mut self, piece: &Piece) -> Result<u64, BackupError> {
         self.write_piece(piece).map_err(|source| BackupError::Receive { path: self.dir.to_owned(), source })
     }

@@ -1,8 +1,8 @@
-//! Sends a backup of the metadata to a caller that asks for it piece by piece.
+//! Sends a metadata backup to a caller that requests it piece by piece.
 //!
-//! A task reads one group after the other into a short queue, so the node needs no disk space for the backup, but
-//! for one group at a time that it has no replica of. The task ends when the caller stops asking: it holds a
-//! snapshot of a group's tables.
+//! A task reads one group at a time into a short queue, so the node needs disk space only for one group of
+//! which it has no replica. The task holds a snapshot of a group's tables, so it ends when the caller stops
+//! asking.
 
 use super::{BackupError, IDENTITY, read};
 use crate::{member::Member, text::with_causes};
@@ -22,11 +22,12 @@ use tonic::Status;
 
 /// In Base64 it stays well below the 4 MiB of a gRPC message.
 const PIECE_BYTES: usize = 1 << 20;
-/// A caller that asks for nothing for so long has gone.
+/// A caller that is idle for this long is considered gone.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Then a call is answered without a piece, before the caller's own time limit: fetching a large group takes long.
+/// After this time a call returns without a piece, before the caller times out: fetching a large group is
+/// slow.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// One more ends the one that has not been asked for longest.
+/// A further session evicts the least recently used one.
 const SESSIONS_MAX: usize = 4;
 
 type Piece = Result<Reply, BackupError>;
@@ -38,7 +39,7 @@ pub struct Sessions(Mutex<BTreeMap<String, Session>>);
 struct Session {
     pieces: mpsc::Receiver<Piece>,
     task: TaskHandle,
-    /// When it was last asked for a piece, by the monotonic clock.
+    /// Monotonic time of the last request for a piece.
     used: Duration,
 }
 

@@ -11,7 +11,7 @@ pub struct AccessLogConfig {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessLogTarget {
-    /// Of this node alone.
+    /// Used by this node only.
     File(PathBuf),
     StandardOutput,
 }
@@ -19,7 +19,7 @@ pub enum AccessLogTarget {
 /// PEM files of the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The server's certificate first, then those that it rests on.
+    /// The server certificate first, then its intermediates.
     pub chain: PathBuf,
     pub key: PathBuf,
 }

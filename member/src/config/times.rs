@@ -1,4 +1,4 @@
-//! How often a node looks at what nobody asks for, and how long it waits before it acts. A simulation has less time.
+//! Intervals and delays of background work. Simulations shorten them.
 
 use ashlar_catalog::command::HOLD_MAX;
 use ashlar_s3api::expiry::Calendar;
@@ -6,21 +6,24 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// Between two looks at shards that are missing. The writer of an object tries first.
+    /// Interval between checks for missing shards. The writer of an object tries to repair it first.
     pub repair: Duration,
-    /// Between two looks at what groups wait for. A gateway that still works on a bucket is not disturbed by a second hand.
+    /// Interval between checks for pending work in groups; long enough not to race a gateway that is still
+    /// changing a bucket.
     pub groups: Duration,
-    /// A drive that does not answer for so long is counted as lost: a restart, or a swap of parts, costs no moves.
+    /// A drive that is down for this long counts as lost. A restart or a parts swap therefore moves no data.
     pub lost_after: Duration,
-    /// A node that has just started has better things to do than to read its drives again.
+    /// Delay between a node's start and its first scrub.
     pub scrub_after_start: Duration,
-    /// A pass over a drive takes at most so long, and the next one begins so long after it: nothing goes unread for twice that.
+    /// A scrub pass takes at most this long, and the next starts this long after it, so every shard is read
+    /// within twice this time.
     pub scrub_pass: Duration,
-    /// Between two passes over what metadata names and what the drives have.
+    /// Interval between passes that reconcile the metadata with the drives.
     pub books: Duration,
-    /// A shard that nothing has named for so long is deleted: longer than any reader holds a deleted object.
+    /// An orphan shard is deleted after this time, which exceeds the longest hold of a reader on a deleted
+    /// object.
     pub unnamed: Duration,
-    /// For lifecycle rules.
+    /// Length of a day for lifecycle rules.
     pub day: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! One change of the cluster map, made again when another one came first.
+//! Changes of the cluster map, retried when a concurrent change wins.
 
 use super::Member;
 use crate::cluster::error::ChangeError;
@@ -11,12 +11,12 @@ use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, MapEpoch};
 use std::time::Duration;
 
-/// A map that others change more often within moments is not at rest: a person should look first.
+/// A map that changes more often within moments is unstable, and an operator should check why.
 const TRIES_MAX: usize = 10;
 const DEADLINE: Duration = Duration::from_secs(20);
 
 impl Member {
-    /// Gives the map as it is afterwards. Nothing is proposed if `change` leaves it as it was.
+    /// Returns the resulting map. Nothing is proposed if `change` leaves it unchanged.
     pub async fn change_map<E: From<ChangeError>>(
         &self,
         change: impl Fn(&mut ClusterMap) -> Result<(), E>,

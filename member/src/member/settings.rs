@@ -18,10 +18,10 @@ use std::{
 };
 
 const REFRESH: Duration = Duration::from_secs(3);
-/// Until the settings were read once, objects are encrypted that nobody asked to be.
+/// Short, because objects are encrypted as a precaution until the settings have been read once.
 const FIRST_READ_AGAIN: Duration = Duration::from_millis(100);
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Longer is no maintenance but an outage.
+/// Anything longer is an outage, not maintenance.
 const MAINTENANCE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Member {
@@ -30,15 +30,15 @@ impl Member {
         if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
             return Err(ChangeError::OldLevel);
         }
-        // The group follows the map a moment later by itself.
+        // Otherwise the group would reach the map's level only a moment later.
         self.raise_level(GroupId::SYSTEM).await?;
         self.system(SystemCommand::PutSetting { name, value }).await?;
         self.refresh_upkeep().await;
         Ok(())
     }
 
-    /// A node that has just started and does not know the setting encrypts if it can: what should have been encrypted and was not
-    /// stays so.
+    /// Until a starting node knows the setting, it encrypts if it can: an object wrongly stored unencrypted
+    /// would stay so.
     pub fn encrypts_by_default(&self) -> bool {
         let can = || self.store.has_keys() && self.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS;
         self.upkeep.encrypts_by_default().unwrap_or_else(can)
@@ -54,7 +54,8 @@ impl Member {
         }
     }
 
-    /// Until then nobody minds that the node is away, or any node. No time: that is over. Gives those that are known then.
+    /// Starts a maintenance window for one node or for all, or ends it if `time` is `None`. Returns the open
+    /// windows.
     pub async fn maintain(
         &self,
         node: Option<NodeId>,

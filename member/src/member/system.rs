@@ -10,7 +10,7 @@ use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_types::{GroupId, ObjectError};
 use std::time::Duration;
 
-/// Within which a group must elect a leader and commit.
+/// Time for a group to elect a leader and commit.
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
 const QUERY_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -58,7 +58,7 @@ impl Member {
         Ok(answer.map_err(query_error)?)
     }
 
-    /// The map says what the whole cluster understands; each group is told by its leader.
+    /// Raises a group to the feature level in the map. Each group's leader calls this.
     pub async fn raise_level(&self, group: GroupId) -> Result<(), ObjectError> {
         let level = self.map.borrow().feature_level;
         let answer = self.metadata.query(group, Query::GroupState, QUERY_DEADLINE).await;
