@@ -1,5 +1,7 @@
-//! The operator's calls: over the unix socket in the data directory, where whoever can open it may do everything, and as JSON
-//! over the S3 port.
+//! The admin service. It is served on the Unix socket in the data directory, which grants full access, and as
+//! JSON on the S3 port.
+//!
+//! Methods check the request's limits and delegate to the file of their noun in `admin/`.
 
 pub(crate) mod buckets;
 pub mod explain;
@@ -657,7 +659,7 @@ fn setting(setting: Setting) -> wire::Setting {
     wire::Setting { key, value, default, meaning: meaning.into() }
 }
 
-/// `0`: this node.
+/// Resolves a node id; 0 means this node.
 fn member(running: &Running, node: u32) -> Result<NodeId, Status> {
     let node = if node == 0 { running.identity.node } else { NodeId(node) };
     if running.map.borrow().nodes.contains_key(&node) {

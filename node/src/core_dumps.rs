@@ -1,8 +1,9 @@
 //! Forbids core dumps, which would contain store keys, passphrases and access keys.
 //!
-//! `RLIMIT_CORE` is not enough: the kernel ignores it where `core_pattern` is a pipe, as with systemd-coredump and
-//! apport (core(5)). A process that is not dumpable is never dumped. As a side effect, only root may attach a debugger
-//! to it or open the private files of its `/proc/PID`, such as `io`. That holds for the process itself, too.
+//! `RLIMIT_CORE` is not enough: the kernel ignores it where `core_pattern` is a pipe, as with
+//! systemd-coredump and apport (core(5)). A process that is not dumpable is never dumped. As a side effect,
+//! only root may attach a debugger to it or open the private files of its `/proc/PID`, such as `io`. That
+//! holds for the process itself, too.
 
 use anyhow::{Context, bail};
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};

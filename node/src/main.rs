@@ -3,7 +3,8 @@
 use ashlar_node::core_dumps;
 use std::process::ExitCode;
 
-/// Payload-sized messages cost the system allocator hundreds of page faults a mebibyte; this one keeps its pages.
+/// Payload-sized messages cost the system allocator hundreds of page faults a mebibyte; this one keeps its
+/// pages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

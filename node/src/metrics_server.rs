@@ -1,7 +1,7 @@
 //! `GET /metrics` in the Prometheus text format, and the node's health at `/health/...`.
 //!
-//! The recorder is the one thing that is global to the process. Clients of S3 take nothing from this port, so it answers
-//! when they have taken all of the other one.
+//! The recorder is the only process-wide state. S3 clients do not use this port, so it still answers when
+//! they have exhausted the S3 port.
 
 use ashlar_runtime::{Env, Listener, TaskSet};
 use ashlar_s3api::{backend::Health, health::Question};
@@ -26,10 +26,10 @@ static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 
 /// Prometheus 3 refuses an answer that does not name its format.
 const TEXT_FORMAT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-/// Samples of histograms are kept one by one until they are summed up.
+/// Histogram samples are buffered until they are aggregated.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Begins to keep the process's metrics; a second call changes nothing.
+/// Installs the process's metrics recorder; a second call does nothing.
 pub fn install() {
     if RECORDER.get().is_some() {
         return;
@@ -40,7 +40,7 @@ pub fn install() {
     }
 }
 
-/// Sums up samples, whether or not somebody asks for them. Each node of a process may do so.
+/// Aggregates samples periodically, even without scrapes. Each node of a process may run this.
 pub async fn keep_up(env: Env, stopped: impl Future<Output = ()> + Send) {
     let mut stopped = std::pin::pin!(stopped);
     loop {
@@ -73,7 +73,7 @@ pub async fn serve(
             let answers =
                 service_fn(|request| std::future::ready(Ok::<_, Infallible>(answer(&request, &*health))));
             let serving = http1::Builder::new().serve_connection(TokioIo::new(connection), answers);
-            // A client that goes away mid-answer is no event.
+            // A client that disconnects during the response is not worth logging.
             let _ = serving.await;
         }));
     }

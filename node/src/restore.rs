@@ -1,7 +1,7 @@
-//! A node's metadata made from a backup, while the node is stopped.
+//! Offline restore of a node's metadata from a backup.
 //!
-//! What it had acknowledged since the backup is lost; its shards stay on the drives, and nobody names them. The node is then the
-//! only one that has metadata: the others get theirs from it, and give up what they held.
+//! Writes acknowledged since the backup are lost, and their shards stay on the drives as orphans. Afterwards
+//! only this node has metadata: the others discard theirs and fetch it from this node.
 
 use ashlar_gateway::audit::{AuditLog, OPERATOR};
 use ashlar_member::{
@@ -21,7 +21,7 @@ use std::{
     sync::Arc,
 };
 
-/// What came of it.
+/// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub cluster: String,
@@ -29,7 +29,7 @@ pub struct Restored {
     pub groups: usize,
     /// When the backup was made.
     pub made: Timestamp,
-    /// Where the metadata is that was there.
+    /// Where the previous metadata was moved.
     pub aside: Option<PathBuf>,
 }
 
@@ -64,7 +64,7 @@ pub async fn restore(
     let identity = match Identity::load(disk, data_dir)? {
         Some(identity) => identity,
         None => {
-            // The identity last: with it the node is one.
+            // `node.json` goes last, because it marks the identity as complete.
             for name in IDENTITY.iter().rev() {
                 copy_file(disk, &from.join(name), data_dir, name)?;
             }

@@ -1,4 +1,4 @@
-//! Whether the cluster can do without a node for as long as a restart takes, and what is in the way.
+//! Stop checks: whether the cluster tolerates a node's restart, and if not, why.
 
 use crate::{
     compose::running::Running,
@@ -16,19 +16,19 @@ use ashlar_types::{BucketId, BucketName, DriveId, GroupId, NodeId, ObjectError, 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Log entries that a replica may lack and still take over in a moment. Under load it always lacks a few.
+/// Log entries that a replica may lag and still take over quickly. Under load it always lags by a few.
 const LAG_MAX: u64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MayStop {
-    /// With what is survived meanwhile.
+    /// With the margin that remains meanwhile.
     Yes(String),
-    /// As far as this node can tell: whether every object has all of its shards has not been counted.
+    /// Nothing known is in the way, but missing shards have not been counted yet.
     Perhaps(String),
     No(String),
 }
 
-/// From what this node knows already.
+/// Decides from this node's current view, without asking others.
 pub fn may_stop(running: &Running, node: NodeId) -> MayStop {
     let now = verdict(running);
     let then = without(running, node);
@@ -80,7 +80,7 @@ impl Running {
         None
     }
 
-    /// One step of a look at all data for objects that need the node.
+    /// One page of a scan of all data for objects that are unreadable without the node.
     pub async fn needs_node(&self, node: NodeId, from: Option<Place>) -> Result<Needing, ObjectError> {
         let map = self.map.borrow().clone();
         let groups: Vec<GroupId> = map.groups.keys().copied().filter(|id| *id != GroupId::SYSTEM).collect();
@@ -122,7 +122,7 @@ impl Running {
     }
 }
 
-/// Where a look at all data goes on.
+/// Where the scan resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     group: GroupId,
@@ -133,12 +133,12 @@ pub struct Place {
 pub struct Needing {
     pub objects: Vec<(BucketName, ObjectKey)>,
     pub chunks: usize,
-    /// `None`: all was looked at.
+    /// `None` when the scan is complete.
     pub next: Option<Place>,
 }
 
 impl Place {
-    /// As the command line hands it back.
+    /// The text that the command line sends back.
     pub fn to_text(self) -> String {
         let bytes = postcard::to_stdvec(&self).unwrap_or_default();
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -1,7 +1,7 @@
-//! The verdict on a cluster: is its data safe, does it read and write now, and what should a person do?
+//! The verdict on a cluster: whether its data is safe, whether reads and writes work, and what to do.
 //!
-//! [`judge`] is pure. It needs the cluster map and the groups' rows of unfinished work together: a map in
-//! which every drive is well says nothing of the shards that were left out or doubled up while one was not.
+//! [`judge`] is pure. It needs both the cluster map and the groups' pending work: a map in which every drive
+//! is healthy says nothing about shards that were skipped or crowded together while a drive was down.
 
 mod seen;
 #[cfg(test)]
@@ -17,20 +17,20 @@ use ashlar_placement::{ClusterMap, Domain, DriveState, Group, Node, NodeState, P
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, Profile};
 use std::collections::BTreeMap;
 
-/// How urgent it is, from nothing to do to at once.
+/// Urgency, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     Safe,
-    /// The groups have not said yet whether all data has its shards, and nothing else is in danger.
+    /// No danger is known, but the groups have not yet reported whether shards are missing.
     Unknown,
-    /// Nothing is in danger, but something waits for a person or for repair.
+    /// Nothing is in danger, but something needs an operator or is waiting for repair.
     Look,
-    /// Something cannot be read or written, or the next loss would bring that about.
+    /// Some data cannot be read or written, or would not be after one more loss.
     Danger,
 }
 
 impl Level {
-    /// As `--json` has it.
+    /// The value in `--json`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Safe => "safe",
@@ -50,12 +50,12 @@ pub struct Verdict {
     pub reads: bool,
     /// Whether objects can be written now.
     pub writes: bool,
-    /// Losses of one more `domain` each that everything is sure to survive.
+    /// Further losses of a `domain` that all data is sure to survive.
     pub margin: usize,
-    /// What is lost at a time, by the default profile.
+    /// The failure domain of the default profile.
     pub domain: FailureDomain,
     pub warnings: Vec<Warning>,
-    /// What waits to be done in all groups; `None` until all have said.
+    /// Pending work of all groups; `None` until all have reported.
     pub work: Option<Work>,
 }
 
@@ -69,23 +69,24 @@ pub fn without(running: &Running, node: NodeId) -> Verdict {
     judge(&Seen::by(running).without(node))
 }
 
-/// What the map says of the drives and nodes that are there.
+/// Availability as derived from the map and from the drives and nodes that are up.
 struct Standing {
     /// Placement groups of which fewer than k slots answer.
     unreadable: usize,
-    /// Metadata groups that nobody leads.
+    /// Metadata groups without a leader.
     leaderless: usize,
     /// Metadata groups whose leader has no room for new objects.
     cramped: usize,
-    /// Drives that take new shards, those that would if they were not full, and how many a write needs.
+    /// Drives that accept new shards, drives that would if they were not full, and the number that a write
+    /// needs.
     taking: usize,
     full: usize,
     needed: usize,
     /// Slots that the worst placement group has beyond k.
     spare: usize,
-    /// Losses that are survived by data of which every shard is where its placement group has it.
+    /// Losses survived by data whose shards are all in place.
     margin: usize,
-    /// The same if all drives and nodes were there.
+    /// The same if all drives and nodes were up.
     designed: usize,
 }
 
@@ -127,11 +128,12 @@ fn forming() -> Verdict {
     }
 }
 
-/// Further losses that data is sure to survive whose shards are not all in place; `None`: some may be out of
-/// reach already.
+/// Further losses that data with missing or misplaced shards is sure to survive; `None` if some may already
+/// be unavailable.
 ///
-/// It is not known which chunks the rows are of. So the missing shards of the worst one count beside whatever
-/// is away. Of a chunk with crowded shards only this is sure: each is on a drive of its own.
+/// The counts do not say which chunks are affected, so the missing shards of the worst chunk are added to
+/// whatever is down. For a chunk with crowded shards, only one thing is certain: each shard is on a different
+/// drive.
 fn sure_margin(seen: &Seen, profile: &Profile, standing: &Standing, work: Work) -> Option<usize> {
     let missing = usize::from(work.worst_missing);
     let spare = standing.spare.checked_sub(missing)?;
@@ -190,7 +192,7 @@ fn line(verdict: &Verdict, standing: &Standing) -> String {
     }
 }
 
-/// The word for what may fail together.
+/// The name of a failure domain in messages.
 pub fn domain_name(domain: FailureDomain) -> &'static str {
     match domain {
         FailureDomain::Drive => "drive",
@@ -232,14 +234,14 @@ impl Standing {
         }
     }
 
-    /// Whether space, and not drives, is what a write lacks.
+    /// Whether writes fail for lack of space rather than of drives.
     fn is_full(&self) -> bool {
         self.taking < self.needed && self.taking + self.full >= self.needed
     }
 }
 
-/// Drives of a placement group that answer and have what was written to their slots. Of a slot that moves,
-/// old shards are on one drive and new ones on the other: it counts only with both.
+/// Drives of a placement group that answer and hold their slot's shards. A moving slot has old shards on one
+/// drive and new ones on the other, so it counts only if both answer.
 fn good_drives(map: &ClusterMap, pg: &PlacementGroup, answers: &dyn Fn(DriveId) -> bool) -> Vec<DriveId> {
     let holds = |drive: DriveId| {
         let is_in = |(_, node): (_, &Node)| node.state != NodeState::Out;

@@ -1,4 +1,4 @@
-//! `ashlar bucket`: exact counters and quotas, for operators.
+//! `ashlar bucket`: listing, creation, exact counters, quotas and the ETag policy.
 
 use crate::compose::running::Running;
 use ashlar_catalog::{
@@ -17,7 +17,7 @@ use ashlar_types::{
 };
 use std::time::Duration;
 
-/// Several leaders' elections fit in it.
+/// Long enough for several elections.
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The active buckets of all users.

@@ -1,4 +1,5 @@
-//! `ashlar explain`: the data path's explanation of an object, with each shard's file, and its bytes verified now.
+//! `ashlar explain`: the data path's explanation of an object, with each shard's file, and its bytes verified
+//! now.
 
 use crate::{
     compose::running::Running,
@@ -39,7 +40,7 @@ pub async fn explain(
     let weakest = reply.chunks.iter().map(|chunk| chunk.margin).min();
     (reply.margin, reply.domain) = match weakest.zip(domain) {
         Some((margin, domain)) => (margin, domain_name(domain).into()),
-        // Its bytes are with the metadata, which every voter has.
+        // An inline object is stored in the metadata, which every voter has.
         None => {
             let votes = |node| running.health.votes(bucket.group, node);
             let margin = map

@@ -1,4 +1,4 @@
-//! The operator's calls as JSON over the S3 port, which has made sure who asks.
+//! The admin service as JSON on the S3 port, which has already authenticated the caller.
 
 use crate::{
     admin::{AdminService, users::IdentityService},

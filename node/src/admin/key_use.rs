@@ -1,4 +1,5 @@
-//! The proof that keys may be erased: a paged scan of all uploads and versions that finds none with one of them.
+//! The proof that keys may be erased: a paged scan of all uploads and versions that finds none with one of
+//! them.
 //!
 //! The scan is a proof because nothing can get one of the keys once it has begun:
 //!  - A node's keys change only with a restart. Every node encrypts with another key before the scan, and each page
@@ -30,7 +31,7 @@ use std::{fmt, time::Duration};
 use tonic::Status;
 
 const EXAMPLES_MAX: usize = 10;
-/// Several elections fit in it.
+/// Long enough for several elections.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Where the scan continues.
@@ -122,8 +123,8 @@ async fn roster(running: &Running, erasure: &Erasure) -> Result<u64, Status> {
     Ok(survey.roster())
 }
 
-/// Returns when every command that was in a group's log has been applied or dropped. A read does not wait for entries
-/// that are not committed yet.
+/// Returns when every command that was in a group's log has been applied or dropped. A read does not wait for
+/// entries that are not committed yet.
 async fn barrier(running: &Running) -> Result<(), Status> {
     let groups: Vec<GroupId> = running.map.borrow().groups.keys().copied().collect();
     let entries = groups.into_iter().map(|group| async move {
@@ -145,7 +146,7 @@ struct Scan<'a> {
 impl Scan<'_> {
     /// Goes through the buckets in the order of their ids. `None`: all were scanned.
     async fn buckets(&mut self, from: Cursor) -> Result<Option<Cursor>, Status> {
-        // Not from this node's cache, in which a name may still stand for a bucket that was deleted.
+        // Not from this node's cache, where a name may still refer to a deleted bucket.
         let rows = self.running.system_query(Query::BucketRows).await.map_err(Status::from)?;
         let Answer::Buckets(rows) = rows else { return Err(ANOTHER_ANSWER.into()) };
         let Cursor { roster, bucket: first, step } = from;

@@ -164,7 +164,7 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
 fn group(running: &Running, map: &ClusterMap, id: GroupId) -> wire::Group {
     let entry = map.groups.get(&id);
     let view = running.health.group(id);
-    // A leader that does not answer any more leads nothing; its group is about to elect another.
+    // A leader that is down is not reported; its group is about to elect another.
     let leader = view.and_then(|view| view.leader).filter(|leader| running.health.is_up(*leader));
     let replicas = |of: Option<&Vec<ashlar_types::ReplicaId>>| {
         of.map(|replicas| replicas.iter().map(|replica| replica.node.0).collect()).unwrap_or_default()

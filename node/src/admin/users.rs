@@ -1,5 +1,5 @@
-//! The identity service behind `ashlar user` and `ashlar policy`: checks requests and the rights that depend on
-//! their arguments. The changes themselves are in `users`.
+//! The identity service behind `ashlar user` and `ashlar policy`: checks requests and the rights that depend
+//! on their arguments. The gateway's `users` module makes the changes.
 
 use crate::{
     admin::limits::checked,
@@ -55,7 +55,7 @@ impl IdentityService {
         Ok(())
     }
 
-    /// For what gives the caller the rights of a user that it has not just created.
+    /// Guards operations that give the caller the rights of an existing or former user.
     fn may_issue_keys(&self, what: &str) -> Result<(), Status> {
         match self.caller {
             Caller::Root | Caller::KeyIssuer => Ok(()),
@@ -170,7 +170,7 @@ impl IdentityServiceTrait for IdentityService {
         }
         let policy = Policy::accept(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
-        // An older build cannot read it, and would refuse its user everything.
+        // An older build cannot parse the policy and would deny its user everything.
         if policy.names_administration() && running.map.borrow().feature_level < FEATURE_LEVEL_OWNERS {
             return Err(Status::failed_precondition(
                 "rights that begin with admin: need all nodes to run this build: run `ashlar upgrade finalize` first",

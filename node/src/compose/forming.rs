@@ -20,7 +20,7 @@ use ashlar_storage::{DriveIdentity, DriveStore, FormatOptions};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, NodeId, Timestamp, service::AccessKey};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Within which a member must answer a node that joins.
+/// Time for a member to answer a joining node.
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
 
 /// What `init` hands to the operator; shown once.
@@ -38,12 +38,12 @@ struct NewDrive {
 }
 
 impl Shared {
-    /// Makes a cluster of this node alone.
+    /// Forms a cluster of this node alone.
     pub(crate) async fn init(&self, access: &str, secret: &str) -> Result<Formed, ChangeError> {
         if let Some(running) = self.running.get() {
             return Err(ChangeError::AlreadyFormed(running.identity.cluster));
         }
-        // Before the cluster exists: it would have no root key.
+        // Validate first, or the cluster would be formed without a root key.
         ashlar_gateway::users::syntax::access_key(access)?;
         ashlar_gateway::users::syntax::secret_key(secret)?;
         let rng = &*self.env.rng;
@@ -81,7 +81,7 @@ impl Shared {
         Ok(Formed { cluster, node, root, join_token })
     }
 
-    /// Has a member take this node in.
+    /// Joins a cluster through one of its members.
     pub(crate) async fn join(&self, peer: &str, token: &str) -> Result<Arc<Running>, ChangeError> {
         if let Some(running) = self.running.get() {
             return Err(ChangeError::AlreadyFormed(running.identity.cluster));
@@ -90,7 +90,7 @@ impl Shared {
         let token = JoinToken::parse(token).ok_or(ChangeError::BadToken)?;
         let key = NodeKey::generate(&*self.env.rng)?;
         let drives = self.new_drives()?;
-        // Takes no peer but those of the cluster that made the token.
+        // Accepts only peers of the cluster that issued the token.
         let joining = RpcIdentity::joining(&self.env, token.authority);
         let peers = Peers::new(self.env.clone(), joining);
         let mut client = JoinServiceClient::new(peers.service(peer, Class::Small));

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 const STARTING: &str = "This node is starting and will answer soon: try again, or ask another node.";
 const UNFORMED: &str =
     "This node belongs to no cluster yet: its operator runs `ashlar cluster init` or `ashlar cluster join`.";
-/// A verdict on the cluster looks at all of its map; anybody may ask for one.
+/// Answers are cached: a verdict scans the whole map, and the routes need no authentication.
 const CHECK_KEPT: Duration = Duration::from_secs(1);
 
 /// Refuses every request until the node runs as a member of its cluster.
@@ -35,18 +35,18 @@ pub(super) struct NodeHealth {
 }
 
 impl NodeHealth {
-    /// Of a node that belongs to no cluster as long as it does not run.
+    /// Until the node runs, it is reported as belonging to no cluster.
     pub(super) fn new(running: Arc<OnceLock<Arc<Running>>>) -> Self {
         Self { running, is_member: false, stopping: None, checks: Arc::default() }
     }
 
-    /// Of a node that is starting as long as it does not run.
+    /// Until the node runs, it is reported as starting.
     #[must_use]
     pub(super) fn starting(self) -> Self {
         Self { is_member: true, ..self }
     }
 
-    /// Probes are told when the flag is raised.
+    /// Probes fail once the flag is raised.
     #[must_use]
     pub(super) fn until(self, stopping: watch::Receiver<bool>) -> Self {
         Self { stopping: Some(stopping), ..self }
@@ -86,7 +86,7 @@ impl backend::Health for NodeHealth {
     }
 }
 
-/// A request needs group 0 for its sender and its bucket, and the bucket's group.
+/// A request needs group 0, for its user and bucket, and the bucket's group.
 fn ready(running: &Running) -> Check {
     running.report();
     let map = running.map.borrow().clone();

@@ -1,8 +1,8 @@
-//! A node of the cluster, from its configuration to its orderly end.
+//! A node, from its configuration to its orderly shutdown.
 //!
-//! Lifecycle: Unformed -init-> Running, Unformed -join-> Running; Starting -> Running for a node with an identity. All of
-//! its listeners are bound before anything else happens, so that a port in use changes nothing. The S3 port and the metrics
-//! port answer from then on until the node has stopped, though S3 says no more than why it refuses until the node runs.
+//! Lifecycle: Unformed -init-> Running, Unformed -join-> Running; Starting -> Running for a node with an
+//! identity. All listeners are bound first, so that a port in use changes nothing. The S3 and metrics ports
+//! answer from then until the node has stopped, but S3 refuses requests, with a reason, until the node runs.
 
 use crate::{
     admin::json::JsonCalls,
@@ -46,7 +46,7 @@ use std::{
 };
 use tokio::sync::{Mutex, watch};
 
-/// What [`Budgets::connections`] counts for each.
+/// The memory that [`Budgets::connections`] counts per connection.
 const CONNECTION_BYTES: u64 = 512 << 10;
 /// More connections need more file descriptors than drives leave in the limits of most systems.
 const OPEN_MAX: usize = 4096;
@@ -58,7 +58,7 @@ pub struct Node {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
     tasks: TaskSet,
-    /// Raised when all else has ended.
+    /// Raised after everything else has stopped.
     end: watch::Sender<bool>,
     last_tasks: TaskSet,
     certificate: Option<Arc<ServedCertificate>>,
@@ -232,7 +232,7 @@ impl Node {
         })
     }
 
-    /// Takes up a new certificate of the S3 port, and opens the access log anew.
+    /// Reloads the certificate of the S3 port and reopens the access log.
     pub fn reload(&self) {
         if let Some(certificate) = &self.certificate {
             certificate.reload();
@@ -255,7 +255,7 @@ impl Node {
         self.shared.running.get().cloned()
     }
 
-    /// Ends if the node must not go on, with the reason.
+    /// Resolves, with the reason, when the node must stop.
     pub async fn superseded(&self) -> String {
         let mut reason = self.shared.superseded.subscribe();
         let reason = reason.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
@@ -284,13 +284,13 @@ impl Node {
         self.bucket_logs.end(&*self.shared.env.clock).await;
         let _ = self.end.send(true);
         self.last_tasks.join_all().await;
-        // A socket that is left is replaced by the next start.
+        // If this fails, the next start replaces the socket.
         let _ = self.shared.env.disk.unlink(&self.shared.addresses.admin);
     }
 }
 
-/// Who the node is, with its drives in place: its own, or empty directories for one that is nobody yet. Changes
-/// nothing.
+/// Loads the identity and checks the drives: a member must have its own, an unformed node empty directories.
+/// Changes nothing.
 pub(crate) fn check(config: &Config, env: &Env) -> Result<Option<Identity>, StartError> {
     let identity = Identity::load(&*env.disk, &config.data_dir)?;
     match identity.clone() {

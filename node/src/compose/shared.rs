@@ -30,7 +30,7 @@ use std::{
 };
 use tokio::sync::{Mutex, watch};
 
-/// Nodes that do not answer a starting one by then are not waited for.
+/// How long a starting node waits for its peers' maps.
 const MAP_WITHIN: Duration = Duration::from_secs(1);
 
 /// What admin calls work on.
@@ -40,12 +40,12 @@ pub(crate) struct Shared {
     pub(crate) budgets: Budgets,
     pub(crate) rpc_identity: RpcIdentity,
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
-    /// Of `running`, for the S3 port.
+    /// The gateway of `running`, for the S3 port.
     pub(crate) gateway: Arc<OnceLock<Arc<Gateway>>>,
     pub(crate) addresses: Addresses,
     /// Taken by whoever forms the node; held so that two never do.
     pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
-    /// Why the node must not go on.
+    /// Set to the reason when the node must stop.
     pub(crate) superseded: watch::Sender<Option<String>>,
 }
 
@@ -88,13 +88,13 @@ impl Shared {
 }
 
 impl Shared {
-    /// From an identity to a running node; once.
+    /// Starts the node under an identity. Succeeds at most once.
     pub(crate) async fn run(&self, identity: Identity) -> Result<Arc<Running>, StartError> {
         let mut slot = self.rpc.lock().await;
         let Some(listener) = slot.take() else {
             return Err(StartError::DataDirLocked { path: self.config.data_dir.clone() });
         };
-        // An identity once taken is never another: `run` is called once.
+        // The identity never changes: this point is reached once.
         let _ = self.rpc_identity.set(identity.cluster, identity.node);
         let (data_dir, rpc_identity) = (&self.config.data_dir, &self.rpc_identity);
         let renewal = Renewal::begin(&self.env, data_dir, rpc_identity, identity.cluster, identity.node)?;
@@ -138,14 +138,14 @@ impl Shared {
 }
 
 impl Shared {
-    /// The newest map that this node had, or others have now. `None`: it was in no cluster yet.
+    /// The newest map known to this node or its peers; `None` if the node has not been a member yet.
     async fn newest_map(&self, identity: &Identity) -> Option<ClusterMap> {
         let map = Entry::load(&*self.env.disk, &self.config.data_dir).ok()?.into_map()?;
         let peers = Peers::new(self.env.clone(), self.rpc_identity.clone());
         Some(newest_map(&peers, map, identity.node, MAP_WITHIN).await)
     }
 
-    /// Where another machine runs as this node.
+    /// The address of another machine that runs as this node, if any.
     async fn twin(&self, identity: &Identity, start: &Start, map: Option<&ClusterMap>) -> Option<String> {
         let known = map?.nodes.get(&identity.node)?.rpc.clone();
         let peers = Peers::new(self.env.clone(), self.rpc_identity.clone());

@@ -1,5 +1,6 @@
-//! Every metric under two names: `ashlar_NAME`, which belongs to no other program and whose histograms can be added up over
-//! nodes, and the plain `NAME` of the first release, whose histograms are summaries.
+//! Records every metric under two names: `ashlar_NAME`, which cannot clash with other programs and whose
+//! histograms can be aggregated across nodes, and the plain `NAME` of the first release, whose histograms are
+//! summaries.
 
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,

@@ -1,4 +1,4 @@
-//! Every metric of the program: its kind, and the text that Prometheus shows. `docs/operations/metrics.md` has the same.
+//! The table of all metrics: name, kind and help text. `docs/operations/metrics.md` lists the same metrics.
 
 use Kind::{Counter, Gauge, Histogram};
 
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    /// Files that record metrics write no other names with an underscore as text.
+    /// In files that record metrics, every string literal in snake case is a metric name.
     fn recorded(text: &str) -> Vec<String> {
         let product = text.split("#[cfg(test)]").next().unwrap();
         if !["counter!(", "gauge!(", "histogram!("].iter().any(|call| product.contains(call)) {

@@ -1,4 +1,5 @@
-//! What the process takes of its machine, and how fast preflight found its drives: from these `ashlar bench` tells what limits a node.
+//! Process resource metrics, and the flush times that preflight measured. `ashlar bench` uses them to find a
+//! node's bottleneck.
 
 use ashlar_preflight::{
     place::{Flushing, Place, Role},
@@ -29,11 +30,7 @@ fn io_counters() -> Option<String> {
     Some(String::from_utf8_lossy(text.get(..len)?).into_owned())
 }
 
-/// As of now: recorded whenever somebody asks for the metrics.
-/// `process_cpu_microseconds_total`: processor time of all its threads.
-/// `process_processors`: how many it may use.
-/// `process_read_bytes_total`, `process_written_bytes_total`: from and to devices, as far as the kernel counts them.
-/// `process_resident_bytes`: memory that it has.
+/// Records CPU time, usable processors, device I/O and resident memory. Called on every scrape.
 pub(crate) fn record() {
     let used = clock_gettime(ClockId::ProcessCPUTime);
     let micros = used.tv_sec * 1_000_000 + used.tv_nsec / 1000;
@@ -54,15 +51,15 @@ pub(crate) fn record() {
     }
 }
 
-/// Its number, whatever unit follows.
+/// The field's number, without its unit.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// `drive_preflight_flush_seconds` by `drive`, its uuid: how long a block took to be durable when `ashlar preflight` last looked at
-/// the drive's directory before this start. `raft_log_preflight_flush_seconds`: the same for the data directory.
+/// Records the durable write times that `ashlar preflight` last measured before this start: for each drive,
+/// by its uuid, and for the data directory.
 pub(crate) fn preflight(data_dir: &Path, drives: impl Iterator<Item = (String, PathBuf)>) {
-    // Without one, or with one of a later build, there is nothing to compare with.
+    // A missing report, or one from a newer build, gives nothing to record.
     let Ok(text) = fs::read(data_dir.join(FILE)) else { return };
     let Ok(report) = serde_json::from_slice::<Report>(&text) else { return };
     if let Some(seconds) = flush_seconds(&report.places, Role::DataDir, data_dir) {

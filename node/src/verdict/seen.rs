@@ -1,4 +1,4 @@
-//! What a verdict is made from: the map, and what this node last heard of the nodes, drives and groups in it.
+//! The input of a verdict: the map, and the last reported state of its nodes, drives and groups.
 
 use super::Warning;
 use crate::compose::running::Running;
@@ -26,16 +26,16 @@ pub struct Seen {
     pub down: BTreeSet<NodeId>,
     /// Drives that have not been reported yet count as good: the first call finds out.
     pub drives: BTreeMap<DriveId, DriveSeen>,
-    /// What is the matter with failed drives, and what to do.
+    /// Problem and remedy for each drive that has one.
     pub problems: BTreeMap<DriveId, (String, String)>,
     pub groups: BTreeMap<GroupId, GroupSeen>,
     /// Replicas of groups that stopped after an error, on nodes that answer.
     pub failed_replicas: BTreeSet<(GroupId, NodeId)>,
     /// Nodes whose metadata has no room for new objects.
     pub short: BTreeSet<NodeId>,
-    /// The highest feature level that all members understand; `None`: one has not said.
+    /// The highest feature level that all members support; `None` if one has not reported it.
     pub understood: Option<u32>,
-    /// Warnings of matters that this verdict does not look into.
+    /// Warnings from other subsystems.
     pub others: Vec<Warning>,
 }
 
@@ -44,7 +44,7 @@ pub struct GroupSeen {
     pub is_led: bool,
     /// Its leader has room for the metadata of new objects.
     pub has_room: bool,
-    /// `None`: the leader has not said.
+    /// `None` if the leader has not reported it.
     pub work: Option<Work>,
 }
 
@@ -124,7 +124,7 @@ impl Seen {
         self.groups.get(&group).is_some_and(|group| group.is_led)
     }
 
-    /// All groups together; `None` while one that holds data has not said.
+    /// The work of all groups; `None` until every group with data has reported.
     pub(super) fn work(&self) -> Option<Work> {
         let with_data = self.map.groups.keys().filter(|id| **id != GroupId::SYSTEM);
         with_data
@@ -133,7 +133,7 @@ impl Seen {
     }
 }
 
-/// Certificates, what opening this node's drives found, and policies and rules of older builds.
+/// Warnings about certificates, drive recovery, policies and rules of older builds, keys and backups.
 fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
     let now = running.env.clock.wall();
     let overdue = |id: &NodeId| {

@@ -1,4 +1,4 @@
-//! What happens to a cluster, and the verdict on it.
+//! Tests of the verdict under each kind of failure.
 
 use super::*;
 use ashlar_member::{

@@ -1,4 +1,4 @@
-//! What an operator is warned of, each with what to do.
+//! The warnings of `ashlar status`, each with its remedy.
 
 use super::{Seen, Standing, Warning};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
@@ -101,7 +101,7 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
 }
 
-/// Of nodes that answer: what is on the others is away with them.
+/// Covers only nodes that are up; the drives of the others are implied by the node's warning.
 fn drives(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
     let there =
         seen.map.drives.iter().filter(|(_, drive)| drive.state != DriveState::Out && seen.is_up(drive.node));
@@ -113,7 +113,7 @@ fn drives(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
                 format!("drive {id} of node {node} is nearly full"),
                 "delete objects or add nodes before it takes no new shards",
             )),
-            // Said once above, for the store.
+            // The warning about the full store covers it.
             DriveSeen::Full if standing.is_full() => {}
             DriveSeen::Full => {
                 let (why, to_do) = match seen.problems.get(id) {

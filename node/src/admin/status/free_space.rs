@@ -1,7 +1,7 @@
-//! An estimate of the bytes of objects that still fit in the STANDARD class.
+//! Estimate of the object bytes that still fit in the STANDARD class.
 //!
-//! Nodes report capacity and use of their drives. What reserves and other users of a device leave of that, a node knows of its
-//! own drives only, and it takes the others to be alike.
+//! Nodes report the capacity and use of their drives. A node knows only for its own drives how much reserves
+//! and other users of a device take, and assumes that the others are alike.
 
 use crate::compose::running::Running;
 use ashlar_member::cluster::capacity;
@@ -32,7 +32,8 @@ pub(super) fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
     u64::try_from(on_drives.min(all) * u128::from(profile.k()) / u128::from(profile.slots())).ok()
 }
 
-/// What these drives of this node really take. Drives on one device share it, and so may the nodes of one machine.
+/// The bytes that these local drives can actually take. Drives share a device, and so may the nodes of one
+/// machine.
 fn own_free(running: &Running, map: &ClusterMap, drives: impl Iterator<Item = DriveId>) -> u128 {
     let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let here = map.nodes.get(&running.identity.node).and_then(|node| host(&node.rpc));
