@@ -51,7 +51,7 @@ impl AccessLogWriter {
     /// Waits until all lines are written. Every `AccessLog` handle must have been dropped.
     pub async fn end(self, clock: &dyn Clock) {
         if clock.timeout(END_LIMIT, self.ended).await.is_err() {
-            tracing::warn!("the access log took no more lines in time; its last ones are lost");
+            tracing::warn!("timed out writing the access log at shutdown; its last lines are lost");
         }
     }
 }
@@ -74,7 +74,11 @@ async fn write(sink: &mut Sink, mut lines: AccessLines, reopen: &Notify) {
             Err(error) => {
                 lines.lost(count);
                 if !failing {
-                    tracing::error!(%error, "the access log cannot be written and loses lines: check its file system");
+                    tracing::error!(
+                        %error,
+                        "cannot write the access log; dropping lines until writes succeed: check its file \
+                         system"
+                    );
                 }
                 failing = true;
             }

@@ -40,7 +40,7 @@ impl NodeBackend {
 
     fn gateway(&self) -> Result<&Gateway, ObjectError> {
         let gateway = self.gateway.get().map(|gateway| &**gateway);
-        gateway.ok_or(ObjectError::Unavailable("this node does not run as a member of a cluster yet"))
+        gateway.ok_or(ObjectError::Unavailable("this node is not a cluster member yet"))
     }
 
     fn buckets(&self) -> Result<&Buckets, ObjectError> {

@@ -92,7 +92,7 @@ impl Buckets {
         let group = self.choose_group()?;
         let reserve = SystemCommand::ReserveBucket { name, owner, location, group, documents };
         let Done::Bucket(info) = self.propose(GroupId::SYSTEM, Command::System(reserve)).await? else {
-            return Err(ObjectError::Internal("group 0 gave another outcome than proposed"));
+            return Err(ObjectError::Internal("metadata group 0 returned an outcome of the wrong type"));
         };
         self.finish_create(&info).await?;
         Ok(info)
@@ -124,7 +124,10 @@ impl Buckets {
         self.free_name(info).await?;
         // The name is gone, as the client asked; only unreachable rows are left.
         if let Err(error) = self.purge(info).await {
-            tracing::warn!(bucket = info.id.0, %error, "bucket removed, its rows are not purged yet");
+            tracing::warn!(
+                bucket = info.id.0, %error,
+                "cannot purge the metadata of a deleted bucket; retrying in the background"
+            );
         }
         Ok(())
     }
@@ -171,7 +174,7 @@ impl Buckets {
         let bucket = self.ask(name).await?.id;
         let command = SystemCommand::SetETagPolicy { bucket, etags };
         let Done::Bucket(info) = self.propose(GroupId::SYSTEM, Command::System(command)).await? else {
-            return Err(ObjectError::Internal("group 0 gave another outcome than proposed"));
+            return Err(ObjectError::Internal("metadata group 0 returned an outcome of the wrong type"));
         };
         Ok(info)
     }
@@ -207,14 +210,14 @@ impl Buckets {
         };
         for row in rows.iter().filter(|row| row.phase == BucketPhase::Reserved) {
             match self.finish_create(&row.info).await {
-                Ok(()) => tracing::info!(bucket = row.info.id.0, "finished the create of a bucket"),
+                Ok(()) => tracing::info!(bucket = row.info.id.0, "finished an interrupted bucket creation"),
                 Err(ObjectError::BucketBusy) => {
                     // Does nothing to a bucket that has become active meanwhile.
                     let abandon = SystemCommand::AbandonBucket { bucket: row.info.id };
                     self.propose(GroupId::SYSTEM, Command::System(abandon)).await?;
                     tracing::info!(
                         bucket = row.info.id.0,
-                        "gave up a bucket that was reserved and never made"
+                        "released a bucket name whose creation never finished"
                     );
                 }
                 Err(error) => return Err(error),
@@ -231,7 +234,7 @@ impl Buckets {
         for info in sealed {
             self.free_name(&info).await?;
             self.purge(&info).await?;
-            tracing::info!(bucket = info.id.0, "finished the delete of a bucket");
+            tracing::info!(bucket = info.id.0, "finished an interrupted bucket deletion");
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ fn read_pair(
 /// When the certificate expires, if the pair can be used.
 pub fn expiry(files: &CertificateFiles, env: &Env) -> Result<Timestamp, CertificateFilesError> {
     let read = read_pair(files, env, None)?;
-    Ok(read.expect("nothing is known that it could be").0.expires())
+    Ok(read.expect("without known digests every pair is new").0.expires())
 }
 
 fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
@@ -86,7 +86,7 @@ struct State {
 impl ServedCertificate {
     pub fn load(env: &Env, node: Arc<str>, files: CertificateFiles) -> Result<Self, CertificateFilesError> {
         let read = read_pair(&files, env, None)?;
-        let (certificate, digests) = read.expect("nothing is known that it could be");
+        let (certificate, digests) = read.expect("without known digests every pair is new");
         let state = State { digests, expires: certificate.expires(), problem: None, warned: None };
         let served =
             Self { env: env.clone(), node, files, tls: S3Tls::new(certificate), state: Mutex::new(state) };
@@ -120,12 +120,15 @@ impl ServedCertificate {
                 let expires = certificate.expires();
                 self.tls.replace(certificate);
                 *state = State { digests, expires, problem: None, warned: None };
-                tracing::info!(expires = Outlook::day(expires.0), "the S3 port has a new certificate");
+                tracing::info!(expires = Outlook::day(expires.0), "loaded a new certificate for the S3 port");
             }
             Err(error) => {
                 let problem = with_causes(&error);
                 if state.problem.as_ref() != Some(&problem) {
-                    tracing::error!(problem, "the S3 port keeps the certificate it had");
+                    tracing::error!(
+                        problem,
+                        "cannot reload the certificate of the S3 port; keeping the previous one"
+                    );
                     state.problem = Some(problem);
                 }
             }
@@ -144,9 +147,15 @@ impl ServedCertificate {
         state.warned = Some(now);
         let (file, expires) = (self.files.chain.display(), Outlook::day(state.expires.0));
         if wall < state.expires {
-            tracing::warn!(%file, expires, "the certificate of the S3 port expires soon: replace it and its key, no restart is needed");
+            tracing::warn!(
+                %file, expires,
+                "the certificate of the S3 port expires soon: replace it and its key; no restart is needed"
+            );
         } else {
-            tracing::error!(%file, expires, "the certificate of the S3 port has expired, and clients refuse it: replace it and its key");
+            tracing::error!(
+                %file, expires,
+                "the certificate of the S3 port has expired, and clients refuse it: replace it and its key"
+            );
         }
     }
 

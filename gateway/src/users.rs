@@ -129,9 +129,7 @@ impl Gateway {
     /// feature level group 0 enforces that when it applies the command; below it, this is the only check.
     pub async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
-            return Err(ChangeError::NotFound(
-                "there is no such user; `ashlar user list` shows those there are",
-            ));
+            return Err(ChangeError::NotFound("no such user; `ashlar user list` shows the existing users"));
         }
         if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
             return Err(ChangeError::OwnsBucket { bucket: owned.name });
@@ -150,7 +148,7 @@ impl Gateway {
     pub async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
             return Err(ChangeError::NotFound(
-                "there is no such policy; `ashlar policy list` shows those there are",
+                "no such policy; `ashlar policy list` shows the existing policies",
             ));
         }
         let command = if self.has_guards() {

@@ -53,31 +53,37 @@ pub struct GroupFile {
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("cannot use {}; it must be a directory that the user who writes the backup can write", path.display())]
+    #[error(
+        "cannot use {}; it must be a directory writable by the user who writes the backup",
+        path.display()
+    )]
     Io { path: PathBuf, source: io::Error },
-    #[error("{} holds something else than a backup of metadata; name an empty directory, or one that does not exist", path.display())]
+    #[error("{} is not empty and is not a metadata backup; choose an empty or new directory", path.display())]
     NotEmpty { path: PathBuf },
-    #[error("{} is of another cluster ({found}); name another directory", path.display())]
+    #[error("{} holds a backup of another cluster ({found}); choose another directory", path.display())]
     OtherCluster { path: PathBuf, found: String },
-    #[error("another backup is being written to {}", path.display())]
+    #[error("another backup is being written to {}; wait until it has finished", path.display())]
     Busy { path: PathBuf },
-    #[error("cannot store the backup in {}; an earlier one there is unchanged", path.display())]
+    #[error("cannot store the backup in {}; any earlier backup there is unchanged", path.display())]
     Receive { path: PathBuf, source: io::Error },
-    #[error("metadata group {group} cannot be copied")]
+    #[error("cannot copy metadata group {group}")]
     Group { group: GroupId, source: io::Error },
-    #[error("{} holds no backup of metadata: `{MANIFEST}` is missing", path.display())]
+    #[error("{} is not a metadata backup: `{MANIFEST}` is missing", path.display())]
     None { path: PathBuf },
-    #[error("{} is damaged: {problem}; take another backup", path.display())]
+    #[error("{} is damaged: {problem}; use another backup", path.display())]
     Damaged { path: PathBuf, problem: String },
     #[error("{} was written by a newer version (format {found}); use that version", path.display())]
     Newer { path: PathBuf, found: u32 },
-    #[error("{} is there: nothing that a node has acknowledged is replaced unasked. `--replace` sets it aside", path.display())]
+    #[error(
+        "{} already exists and may hold acknowledged changes; use `--replace` to move it aside and restore",
+        path.display()
+    )]
     MetadataThere { path: PathBuf },
     #[error("{} is in use by another ashlar process; stop that one first", path.display())]
     NodeRuns { path: PathBuf },
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("the metadata cannot be made from the backup")]
+    #[error("cannot restore the metadata from the backup")]
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
 
@@ -203,7 +209,7 @@ impl Manifest {
             return Err(BackupError::Newer { path, found: manifest.format_version });
         }
         if manifest.groups.iter().any(|group| !group.file.starts_with("group-") || group.file.contains('/')) {
-            return Err(damaged("it names files that no backup has".into()));
+            return Err(damaged("it lists a file name that is not valid in a backup".into()));
         }
         Ok(Some(manifest))
     }

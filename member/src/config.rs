@@ -217,8 +217,8 @@ impl FileS3 {
         match (&self.tls_cert, &self.tls_key) {
             (None, None) => Ok(None),
             (Some(chain), Some(key)) => Ok(Some(CertificateFiles { chain: chain.clone(), key: key.clone() })),
-            (None, Some(_)) => Err(("s3.tls_cert", "is needed where s3.tls_key is given".into())),
-            (Some(_), None) => Err(("s3.tls_key", "is needed where s3.tls_cert is given".into())),
+            (None, Some(_)) => Err(("s3.tls_cert", "is required when s3.tls_key is set".into())),
+            (Some(_), None) => Err(("s3.tls_key", "is required when s3.tls_cert is set".into())),
         }
     }
 
@@ -244,7 +244,8 @@ impl FileS3 {
             Some(path) => Ok(Some(AccessLogConfig { to: AccessLogTarget::File(path.clone()), format })),
             None if self.access_log_format.is_some() => Err((
                 "s3.access_log",
-                "is needed where s3.access_log_format is given: a path, or \"-\"".into(),
+                "is required when s3.access_log_format is set: give a path, or \"-\" for standard output"
+                    .into(),
             )),
             None => Ok(None),
         }
@@ -312,13 +313,13 @@ impl Config {
         if file.drives.is_empty() {
             return Err(wrong(
                 "drives",
-                "name at least one directory: drives = [{ path = \"/mnt/d1\" }]".into(),
+                "list at least one directory: drives = [{ path = \"/mnt/d1\" }]".into(),
             ));
         }
         let mut drives = Vec::new();
         for drive in file.drives {
             if drives.iter().any(|other: &DriveConfig| other.path == drive.path) {
-                return Err(wrong("drives", format!("{} is named twice", drive.path.display())));
+                return Err(wrong("drives", format!("{} is listed twice", drive.path.display())));
             }
             let capacity = match drive.capacity {
                 Some(size) => Some(size.bytes().map_err(|problem| wrong("drives", problem))?),
@@ -332,7 +333,8 @@ impl Config {
                 return Err(wrong(
                     "rpc_advertise",
                     format!(
-                        "is needed where rpc_listen is {rpc_listen}: give the host:port under which other nodes reach this one"
+                        "is required when rpc_listen is {rpc_listen}: give the host:port at which other \
+                         nodes reach this one"
                     ),
                 ));
             }
@@ -388,7 +390,7 @@ impl Config {
 pub fn check_advertised(address: &str) -> Result<(), String> {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         if literal.ip().is_unspecified() || literal.port() == 0 {
-            return Err(format!("nobody can connect to {address}: give the address that others use"));
+            return Err(format!("other nodes cannot connect to {address}: give a specific address and port"));
         }
         return Ok(());
     }
@@ -455,9 +457,9 @@ mod tests {
         for (change, told) in [
             (GOOD.replace("labels", "lables"), "lables"),
             (GOOD.replace("rack", "rak"), "rak"),
-            (GOOD.replace("\"1GiB\"", "\"1GX\""), "`gx` is no unit"),
+            (GOOD.replace("\"1GiB\"", "\"1GX\""), "`gx` is not a unit"),
             (GOOD.replace("\"1GiB\"", "1000"), "at least 256 MiB"),
-            (GOOD.replace("/mnt/d2", "/mnt/d1"), "named twice"),
+            (GOOD.replace("/mnt/d2", "/mnt/d1"), "listed twice"),
             (GOOD.replace("9000\"", "9000x\""), "s3_listen"),
             (GOOD.replace("0.0.0.0:9000", "n1:9000"), "localhost:9000"),
             (GOOD.replace("capacity", "capasity"), "capasity"),

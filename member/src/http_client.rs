@@ -59,7 +59,7 @@ impl Endpoint {
         let name = ServerName::try_from(self.host.host().trim_matches(['[', ']']).to_owned())?;
         let secured = tls.connect(name, connection).await.map_err(|error| {
             let is_certificate = error.to_string().contains("certificate");
-            let hint = format!("; {} names a file of certificates to trust", self.bundle_name);
+            let hint = format!("; set {} to a file of CA certificates to trust", self.bundle_name);
             anyhow!("{error}{}", if is_certificate { &hint } else { "" })
         })?;
         exchange(secured, request).await
@@ -81,7 +81,7 @@ impl Endpoint {
 
 /// Host and port, and whether it is reached over TLS.
 fn parse(url: &str) -> anyhow::Result<(Authority, bool)> {
-    let wrong = || anyhow!("`{url}` is no address: write it as https://HOST:PORT");
+    let wrong = || anyhow!("`{url}` is not a valid endpoint: write it as https://HOST:PORT");
     let uri: Uri = url.trim().parse().map_err(|_| wrong())?;
     let host = uri.authority().cloned().ok_or_else(wrong)?;
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
@@ -95,7 +95,7 @@ fn parse(url: &str) -> anyhow::Result<(Authority, bool)> {
     let name = host.host().trim_matches(['[', ']']);
     let is_here = name == "localhost" || name.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
     if !is_secure && !is_here {
-        bail!("this deals with secrets, so it needs TLS to reach another machine: https://{host}");
+        bail!("this request carries secrets and needs TLS to reach another machine: use https://{host}");
     }
     Ok((host, is_secure))
 }

@@ -60,8 +60,13 @@ pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
     let locked = nodes.locked().map(|what| Warning {
         what,
         to_do: match &*member.vault_trouble.borrow() {
-            Some(trouble) if member.store.keyring().is_locked() => format!("see to Vault, which is asked again and again: {trouble}"),
-            _ => "run `ashlar key unlock` there; where Vault keeps the keys, `ashlar status` there says why it does not open them".into(),
+            Some(trouble) if member.store.keyring().is_locked() => format!(
+                "check Vault; the node keeps \
+                retrying: {trouble}"
+            ),
+            _ => "run `ashlar key unlock` on that node; if Vault holds the passphrase, `ashlar status` on \
+                that node shows why unlocking fails"
+                .into(),
         },
     });
     [locked, nodes.lacking(), nodes.different()].into_iter().flatten()
@@ -72,8 +77,7 @@ pub fn warning(member: &Member) -> Option<Warning> {
     let (keyring, keys) = (member.store.keyring(), keys(member));
     let is_needed = keyring.is_needed() || (!keys.mark.is_empty() && member.upkeep.get(USED).is_some());
     (is_needed && !keyring.is_locked() && !keys.copied).then(|| Warning {
-        what: "encrypted objects are lost without the store's keys, of which there is no copy elsewhere"
-            .into(),
-        to_do: "run `ashlar key backup FILE`, and keep the file apart from these machines".into(),
+        what: "the store's keys have no backup, and encrypted objects cannot be read without them".into(),
+        to_do: "run `ashlar key backup FILE` and keep the file off these machines".into(),
     })
 }

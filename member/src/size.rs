@@ -26,12 +26,12 @@ pub fn parse_size(text: &str) -> Result<u64, SizeError> {
         ));
     }
     let unit = unit.trim();
-    let factor = factor(unit).ok_or_else(|| wrong(format!("`{unit}` is no unit")))?;
+    let factor = factor(unit).ok_or_else(|| wrong(format!("`{unit}` is not a unit")))?;
     let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
     let parsed = |digits: &str| digits.parse::<u128>().ok();
     let scale = u32::try_from(decimals.len()).ok().filter(|len| *len <= DECIMALS_MAX);
     let (Some(whole), Some(part), Some(scale)) = (parsed(whole), parsed(decimals), scale) else {
-        return Err(wrong(format!("`{number}` is no number")));
+        return Err(wrong(format!("`{number}` is not a number")));
     };
     let bytes = whole.checked_mul(factor).map(|bytes| bytes + part * factor / 10_u128.pow(scale));
     bytes.and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(|| wrong("it is too large".into()))
@@ -92,13 +92,13 @@ mod tests {
             ("", "empty"),
             ("GiB", "begin with a number"),
             ("-1", "begin with a number"),
-            ("5 XB", "`xb` is no unit"),
-            ("5 GiBs", "`gibs` is no unit"),
-            ("1,5 GiB", "no unit"),
-            ("1.2.3", "no number"),
-            ("1.", "no number"),
-            (".5 GiB", "no number"),
-            ("5 ü", "no unit"),
+            ("5 XB", "`xb` is not a unit"),
+            ("5 GiBs", "`gibs` is not a unit"),
+            ("1,5 GiB", "not a unit"),
+            ("1.2.3", "not a number"),
+            ("1.", "not a number"),
+            (".5 GiB", "not a number"),
+            ("5 ü", "not a unit"),
             ("99999999999 PiB", "too large"),
         ] {
             let error = parse_size(text).unwrap_err().to_string();

@@ -5,7 +5,10 @@ use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("cannot use {} as a data directory; it must be a directory that this user can write", path.display())]
+    #[error(
+        "cannot use {} as a data directory; it must be a directory that this user can write",
+        path.display()
+    )]
     DataDir { path: PathBuf, source: std::io::Error },
     #[error("{} is in use by another ashlar process; stop that one first", path.display())]
     DataDirLocked { path: PathBuf },
@@ -21,38 +24,58 @@ pub enum StartError {
     S3Certificate(#[from] crate::config::CertificateFilesError),
     #[error(transparent)]
     StoreKeys(#[from] crate::store_keys::KeyFileError),
-    #[error("cannot write the access log {}; make its directory, or change `s3.access_log`", path.display())]
+    #[error(
+        "cannot write the access log {}; create its directory, or change `s3.access_log`",
+        path.display()
+    )]
     AccessLog { path: PathBuf, source: std::io::Error },
     #[error("cannot use drive {}", path.display())]
     Drive { path: PathBuf, source: ashlar_storage::OpenError },
-    #[error("{} holds no drive and is no disk of its own, so its disk may not be mounted: mount it, or take the line out of `drives`. \
-             `ashlar drive add --same-device` takes such a directory while the node runs", path.display())]
+    #[error(
+        "{} holds no drive and is not a separate disk, so its disk may not be mounted: mount it, or \
+         remove the path from `drives`. To use the directory anyway, run `ashlar drive add --same-device` \
+         while the node is running",
+        path.display()
+    )]
     DriveMissing { path: PathBuf },
-    #[error("{} and {} hold the same drive ({uuid}): one is a copy, and using both would mix old shards with new ones; \
-             remove the copy from `drives`", path.display(), other.display())]
+    #[error(
+        "{} and {} hold the same drive ({uuid}): one is a copy, and using both would mix old shards with \
+         new ones; remove the copy from `drives`",
+        path.display(), other.display()
+    )]
     DriveTwice { path: PathBuf, other: PathBuf, uuid: DriveUuid },
-    #[error("drive {} belongs to cluster {found}, this node to {ours}: mount the right drive there, or empty the \
-             directory if its data is not needed", path.display())]
+    #[error(
+        "drive {} belongs to cluster {found}, this node to {ours}: mount the right drive there, or empty \
+         the directory if its data is not needed",
+        path.display()
+    )]
     ForeignDrive { path: PathBuf, found: ClusterId, ours: ClusterId },
-    #[error("drive {} ({uuid}) is formatted, but this node does not know it: put `node.json`, `tls.json` and `entry` of \
-             the node that it was used with into the data directory, never `metadata/`, or empty the drive's directory if its \
-             data is not needed", path.display())]
+    #[error(
+        "drive {} ({uuid}) is formatted, but this node does not know it: copy `node.json`, `tls.json` and \
+         `entry` (never `metadata/`) from the node that used it into the data directory, or empty the \
+         drive's directory if its data is not needed",
+        path.display()
+    )]
     UnknownDrive { path: PathBuf, uuid: DriveUuid },
     #[error(transparent)]
     Capacity(#[from] crate::cluster::capacity::CapacityError),
-    #[error("{} is older than what this node has acknowledged since: it was put back from a backup, or its device lost \
-             writes. Some buckets have their metadata here only, so nobody else has what is missing. Put the newest copy \
-             there. If this is it, and what was written since may be lost, remove the file `{file}` from each drive", path.display())]
+    #[error(
+        "{} is older than writes that this node has acknowledged: it was restored from a backup, or its \
+         device lost writes. Some buckets have their metadata only on this node, so no other node has the \
+         missing writes. Restore the newest copy. If this is the newest and you accept losing later \
+         writes, remove the file `{file}` from each drive",
+        path.display()
+    )]
     OldMetadata { path: PathBuf, file: &'static str },
     #[error(
-        "another machine runs as node {node} at {address}, so this one has a copy of its disks and must not start. To move the \
-             node here, stop that machine first. To make this a node of its own, empty its directories and let it join with a \
-             token"
+        "another machine runs as node {node} at {address}, so this machine has a copy of its disks and \
+         must not start. To move the node here, stop that machine first. To make this a separate node, \
+         empty its directories and join it with a token"
     )]
     Twin { node: ashlar_types::NodeId, address: String },
     #[error(
-        "node {node} was removed from the cluster, and its number does not come back. Empty its directories and let it join as a new \
-             node, or uninstall it"
+        "node {node} was removed from the cluster, and its id cannot be reused. Empty its directories and \
+         join it as a new node, or uninstall it"
     )]
     Removed { node: ashlar_types::NodeId },
     #[error("cannot start the metadata replicas")]

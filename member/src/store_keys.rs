@@ -33,33 +33,49 @@ use zeroize::Zeroizing;
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    #[error("cannot read {}; it must be a file that this user can read. `ashlar key new` makes one", path.display())]
+    #[error(
+        "cannot read {}; it must be a file that this user can read. `ashlar key new` creates one",
+        path.display()
+    )]
     Read { path: PathBuf, source: io::Error },
-    #[error("{}: line {line} is no key; each is 32 bytes in Base64, maybe after a name, as `ashlar key new` writes them", path.display())]
+    #[error(
+        "{}: line {line} is not a key; expected an optional name and 32 bytes in Base64, as written by \
+         `ashlar key new`",
+        path.display()
+    )]
     Line { path: PathBuf, line: usize },
     #[error("{} has no key; `ashlar key new` adds one", path.display())]
     Empty { path: PathBuf },
     #[error(
-        "the service has no credentials; {name:?} has to be named by LoadCredential= or LoadCredentialEncrypted= of its unit"
+        "the service has no systemd credentials; add {name:?} to LoadCredential= or \
+         LoadCredentialEncrypted= in its unit"
     )]
     NoCredentials { name: String },
-    #[error(
-        "{name:?} cannot be the name of a key: names have 1 to {NAME_MAX_LEN} letters, digits and `/_:.-`"
-    )]
+    #[error("{name:?} is not a valid key name: use 1 to {NAME_MAX_LEN} letters, digits and `/_:.-`")]
     Name { name: String },
-    #[error("{} has no key {}", path.display(), name.as_ref().map_or_else(|| "without a name".into(), |name| format!("named {name}")))]
+    #[error(
+        "{} has no key {}",
+        path.display(), name.as_ref().map_or_else(|| "without a name".into(), |name| format!("named {name}"))
+    )]
     NoSuchKey { path: PathBuf, name: Option<String> },
-    #[error("these are the last keys of {}: remove the file, and `key_file` from the configuration", path.display())]
+    #[error(
+        "cannot erase the last keys of {}: delete the file instead, and remove `key_file` from the \
+         configuration",
+        path.display()
+    )]
     LastKeys { path: PathBuf },
     #[error("cannot open {}", path.display())]
     Sealed { path: PathBuf, source: SealError },
-    #[error("cannot read the token for Vault, {}", path.display())]
+    #[error("cannot read the Vault token file {}", path.display())]
     Token { path: PathBuf, source: io::Error },
-    #[error("no passphrase was taken")]
+    #[error("cannot get the passphrase")]
     Passphrase(#[source] io::Error),
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("{} was changed while this command ran, and is left as it is; run the command again", path.display())]
+    #[error(
+        "{} changed while this command ran and was left untouched; run the command again",
+        path.display()
+    )]
     Changed { path: PathBuf },
     #[error("{} was replaced, but the former file could not be overwritten", path.display())]
     NotOverwritten { path: PathBuf, source: io::Error },

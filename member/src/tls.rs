@@ -35,15 +35,21 @@ const LOOK_AGAIN: Duration = Duration::from_secs(3600);
 pub enum TlsError {
     #[error("cannot use {}; check that it exists on a writable file system", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("{} is missing, but this node belongs to a cluster: put a copy of it there (of this file, never of `metadata/`), or empty the node's \
-             directories and let it join as a new node", path.display())]
+    #[error(
+        "{} is missing, but this node belongs to a cluster: restore this file from a backup (never \
+         `metadata/`), or empty the node's directories and join it as a new node",
+        path.display()
+    )]
     Missing { path: PathBuf },
-    #[error("{} is damaged: {problem}; put a copy of it there (of this file, never of `metadata/`), or empty the node's \
-             directories and let it join as a new node", path.display())]
+    #[error(
+        "{} is damaged: {problem}; restore this file from a backup (never `metadata/`), or empty the \
+         node's directories and join it as a new node",
+        path.display()
+    )]
     Damaged { path: PathBuf, problem: String },
     #[error("{} was written by a newer version (format {found}); start that version", path.display())]
     Newer { path: PathBuf, found: u32 },
-    #[error("a certificate cannot be made")]
+    #[error("cannot issue a certificate")]
     Issue(#[from] rcgen::Error),
     #[error(transparent)]
     Credentials(#[from] CredentialError),
@@ -201,7 +207,10 @@ impl Renewal {
             self.measure();
             self.env.clock.sleep(LOOK_AGAIN).await;
             if let Err(error) = self.renew_if_due() {
-                tracing::error!(error = %crate::text::with_causes(&error), "the certificate cannot be renewed");
+                tracing::error!(
+                    error = %crate::text::with_causes(&error),
+                    "cannot renew the node certificate; retrying in an hour"
+                );
             }
         }
     }

@@ -70,7 +70,7 @@ async fn set_apart(admin: &Path) -> Result<()> {
         ("cluster set class.COLD 2+1", "class.DEEP_ARCHIVE"),
         ("drive label hdd 2 3 4 5 6", "needs 2 drives without a label"),
         ("drive label hdd 7", "no drive 7"),
-        ("drive label 4 5", "no label"),
+        ("drive label 4 5", "not a valid label"),
     ] {
         let refused =
             cli::admin(admin, &command.split(' ').collect::<Vec<_>>()).await.err().context(command)?;

@@ -73,7 +73,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     operator.key(&["erase", "--name", "tenant", "--all", "--yes"]).await?;
     operator.copy_to(&[2])?;
     let refused = cli::admin(&admin, &["key", "rewrap"]).await.err().context("rewrap without a restart")?;
-    ensure!(refused.to_string().contains("node 2 runs with other keys than its key file"), "{refused}");
+    ensure!(refused.to_string().contains("node 2 runs with keys that differ from its key file"), "{refused}");
     operator.cannot_erase("node 1 still encrypts").await?;
     let promoted = fs::read(operator.file(0))?;
     operator.key(&["promote"]).await?;

@@ -21,7 +21,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     }
     // The flag forgives only that there is nothing to remove.
     operator.refused(&["policy", "detach", "ann", "--user", "anm", "--if-exists"], "no such user").await?;
-    operator.refused(&["policy", "delete", "ann", "--if-exists"], "a user has the policy").await?;
+    operator.refused(&["policy", "delete", "ann", "--if-exists"], "the policy is attached to a user").await?;
     operator.text(&["bucket", "create", "photos", "--owner", "ann"]).await?;
     operator.refused(&["user", "delete", "ann", "--if-exists"], "owns bucket").await?;
 

@@ -37,7 +37,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let refused = cli::admin(&admin, &["drive", "add", path]).await;
     ensure!(
         refused.is_err_and(|error| format!("{error:#}").contains("--same-device")),
-        "it is no disk of its own"
+        "it is not a separate disk"
     );
     let added = cli::admin(&admin, &["drive", "add", path, "--same-device"]).await?;
     ensure!(added["drive"] == 5, "a new drive has a new number: {added}");

@@ -39,7 +39,11 @@ impl AuditLog {
         if logged > queued
             && let Err(error) = unsent.add(&line)
         {
-            tracing::error!(%error, "the last change will not be in a copy of the audit log: see `data_dir`");
+            tracing::error!(
+                %error,
+                "cannot queue the last audit entry; the bucket copy will lack it: check the file system \
+                 of `data_dir`"
+            );
         }
         Ok(Self { disk, clock, path, node, last: Mutex::new(logged.max(queued)), unsent })
     }
@@ -61,7 +65,10 @@ impl AuditLog {
             *last = link;
         }
         if let Some(error) = written.into_iter().find_map(Result::err) {
-            tracing::error!(%error, by, change = %entry.change, "a change is not in the audit log: see `data_dir`");
+            tracing::error!(
+                %error, by, change = %entry.change,
+                "cannot write a change to the audit log: check the file system of `data_dir`"
+            );
         }
     }
 }

@@ -15,9 +15,9 @@ pub struct Chain {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    #[error("line {line} is not as it was written")]
+    #[error("line {line} was modified or is damaged")]
     Changed { line: usize },
-    #[error("lines are missing before line {line}, or stand elsewhere")]
+    #[error("lines are missing or out of order before line {line}")]
     Missing { line: usize },
 }
 

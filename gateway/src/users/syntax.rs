@@ -39,7 +39,7 @@ pub fn names(user: &User) -> Result<(), ChangeError> {
 pub fn text(what: &str, text: &str) -> Result<(), ChangeError> {
     if text.len() > TEXT_LEN_MAX || text.contains(char::is_control) {
         return Err(ChangeError::Invalid(format!(
-            "{what} has at most {TEXT_LEN_MAX} bytes and no control characters"
+            "{what} must have at most {TEXT_LEN_MAX} bytes and no control characters"
         )));
     }
     Ok(())
@@ -53,7 +53,8 @@ fn name(what: &str, name: &str, signs: &str) -> Result<(), ChangeError> {
         None => return Ok(()),
     };
     Err(ChangeError::Invalid(format!(
-        "{what} is 1 to {NAME_LEN_MAX} ASCII letters, digits and `{signs}`, and does not begin with `-`; this one {problem}"
+        "{what} must be 1 to {NAME_LEN_MAX} ASCII letters, digits and `{signs}`, and must not begin with \
+         `-`; this one {problem}"
     )))
 }
 

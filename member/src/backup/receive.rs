@@ -46,7 +46,7 @@ impl<'a> Receiver<'a> {
             None => IDENTITY.contains(&name.as_str()),
         };
         if !is_expected {
-            return Err(io::Error::other("the node sent a file that no backup has"));
+            return Err(io::Error::other("the node sent a file name that is not valid in a backup"));
         }
         let (path, partial) = (self.dir.join(name), self.dir.join(format!("{name}.new")));
         if piece.kept {

@@ -78,7 +78,7 @@ impl Sessions {
 
     /// Dropping the future ends the session, because the piece that it was taking would be lost.
     pub async fn next(&self, env: &Env, id: String) -> Result<Reply, Status> {
-        let ended = || Status::not_found("the node has ended this backup; run the command again");
+        let ended = || Status::not_found("the backup session has ended on the node; run the command again");
         let mut session = self.lock().remove(&id).ok_or_else(ended)?;
         let reply = match env.clock.timeout(WAIT_MAX, session.pieces.recv()).await {
             Ok(piece) => {

@@ -54,17 +54,20 @@ struct FileDrive {
 pub enum AddDriveError {
     #[error(transparent)]
     Label(#[from] ClassError),
-    #[error("{} is no absolute path: name the directory as the node sees it", _0.display())]
+    #[error("{} is not an absolute path: give the full path of the directory on the node", _0.display())]
     Relative(PathBuf),
-    #[error("{} is a drive of this node already", _0.display())]
+    #[error("{} is already a drive of this node", _0.display())]
     Known(PathBuf),
     #[error(
-        "{} lies on the device of {}, so it is no disk of its own, or its disk is not mounted. Mount it; or say --same-device if \
-         that is meant",
+        "{} is on the same device as {}: it is not a separate disk, or its disk is not mounted. Mount the \
+         disk, or use --same-device if this is intended",
         path.display(), other.display()
     )]
     SameDevice { path: PathBuf, other: PathBuf },
-    #[error("{} holds a drive that is in use elsewhere: empty the directory if its data is not needed", _0.display())]
+    #[error(
+        "{} holds a drive that is in use elsewhere: empty the directory if its data is not needed",
+        _0.display()
+    )]
     Foreign(PathBuf),
     #[error("{} cannot be used: {problem}", path.display())]
     Unusable { path: PathBuf, problem: String },
@@ -252,10 +255,16 @@ pub async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
             match member.add_drive(drive.clone(), false, None).await {
                 Ok(_) => break,
                 Err(AddDriveError::Map(error)) => {
-                    tracing::info!(path = %drive.path.display(), %error, "a new drive waits for the cluster");
+                    tracing::info!(
+                        path = %drive.path.display(), %error,
+                        "cannot register a new drive with the cluster; retrying"
+                    );
                 }
                 Err(error) => {
-                    tracing::error!(error = with_causes(&error), "a new drive is left out");
+                    tracing::error!(
+                        error = with_causes(&error),
+                        "cannot add a new drive; continuing without it"
+                    );
                     break;
                 }
             }

@@ -60,7 +60,9 @@ pub async fn tell(
                 superseded.send_replace(Some(twin.to_string()));
                 return;
             }
-            Err(error) => tracing::info!(%error, "the cluster does not know this node's new address yet"),
+            Err(error) => {
+                tracing::info!(%error, "cannot update this node's address in the cluster map; retrying")
+            }
         }
         drop(node);
         clock.sleep(PAUSE).await;
@@ -78,7 +80,11 @@ impl Member {
         }
         let update = SystemCommand::UpdateMap { expected: known.epoch, map: Box::new(next) };
         self.system(update).await?;
-        tracing::info!(rpc = advertised.rpc, s3 = advertised.s3, "the cluster knows this node's new address");
+        tracing::info!(
+            rpc = advertised.rpc,
+            s3 = advertised.s3,
+            "updated this node's address in the cluster map"
+        );
         Ok(Moved::Told)
     }
 }

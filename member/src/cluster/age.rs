@@ -116,8 +116,9 @@ pub async fn start(
             let aside = set_aside(&*env.disk, data_dir, &dir).map_err(unusable)?;
             tracing::error!(
                 aside = %aside.display(),
-                "the metadata directory is older than what this node has promised since: it was put back from a backup, or its \
-                 device lost writes. It is set aside, and the node fetches its metadata from the others"
+                "the metadata directory is older than writes that this node has acknowledged: it was \
+                 restored from a backup, or its device lost writes; moved it aside, fetching the metadata \
+                 from the other nodes"
             );
             Ok(MetadataNode::start(config, env.clone(), peers.clone()).await?)
         }
@@ -152,7 +153,10 @@ impl Recorder {
             for drive in &drives {
                 let mark = Mark::after(Mark::read(&*disk, drive), age);
                 if let Err(error) = mark.write(&*disk, drive) {
-                    tracing::debug!(%error, drive = %drive.display(), "a drive does not keep the age of the metadata");
+                    tracing::debug!(
+                        %error, drive = %drive.display(),
+                        "cannot record the metadata age on a drive; skipping it"
+                    );
                 }
             }
         });

@@ -9,7 +9,7 @@ use std::{
 };
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot measure drive {}", path.display())]
+#[error("cannot determine the size of drive {}", path.display())]
 pub struct CapacityError {
     path: PathBuf,
     source: io::Error,

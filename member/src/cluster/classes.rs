@@ -14,21 +14,25 @@ const PROFILES_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClassError {
-    #[error("classes and labels are there after `ashlar cluster bootstrap` and `ashlar upgrade finalize`")]
+    #[error(
+        "storage classes and labels are not available yet: run `ashlar cluster bootstrap`, or \
+         `ashlar upgrade finalize` after an upgrade"
+    )]
     TooEarly,
-    #[error("{0}; `4+2 on LABEL` puts it on the drives with that label")]
+    #[error("{0}; write `4+2 on LABEL` to use the drives with that label")]
     Profile(#[from] ProfileError),
-    #[error("`{0}` is no label: a label is a letter and up to 31 more letters, digits, `-` and `_`")]
+    #[error("`{0}` is not a valid label: use a letter followed by up to 31 letters, digits, `-` and `_`")]
     Label(String),
     #[error("there is no drive {0}; `ashlar status` lists the drives")]
     NoDrive(DriveId),
-    #[error("{0}. `ashlar drive add` adds drives, `ashlar drive label` labels them")]
+    #[error("{0}. Add drives with `ashlar drive add`, or label existing ones with `ashlar drive label`")]
     Drives(#[from] TooFewDrives),
     #[error(
-        "objects in {0} would not survive the loss of one node, or of one drive where there is one node; --force does it all the same"
+        "objects in {0} would not survive the loss of one node (one drive in a single-node cluster); use \
+         --force to proceed anyway"
     )]
     Fragile(String),
-    #[error("a cluster has at most {PROFILES_MAX} profiles: take one that `ashlar status` lists")]
+    #[error("a cluster can have at most {PROFILES_MAX} profiles: reuse one that `ashlar status` lists")]
     TooMany,
 }
 

@@ -62,7 +62,10 @@ impl EarlierPolicies {
         let temporary = self.path.with_extension("new");
         if let Err(error) = write_durably(&*self.disk, &temporary, &self.path, text.as_bytes()) {
             let path = self.path.display();
-            tracing::warn!(%error, %path, "after a restart, older policies are counted and warned of again");
+            tracing::warn!(
+                %error, %path,
+                "cannot save the state of the policy check; its warning may return after a restart"
+            );
         }
     }
 
@@ -88,7 +91,9 @@ impl EarlierPolicies {
         let (State::Counting(count @ 1..) | State::Counted(count @ 1..)) = self.state() else { return None };
         let (policies, were) = if count == 1 { ("policy", "was") } else { ("policies", "were") };
         Some(Warning {
-            what: format!("{count} {policies} {were} stored by an earlier build and may decide otherwise"),
+            what: format!(
+                "{count} {policies} {were} stored by an earlier build and may be evaluated differently now"
+            ),
             to_do: "run `ashlar policy check`".into(),
         })
     }

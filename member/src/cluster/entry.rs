@@ -46,7 +46,10 @@ pub(crate) async fn follow(
         if known.epoch > MapEpoch(0) {
             let entry = Entry::Member(Box::new(ClusterMap::clone(&known)));
             if let Err(error) = entry.store(&identity, &*env.disk, &data_dir) {
-                tracing::warn!(%error, "the cluster map could not be kept beside the identity");
+                tracing::warn!(
+                    %error,
+                    "cannot save the cluster map in the data directory; retrying at its next change"
+                );
             }
         }
         if map.changed().await.is_err() {
@@ -79,7 +82,7 @@ impl Entry {
         let len = file.len().map_err(failed)?;
         let damaged = |problem: &str| IdentityError::Damaged { path: path.clone(), problem: problem.into() };
         if len > LEN_MAX {
-            return Err(damaged("it is longer than any map"));
+            return Err(damaged("it is too large to be a cluster map"));
         }
         let len = usize::try_from(len).map_err(|_| failed(io::ErrorKind::FileTooLarge.into()))?;
         let mut bytes = vec![0; len];

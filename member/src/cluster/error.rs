@@ -12,35 +12,38 @@ use tonic::Status;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    #[error("this node belongs to cluster {0} already")]
+    #[error("this node already belongs to cluster {0}")]
     AlreadyFormed(ClusterId),
     #[error("this node belongs to no cluster yet: run `ashlar cluster init` or `ashlar cluster join` first")]
     Unformed,
-    #[error("the cluster is bootstrapped already, with profile {0}")]
+    #[error("the cluster is already bootstrapped, with profile {0}")]
     AlreadyBootstrapped(String),
     #[error("`{0}` is not a profile: write k+m, for example 4+2")]
     BadProfile(String),
     #[error(
-        "profile {profile} needs {needed} drives, the cluster has {found}; add nodes or choose a narrower one"
+        "profile {profile} needs {needed} drives, but the cluster has {found}; add nodes or choose a \
+         narrower profile"
     )]
     TooFewDrives { profile: String, needed: usize, found: usize },
     #[error("the cluster has no drive that can hold data")]
     NoDrives,
-    #[error("the cluster map was changed meanwhile; run the command again")]
+    #[error("the cluster map changed while the command ran; run the command again")]
     MapChanged,
     #[error(
-        "the cluster does not keep this setting yet: run `ashlar upgrade finalize` once all nodes are upgraded"
+        "the cluster's feature level does not support this setting yet: run `ashlar upgrade finalize` \
+         once all nodes are upgraded"
     )]
     OldLevel,
-    #[error("at most {0}: what is away for longer has to be made good")]
+    #[error("maintenance can last at most {0}; the data of a node that is down for longer must be rebuilt")]
     TooLong(String),
     #[error(
-        "this is not a join token, or not a whole one: copy it again, or make another with `ashlar cluster token`"
+        "the join token is malformed or incomplete: copy it again, or create a new one with \
+         `ashlar cluster token`"
     )]
     BadToken,
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("the node at {peer} did not take this node in: {reason}")]
+    #[error("cannot join through the node at {peer}: {reason}")]
     Refused { peer: String, reason: String },
     #[error(transparent)]
     Capacity(#[from] CapacityError),
@@ -54,18 +57,18 @@ pub enum ChangeError {
     Length(#[from] TooLong),
     #[error("{0}")]
     NotFound(&'static str),
-    #[error("a user with this id exists already")]
+    #[error("a user with this id already exists")]
     UserExists,
-    #[error("the user has this policy already")]
+    #[error("the user already has this policy")]
     PolicyAttached,
     /// An argument that no cluster would accept.
     #[error("{0}")]
     Invalid(String),
-    #[error("the user owns bucket {bucket}: delete it, and all others of this user, first")]
+    #[error("the user owns bucket {bucket}: delete all of the user's buckets first")]
     OwnsBucket { bucket: BucketName },
     #[error(
-        "a user with this id was deleted, and objects, grants and policies may still name it: choose another id, or add \
-         --restore if the new user may have what the old one had"
+        "a user with this id was deleted, and objects, grants and policies may still refer to it: choose \
+         another id, or add --restore to give the new user the old one's access"
     )]
     UserWasDeleted,
     #[error(transparent)]
@@ -74,13 +77,13 @@ pub enum ChangeError {
 
 impl ChangeError {
     pub const NO_SUCH_USER: Self =
-        Self::Identities("there is no such user; `ashlar user list` shows those there are");
+        Self::Identities("no such user; `ashlar user list` shows the existing users");
     pub const ACCESS_KEY_TAKEN: Self =
         Self::Identities("the access key belongs to another user: choose another one");
     pub const NO_SUCH_ACCESS_KEY: Self =
-        Self::NotFound("there is no such access key; `ashlar user list` shows those there are");
+        Self::NotFound("no such access key; `ashlar user list` shows the existing keys");
     pub const POLICY_NOT_ATTACHED: Self =
-        Self::NotFound("the user does not have this policy; `ashlar user list` shows those it has");
+        Self::NotFound("the user does not have this policy; `ashlar user list` shows the attached policies");
 }
 
 impl From<ChangeError> for Status {

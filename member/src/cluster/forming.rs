@@ -108,7 +108,8 @@ pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, Change
     let crowded = pgs.iter().filter(|pg| crowded(map, pg, profile)).count();
     if crowded > 0 {
         warnings.push(format!(
-            "{crowded} placement groups have more than {} slots in one {:?}: losing it makes their data unreadable",
+            "{crowded} placement groups have more than {} slots in one {:?}: losing it makes their data \
+             unreadable",
             profile.m(),
             profile.domain
         ));

@@ -32,8 +32,11 @@ pub struct IdentityDrive {
 pub enum IdentityError {
     #[error("cannot use {}; check that it exists on a writable file system", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("{} is damaged: {problem}; put a copy of it there (of this file, never of `metadata/`), or empty the node's \
-             directories and let it join as a new node", path.display())]
+    #[error(
+        "{} is damaged: {problem}; restore this file from a backup (never `metadata/`), or empty the \
+         node's directories and join it as a new node",
+        path.display()
+    )]
     Damaged { path: PathBuf, problem: String },
     #[error("{} was written by a newer version (format {found}); start that version", path.display())]
     Newer { path: PathBuf, found: u32 },

@@ -97,13 +97,14 @@ impl JoinServiceTrait for JoinService {
                 }))
             }
             Err(Refusal::BadToken) => Err(Status::permission_denied(
-                "the join token is unknown, used or expired: make another with `ashlar cluster token` on a member",
+                "the join token is unknown, used or expired: create a new one with `ashlar cluster token` \
+                 on a cluster member",
             )),
             Err(Refusal::DriveKnownElsewhere { uuid }) => {
                 Err(Status::already_exists(format!("drive {uuid} belongs to another node of the cluster")))
             }
             other => {
-                tracing::error!(?other, "joining was answered in a way it cannot be");
+                tracing::error!(?other, "unexpected outcome of a join command; refusing the node");
                 Err(Status::internal("unexpected outcome"))
             }
         }

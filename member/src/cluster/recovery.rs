@@ -11,15 +11,17 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("there is no metadata group {0}; `ashlar group list` shows them")]
+    #[error("there is no metadata group {0}; `ashlar group list` shows the groups")]
     NoGroup(GroupId),
     #[error("metadata group {group} has a leader, node {leader}: there is nothing to recover")]
     HasLeader { group: GroupId, leader: NodeId },
-    #[error("this node has no replica of metadata group {0} that can be read")]
+    #[error(
+        "this node has no readable replica of metadata group {0}; recover the group on a node that has one"
+    )]
     NotHere(GroupId),
-    #[error("node {node} has entries of metadata group {group} that this one lacks; recover the group there")]
+    #[error("node {node} has a newer replica of metadata group {group}; recover the group there")]
     NotNewest { group: GroupId, node: NodeId },
-    #[error("the replica here cannot take the group over")]
+    #[error("cannot recover the group from this node's replica")]
     Replica(#[from] ashlar_metadata::node::ReplicaError),
     #[error(transparent)]
     Map(#[from] ChangeError),

@@ -54,26 +54,31 @@ pub struct Cost {
 pub enum RetireError {
     #[error("there is no {0}; `ashlar status` lists nodes and drives")]
     Unknown(String),
-    #[error("{0} was removed: it can only come back as a new one")]
+    #[error("{0} was removed and can only be added again as a new one")]
     Gone(String),
-    #[error("{0} answers and has data: empty it first, with `drain`; `remove` is for what is gone or empty")]
+    #[error(
+        "{0} is online and holds data: run `drain` first; `remove` is only for drives and nodes that are \
+         dead or empty"
+    )]
     InUse(String),
     #[error(
-        "{groups} placement groups have too few shards without {what}: what is on it would be lost. Bring it back, or write those \
-         objects again first"
+        "removing {what} would lose data: {groups} placement groups have too few shards without it. Bring \
+         it back online, or upload the affected objects again first"
     )]
     Needed { what: String, groups: usize },
     #[error(
-        "the other drives cannot take what is on {what}: {slots} of its slots would find no place. Add drives or nodes first"
+        "the other drives cannot take the shards of {what}: {slots} of its slots have no eligible drive. \
+         Add drives or nodes first"
     )]
     NoPlace { what: String, slots: usize },
     #[error(
-        "the other drives have no room for what is on {what}: {bytes} bytes, and {free} are free. Add drives or nodes first"
+        "the other drives have no room for the shards of {what}: {bytes} bytes are needed, {free} are \
+         free. Add drives or nodes first"
     )]
     NoRoom { what: String, bytes: u64, free: u64 },
     #[error(
-        "the cluster is at a feature level that does not know how to move shards; run `ashlar upgrade finalize` once all nodes are \
-         upgraded"
+        "the cluster's feature level does not support moving shards; run `ashlar upgrade finalize` once \
+         all nodes are upgraded"
     )]
     OldLevel,
     #[error(transparent)]
@@ -224,7 +229,12 @@ impl Member {
         let cost = retire(&mut ClusterMap::clone(&seen), what, step, known)?;
         if do_it {
             self.change_map(|map| retire(map, what, step, known).map(|_| ())).await?;
-            tracing::info!(what = what.name(), ?step, bytes = cost.bytes, "drives are to be left or kept");
+            tracing::info!(
+                what = what.name(),
+                ?step,
+                bytes = cost.bytes,
+                "changed the state of a drive or node"
+            );
         }
         Ok(cost)
     }

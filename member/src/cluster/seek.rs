@@ -40,7 +40,10 @@ impl Member {
         let id = NodeId(reply.into_inner().node);
         let known = self.map.borrow().nodes.get(&id).map(|node| node.rpc.clone());
         let Some(known) = known.filter(|known| known != address && id != self.identity.node) else { return };
-        tracing::info!(node = %id, from = known, to = address, "found a node at another address than the cluster knows");
+        tracing::info!(
+            node = %id, from = known, to = address,
+            "found a node at a different address than in the cluster map"
+        );
         self.peers.found(Target::node(id, &known), address);
     }
 }

@@ -54,7 +54,7 @@ enum Kept {
 const SETTINGS: &[Spec] = &[
     Spec {
         key: "read-grace",
-        meaning: "how long the bytes of deleted and replaced objects stay for downloads that have begun",
+        meaning: "how long the data of deleted and replaced objects is kept for downloads in progress",
         default: || show_duration(Duration::from_millis(READ_GRACE_MS)),
         kept: Kept::InMap {
             show: |map| show_duration(Duration::from_millis(map.read_grace_ms)),
@@ -63,24 +63,25 @@ const SETTINGS: &[Spec] = &[
     },
     Spec {
         key: BACKUP_GRACE,
-        meaning: "how much older than the newest a backup of the metadata may be, and still find what transitions have moved",
+        meaning: "how much older than the newest metadata backup another may be and still find objects \
+            that transitions have moved",
         default: || show_duration(BACKUP_GRACE_DEFAULT),
         kept: Kept::Beside { check: check_backup_grace },
     },
     Spec {
         key: OUT_AFTER,
-        meaning: "how long a drive may be silent before what it has is made again on others",
+        meaning: "how long a drive may be down before its shards are rebuilt on other drives",
         default: || show_duration(Times::default().lost_after),
         kept: Kept::Beside { check: check_out_after },
     },
     Spec {
         key: BACKGROUND,
-        meaning: "how much repair and moves take while clients are busy: gentle, normal or fast",
+        meaning: "pace of repair and rebalancing while clients are busy: gentle, normal or fast",
         default: || Pace::default().name().to_owned(),
         kept: Kept::Beside {
             check: |value, _| {
                 let pace = Pace::parse(value).ok_or_else(|| {
-                    SettingError::Refused(format!("`{value}` is not a pace: say gentle, normal or fast"))
+                    SettingError::Refused(format!("`{value}` is not a pace: use gentle, normal or fast"))
                 })?;
                 Ok(pace.name().to_owned())
             },
@@ -88,30 +89,32 @@ const SETTINGS: &[Spec] = &[
     },
     Spec {
         key: NEW_BUCKET_ACCESS,
-        meaning: "whether policies and ACLs can open a new bucket to the public at once: open, or blocked as at AWS",
+        meaning: "whether policies and ACLs can make a new bucket public: open, or blocked as on AWS",
         default: || NewBuckets::default().name().to_owned(),
         kept: Kept::Beside {
             check: |value, _| {
-                let access = NewBuckets::parse(value)
-                    .ok_or_else(|| SettingError::Refused(format!("say open or blocked, not `{value}`")))?;
+                let access = NewBuckets::parse(value).ok_or_else(|| {
+                    SettingError::Refused(format!("invalid value `{value}`: use open or blocked"))
+                })?;
                 Ok(access.name().to_owned())
             },
         },
     },
     Spec {
         key: DEFAULT_ENCRYPTION,
-        meaning: "how new objects are encrypted where neither their writers nor their buckets say it: none, or aes256",
+        meaning: "encryption of new objects when neither the request nor the bucket specifies one: none \
+            or aes256",
         default: || NO_ENCRYPTION.to_owned(),
         kept: Kept::Beside {
             check: |value, _| match value.trim().to_ascii_lowercase().as_str() {
                 known @ (NO_ENCRYPTION | AES256) => Ok(known.to_owned()),
-                _ => Err(SettingError::Refused(format!("say none or aes256, not `{value}`"))),
+                _ => Err(SettingError::Refused(format!("invalid value `{value}`: use none or aes256"))),
             },
         },
     },
     Spec {
         key: AUDIT_BUCKET,
-        meaning: "bucket that gets a copy of the audit log of each node, or none",
+        meaning: "bucket that receives a copy of each node's audit log, or none",
         default: || NO_BUCKET.to_owned(),
         kept: Kept::Beside {
             check: |value, _| match value.trim() {
@@ -130,7 +133,9 @@ const NO_ENCRYPTION: &str = "none";
 fn parse_grace(value: &str) -> Result<Duration, SettingError> {
     let grace = parse_duration(value)?;
     if grace > GRACE_MAX {
-        return Err(SettingError::Refused("space comes back only after the grace: at most 366d".into()));
+        return Err(SettingError::Refused(
+            "the grace period can be at most 366d, because space is freed only after it".into(),
+        ));
     }
     Ok(grace)
 }
@@ -139,8 +144,8 @@ fn set_read_grace(map: &mut ClusterMap, value: &str, caution: Caution) -> Result
     let grace = parse_grace(value)?;
     if grace < READ_GRACE_MIN && caution == Caution::Careful {
         return Err(SettingError::Refused(
-            "with less than 1s, downloads of objects that are deleted or replaced meanwhile break off; \
-             --force sets it all the same"
+            "with less than 1s, deleting or replacing an object breaks downloads in progress; use --force \
+             to set it anyway"
                 .into(),
         ));
     }
@@ -152,7 +157,9 @@ fn check_backup_grace(value: &str, caution: Caution) -> Result<String, SettingEr
     let grace = parse_grace(value)?;
     if grace < BACKUP_GRACE_MIN && caution == Caution::Careful {
         return Err(SettingError::Refused(
-            "with less than 1h, a restored backup may lose objects that transitions have moved; --force sets it all the same".into(),
+            "with less than 1h, a restored backup may lose objects that transitions have moved; use \
+             --force to set it anyway"
+                .into(),
         ));
     }
     Ok(show_duration(grace))
@@ -162,14 +169,16 @@ fn check_out_after(value: &str, caution: Caution) -> Result<String, SettingError
     let time = parse_duration(value)?;
     if time > OUT_AFTER_MAX {
         return Err(SettingError::Refused(
-            "until then data has fewer shards than it should: at most 7d. `ashlar maintenance start` is for machines \
-             that are away on purpose"
+            "out-after can be at most 7d, because redundancy is reduced until the rebuild; use \
+             `ashlar maintenance start` for planned downtime"
                 .into(),
         ));
     }
     if time < OUT_AFTER_MIN && caution == Caution::Careful {
         return Err(SettingError::Refused(
-            "with less than 1min, a restart of a node moves its data; --force sets it all the same".into(),
+            "with less than 1min, restarting a node starts a rebuild of its data; use --force to set it \
+             anyway"
+                .into(),
         ));
     }
     Ok(show_duration(time))
@@ -193,7 +202,7 @@ pub struct Setting {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
-    #[error("there is no setting `{key}`; there are: {known}")]
+    #[error("there is no setting `{key}`; the settings are: {known}")]
     Unknown { key: String, known: String },
     #[error(transparent)]
     Duration(#[from] DurationError),
@@ -260,7 +269,7 @@ pub async fn label(
     caution: Caution,
 ) -> Result<(), SettingError> {
     change_classes(member, caution, |map| classes::set_label(map, drives, label)).await?;
-    tracing::info!(?drives, label, "drives are labelled");
+    tracing::info!(?drives, label, "changed the label of drives");
     Ok(())
 }
 
@@ -284,7 +293,7 @@ async fn change_classes(
 pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> Result<Setting, SettingError> {
     if let Some(class) = find_class(key) {
         let map = change_classes(member, caution, |map| classes::set_class(map, class, value)).await?;
-        tracing::info!(class = class.name(), value, "a storage class has another profile");
+        tracing::info!(class = class.name(), value, "changed the profile of a storage class");
         return Ok(of_class(&map, class));
     }
     let spec = find(key)?;
@@ -297,8 +306,8 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
             let value = check(value, caution)?;
             if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
                 return Err(SettingError::Refused(
-                    "this node has no keys, and could take no more objects: give all nodes a `key_file` first. \
-                     `ashlar key new` makes one"
+                    "this node has no encryption keys and would refuse all new objects: configure a \
+                     `key_file` on every node first; `ashlar key new` creates one"
                         .into(),
                 ));
             }

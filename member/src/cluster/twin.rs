@@ -64,7 +64,7 @@ impl Start {
         if is_twin && self.twin.swap(question.start, Ordering::Relaxed) != question.start {
             tracing::error!(
                 %node, address = question.address,
-                "another machine was started as this node, with a copy of its disks; it is told to stop"
+                "another machine was started as this node, from a copy of its disks; it will stop"
             );
         }
     }

@@ -8,10 +8,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
-    #[error(
-        "{} not answer: start them, or take them out of the cluster, then run the command again",
-        nodes(silent, "does", "do")
-    )]
+    #[error("{} not answer: start or remove them, then run the command again", nodes(silent, "does", "do"))]
     Silent { silent: Vec<NodeId> },
     #[error("{} an older build: upgrade them, then run the command again", nodes(older, "runs", "run"))]
     Older { older: Vec<NodeId> },
@@ -74,7 +71,7 @@ impl Member {
                 Ok::<(), UpgradeError>(())
             })
             .await?;
-        tracing::info!(level = map.feature_level, "feature level of the cluster");
+        tracing::info!(level = map.feature_level, "finalized the cluster's feature level");
         Ok(map.feature_level)
     }
 }

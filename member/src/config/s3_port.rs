@@ -28,6 +28,6 @@ pub struct CertificateFiles {
 pub enum CertificateFilesError {
     #[error("cannot read {}; it must be a file that this user can read", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} and {} cannot be used", files.chain.display(), files.key.display())]
+    #[error("cannot use the certificate {} with the key {}", files.chain.display(), files.key.display())]
     Unusable { files: CertificateFiles, source: CertificateError },
 }

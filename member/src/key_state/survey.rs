@@ -86,7 +86,9 @@ impl Survey {
             let KeyReport { running, file, .. } = report.ok()?;
             match file {
                 Ok(file) if file == running => None,
-                Ok(_) => Some(format!("node {node} runs with other keys than its key file has: restart it")),
+                Ok(_) => {
+                    Some(format!("node {node} runs with keys that differ from its key file: restart it"))
+                }
                 Err(problem) => Some(unknown_file(node, problem)),
             }
         });
@@ -119,7 +121,8 @@ impl Survey {
             match file {
                 Ok(file) if old_key_of(file).is_none() && file.encrypting.contains(successor) => None,
                 Ok(_) => Some(format!(
-                    "node {node} would encrypt with another key after a restart: give it the promoted key file"
+                    "node {node} would encrypt with another key after a restart: give it the promoted key \
+                     file"
                 )),
                 Err(problem) => Some(unknown_file(node, problem)),
             }
@@ -153,7 +156,8 @@ async fn answer_of(member: &Member, node: NodeId, address: &str) -> Option<Answe
 
 fn unknown_file(node: NodeId, problem: &str) -> String {
     format!(
-        "node {node} cannot compare its keys with its key file ({problem}): check the file and restart the node"
+        "node {node} cannot compare its keys with its key file ({problem}): check the file and restart \
+         the node"
     )
 }
 
@@ -223,7 +227,7 @@ mod tests {
     #[test]
     fn a_rewrap_needs_nodes_that_run_with_their_files_and_names_those_that_cannot_say() {
         for (second, reason) in [
-            (node(&[NEW, OLD], Ok(&[OLD, NEW])), "node 2 runs with other keys than its key file"),
+            (node(&[NEW, OLD], Ok(&[OLD, NEW])), "node 2 runs with keys that differ from its key file"),
             (node(&[NEW, OLD], Err("gone")), "(gone)"),
             (node(&[OLD, NEW], Ok(&[OLD, NEW])), "different keys"),
         ] {

@@ -37,10 +37,10 @@ impl Member {
             Err(Refusal::MapChanged { .. }) => Err(ChangeError::MapChanged),
             Err(Refusal::NoSuchUser) => Err(ChangeError::NO_SUCH_USER),
             Err(Refusal::NoSuchPolicy) => Err(ChangeError::Identities(
-                "there is no such policy; `ashlar policy list` shows those there are",
+                "no such policy; `ashlar policy list` shows the existing policies",
             )),
             Err(Refusal::PolicyInUse) => Err(ChangeError::Identities(
-                "a user has the policy: take it away with `ashlar policy detach` first",
+                "the policy is attached to a user: detach it with `ashlar policy detach` first",
             )),
             Err(Refusal::AccessKeyTaken) => Err(ChangeError::ACCESS_KEY_TAKEN),
             Err(Refusal::NoSuchAccessKey) => Err(ChangeError::NO_SUCH_ACCESS_KEY),

@@ -102,7 +102,7 @@ impl Drives {
     pub fn lose(&self, id: DriveId, absent: AbsentDrive) {
         let mut inner = sync::write(&self.0);
         if let Some(store) = inner.stores.remove(&id) {
-            store.give_up("it is not there any more");
+            store.give_up("the drive was replaced or has disappeared");
         }
         inner.added.remove(&id);
         inner.absent.insert(id, absent);
@@ -165,7 +165,7 @@ impl Drives {
         }
         for (id, drive) in &absent {
             let (problem, to_do) = drive.told();
-            tracing::error!(drive = id.0, problem, to_do, "drive is left out");
+            tracing::error!(drive = id.0, problem, to_do, "cannot open a drive; continuing without it");
         }
         Ok(Self::with_absent(stores, absent))
     }
@@ -192,14 +192,15 @@ impl Drives {
             health: Self::health(&store),
             problem: match store.state() {
                 DriveState::Ok if store.is_crowded_out() => Some((
-                    "its device has no room left for shards, which others use too".into(),
-                    "make room there; until then its shards go to others".into(),
+                    "its device is shared with other data and has no space left for shards".into(),
+                    "free space on the device, or add a drive with `ashlar drive add`; new shards go to \
+                     other drives meanwhile"
+                        .into(),
                 )),
                 DriveState::Ok => notes.get(&id).cloned(),
                 DriveState::Failed { reason } => Some((
-                    format!("it takes no writes any more: {reason}"),
-                    "look at the kernel's log and the device, then restart the node or replace the drive"
-                        .into(),
+                    format!("it no longer accepts writes: {reason}"),
+                    "check the kernel log and the device, then restart the node or replace the drive".into(),
                 )),
             },
         });
@@ -247,15 +248,16 @@ impl Drives {
             let report = store.recovery();
             if !report.lost.is_empty() || !report.damaged.is_empty() {
                 warnings.push(format!(
-                    "the log of drive {id} was damaged in {} place(s) when it was opened, {} shard(s) known to be lost",
+                    "the log of drive {id} had {} damaged region(s) when it was opened; {} shard(s) are \
+                     known to be lost",
                     report.damaged.len(),
                     report.lost.len()
                 ));
             }
             if report.rebuilt {
                 warnings.push(format!(
-                    "no checkpoint of drive {id} verified when it was opened: it was read from the whole log, and \
-                     deleted shards may be back"
+                    "drive {id} had no valid checkpoint when it was opened: its index was rebuilt from \
+                     the log, and deleted shards may have reappeared"
                 ));
             }
         }
@@ -287,7 +289,7 @@ impl Drives {
             shards = usage.shards,
             live_bytes = usage.live,
             dead_bytes = usage.dead,
-            "drive is in use"
+            "drive opened"
         );
     }
 }

@@ -14,7 +14,7 @@ const ENCRYPTS: char = '*';
 pub struct Fingerprint(u64);
 
 #[derive(Debug, thiserror::Error)]
-#[error("the fingerprint of a key is 16 hexadecimal digits")]
+#[error("a key fingerprint must be 16 hexadecimal digits")]
 pub struct NoFingerprint;
 
 impl Fingerprint {

@@ -41,13 +41,17 @@ impl KeysOfNodes {
 
     pub(crate) fn locked(&self) -> Option<String> {
         let nodes = self.named(|keys| keys.are_locked)?;
-        Some(format!("the store's keys are locked on {nodes}, which serves no encrypted objects"))
+        Some(format!("the store's keys are locked on {nodes}, which cannot serve encrypted objects"))
     }
 
     pub(crate) fn lacking(&self) -> Option<Warning> {
         Some(Warning {
-            what: format!("objects are encrypted with a key that is missing on {}", self.named(|keys| keys.lack_one)?),
-            to_do: "add its line from a backup to `key_file` and restart; if it was erased on purpose, delete its objects and restart"
+            what: format!(
+                "objects are encrypted with a key that is missing on {}",
+                self.named(|keys| keys.lack_one)?
+            ),
+            to_do: "copy the key's line from a backup into `key_file` and restart; if the key was erased \
+                on purpose, delete its objects and restart"
                 .into(),
         })
     }
@@ -65,7 +69,9 @@ impl KeysOfNodes {
         });
         (marks.len() > 1).then(|| Warning {
             what: format!("nodes run with different keys ({})", alike.collect::<Vec<_>>().join(" / ")),
-            to_do: "give all the same `key_file`, with every key that any of them has encrypted with, and restart them".into(),
+            to_do: "give all nodes the same `key_file`, containing every key that any of them has used, \
+                and restart them"
+                .into(),
         })
     }
 }

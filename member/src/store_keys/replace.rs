@@ -96,7 +96,7 @@ fn read_back(path: &Path, is_good: impl Fn(&str) -> bool) -> io::Result<()> {
     }
     Err(io::Error::new(
         io::ErrorKind::InvalidData,
-        "the new file does not give back the keys that were written",
+        "the new file does not read back the keys that were written",
     ))
 }
 

@@ -19,9 +19,9 @@ const SALT: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    #[error("the passphrase is another one, or the file is damaged")]
+    #[error("the passphrase is wrong, or the file is damaged")]
     OtherPassphrase,
-    #[error("it is damaged: take the copy that `ashlar key backup` made")]
+    #[error("the file is damaged: restore the copy made by `ashlar key backup`")]
     Damaged,
 }
 

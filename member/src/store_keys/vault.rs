@@ -49,10 +49,10 @@ impl Vault {
     async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<Zeroizing<String>> {
         let TransitKey { url, path } = &self.key;
         let (mount, name) = path.trim_matches('/').rsplit_once('/').with_context(|| {
-            format!("`{path}` is no key of Vault: write MOUNT/KEY, for example transit/ashlar")
+            format!("`{path}` is not a Vault key path: write MOUNT/KEY, for example transit/ashlar")
         })?;
         let endpoint =
-            Endpoint::new(url, self.ca_file.as_deref(), "`vault.ca_file`, or VAULT_CACERT for commands,")?;
+            Endpoint::new(url, self.ca_file.as_deref(), "`vault.ca_file` (VAULT_CACERT for commands)")?;
         let mut request =
             endpoint.post_json(&format!("/v1/{mount}/{operation}/{name}")).header("x-vault-request", "true");
         if let Some(token) = &self.token {
@@ -60,7 +60,7 @@ impl Vault {
         }
         let request = request
             .body(Full::from(document.to_string()))
-            .context("the token or the key's name cannot be sent")?;
+            .context("the Vault token or key name contains invalid characters")?;
         let response = endpoint.ask(request, ANSWER_LIMIT).await?;
         let mut answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let value = answer.pointer_mut(&format!("/data/{field}")).map(Value::take);
@@ -75,7 +75,7 @@ impl Vault {
             ""
         };
         bail!(
-            "Vault at {endpoint} answers {mount}/{operation}/{name} with {}: {errors}{hint}",
+            "Vault at {endpoint} answered {mount}/{operation}/{name} with {}: {errors}{hint}",
             response.status()
         )
     }
@@ -96,7 +96,10 @@ impl Vault {
             self.ask("encrypt", json!({ "plaintext": passphrase.as_str() }), "ciphertext").await?;
         // Test decryption before the only readable copy of the keys is replaced.
         let secret = self.decrypt(&ciphertext).await?;
-        ensure!(secret.passphrase == passphrase, "Vault does not give back what it has encrypted");
+        ensure!(
+            secret.passphrase == passphrase,
+            "Vault did not decrypt the passphrase to its original value"
+        );
         Ok(secret)
     }
 }

@@ -62,7 +62,7 @@ impl Certificates {
         };
         let key_of = |text: &str, what: &str| {
             let seed = bytes_of(text, what)?;
-            let seed = seed.try_into().map_err(|_| damaged(format!("the {what} has not 32 bytes")))?;
+            let seed = seed.try_into().map_err(|_| damaged(format!("the {what} is not 32 bytes long")))?;
             NodeKey::from_seed(seed)
         };
         let authority = Authority::restore(

@@ -58,26 +58,30 @@ impl AbsentDrive {
         let path = self.path.as_deref().map(Path::display);
         match (&self.why, path) {
             (Absence::NotConfigured, Some(path)) => (
-                format!("{path}, where it was last, is not in `drives`"),
-                "put it back there and restart the node".into(),
+                format!("its last known path {path} is not in `drives`"),
+                "add the path to `drives` and restart the node".into(),
             ),
             (Absence::NotConfigured, None) => (
-                "it is in no directory of `drives`".into(),
-                "name its directory there and restart the node".into(),
+                "it is not in any directory listed in `drives`".into(),
+                "add its directory to `drives` and restart the node".into(),
             ),
-            (Absence::Empty, Some(path)) => {
-                (format!("{path} is empty or not there"), "mount the drive there and restart the node; if that is a new disk, `ashlar drive replace` takes it".into())
-            }
+            (Absence::Empty, Some(path)) => (
+                format!("{path} is empty or missing"),
+                "mount the drive there and restart the node; for a new disk, run `ashlar drive replace`"
+                    .into(),
+            ),
             (Absence::Empty, None) => {
-                ("its directory is empty or not there".into(), "mount the drive and restart the node".into())
+                ("its directory is empty or missing".into(), "mount the drive and restart the node".into())
             }
             (Absence::Replaced, _) => (
-                "another drive stands where it was".into(),
-                "if it will not come back, `ashlar drive remove` with its number has all it had made again".into(),
+                "another drive has taken its directory".into(),
+                "if it will not come back, run `ashlar drive remove` with its id to rebuild its shards"
+                    .into(),
             ),
-            (Absence::Unusable(error), _) => {
-                (error.clone(), "restart the node when that is done; until then others serve its data".into())
-            }
+            (Absence::Unusable(error), _) => (
+                error.clone(),
+                "fix that, then restart the node; other drives serve its data meanwhile".into(),
+            ),
         }
     }
 }

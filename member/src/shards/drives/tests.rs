@@ -122,7 +122,7 @@ async fn a_drive_that_is_away_is_failed_and_not_somebody_elses() {
     assert!(drives.get(DriveId(1)).is_ok());
     assert_eq!(drives.get(DriveId(2)).err(), Some(ShardError::Failed));
     assert_eq!(drives.get(DriveId(9)).err(), Some(ShardError::NotMine));
-    assert!(problem(&drives).contains("d2, where it was last, is not in `drives`"), "{}", problem(&drives));
+    assert!(problem(&drives).contains("d2 is not in `drives`"), "{}", problem(&drives));
     drives.close().await;
 }
 
@@ -132,7 +132,7 @@ async fn a_directory_without_its_drive_is_left_as_it_is() {
     fs::rename(home.path("d2"), home.path("device")).unwrap();
     // A missing directory is not created: it could be mistaken for the drive's.
     let drives = home.start(&["d1", "d2", "d3"]).await.unwrap();
-    assert!(problem(&drives).contains("d2 is empty or not there: mount"), "{}", problem(&drives));
+    assert!(problem(&drives).contains("d2 is empty or missing: mount"), "{}", problem(&drives));
     assert!(!home.path("d2").exists());
     drives.close().await;
 
