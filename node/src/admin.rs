@@ -122,8 +122,8 @@ impl AdminServiceTrait for AdminService {
         let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
         if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
             settled.warnings.push(
-                "objects that are encrypted with the store's keys are lost without them: run `ashlar key backup FILE`, \
-                 and keep the file apart from these machines"
+                "encrypted objects cannot be read without the store's keys: run `ashlar key backup FILE` \
+                 and keep the file off these machines"
                     .into(),
             );
         }
@@ -240,12 +240,13 @@ impl AdminServiceTrait for AdminService {
         let wire::NeedsNodeRequest { node, after } = checked(request)?;
         let running = self.running()?;
         let node = member(running, node)?;
-        let from = match after.as_str() {
-            "" => None,
-            text => Some(Place::parse(text).ok_or_else(|| {
-                Status::invalid_argument("`after` is not what the answer before has as `next`")
-            })?),
-        };
+        let from =
+            match after.as_str() {
+                "" => None,
+                text => Some(Place::parse(text).ok_or_else(|| {
+                    Status::invalid_argument("`after` is not the `next` of the previous page")
+                })?),
+            };
         let needing = running.needs_node(node, from).await;
         let needing = needing.map_err(|error| Status::unavailable(error.to_string()))?;
         let name = |(bucket, key): (BucketName, ObjectKey)| wire::ObjectName {
@@ -299,13 +300,13 @@ impl AdminServiceTrait for AdminService {
         let what = match (node, drive) {
             (0, drive @ 1..) => Retired::Drive(DriveId(drive)),
             (node @ 1.., 0) => Retired::Node(NodeId(node)),
-            _ => return Err(Status::invalid_argument("name either a `node` or a `drive`")),
+            _ => return Err(Status::invalid_argument("specify either `node` or `drive`")),
         };
         let step = match step.as_str() {
             "drain" => Step::Drain,
             "remove" => Step::Remove,
             "keep" => Step::Keep,
-            _ => return Err(Status::invalid_argument("`step` is `drain`, `remove` or `keep`")),
+            _ => return Err(Status::invalid_argument("`step` must be `drain`, `remove` or `keep`")),
         };
         let retired = self.running()?.retire(what, step, !preview).await;
         let cost = retired.map_err(|error| match error {
@@ -335,7 +336,8 @@ impl AdminServiceTrait for AdminService {
             Some(former) => former,
             None if path.is_empty() => {
                 return Err(Status::not_found(format!(
-                    "this node does not know where drive {replaces} was: name the directory of the new one, or ask its node"
+                    "this node does not know the path of drive {replaces}: give the new drive's \
+                     directory, or run the command on the drive's node"
                 )));
             }
             None => PathBuf::from(path),
@@ -429,7 +431,7 @@ impl AdminServiceTrait for AdminService {
             "" => Ok(running.upkeep.maintenance(running.env.clock.wall().0)),
             "start" => running.maintain(node, Some(Duration::from_millis(for_ms))).await,
             "end" => running.maintain(node, None).await,
-            _ => return Err(Status::invalid_argument("`step` is `start`, `end` or empty")),
+            _ => return Err(Status::invalid_argument("`step` must be `start`, `end` or empty")),
         };
         let maintained = maintained.map_err(Status::from)?;
         let told = |known: &Maintenance| wire::Maintained {
@@ -630,8 +632,9 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
         let wire::SetBucketETagsRequest { bucket: name, etags } = checked(request)?;
         let name = bucket(&name)?;
-        let etags = ETagPolicy::parse(&etags)
-            .ok_or_else(|| Status::invalid_argument(format!("tags are `md5` or `opaque`, not `{etags}`")))?;
+        let etags = ETagPolicy::parse(&etags).ok_or_else(|| {
+            Status::invalid_argument(format!("the ETag policy must be `md5` or `opaque`, not `{etags}`"))
+        })?;
         let running = self.running()?;
         let set = running.gateway.buckets.set_etag_policy(&name, etags).await;
         let info = set.map_err(|error| refused(&name, &error))?;
@@ -647,7 +650,8 @@ impl AdminServiceTrait for AdminService {
 fn check_lasting(dir: &Path) -> Result<(), Status> {
     if private_tmp::contains(dir) {
         return Err(Status::failed_precondition(format!(
-            "{} is in the service's private temporary directory, which is deleted when it stops; name another one",
+            "{} is in the service's private temporary directory, which is deleted when it stops; choose \
+             another directory",
             dir.display()
         )));
     }
@@ -665,9 +669,7 @@ fn member(running: &Running, node: u32) -> Result<NodeId, Status> {
     if running.map.borrow().nodes.contains_key(&node) {
         Ok(node)
     } else {
-        Err(Status::not_found(format!(
-            "the cluster has no node {node}; `ashlar status` shows those there are"
-        )))
+        Err(Status::not_found(format!("the cluster has no node {node}; `ashlar status` lists the nodes")))
     }
 }
 

@@ -20,6 +20,6 @@ pub fn forbid_unless_enabled() -> anyhow::Result<()> {
             set_dumpable_behavior(DumpableBehavior::NotDumpable)
                 .with_context(|| format!("cannot forbid core dumps; {VARIABLE}=1 runs with them allowed"))
         }
-        _ => bail!("{VARIABLE} is 1 to allow core dumps, or 0 to forbid them"),
+        _ => bail!("{VARIABLE} must be 1 to allow core dumps, or 0 to forbid them"),
     }
 }

@@ -70,7 +70,7 @@ pub async fn restore(
             }
             Identity::load(disk, data_dir)?.ok_or_else(|| BackupError::Damaged {
                 path: from.to_owned(),
-                problem: "it does not say which node it is of".into(),
+                problem: "it contains no node identity".into(),
             })?
         }
     };

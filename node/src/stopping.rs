@@ -32,15 +32,16 @@ pub enum MayStop {
 pub fn may_stop(running: &Running, node: NodeId) -> MayStop {
     let now = verdict(running);
     let then = without(running, node);
-    if !then.reads || !then.writes {
-        return MayStop::No(format!("without node {node}: {}", then.line));
+    if let Some(outage) = then.outage {
+        return MayStop::No(outage.without(node));
     }
     if now.level == Level::Unknown {
-        return MayStop::Perhaps(now.line);
+        return MayStop::Perhaps("it is not known yet whether any shards are missing".into());
     }
     let (margin, domain) = (then.margin, counted(then.margin, domain_name(then.domain)));
     MayStop::Yes(format!(
-        "reads and writes go on without node {node}; data survives the loss of {margin} more {domain} meanwhile"
+        "reads and writes continue without node {node}; meanwhile data survives the loss of {margin} more \
+         {domain}"
     ))
 }
 
@@ -66,12 +67,13 @@ impl Running {
                 let group = status.group;
                 if status.condition != Condition::Sound {
                     return Some(format!(
-                        "metadata group {group} is not sound on node {node}; `ashlar group show {group}` says more"
+                        "the replica of metadata group {group} on node {node} is unhealthy; see \
+                         `ashlar group show {group}`"
                     ));
                 }
                 if status.lag > LAG_MAX {
                     return Some(format!(
-                        "metadata group {group} is behind on node {node} by {} entries",
+                        "the replica of metadata group {group} on node {node} is {} entries behind",
                         status.lag
                     ));
                 }
@@ -111,7 +113,9 @@ impl Running {
             return Ok(Vec::new());
         }
         let Ok(Answer::Buckets(rows)) = self.system_query(Query::BucketRows).await else {
-            return Err(ObjectError::Unavailable("the system group does not answer"));
+            return Err(ObjectError::Unavailable(
+                "cannot look up bucket names: metadata group 0 does not answer",
+            ));
         };
         let names: BTreeMap<BucketId, BucketName> =
             rows.into_iter().map(|BucketRow { info, .. }| (info.id, info.name)).collect();

@@ -3,11 +3,13 @@
 //! [`judge`] is pure. It needs both the cluster map and the groups' pending work: a map in which every drive
 //! is healthy says nothing about shards that were skipped or crowded together while a drive was down.
 
+mod outage;
 mod seen;
 #[cfg(test)]
 mod tests;
 mod warnings;
 
+pub use outage::Outage;
 pub use seen::{GroupSeen, Seen};
 
 use crate::compose::running::Running;
@@ -50,6 +52,8 @@ pub struct Verdict {
     pub reads: bool,
     /// Whether objects can be written now.
     pub writes: bool,
+    /// Why reads or writes fail; `None` if both work.
+    pub outage: Option<Outage>,
     /// Further losses of a `domain` that all data is sure to survive.
     pub margin: usize,
     /// The failure domain of the default profile.
@@ -101,7 +105,8 @@ pub fn judge(seen: &Seen) -> Verdict {
     let reads = standing.unreadable == 0 && standing.leaderless == 0 && margin.is_some();
     let margin = margin.unwrap_or(0);
     let writes = standing.taking >= standing.needed && standing.leaderless == 0 && standing.cramped == 0;
-    let level = if !reads || !writes || (standing.margin == 0 && standing.designed > 0) {
+    let outage = standing.outage(reads, writes);
+    let level = if outage.is_some() || (standing.margin == 0 && standing.designed > 0) {
         Level::Danger
     } else if !work.is_some_and(|work| work.walked) {
         Level::Unknown
@@ -110,17 +115,27 @@ pub fn judge(seen: &Seen) -> Verdict {
     } else {
         Level::Safe
     };
-    let verdict =
-        Verdict { level, line: String::new(), reads, writes, margin, domain: profile.domain, warnings, work };
+    let verdict = Verdict {
+        level,
+        line: String::new(),
+        reads,
+        writes,
+        outage,
+        margin,
+        domain: profile.domain,
+        warnings,
+        work,
+    };
     Verdict { line: line(&verdict, &standing), ..verdict }
 }
 
 fn forming() -> Verdict {
     Verdict {
         level: Level::Unknown,
-        line: "The cluster takes no data yet: run `ashlar cluster bootstrap`".into(),
+        line: Outage::NotBootstrapped.line(),
         reads: false,
         writes: false,
+        outage: Some(Outage::NotBootstrapped),
         margin: 0,
         domain: FailureDomain::default(),
         warnings: Vec::new(),
@@ -153,13 +168,16 @@ fn sure_margin(seen: &Seen, profile: &Profile, standing: &Standing, work: Work) 
 }
 
 fn line(verdict: &Verdict, standing: &Standing) -> String {
+    if let Some(outage) = verdict.outage {
+        return outage.line();
+    }
     let (margin, domain) = (verdict.margin, domain_name(verdict.domain));
     let work = "reads and writes work";
     match verdict.level {
         Level::Safe => {
             format!("SAFE: data survives the loss of {margin} more {}; {work}", counted(margin, domain))
         }
-        Level::Unknown => format!("NOT KNOWN YET whether all data has its shards; {work}"),
+        Level::Unknown => format!("NOT KNOWN YET whether any shards are missing; {work}"),
         Level::Look if margin > 0 => {
             format!("LOOK: data survives the loss of {margin} more {}; {work}", counted(margin, domain))
         }
@@ -167,27 +185,6 @@ fn line(verdict: &Verdict, standing: &Standing) -> String {
             format!("LOOK: some data may not survive the loss of a {domain}; {work}")
         }
         Level::Look => format!("LOOK: data does not survive the loss of a {domain}; {work}"),
-        Level::Danger if standing.leaderless > 0 => {
-            let (groups, has) = (standing.leaderless, if standing.leaderless == 1 { "has" } else { "have" });
-            format!(
-                "DANGER: {groups} metadata {} {has} no leader; buckets are away",
-                counted(groups, "group")
-            )
-        }
-        Level::Danger if standing.unreadable > 0 => "DANGER: part of the data cannot be read now".into(),
-        Level::Danger if !verdict.reads => {
-            "DANGER: some data may be out of reach until all drives are back".into()
-        }
-        Level::Danger if standing.cramped > 0 => {
-            "DANGER: no space for metadata: new objects are refused; reads and deletes work".into()
-        }
-        Level::Danger if !verdict.writes && standing.is_full() => {
-            "DANGER: the store is full: it takes no new objects; reads and deletes work".into()
-        }
-        Level::Danger if !verdict.writes => format!(
-            "DANGER: too few drives to write: {} there, {} needed; reads work",
-            standing.taking, standing.needed
-        ),
         Level::Danger => format!("DANGER: the loss of one more {domain} makes data unreadable; {work}"),
     }
 }
@@ -232,6 +229,25 @@ impl Standing {
                 .min(group_margin(map, standard.domain, |group, node| seen.votes(group, node))),
             designed: least(&margins(&|_| true)).min(group_margin(map, standard.domain, |_, _| true)),
         }
+    }
+
+    /// The most serious reason why reads or writes fail.
+    fn outage(&self, reads: bool, writes: bool) -> Option<Outage> {
+        Some(if self.leaderless > 0 {
+            Outage::Leaderless { groups: self.leaderless }
+        } else if self.unreadable > 0 {
+            Outage::Unreadable
+        } else if !reads {
+            Outage::PossiblyUnreadable
+        } else if writes {
+            return None;
+        } else if self.cramped > 0 {
+            Outage::NoMetadataSpace
+        } else if self.is_full() {
+            Outage::Full
+        } else {
+            Outage::TooFewDrives { available: self.taking, needed: self.needed }
+        })
     }
 
     /// Whether writes fail for lack of space rather than of drives.

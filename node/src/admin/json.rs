@@ -40,7 +40,7 @@ impl Administration for JsonCalls {
         match wire::answer_json(&self.admin, &identities, method, &document).await {
             Some(answer) => answer.map_err(refusal),
             None => Err(refusal(Status::unimplemented(format!(
-                "there is no method {method}; there are: {}",
+                "there is no method {method}; the methods are: {}",
                 wire::METHODS.join(", ")
             )))),
         }

@@ -96,7 +96,7 @@ pub(crate) async fn key_use(
         successor: fingerprint(&request.successor)?,
     };
     if erasure.keys.is_empty() {
-        return Err(Status::invalid_argument("`keys` names no key"));
+        return Err(Status::invalid_argument("`keys` is empty"));
     }
     let from = if request.after.is_empty() {
         let roster = roster(running, &erasure).await?;

@@ -17,7 +17,9 @@ pub(crate) fn status(shared: &Shared) -> wire::StatusReply {
     match shared.running.get() {
         None => wire::StatusReply {
             phase: "unformed".into(),
-            warnings: vec!["this node belongs to no cluster: run `ashlar cluster init` or `join`".into()],
+            warnings: vec![
+                "this node belongs to no cluster: run `ashlar cluster init` or `ashlar cluster join`".into(),
+            ],
             verdict: Some(wire::Verdict {
                 level: Level::Unknown.name().into(),
                 line: "This node belongs to no cluster: run `ashlar cluster init` or `join`".into(),

@@ -59,7 +59,7 @@ impl IdentityService {
     fn may_issue_keys(&self, what: &str) -> Result<(), Status> {
         match self.caller {
             Caller::Root | Caller::KeyIssuer => Ok(()),
-            Caller::User => Err(Status::permission_denied(format!("{what} needs admin:AddAccessKey too"))),
+            Caller::User => Err(Status::permission_denied(format!("{what} also needs admin:AddAccessKey"))),
         }
     }
 }
@@ -94,7 +94,7 @@ impl IdentityServiceTrait for IdentityService {
         let key = match running.gateway.create_new_user(user.clone(), deleted, &access_key, &secret_key).await
         {
             Err(ChangeError::UserExists) => {
-                self.may_issue_keys("the user exists, and adding a key to it")?;
+                self.may_issue_keys("the user already exists, and adding a key to it")?;
                 running.gateway.add_access_key(user, &access_key, &secret_key).await
             }
             created => created,
@@ -173,7 +173,8 @@ impl IdentityServiceTrait for IdentityService {
         // An older build cannot parse the policy and would deny its user everything.
         if policy.names_administration() && running.map.borrow().feature_level < FEATURE_LEVEL_OWNERS {
             return Err(Status::failed_precondition(
-                "rights that begin with admin: need all nodes to run this build: run `ashlar upgrade finalize` first",
+                "policies with admin: actions need all nodes to run this build: run \
+                 `ashlar upgrade finalize` first",
             ));
         }
         let older: Vec<&str> =

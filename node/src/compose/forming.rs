@@ -77,7 +77,7 @@ impl Shared {
             .create_user(root_user(), ashlar_gateway::users::Deleted::Refused, access, secret)
             .await?;
         let join_token = running.new_token().await?;
-        tracing::info!(%cluster, "cluster made");
+        tracing::info!(%cluster, "cluster created");
         Ok(Formed { cluster, node, root, join_token })
     }
 
@@ -119,7 +119,8 @@ impl Shared {
             Ok(Err(status)) => return Err(refused(told(&status))),
             Err(elapsed) => return Err(refused(elapsed.to_string())),
         };
-        let malformed = || refused("its answer is malformed; are both the same version?".to_owned());
+        let malformed =
+            || refused("its reply is malformed; check that both nodes run the same version".to_owned());
         let cluster: [u8; 16] = reply.cluster[..].try_into().map_err(|_| malformed())?;
         let cluster = ClusterId(u128::from_be_bytes(cluster));
         if Fingerprint::of(&reply.authority) != token.authority {
@@ -162,7 +163,7 @@ impl Shared {
         certificates.store(&*self.env.disk, &self.config.data_dir)?;
         Entry::Joined(Box::new(map)).store(&identity, &*self.env.disk, &self.config.data_dir)?;
         let running = self.run(identity).await?;
-        tracing::info!(%cluster, node = reply.node, "joined");
+        tracing::info!(%cluster, node = reply.node, "joined the cluster");
         Ok(running)
     }
 

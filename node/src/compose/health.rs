@@ -76,7 +76,7 @@ impl backend::Health for NodeHealth {
             return check.clone();
         }
         let check = match question {
-            Question::Live => Check::well("this node serves"),
+            Question::Live => Check::well("this node is running"),
             Question::Ready => ready(running),
             Question::Cluster => cluster(&verdict(running)),
             Question::ClusterWithoutThisNode => without_this_node(running),
@@ -91,13 +91,13 @@ fn ready(running: &Running) -> Check {
     running.report();
     let map = running.map.borrow().clone();
     if map.phase != Phase::Ready {
-        return Check::failing("the cluster takes no data yet: run `ashlar cluster bootstrap`");
+        return Check::failing("the cluster is not bootstrapped: run `ashlar cluster bootstrap`");
     }
     for group in map.groups.keys() {
         let leader = running.health.group(*group).and_then(|view| view.leader);
         match leader {
             None => {
-                return Check::failing(format!("metadata group {group} has no leader that this node knows"));
+                return Check::failing(format!("metadata group {group} has no leader known to this node"));
             }
             Some(leader) if !running.health.is_up(leader) => {
                 return Check::failing(format!(
@@ -107,7 +107,7 @@ fn ready(running: &Running) -> Check {
             Some(_) => {}
         }
     }
-    Check::well("this node answers requests")
+    Check::well("this node is ready for requests")
 }
 
 fn cluster(verdict: &Verdict) -> Check {

@@ -12,7 +12,7 @@ use ashlar_member::{
     },
     tls::Outlook,
 };
-use ashlar_placement::{ClusterMap, NodeState};
+use ashlar_placement::{ClusterMap, DriveState, NodeState};
 use ashlar_types::{DriveId, GroupId, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -120,6 +120,18 @@ impl Seen {
         self.is_there(id) && self.drive(id) == DriveSeen::Full
     }
 
+    /// Whether a drive is down or lost, or was removed and still has slots. A removed drive stays in the map
+    /// forever, so it stops counting once its slots have moved.
+    pub(super) fn lacks_a_drive(&self) -> bool {
+        let has_slots =
+            |id: DriveId| self.map.pgs.values().flat_map(|pg| &pg.slots).any(|slot| slot.current == Some(id));
+        self.map.drives.iter().any(|(id, drive)| match drive.state {
+            DriveState::In | DriveState::Draining => !self.answers(*id),
+            DriveState::Lost => true,
+            DriveState::Out => has_slots(*id),
+        })
+    }
+
     pub(super) fn is_led(&self, group: GroupId) -> bool {
         self.groups.get(&group).is_some_and(|group| group.is_led)
     }
@@ -140,10 +152,8 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         let outlook = running.certificate(*id).filter(|outlook| outlook.state(now) != "ok")?;
         let day = Outlook::day(outlook.expires.0);
         Some(Warning {
-            what: format!(
-                "the certificate of node {id} expires on {day} and was not renewed when it was due"
-            ),
-            to_do: "its log says why".into(),
+            what: format!("the certificate of node {id} expires on {day}, and its renewal is overdue"),
+            to_do: "check that node's log for the cause".into(),
         })
     };
     let of_drives = running.drives.warnings().into_iter().map(|what| Warning {
@@ -151,8 +161,8 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         to_do: "check the device; `ashlar drive inspect` shows more while the node is stopped".into(),
     });
     let copies = running.jobs.copies.problem(running.env.clock.monotonic()).map(|problem| Warning {
-        what: format!("no drive keeps a new copy of the metadata: {problem}"),
-        to_do: "make room on the drives, or run `ashlar backup metadata DIR`".into(),
+        what: format!("cannot store a new copy of the metadata on any drive: {problem}"),
+        to_do: "free space on the drives, or run `ashlar backup metadata DIR`".into(),
     });
     let backup = BackupGrace::of(&running.upkeep).filter(|_| !map.classes.profiles.is_empty());
     let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| id);

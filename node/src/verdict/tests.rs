@@ -134,7 +134,7 @@ fn each_condition_has_its_verdict() {
             SIX,
             |seen| down(seen, [1, 2, 3]),
             (Danger, false, false, 0),
-            "DANGER: 3 metadata groups have no leader; buckets are away",
+            "DANGER: 3 metadata groups have no leader; their buckets are unavailable",
             &["metadata group 2 has no leader"],
         ),
         case(
@@ -143,7 +143,7 @@ fn each_condition_has_its_verdict() {
             |seen| drives(seen, [1, 3, 5], DriveSeen::Failed),
             (Danger, false, true, 0),
             "DANGER: part of the data cannot be read now",
-            &["drive 1 of node 1 is failed", "drive 3 of node 2 is failed", "drive 5 of node 3 is failed"],
+            &["drive 1 of node 1 has failed", "drive 3 of node 2 has failed", "drive 5 of node 3 has failed"],
         ),
         case(
             "one of six drives is away",
@@ -151,23 +151,23 @@ fn each_condition_has_its_verdict() {
             |seen| drives(seen, [2], DriveSeen::Failed),
             (Look, true, true, 1),
             "LOOK: data survives the loss of 1 more drive",
-            &["drive 2 of node 1 is failed"],
+            &["drive 2 of node 1 has failed"],
         ),
         case(
             "two of six drives are away",
             (1, 6),
             |seen| drives(seen, [2, 3], DriveSeen::Failed),
             (Danger, true, false, 0),
-            "DANGER: too few drives to write: 4 there, 5 needed; reads work",
-            &["too few drives to write: 4 are there, a write needs 5"],
+            "DANGER: too few drives to write: 4 available, 5 needed; reads work",
+            &["too few drives to write: 4 are available, a write needs 5"],
         ),
         case(
             "two of six drives are full",
             (1, 6),
             |seen| drives(seen, [2, 3], DriveSeen::Full),
             (Danger, true, false, 2),
-            "DANGER: the store is full: it takes no new objects; reads and deletes work",
-            &["the store is full: 2 drives take no new shards, 4 do, a write needs 5"],
+            "DANGER: the store is full: new objects are refused; reads and deletes work",
+            &["the store is full: 2 drives are full, 4 accept new shards, a write needs 5"],
         ),
         case(
             "the leader of a group has no room for metadata",
@@ -199,14 +199,14 @@ fn each_condition_has_its_verdict() {
             |seen| seen.failed_replicas.extend([(GroupId(4), NodeId(2))]),
             (Danger, true, true, 0),
             "DANGER: the loss of one more node makes data unreadable",
-            &["node 2 serves no more of these metadata groups: 4"],
+            &["node 2 has failed replicas of these metadata groups: 4"],
         ),
         case(
             "a leader has not said what work there is",
             SIX,
             |seen| work(seen, None),
             (Unknown, true, true, 2),
-            "NOT KNOWN YET whether all data has its shards; reads and writes work",
+            "NOT KNOWN YET whether any shards are missing; reads and writes work",
             &[],
         ),
         case(
@@ -231,7 +231,7 @@ fn each_condition_has_its_verdict() {
             |seen| work(seen, Some(Work { crowded_slots: 3, ..WALKED })),
             (Look, true, true, 1),
             "LOOK: data survives the loss of 1 more node",
-            &["shards that are not where they belong: 3"],
+            &["shards waiting to be rebalanced: 3"],
         ),
         case(
             "shards stand crowded on nodes with more drives than that",
@@ -239,7 +239,7 @@ fn each_condition_has_its_verdict() {
             |seen| work(seen, Some(Work { crowded_slots: 3, ..WALKED })),
             (Look, true, true, 0),
             "LOOK: some data may not survive the loss of a node; reads and writes work",
-            &["shards that are not where they belong: 3"],
+            &["shards waiting to be rebalanced: 3"],
         ),
         case(
             "a node is down, and a shard may be missing beside its two",
@@ -249,7 +249,7 @@ fn each_condition_has_its_verdict() {
                 work(seen, Some(Work { missing_slots: 1, worst_missing: 1, ..WALKED }));
             },
             (Danger, false, true, 0),
-            "DANGER: some data may be out of reach until all drives are back",
+            "DANGER: some data may be unavailable until all drives are back",
             &["node 1 (", "missing shards: 1"],
         ),
         case(
@@ -260,8 +260,8 @@ fn each_condition_has_its_verdict() {
                 work(seen, Some(Work { crowded_slots: 1, ..WALKED }));
             },
             (Danger, false, true, 0),
-            "DANGER: some data may be out of reach until all drives are back",
-            &["node 1 ("],
+            "DANGER: some data may be unavailable until all drives are back",
+            &["node 1 (", "shards waiting to be rebuilt or moved: 1"],
         ),
         case(
             "garbage alone is nothing to look at",
@@ -277,7 +277,7 @@ fn each_condition_has_its_verdict() {
             |seen| seen.understood = Some(seen.map.feature_level + 1),
             (Look, true, true, 2),
             "LOOK: data survives the loss of 2 more nodes",
-            &["the cluster is at feature level 1, and all nodes understand 2"],
+            &["the cluster is at feature level 1, but all nodes support level 2"],
         ),
         case(
             "a cluster of one drive",
@@ -347,4 +347,34 @@ fn stopping_a_node_costs_what_the_placement_says() {
             assert_eq!(verdict.writes, expected.unwritable.is_empty(), "{nodes} nodes, down: {set:b}");
         }
     }
+}
+
+#[test]
+fn crowded_shards_count_as_a_rebuild_while_a_drive_is_gone() {
+    for (state, has_slots, expected) in [
+        (DriveState::Draining, true, "shards waiting to be rebalanced: 3"),
+        (DriveState::Lost, true, "shards waiting to be rebuilt or moved: 3"),
+        (DriveState::Out, true, "shards waiting to be rebuilt or moved: 3"),
+        (DriveState::Out, false, "shards waiting to be rebalanced: 3"),
+    ] {
+        let mut seen = cluster(6, 2);
+        work(&mut seen, Some(Work { crowded_slots: 3, ..WALKED }));
+        let map = Arc::make_mut(&mut seen.map);
+        let drive = Drive { state, ..map.drives[&DriveId(1)].clone() };
+        map.drives.insert(DriveId(if has_slots { 1 } else { 99 }), drive);
+        let warnings = judge(&seen).warnings;
+        assert!(warnings.iter().any(|warning| warning.what == expected), "{state:?}: {warnings:?}");
+    }
+}
+
+#[test]
+fn a_refused_stop_says_what_would_happen() {
+    let mut seen = cluster(6, 2);
+    down(&mut seen, [2, 3]);
+    assert_eq!(judge(&seen).outage, None);
+    let outage = judge(&seen.without(NodeId(1))).outage.unwrap();
+    assert_eq!(
+        outage.without(NodeId(1)),
+        "without node 1, 3 metadata groups would have no leader, making buckets unavailable"
+    );
 }

@@ -29,8 +29,8 @@ pub(super) fn of(seen: &Seen, standing: &Standing) -> Vec<Warning> {
 fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
     for group in seen.map.groups.keys().filter(|group| !seen.is_led(**group)) {
         warnings.push(warning(
-            format!("metadata group {group} has no leader that this node knows"),
-            "start the nodes that vote in it, `ashlar group list` names them",
+            format!("metadata group {group} has no leader known to this node"),
+            "start the nodes that vote in it; `ashlar group list` shows them",
         ));
     }
     let mut failed: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
@@ -39,8 +39,8 @@ fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
     for (node, groups) in failed {
         warnings.push(warning(
-            format!("node {node} serves no more of these metadata groups: {}", groups.join(", ")),
-            "its log says why; see to its disk, then restart it (not if the disk was only full)",
+            format!("node {node} has failed replicas of these metadata groups: {}", groups.join(", ")),
+            "check its log and its disk, then restart it (not needed if the disk was only full)",
         ));
     }
 }
@@ -48,8 +48,8 @@ fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
 fn space(seen: &Seen, warnings: &mut Vec<Warning>) {
     for node in seen.short.iter().filter(|node| seen.is_up(**node)) {
         warnings.push(warning(
-            format!("node {node} has no space for metadata: groups that it leads take no new objects"),
-            "make room on the device of its `data_dir`; it goes on by itself",
+            format!("node {node} has no space for metadata: the groups that it leads refuse new objects"),
+            "free space on the device of its `data_dir`; it resumes automatically",
         ));
     }
 }
@@ -61,8 +61,12 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
         let taking = seen.map.drives_of(id).filter(|drive| seen.takes_shards(*drive)).count();
         if taking < needed {
             warnings.push(warning(
-                format!("storage class {class} takes no objects: {taking} of its drives take shards, a write needs {needed}"),
-                "bring its drives back, make room on them, or add some; transitions wait until then",
+                format!(
+                    "storage class {class} cannot store objects: {taking} of its drives accept \
+                    shards, a write needs {needed}"
+                ),
+                "bring its drives back, free space on them, or add drives with `ashlar drive add`; \
+                 transitions wait until then",
             ));
         }
     }
@@ -73,19 +77,22 @@ fn writes(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
     if standing.is_full() {
         warnings.push(warning(
             format!(
-                "the store is full: {full} drives take no new shards, {taking} do, a write needs {needed}"
+                "the store is full: {full} drives are full, {taking} accept new shards, a write needs \
+                 {needed}"
             ),
             if seen.map.feature_level >= FEATURE_LEVEL_GUARDS {
-                "delete objects or add nodes; deleted data is freed within a minute, unless a download or a backup of the \
-                 metadata from within the `read-grace` needs it"
+                "delete objects, add drives with `ashlar drive add`, or add nodes; deleted data is freed \
+                 within a minute, unless a download or a metadata backup from within the `read-grace` \
+                 needs it"
             } else {
-                "delete objects or add nodes; deleted bytes are kept for the `read-grace` of `ashlar cluster settings`"
+                "delete objects, add drives with `ashlar drive add`, or add nodes; deleted data is kept \
+                 for the `read-grace` in `ashlar cluster settings`"
             },
         ));
     } else if taking < needed {
         warnings.push(warning(
-            format!("too few drives to write: {taking} are there, a write needs {needed}"),
-            "bring back the nodes and drives named below",
+            format!("too few drives to write: {taking} are available, a write needs {needed}"),
+            "bring back the nodes and drives listed below",
         ));
     }
 }
@@ -96,7 +103,7 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
     {
         warnings.push(warning(
             format!("node {id} ({}) does not answer", node.rpc),
-            "start it, or look into its network",
+            "start it, or check its network connection",
         ));
     }
 }
@@ -111,24 +118,26 @@ fn drives(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
             DriveSeen::Good => {}
             DriveSeen::NearlyFull => warnings.push(warning(
                 format!("drive {id} of node {node} is nearly full"),
-                "delete objects or add nodes before it takes no new shards",
+                "delete objects, add drives with `ashlar drive add`, or add nodes before it fills up",
             )),
             // The warning about the full store covers it.
             DriveSeen::Full if standing.is_full() => {}
             DriveSeen::Full => {
                 let (why, to_do) = match seen.problems.get(id) {
                     Some((problem, to_do)) => (format!(": {problem}"), to_do.as_str()),
-                    None => {
-                        (String::new(), "delete objects or add nodes; until then its shards go to others")
-                    }
+                    None => (
+                        String::new(),
+                        "delete objects, add drives with `ashlar drive add`, or add nodes; new shards go \
+                         to other drives meanwhile",
+                    ),
                 };
                 warnings.push(warning(format!("drive {id} of node {node} is full{why}"), to_do));
             }
             DriveSeen::Failed => {
                 let unknown =
-                    || ("its node does not say why".into(), format!("look into the log of node {node}"));
+                    || ("its node reports no reason".into(), format!("check the log of node {node}"));
                 let (problem, to_do) = seen.problems.get(id).cloned().unwrap_or_else(unknown);
-                warnings.push(warning(format!("drive {id} of node {node} is failed: {problem}"), to_do));
+                warnings.push(warning(format!("drive {id} of node {node} has failed: {problem}"), to_do));
             }
         }
     }
@@ -139,14 +148,22 @@ fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
     if work.missing_slots > 0 {
         warnings.push(warning(
             format!("missing shards: {}", work.missing_slots),
-            "they are made again once their drives are back; reads go on without them",
+            "they are rebuilt automatically when their drives are back or have been replaced; reads use \
+             the other shards meanwhile",
         ));
     }
-    if work.crowded_slots > 0 {
-        warnings.push(warning(
-            format!("shards that are not where they belong: {}", work.crowded_slots),
-            "they are good, and move by themselves; the first line counts with them",
-        ));
+    // The shards of a drive that is gone are queued as crowded too, and those have to be rebuilt.
+    match work.crowded_slots {
+        0 => {}
+        count if seen.lacks_a_drive() => warnings.push(warning(
+            format!("shards waiting to be rebuilt or moved: {count}"),
+            "shards of lost or removed drives are rebuilt automatically, those of a drive that is down \
+             once `out-after` has passed; the margin above already includes them",
+        )),
+        count => warnings.push(warning(
+            format!("shards waiting to be rebalanced: {count}"),
+            "they are moved automatically; the margin above already includes them",
+        )),
     }
 }
 
@@ -154,8 +171,8 @@ fn level(seen: &Seen, warnings: &mut Vec<Warning>) {
     let current = seen.map.feature_level;
     if let Some(understood) = seen.understood.filter(|understood| *understood > current) {
         warnings.push(warning(
-            format!("the cluster is at feature level {current}, and all nodes understand {understood}"),
-            "run `ashlar upgrade finalize` once no node is to go back to the older build",
+            format!("the cluster is at feature level {current}, but all nodes support level {understood}"),
+            "run `ashlar upgrade finalize` once you are sure that no node will be downgraded",
         ));
     }
 }
