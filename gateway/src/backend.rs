@@ -1,7 +1,7 @@
 //! Backend of the S3 front end: resolves bucket names, then calls the data path.
 
 use crate::{buckets::Buckets, gateway::Gateway};
-use ashlar_catalog::query::{Answer, Query};
+use ashlar_catalog::{Ask, ask};
 use ashlar_datapath::query_error;
 use ashlar_member::cluster::upkeep::NewBuckets;
 use ashlar_s3api::{
@@ -23,7 +23,6 @@ use std::{
     time::Duration,
 };
 
-const ANOTHER_ANSWER: ObjectError = ObjectError::Internal("group 0 gave another answer than asked");
 const KEY_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Refuses every request until the node runs as a member of its cluster.
@@ -61,26 +60,18 @@ impl backend::Health for NodeBackend {
 #[async_trait]
 impl backend::Identities for NodeBackend {
     async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ObjectError> {
-        let gateway = self.gateway()?;
-        let query = Query::AccessKey { id: id.to_owned() };
-        let answer = gateway.member.metadata.local_system(query, KEY_DEADLINE).await;
-        let Answer::AccessKey(key) = answer.map_err(query_error)? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        Ok(key)
+        let question = ask::AccessKey { id: id.to_owned() };
+        self.gateway()?.member.metadata.ask_local(question, KEY_DEADLINE).await.map_err(query_error)
     }
 
     async fn user(&self, id: &str) -> Result<Option<User>, ObjectError> {
-        let query = Query::User { id: id.to_owned() };
-        let answer = self.gateway()?.member.metadata.local_system(query, KEY_DEADLINE).await;
-        let Answer::User(user) = answer.map_err(query_error)? else { return Err(ANOTHER_ANSWER) };
-        Ok(user)
+        let question = ask::User { id: id.to_owned() };
+        self.gateway()?.member.metadata.ask_local(question, KEY_DEADLINE).await.map_err(query_error)
     }
 
     async fn users_by_email(&self, email: &str) -> Result<Vec<User>, ObjectError> {
-        let answer = self.gateway()?.member.metadata.query(GroupId::SYSTEM, Query::Users, KEY_DEADLINE).await;
-        let Answer::Users(rows) = answer.map_err(query_error)? else { return Err(ANOTHER_ANSWER) };
-        let users = rows.into_iter().map(|row| row.user);
+        let rows = self.gateway()?.member.metadata.ask(GroupId::SYSTEM, ask::Users, KEY_DEADLINE).await;
+        let users = rows.map_err(query_error)?.into_iter().map(|row| row.user);
         Ok(users.filter(|user| user.email.eq_ignore_ascii_case(email)).collect())
     }
 }

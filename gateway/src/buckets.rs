@@ -10,9 +10,9 @@
 mod tests;
 
 use ashlar_catalog::{
-    MetadataApi,
+    Ask, MetadataApi, ask,
     command::{Command, Done, PartitionCommand, SystemCommand},
-    query::{Answer, BucketPhase, Query},
+    query::{Answer, BucketPhase, BucketRow},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_runtime::{Env, RngExt};
@@ -26,8 +26,6 @@ use std::{sync::Arc, time::Duration};
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 /// Rows that one purge command drops.
 const PURGE_ROWS: u32 = 1000;
-/// A group answered another question than it was asked: nodes disagree about the protocol.
-const ANOTHER_ANSWER: ObjectError = ObjectError::Internal("a metadata group gave another answer than asked");
 
 #[derive(Clone)]
 pub struct Buckets {
@@ -42,12 +40,13 @@ impl Buckets {
 
     /// An active bucket, perhaps from this node's copy of the directory.
     pub async fn get(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
-        let query = Query::Bucket { name: name.clone() };
-        active(self.metadata.local_system(query, STEP_DEADLINE).await.map_err(query_error)?)
+        let question = ask::Bucket { name: name.clone() };
+        active(self.metadata.ask_local(question, STEP_DEADLINE).await.map_err(query_error)?)
     }
 
-    async fn ask(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
-        active(self.query(GroupId::SYSTEM, Query::Bucket { name: name.clone() }).await?)
+    /// An active bucket, by a linearizable read.
+    async fn get_fresh(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
+        active(self.query(GroupId::SYSTEM, ask::Bucket { name: name.clone() }).await?)
     }
 
     /// Resolves `NoSuchBucket` from an operation, which may stem from a stale directory copy. Group 0 says
@@ -60,7 +59,7 @@ impl Buckets {
         if !matches!(result, Err(ObjectError::NoSuchBucket)) {
             return result;
         }
-        self.ask(&bucket.name).await.and(Err(ObjectError::BucketBusy))
+        self.get_fresh(&bucket.name).await.and(Err(ObjectError::BucketBusy))
     }
 
     /// The same for a copy, where either bucket may be the missing one.
@@ -71,17 +70,13 @@ impl Buckets {
         result: Result<T, ObjectError>,
     ) -> Result<T, ObjectError> {
         if matches!(result, Err(ObjectError::NoSuchBucket)) {
-            self.ask(&source.name).await?;
+            self.get_fresh(&source.name).await?;
         }
         self.settle(bucket, result).await
     }
 
     pub async fn list(&self, owner: &str) -> Result<Vec<BucketInfo>, ObjectError> {
-        let Answer::Buckets(rows) =
-            self.query(GroupId::SYSTEM, Query::Buckets { owner: owner.to_owned() }).await?
-        else {
-            return Err(ANOTHER_ANSWER);
-        };
+        let rows = self.query(GroupId::SYSTEM, ask::Buckets { owner: owner.to_owned() }).await?;
         Ok(rows.into_iter().map(|row| row.info).collect())
     }
 
@@ -112,7 +107,7 @@ impl Buckets {
     pub async fn delete(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         // Sealing is idempotent. Without this check, deleting an already deleted bucket would succeed
         // although another bucket has its name now.
-        if self.ask(&info.name).await?.id != info.id {
+        if self.get_fresh(&info.name).await?.id != info.id {
             return Err(ObjectError::BucketBusy);
         }
         let seal = PartitionCommand::SealBucket { bucket: info.id };
@@ -150,8 +145,7 @@ impl Buckets {
 
     /// Linearizable read from the bucket's group, which also proves that the bucket exists.
     pub async fn versioning(&self, info: &BucketInfo) -> Result<Versioning, ObjectError> {
-        let answer = self.query(info.group, Query::BucketState { bucket: info.id }).await?;
-        if let Answer::BucketState(Some(state)) = answer
+        if let Some(state) = self.query(info.group, ask::BucketState { bucket: info.id }).await?
             && !state.sealed
         {
             return Ok(state.versioning);
@@ -171,7 +165,7 @@ impl Buckets {
         name: &BucketName,
         etags: ETagPolicy,
     ) -> Result<BucketInfo, ObjectError> {
-        let bucket = self.ask(name).await?.id;
+        let bucket = self.get_fresh(name).await?.id;
         let command = SystemCommand::SetETagPolicy { bucket, etags };
         let Done::Bucket(info) = self.propose(GroupId::SYSTEM, Command::System(command)).await? else {
             return Err(ObjectError::Internal("metadata group 0 returned an outcome of the wrong type"));
@@ -181,9 +175,8 @@ impl Buckets {
 
     /// The bucket's settings, at the revision in its directory row or a later one.
     pub async fn settings(&self, bucket: BucketId) -> Result<BucketSettings, ObjectError> {
-        let query = Query::BucketSettings { bucket };
-        let answer = self.metadata.local_system(query, STEP_DEADLINE).await.map_err(query_error)?;
-        let Answer::BucketSettings(settings) = answer else { return Err(ANOTHER_ANSWER) };
+        let question = ask::BucketSettings { bucket };
+        let settings = self.metadata.ask_local(question, STEP_DEADLINE).await.map_err(query_error)?;
         // The directory row had settings, so the bucket was deleted meanwhile.
         settings.map(|settings| *settings).ok_or(ObjectError::BucketBusy)
     }
@@ -200,14 +193,12 @@ impl Buckets {
         let result = self.propose(GroupId::SYSTEM, Command::System(command)).await;
         self.settle(info, result).await?;
         // This node's replica answers, so it has applied the change afterwards.
-        self.ask(&info.name).await.map(|_| ())
+        self.get_fresh(&info.name).await.map(|_| ())
     }
 
     /// Finishes creates whose gateway died between two steps, and abandons those that are too old.
     pub async fn finish_reserved(&self) -> Result<(), ObjectError> {
-        let Answer::Buckets(rows) = self.query(GroupId::SYSTEM, Query::BucketRows).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
+        let rows = self.query(GroupId::SYSTEM, ask::BucketRows).await?;
         for row in rows.iter().filter(|row| row.phase == BucketPhase::Reserved) {
             match self.finish_create(&row.info).await {
                 Ok(()) => tracing::info!(bucket = row.info.id.0, "finished an interrupted bucket creation"),
@@ -228,10 +219,7 @@ impl Buckets {
 
     /// Finishes deletes in a group whose gateway died after it had sealed the bucket.
     pub async fn finish_sealed(&self, group: GroupId) -> Result<(), ObjectError> {
-        let Answer::SealedBuckets(sealed) = self.query(group, Query::SealedBuckets).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        for info in sealed {
+        for info in self.query(group, ask::SealedBuckets).await? {
             self.free_name(&info).await?;
             self.purge(&info).await?;
             tracing::info!(bucket = info.id.0, "finished an interrupted bucket deletion");
@@ -250,8 +238,8 @@ impl Buckets {
             .ok_or(ObjectError::Unavailable("the cluster is not bootstrapped"))
     }
 
-    async fn query(&self, group: GroupId, query: Query) -> Result<Answer, ObjectError> {
-        self.metadata.query(group, query, STEP_DEADLINE).await.map_err(query_error)
+    async fn query<Q: ask::Question>(&self, group: GroupId, question: Q) -> Result<Q::Answer, ObjectError> {
+        self.metadata.ask(group, question, STEP_DEADLINE).await.map_err(query_error)
     }
 
     async fn propose(&self, group: GroupId, command: Command) -> Result<Done, ObjectError> {
@@ -261,8 +249,7 @@ impl Buckets {
     }
 }
 
-fn active(answer: Answer) -> Result<BucketInfo, ObjectError> {
-    let Answer::Bucket(row) = answer else { return Err(ANOTHER_ANSWER) };
+fn active(row: Option<BucketRow>) -> Result<BucketInfo, ObjectError> {
     let active = row.filter(|row| row.phase == BucketPhase::Active);
     active.map(|row| row.info).ok_or(ObjectError::NoSuchBucket)
 }

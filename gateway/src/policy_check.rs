@@ -5,8 +5,8 @@
 //! position where the previous one ended, whatever was put or deleted meanwhile.
 
 use crate::gateway::Gateway;
-use ashlar_catalog::query::{Answer, BucketPhase, Query};
-use ashlar_member::cluster::error::{ANOTHER_ANSWER, ChangeError};
+use ashlar_catalog::{ask, query::BucketPhase};
+use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::policy_check::{Acls, Finding, Outcome, Policies, check};
 use ashlar_types::{
@@ -119,9 +119,7 @@ fn to_wire(finding: Finding) -> wire::PolicyFinding {
 
 /// Policies of users, by name.
 async fn documents(gateway: &Gateway) -> Result<BTreeMap<String, String>, ChangeError> {
-    let Answer::Policies(policies) = gateway.member.system_query(Query::Policies).await? else {
-        return Err(ANOTHER_ANSWER);
-    };
+    let policies = gateway.member.system_query(ask::Policies).await?;
     Ok(policies.into_iter().map(|policy| (policy.name, policy.text)).collect())
 }
 
@@ -130,9 +128,7 @@ async fn held_together(
     gateway: &Gateway,
     documents: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<BTreeSet<String>, String>, ChangeError> {
-    let Answer::Users(users) = gateway.member.system_query(Query::Users).await? else {
-        return Err(ANOTHER_ANSWER);
-    };
+    let users = gateway.member.system_query(ask::Users).await?;
     let mut held = BTreeMap::new();
     let mut unheld: BTreeSet<&String> = documents.keys().collect();
     for row in users.into_iter().filter(|row| !row.policies.is_empty()) {
@@ -146,9 +142,7 @@ async fn held_together(
 
 /// Buckets that have settings, by name.
 async fn buckets(gateway: &Gateway) -> Result<BTreeMap<BucketName, BucketInfo>, ChangeError> {
-    let Answer::Buckets(rows) = gateway.member.system_query(Query::BucketRows).await? else {
-        return Err(ANOTHER_ANSWER);
-    };
+    let rows = gateway.member.system_query(ask::BucketRows).await?;
     let set = rows.into_iter().filter(|row| row.phase == BucketPhase::Active && row.info.settings.0 > 0);
     Ok(set.map(|row| (row.info.name.clone(), row.info)).collect())
 }

@@ -7,13 +7,11 @@ pub mod syntax;
 
 use crate::gateway::Gateway;
 use ashlar_catalog::{
+    ask,
     command::{FEATURE_LEVEL_GUARDS, SystemCommand},
-    query::{Answer, Query, UserRow},
+    query::UserRow,
 };
-use ashlar_member::cluster::{
-    credentials::access_key,
-    error::{ANOTHER_ANSWER, ChangeError},
-};
+use ashlar_member::cluster::{credentials::access_key, error::ChangeError};
 use ashlar_types::service::{AccessKey, User};
 
 /// What to do when a new user has the id of a deleted one.
@@ -191,9 +189,7 @@ impl Gateway {
     }
 
     pub async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
-        let Answer::Policies(policies) = self.member.system_query(Query::Policies).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
+        let policies = self.member.system_query(ask::Policies).await?;
         Ok(policies.iter().any(|policy| policy.name == name))
     }
 
@@ -201,25 +197,15 @@ impl Gateway {
         if id.is_empty() {
             return Ok(None);
         }
-        let Answer::AccessKey(key) = self.member.system_query(Query::AccessKey { id: id.to_owned() }).await?
-        else {
-            return Err(ANOTHER_ANSWER);
-        };
-        Ok(key)
+        self.member.system_query(ask::AccessKey { id: id.to_owned() }).await
     }
 
     pub async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {
-        let Answer::Users(users) = self.member.system_query(Query::Users).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        Ok(users)
+        self.member.system_query(ask::Users).await
     }
 
     async fn user(&self, id: &str) -> Result<Option<User>, ChangeError> {
-        let Answer::User(user) = self.member.system_query(Query::User { id: id.to_owned() }).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        Ok(user)
+        self.member.system_query(ask::User { id: id.to_owned() }).await
     }
 
     async fn policies_of(&self, user: &str) -> Result<Vec<String>, ChangeError> {

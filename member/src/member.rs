@@ -14,7 +14,7 @@ use crate::{
     },
     tls::{Outlook, Renewal},
 };
-use ashlar_catalog::{MetadataApi, command::FEATURE_LEVEL, query::Query};
+use ashlar_catalog::{Ask, MetadataApi, ask, command::FEATURE_LEVEL};
 use ashlar_datapath::ObjectStore;
 use ashlar_metadata::{MetadataNode, node::Condition};
 use ashlar_placement::{ClusterMap, NodeState, Phase};
@@ -80,7 +80,7 @@ impl Member {
         let _ = map.wait_for(|map| map.phase == Phase::Ready).await;
         let groups: Vec<_> = self.map.borrow().groups.keys().copied().collect();
         for group in groups {
-            while self.metadata.query(group, Query::GroupState, READY_STEP).await.is_err() {
+            while self.metadata.ask(group, ask::GroupState, READY_STEP).await.is_err() {
                 self.env.clock.sleep(READY_PAUSE).await;
             }
         }

@@ -4,10 +4,7 @@ use crate::{
     compose::running::Running,
     verdict::{Level, domain_name, verdict, without},
 };
-use ashlar_catalog::{
-    command::Walk,
-    query::{Answer, BucketRow, Query},
-};
+use ashlar_catalog::{ask, command::Walk, query::BucketRow};
 use ashlar_datapath::Needed;
 use ashlar_member::text::counted;
 use ashlar_metadata::node::Condition;
@@ -112,7 +109,7 @@ impl Running {
         if objects.is_empty() {
             return Ok(Vec::new());
         }
-        let Ok(Answer::Buckets(rows)) = self.system_query(Query::BucketRows).await else {
+        let Ok(rows) = self.system_query(ask::BucketRows).await else {
             return Err(ObjectError::Unavailable(
                 "cannot look up bucket names: metadata group 0 does not answer",
             ));

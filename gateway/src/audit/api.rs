@@ -2,7 +2,7 @@
 
 use super::{AuditLog, map, told};
 use ashlar_catalog::{
-    MetadataApi, MetadataError,
+    Ask, MetadataApi, MetadataError, ask,
     command::{Command, Outcome, SystemCommand},
     query::{Answer, Query},
 };
@@ -42,16 +42,16 @@ impl Audited {
 
     /// This node's copy may lack the latest change, which would then be logged twice.
     async fn newest_map(&self) -> Arc<ClusterMap> {
-        match self.inner.query(GroupId::SYSTEM, Query::Map, DEADLINE).await {
-            Ok(Answer::Map(Some(map))) => map.into(),
-            Ok(_) | Err(_) => self.inner.map(),
+        match self.inner.ask(GroupId::SYSTEM, ask::Map, DEADLINE).await {
+            Ok(Some(map)) => map.into(),
+            Ok(None) | Err(_) => self.inner.map(),
         }
     }
 
     /// Replaces a bucket id with the bucket's name.
     async fn name_bucket(&self, change: &mut serde_json::Value) {
         let Some(bucket) = told::bucket(change) else { return };
-        if let Ok(Answer::Buckets(rows)) = self.inner.local_system(Query::BucketRows, DEADLINE).await
+        if let Ok(rows) = self.inner.ask_local(ask::BucketRows, DEADLINE).await
             && let Some(row) = rows.iter().find(|row| Some(row.info.id.0) == bucket.as_u64())
         {
             *bucket = row.info.name.as_str().into();

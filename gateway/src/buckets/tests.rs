@@ -5,6 +5,7 @@ use super::*;
 use ashlar_catalog::{
     MetadataError,
     command::{Entry, Outcome},
+    query::{Answer, Query},
     state::StateMachine,
 };
 use ashlar_kv::{Direction, KeyRange, KvRead, MemKv, Table};

@@ -9,10 +9,7 @@ use crate::{
     member::Member,
     start::StartError,
 };
-use ashlar_catalog::{
-    command::SystemCommand,
-    query::{Answer, Query},
-};
+use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
 use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, MapEpoch, NodeId};
@@ -71,8 +68,8 @@ pub async fn tell(
 
 impl Member {
     async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, ChangeError> {
-        let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, LIMIT).await.map_err(query_error)?;
-        let Answer::Map(Some(known)) = answer else { return Err(ChangeError::Unformed) };
+        let known = self.metadata.ask(GroupId::SYSTEM, ask::Map, LIMIT).await.map_err(query_error)?;
+        let known = known.ok_or(ChangeError::Unformed)?;
         let Some(next) = moved(&known, self.identity.node, advertised) else { return Ok(Moved::Told) };
         let address = known.nodes.get(&self.identity.node).map(|node| node.rpc.clone()).unwrap_or_default();
         if start.has_twin_at(&address, self.identity.node, &self.env, &self.peers).await {

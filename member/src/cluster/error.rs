@@ -116,6 +116,3 @@ impl From<ChangeError> for Status {
         }
     }
 }
-
-pub const ANOTHER_ANSWER: ChangeError =
-    ChangeError::Metadata(ObjectError::Internal("group 0 gave another answer than asked"));

@@ -7,10 +7,7 @@ use crate::{
     },
     member::Member,
 };
-use ashlar_catalog::{
-    command::SystemCommand,
-    query::{Answer, Query},
-};
+use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
 use ashlar_placement::{ClusterMap, Group, Phase};
 use ashlar_types::{FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, Profile, ProfileId, ReplicaId};
@@ -56,11 +53,8 @@ impl Member {
 
     /// Sets profile, placement groups, metadata groups and voters in one map change.
     pub async fn bootstrap(&self, choices: &Choices) -> Result<Settled, ChangeError> {
-        let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, STEP_DEADLINE).await;
-        let Answer::Map(Some(map)) = answer.map_err(query_error)? else {
-            return Err(ChangeError::Unformed);
-        };
-        let mut map = *map;
+        let map = self.metadata.ask(GroupId::SYSTEM, ask::Map, STEP_DEADLINE).await.map_err(query_error)?;
+        let mut map = *map.ok_or(ChangeError::Unformed)?;
         if map.phase == Phase::Ready {
             let profile = map.default_profile.and_then(|id| map.profiles.get(&id));
             return Err(ChangeError::AlreadyBootstrapped(

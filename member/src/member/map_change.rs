@@ -2,10 +2,7 @@
 
 use super::Member;
 use crate::cluster::error::ChangeError;
-use ashlar_catalog::{
-    command::SystemCommand,
-    query::{Answer, Query},
-};
+use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
 use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, MapEpoch};
@@ -22,11 +19,8 @@ impl Member {
         change: impl Fn(&mut ClusterMap) -> Result<(), E>,
     ) -> Result<ClusterMap, E> {
         for _ in 0..TRIES_MAX {
-            let answer = self.metadata.query(GroupId::SYSTEM, Query::Map, DEADLINE).await;
-            let Answer::Map(Some(known)) = answer.map_err(|error| ChangeError::from(query_error(error)))?
-            else {
-                return Err(ChangeError::Unformed.into());
-            };
+            let known = self.metadata.ask(GroupId::SYSTEM, ask::Map, DEADLINE).await.map_err(query_error);
+            let known = known.map_err(ChangeError::from)?.ok_or(ChangeError::Unformed)?;
             let expected = known.epoch;
             let mut map = ClusterMap::clone(&known);
             change(&mut map)?;

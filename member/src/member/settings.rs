@@ -7,8 +7,8 @@ use crate::cluster::{
     upkeep::{MAINTENANCE, Maintenance},
 };
 use ashlar_catalog::{
+    Ask, ask,
     command::{FEATURE_LEVEL_SETTINGS, SystemCommand},
-    query::{Answer, Query},
 };
 use ashlar_runtime::ClockExt;
 use ashlar_types::{GroupId, NodeId};
@@ -49,7 +49,7 @@ impl Member {
             return;
         }
         // An old copy is better than none.
-        if let Ok(Answer::Settings(settings)) = self.metadata.local_system(Query::Settings, DEADLINE).await {
+        if let Ok(settings) = self.metadata.ask_local(ask::Settings, DEADLINE).await {
             self.upkeep.replace(settings);
         }
     }

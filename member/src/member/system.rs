@@ -3,8 +3,9 @@
 use super::Member;
 use crate::cluster::error::ChangeError;
 use ashlar_catalog::{
+    Ask, ask,
     command::{Command, Done, Outcome, Refusal, SystemCommand},
-    query::{Answer, Query},
+    query::Answer,
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_types::{GroupId, ObjectError};
@@ -53,18 +54,16 @@ impl Member {
         }
     }
 
-    pub async fn system_query(&self, query: Query) -> Result<Answer, ChangeError> {
-        let answer = self.metadata.query(GroupId::SYSTEM, query, QUERY_DEADLINE).await;
+    /// A linearizable query to group 0.
+    pub async fn system_query<Q: ask::Question>(&self, question: Q) -> Result<Q::Answer, ChangeError> {
+        let answer = self.metadata.ask(GroupId::SYSTEM, question, QUERY_DEADLINE).await;
         Ok(answer.map_err(query_error)?)
     }
 
     /// Raises a group to the feature level in the map. Each group's leader calls this.
     pub async fn raise_level(&self, group: GroupId) -> Result<(), ObjectError> {
         let level = self.map.borrow().feature_level;
-        let answer = self.metadata.query(group, Query::GroupState, QUERY_DEADLINE).await;
-        let Answer::GroupState(state) = answer.map_err(query_error)? else {
-            return Err(ObjectError::Internal("a group gave another answer than asked"));
-        };
+        let state = self.metadata.ask(group, ask::GroupState, QUERY_DEADLINE).await.map_err(query_error)?;
         if state.feature_level < level {
             let command = Command::SetFeatureLevel { level };
             let outcome = self.metadata.propose(group, None, command, QUERY_DEADLINE).await;

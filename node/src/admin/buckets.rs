@@ -2,14 +2,12 @@
 
 use crate::compose::running::Running;
 use ashlar_catalog::{
+    Ask, ask,
     command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
-    query::{Answer, BucketPhase, BucketStats, Counters, Query},
+    query::{BucketPhase, BucketStats, Counters},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_member::cluster::{
-    error::{ANOTHER_ANSWER, ChangeError},
-    upkeep::NewBuckets,
-};
+use ashlar_member::cluster::{error::ChangeError, upkeep::NewBuckets};
 use ashlar_proto::admin as wire;
 use ashlar_types::{
     BucketName, ObjectError,
@@ -22,9 +20,7 @@ const STEP_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The active buckets of all users.
 pub(crate) async fn list(running: &Running) -> Result<Vec<wire::Bucket>, ChangeError> {
-    let Answer::Buckets(rows) = running.system_query(Query::BucketRows).await? else {
-        return Err(ANOTHER_ANSWER);
-    };
+    let rows = running.system_query(ask::BucketRows).await?;
     let active = rows.into_iter().filter(|row| row.phase == BucketPhase::Active);
     Ok(active.map(|row| told(&row.info)).collect())
 }
@@ -101,15 +97,8 @@ pub(crate) async fn change_quota(
 }
 
 async fn counted(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {
-    let query = Query::BucketStats { bucket: info.id };
-    let answer = running.metadata.query(info.group, query, STEP_DEADLINE).await.map_err(query_error)?;
-    if answer == Answer::NoSuchBucket {
-        return Err(ObjectError::NoSuchBucket);
-    }
-    let Answer::BucketStats(stats) = answer else {
-        return Err(ObjectError::Internal("a metadata group gave another answer than asked"));
-    };
-    Ok(stats)
+    let question = ask::BucketStats { bucket: info.id };
+    running.metadata.ask(info.group, question, STEP_DEADLINE).await.map_err(query_error)
 }
 
 async fn propose(running: &Running, info: &BucketInfo, command: PartitionCommand) -> Result<(), ObjectError> {

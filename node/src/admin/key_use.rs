@@ -11,13 +11,12 @@
 
 use crate::{admin::refused, compose::running::Running};
 use ashlar_catalog::{
+    ask,
     command::{Command, FEATURE_LEVEL_FIRST},
-    query::{Answer, Query},
 };
 use ashlar_datapath::{object_error, propose_error};
 use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
 use ashlar_member::{
-    cluster::error::ANOTHER_ANSWER,
     key_state::survey::{Ask, Erasure, Survey},
     store_keys::Fingerprint,
 };
@@ -147,8 +146,7 @@ impl Scan<'_> {
     /// Goes through the buckets in the order of their ids. `None`: all were scanned.
     async fn buckets(&mut self, from: Cursor) -> Result<Option<Cursor>, Status> {
         // Not from this node's cache, where a name may still refer to a deleted bucket.
-        let rows = self.running.system_query(Query::BucketRows).await.map_err(Status::from)?;
-        let Answer::Buckets(rows) = rows else { return Err(ANOTHER_ANSWER.into()) };
+        let rows = self.running.system_query(ask::BucketRows).await?;
         let Cursor { roster, bucket: first, step } = from;
         let mut buckets: Vec<BucketInfo> =
             rows.into_iter().map(|row| row.info).filter(|bucket| bucket.id >= first).collect();

@@ -6,17 +6,14 @@ use crate::{
     compose::{running::Running, shared::Shared},
 };
 use ashlar_catalog::{
+    ask,
     command::{FEATURE_LEVEL_OWNERS, SystemCommand},
-    query::{Answer, Query},
 };
 use ashlar_gateway::{
     policy_check,
     users::{Deleted, syntax},
 };
-use ashlar_member::cluster::{
-    credentials::ROOT_USER,
-    error::{ANOTHER_ANSWER, ChangeError},
-};
+use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError};
 use ashlar_proto::{
     admin as wire,
     admin::identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
@@ -151,9 +148,7 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         _: Request<wire::ListPoliciesRequest>,
     ) -> Result<Response<wire::ListPoliciesReply>, Status> {
-        let Answer::Policies(policies) = self.running()?.system_query(Query::Policies).await? else {
-            return Err(ANOTHER_ANSWER.into());
-        };
+        let policies = self.running()?.system_query(ask::Policies).await?;
         let policies =
             policies.into_iter().map(|policy| wire::Policy { name: policy.name, document: policy.text });
         Ok(Response::new(wire::ListPoliciesReply { policies: policies.collect() }))
