@@ -6,20 +6,20 @@
 
 mod api;
 mod copy;
-mod door;
 mod line;
 mod log;
 mod map;
+mod operator;
+mod redact;
 #[cfg(test)]
 mod tests;
-mod told;
 mod unsent;
 mod verify;
 
 pub use api::Audited;
 pub use copy::keep as keep_copy;
-pub use door::{ByOperator, OPERATOR};
 pub use log::AuditLog;
+pub use operator::{ByOperator, OPERATOR};
 pub use verify::Chain;
 
 /// Relative to the data directory.

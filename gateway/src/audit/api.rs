@@ -1,6 +1,6 @@
 //! A metadata client that writes every requested change to the audit log.
 
-use super::{AuditLog, map, told};
+use super::{AuditLog, map, redact};
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
     command::{Command, Outcome, SystemCommand},
@@ -50,7 +50,7 @@ impl Audited {
 
     /// Replaces a bucket id with the bucket's name.
     async fn name_bucket(&self, change: &mut serde_json::Value) {
-        let Some(bucket) = told::bucket(change) else { return };
+        let Some(bucket) = redact::bucket(change) else { return };
         if let Ok(rows) = self.inner.ask_local(ask::BucketRows, DEADLINE).await
             && let Some(row) = rows.iter().find(|row| Some(row.info.id.0) == bucket.as_u64())
         {
@@ -77,7 +77,7 @@ impl MetadataApi for Audited {
         deadline: Duration,
     ) -> Result<Outcome, MetadataError> {
         let by = actor();
-        let mut changes = told::changes(&command, by.is_some());
+        let mut changes = redact::changes(&command, by.is_some());
         for change in &mut changes {
             self.name_bucket(change).await;
             if let Command::System(SystemCommand::UpdateMap { map: after, .. }) = &command {
