@@ -12,7 +12,6 @@ pub mod check;
 pub mod faults;
 pub mod run;
 pub mod settings;
-pub mod setup;
 pub mod soak;
 pub mod workload;
 pub mod world;

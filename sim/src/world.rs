@@ -17,6 +17,7 @@ pub mod kv;
 pub mod net;
 pub mod raft;
 pub mod rng;
+pub mod setup;
 pub mod tasks;
 pub mod trace;
 

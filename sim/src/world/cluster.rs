@@ -5,7 +5,7 @@ use super::{
     clock::SimTime,
     host::{Order, Shared},
 };
-use crate::{Settings, setup::Setup, workload::Workload};
+use crate::{Settings, workload::Workload, world::setup::Setup};
 use ashlar_metadata::node::{GroupStatus, Role};
 use ashlar_types::GroupId;
 use std::{

@@ -13,7 +13,7 @@ use super::{
     tasks::SimSpawner,
     trace::Trace,
 };
-use crate::{Settings, check::replicas::Rows, setup::Setup, workload::Workload};
+use crate::{Settings, check::replicas::Rows, workload::Workload, world::setup::Setup};
 use ashlar_metadata::{
     MetadataClient, MetadataConfig, MetadataNode,
     log::LogAge,
@@ -415,10 +415,9 @@ impl Host {
                     Order::ChangeMap(change) => {
                         let (client, trace) = (Arc::clone(&client), self.shared.trace.clone());
                         env.tasks
-                            .spawn(
-                                "operator",
-                                async move { crate::setup::operate(&client, &trace, change).await },
-                            )
+                            .spawn("operator", async move {
+                                crate::world::setup::operate(&client, &trace, change).await
+                            })
                             .detach();
                     }
                     Order::Recount => {
