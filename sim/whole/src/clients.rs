@@ -91,7 +91,7 @@ impl Clients {
             oddities: Vec::new(),
         };
         let recorder = Recorder::new();
-        recorder.versioned(crate::operator::BUCKETS[1]);
+        recorder.versioned(crate::buckets::BUCKETS[1]);
         Self(Arc::new(Inner {
             recorder,
             time,
@@ -105,8 +105,8 @@ impl Clients {
     pub fn know(&self, bucket: Arc<BucketInfo>) {
         let mut plan = self.0.plan();
         match bucket.name.as_str() {
-            crate::operator::ASIDE => plan.aside = Some(bucket),
-            crate::operator::ENDING => plan.ending = Some(bucket),
+            crate::buckets::ASIDE => plan.aside = Some(bucket),
+            crate::buckets::ENDING => plan.ending = Some(bucket),
             _ => plan.buckets.push(bucket),
         }
     }

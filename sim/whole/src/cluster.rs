@@ -1,6 +1,6 @@
 //! All machines of a run on one network, stepped from outside.
 
-use crate::{machine::Machine, run::Shared};
+use crate::machine::{Machine, shared::Shared};
 use ashlar_sim::world::{Seed, cluster::Panicked};
 use std::{
     net::SocketAddr,

@@ -8,15 +8,16 @@
 compile_error!("the simulation repeats nothing without `--cfg tokio_unstable`: see .cargo/config.toml");
 
 pub mod books;
+pub mod buckets;
 pub mod clients;
 pub mod cluster;
 pub mod content;
 pub mod losses;
 pub mod machine;
 pub mod mounts;
-pub mod operator;
 pub mod run;
 pub mod soak;
 pub mod trials;
 
-pub use run::{Report, Settings, run};
+pub use machine::shared::Settings;
+pub use run::{Report, run};

@@ -2,7 +2,14 @@
 //!
 //! Lifecycle: made -> boots -> (dies by power cut or kill, or ends in order) -> boots again.
 
-use crate::{clients::ending::DAY, mounts::Mounts, operator::Operator, run::Shared};
+pub mod operator;
+pub mod shared;
+
+use crate::{
+    buckets::DAY,
+    machine::{operator::Operator, shared::Shared},
+    mounts::Mounts,
+};
 use ashlar_member::{
     budgets::Budgets,
     cluster::{entry::Entry, identity::Identity, twin::Start},

@@ -52,7 +52,7 @@ impl Caller {
                 condition: ReadCondition::default(),
                 customer_key: None,
             },
-            owner: crate::operator::OWNER.to_owned(),
+            owner: crate::buckets::OWNER.to_owned(),
             acl: Default::default(),
             replace_metadata: None,
             condition: WriteCondition::default(),

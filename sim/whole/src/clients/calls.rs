@@ -331,7 +331,7 @@ impl Caller {
         }];
         let operation = Operation::Delete { place: place.clone(), version, condition: Condition::Nothing };
         let pending = self.invoke(operation);
-        let deleting = self.store.delete_objects(&bucket, keys, crate::operator::OWNER, Bypass::Nothing);
+        let deleting = self.store.delete_objects(&bucket, keys, crate::buckets::OWNER, Bypass::Nothing);
         let outcome = match self.in_time("a delete", deleting).await {
             Ok(mut results) => match results.pop() {
                 Some(Ok(deleted)) => {
@@ -356,7 +356,7 @@ impl Caller {
         let create = CreateUpload {
             bucket: Arc::clone(&bucket),
             key: key(&place.key),
-            initiator: crate::operator::OWNER.to_owned(),
+            initiator: crate::buckets::OWNER.to_owned(),
             metadata: metadata(),
             checksum: None,
             condition: WriteCondition::default(),
@@ -501,7 +501,7 @@ impl Caller {
 }
 
 pub(super) fn metadata() -> ObjectMetadata {
-    ObjectMetadata { owner: crate::operator::OWNER.to_owned(), ..ObjectMetadata::default() }
+    ObjectMetadata { owner: crate::buckets::OWNER.to_owned(), ..ObjectMetadata::default() }
 }
 
 pub(super) fn key(key: &str) -> ObjectKey {

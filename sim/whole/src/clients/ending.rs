@@ -5,6 +5,7 @@ use super::{
     aside::LIMIT,
     calls::{Caller, key, metadata},
 };
+use crate::buckets::DAY;
 use ashlar_runtime::ClockExt;
 use ashlar_sim::check::history::{Body, Value};
 use ashlar_types::{
@@ -14,16 +15,6 @@ use ashlar_types::{
 use md5::{Digest, Md5};
 use std::{sync::Arc, time::Duration};
 
-/// As long as rules take it to be.
-pub(crate) const DAY: Duration = Duration::from_secs(20);
-/// A day until a marker hides a version, and one until it is deleted.
-pub(crate) const RULES: &str = "<LifecycleConfiguration><Rule><ID>over</ID><Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter><Status>Enabled</Status>\
-    <Expiration><Days>1</Days></Expiration>\
-    <Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>\
-    <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>STANDARD_IA</StorageClass></NoncurrentVersionTransition>\
-    <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>\
-    <Rule><ID>markers</ID><Filter></Filter><Status>Enabled</Status>\
-    <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration></Rule></LifecycleConfiguration>";
 const LIFE: Duration = DAY.saturating_mul(2);
 /// Clocks of machines differ by less.
 const SKEW: Duration = Duration::from_secs(1);

@@ -2,9 +2,8 @@
 //! What travels between the operator and the nodes in production goes through memory here.
 
 use crate::{
-    clients::ending::RULES,
-    machine::{CAPACITY, DATA, Failure, Machine},
-    run::Shared,
+    buckets::{BUCKETS, ENDING, OWNER, RULES},
+    machine::{CAPACITY, DATA, Failure, Machine, shared::Shared},
 };
 use ashlar_catalog::command::{Done, JoinDrive, JoinNode, SystemCommand};
 use ashlar_member::{
@@ -38,13 +37,6 @@ use std::{
 
 const CLUSTER: ClusterId = ClusterId(0x51);
 const POLL: Duration = Duration::from_millis(50);
-pub const OWNER: &str = "owner";
-/// The second has versions, as the last.
-pub const BUCKETS: [&str; 4] = ["plain", "versioned", ASIDE, ENDING];
-/// For what is judged without a history.
-pub const ASIDE: &str = "aside";
-/// For what a rule deletes.
-pub const ENDING: &str = "ending";
 
 #[derive(Default)]
 pub struct Operator {
