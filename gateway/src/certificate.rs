@@ -90,7 +90,7 @@ impl ServedCertificate {
         let state = State { digests, expires: certificate.expires(), problem: None, warned: None };
         let served =
             Self { env: env.clone(), node, files, tls: S3Tls::new(certificate), state: Mutex::new(state) };
-        served.tell_expiry(&mut served.state());
+        served.report_expiry(&mut served.state());
         Ok(served)
     }
 
@@ -102,17 +102,17 @@ impl ServedCertificate {
     pub async fn run(self: Arc<Self>) {
         loop {
             self.env.clock.sleep(INTERVAL).await;
-            self.look();
+            self.check_files();
         }
     }
 
     /// Reloads at the operator's request, and logs any problem again.
     pub fn reload(&self) {
         self.state().problem = None;
-        self.look();
+        self.check_files();
     }
 
-    fn look(&self) {
+    fn check_files(&self) {
         let mut state = self.state();
         match read_pair(&self.files, &self.env, Some(state.digests)) {
             Ok(None) => state.problem = None,
@@ -133,15 +133,16 @@ impl ServedCertificate {
                 }
             }
         }
-        self.tell_expiry(&mut state);
+        self.report_expiry(&mut state);
     }
 
-    fn tell_expiry(&self, state: &mut State) {
+    fn report_expiry(&self, state: &mut State) {
         record_expiry(&self.node, state.expires);
         let now = self.env.clock.monotonic();
-        let told = state.warned.is_some_and(|warned| now.saturating_sub(warned) < WARNING_INTERVAL);
+        let warned_recently =
+            state.warned.is_some_and(|warned| now.saturating_sub(warned) < WARNING_INTERVAL);
         let wall = self.env.clock.wall();
-        if told || wall.plus(WARNING) < state.expires {
+        if warned_recently || wall.plus(WARNING) < state.expires {
             return;
         }
         state.warned = Some(now);
@@ -188,18 +189,18 @@ mod tests {
         let [dir, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (env, served) = served(dir.path());
         let first = served.state().digests;
-        served.look();
+        served.check_files();
         assert_eq!(served.state().digests, first);
 
         // The new certificate is there before its key.
         let next = self_signed::make(&env, other.path()).unwrap();
         std::fs::copy(&next.chain, &served.files.chain).unwrap();
-        served.look();
+        served.check_files();
         let problem = served.state().problem.clone().unwrap();
         assert!(problem.contains("belong together"), "{problem}");
         assert_eq!(served.state().digests, first);
         std::fs::copy(&next.key, &served.files.key).unwrap();
-        served.look();
+        served.check_files();
         let second = served.state().digests;
         assert_ne!(second, first);
         assert_eq!(served.state().problem, None);
@@ -211,13 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_is_told_two_weeks_before() {
+    fn an_expiry_is_reported_two_weeks_before() {
         let dir = tempfile::tempdir().unwrap();
         let (env, served) = served(dir.path());
         assert_eq!(served.state().warned, None);
         let mut state = served.state();
         state.expires = env.clock.wall().plus(WARNING / 2);
-        served.tell_expiry(&mut state);
+        served.report_expiry(&mut state);
         assert!(state.warned.is_some());
     }
 }

@@ -21,7 +21,7 @@ const POLICIES_MAX: usize = 64;
 const FINDINGS_MAX: usize = 500;
 
 /// Stand-in user for a policy that is attached to nobody.
-const SOMEBODY: &str = "ann";
+const PLACEHOLDER_USER: &str = "ann";
 
 /// A unit of the check. Units are checked in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -37,10 +37,10 @@ pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesR
     let after: Option<Position> = serde_json::from_str(after).ok();
     let buckets = buckets(gateway).await?;
     let mut reply = wire::CheckPoliciesReply::default();
-    let mut looked_at = 0;
+    let mut checked = 0;
     let mut is_full = |reply: &mut wire::CheckPoliciesReply, done: Position| {
-        looked_at += 1;
-        let is_full = looked_at >= POLICIES_MAX || reply.findings.len() >= FINDINGS_MAX;
+        checked += 1;
+        let is_full = checked >= POLICIES_MAX || reply.findings.len() >= FINDINGS_MAX;
         if is_full {
             reply.next = serde_json::to_string(&done).expect("names are text");
         }
@@ -49,7 +49,7 @@ pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesR
     if !matches!(after, Some(Position::Bucket(_))) {
         let documents = documents(gateway).await?;
         let acls = acls_anywhere(gateway, &buckets).await?;
-        for (names, user) in held_together(gateway, &documents).await? {
+        for (names, user) in policy_sets(gateway, &documents).await? {
             let position = Position::OfUsers(names);
             if after.as_ref().is_some_and(|after| position <= *after) {
                 continue;
@@ -124,7 +124,7 @@ async fn documents(gateway: &Gateway) -> Result<BTreeMap<String, String>, Change
 }
 
 /// Sets of policies that apply together, each with a user who has them. An unattached policy is its own set.
-async fn held_together(
+async fn policy_sets(
     gateway: &Gateway,
     documents: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<BTreeSet<String>, String>, ChangeError> {
@@ -135,7 +135,7 @@ async fn held_together(
         unheld.retain(|name| !row.policies.contains(name));
         held.entry(row.policies.into_iter().collect()).or_insert(row.user.id);
     }
-    let alone = unheld.into_iter().map(|name| (BTreeSet::from([name.clone()]), SOMEBODY.to_owned()));
+    let alone = unheld.into_iter().map(|name| (BTreeSet::from([name.clone()]), PLACEHOLDER_USER.to_owned()));
     held.extend(alone);
     Ok(held)
 }

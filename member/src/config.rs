@@ -448,13 +448,13 @@ mod tests {
         let drives: Vec<_> =
             config.drives.iter().map(|drive| (drive.path.to_str(), drive.capacity)).collect();
         assert_eq!(drives, [(Some("/mnt/d1"), None), (Some("/mnt/d2"), Some(10_000_000_000))]);
-        let told = [config.s3_listen, config.rpc_listen].map(|address| address.to_string());
-        assert_eq!(told, ["0.0.0.0:9000", "127.0.0.1:9100"]);
+        let addresses = [config.s3_listen, config.rpc_listen].map(|address| address.to_string());
+        assert_eq!(addresses, ["0.0.0.0:9000", "127.0.0.1:9100"]);
     }
 
     #[test]
     fn mistakes_are_named() {
-        for (change, told) in [
+        for (change, expected) in [
             (GOOD.replace("labels", "lables"), "lables"),
             (GOOD.replace("rack", "rak"), "rak"),
             (GOOD.replace("\"1GiB\"", "\"1GX\""), "`gx` is not a unit"),
@@ -476,7 +476,7 @@ mod tests {
             (format!("{GOOD}\ns3_advertise = \"n1:9000\""), "s3_advertise"),
         ] {
             let error = parse(&change).unwrap_err().to_string();
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 

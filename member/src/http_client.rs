@@ -153,7 +153,7 @@ mod tests {
             let (parsed, secure) = parse(url).unwrap();
             assert_eq!((parsed.as_str(), secure), (host, is_secure), "{url}");
         }
-        for (url, told) in [
+        for (url, expected) in [
             ("http://n1:9000", "https://n1:9000"),
             ("n1:9000", "https://HOST:PORT"),
             ("s3://n1", "https://HOST:PORT"),
@@ -161,7 +161,7 @@ mod tests {
             ("", "https://HOST:PORT"),
         ] {
             let refused = parse(url).unwrap_err().to_string();
-            assert!(refused.contains(told), "{url}: {refused}");
+            assert!(refused.contains(expected), "{url}: {refused}");
         }
     }
 }

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn what_is_no_size_is_refused_with_its_reason() {
-        for (text, told) in [
+        for (text, expected) in [
             ("", "empty"),
             ("GiB", "begin with a number"),
             ("-1", "begin with a number"),
@@ -102,7 +102,7 @@ mod tests {
             ("99999999999 PiB", "too large"),
         ] {
             let error = parse_size(text).unwrap_err().to_string();
-            assert!(error.contains(told) && error.contains("for example"), "{text}: {error}");
+            assert!(error.contains(expected) && error.contains("for example"), "{text}: {error}");
         }
     }
 }

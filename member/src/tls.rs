@@ -29,7 +29,7 @@ const BACKDATED: Duration = Duration::from_secs(24 * 3600);
 /// Renewal is tried many times a day, so one that has been due this long is failing.
 const OVERDUE_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// The wall clock may jump, so it is checked periodically.
-const LOOK_AGAIN: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -163,13 +163,13 @@ impl Renewal {
             current: tokio::sync::watch::Sender::new(Arc::new(loaded)),
         };
         if !renewal.renew_if_due()? {
-            renewal.prove_by(&renewal.current())?;
+            renewal.install(&renewal.current())?;
         }
         Ok(renewal)
     }
 
     /// Installs the certificates for new connections, unless this node does not use TLS.
-    fn prove_by(&self, certificates: &Certificates) -> Result<(), TlsError> {
+    fn install(&self, certificates: &Certificates) -> Result<(), TlsError> {
         if self.identity.is_secured() {
             self.identity.install(&certificates.credentials())?;
         }
@@ -196,7 +196,7 @@ impl Renewal {
             return Ok(false);
         }
         let renewed = current.renewed(&self.env, self.node, &self.data_dir)?;
-        self.prove_by(&renewed)?;
+        self.install(&renewed)?;
         self.current.send_replace(Arc::new(renewed));
         Ok(true)
     }
@@ -205,7 +205,7 @@ impl Renewal {
     pub async fn run(self: Arc<Self>) {
         loop {
             self.measure();
-            self.env.clock.sleep(LOOK_AGAIN).await;
+            self.env.clock.sleep(CHECK_INTERVAL).await;
             if let Err(error) = self.renew_if_due() {
                 tracing::error!(
                     error = %crate::text::with_causes(&error),

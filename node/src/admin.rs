@@ -16,7 +16,7 @@ pub mod users;
 use crate::{
     admin::{explain::explain, limits::checked, status::status},
     compose::{running::Running, shared::Shared},
-    stopping::{MayStop, Place},
+    stopping::{MayStop, ScanPosition},
 };
 use ashlar_datapath::Standing;
 use ashlar_jobs::{
@@ -243,7 +243,7 @@ impl AdminServiceTrait for AdminService {
         let from =
             match after.as_str() {
                 "" => None,
-                text => Some(Place::parse(text).ok_or_else(|| {
+                text => Some(ScanPosition::parse(text).ok_or_else(|| {
                     Status::invalid_argument("`after` is not the `next` of the previous page")
                 })?),
             };
@@ -256,7 +256,7 @@ impl AdminServiceTrait for AdminService {
         Ok(Response::new(wire::NeedsNodeReply {
             objects: needing.objects.into_iter().map(name).collect(),
             chunks: needing.chunks as u64,
-            next: needing.next.map(Place::to_text).unwrap_or_default(),
+            next: needing.next.map(ScanPosition::to_text).unwrap_or_default(),
         }))
     }
 
@@ -434,11 +434,11 @@ impl AdminServiceTrait for AdminService {
             _ => return Err(Status::invalid_argument("`step` must be `start`, `end` or empty")),
         };
         let maintained = maintained.map_err(Status::from)?;
-        let told = |known: &Maintenance| wire::Maintained {
+        let to_wire = |known: &Maintenance| wire::Maintained {
             node: known.node.map_or(0, |node| node.0),
             until_ms: known.until,
         };
-        Ok(Response::new(wire::MaintenanceReply { maintained: maintained.iter().map(told).collect() }))
+        Ok(Response::new(wire::MaintenanceReply { maintained: maintained.iter().map(to_wire).collect() }))
     }
 
     async fn backup_metadata(

@@ -41,7 +41,7 @@ pub fn install() {
 }
 
 /// Aggregates samples periodically, even without scrapes. Each node of a process may run this.
-pub async fn keep_up(env: Env, stopped: impl Future<Output = ()> + Send) {
+pub async fn run_upkeep(env: Env, stopped: impl Future<Output = ()> + Send) {
     let mut stopped = std::pin::pin!(stopped);
     loop {
         tokio::select! {

@@ -80,11 +80,11 @@ impl Running {
     }
 
     /// One page of a scan of all data for objects that are unreadable without the node.
-    pub async fn needs_node(&self, node: NodeId, from: Option<Place>) -> Result<Needing, ObjectError> {
+    pub async fn needs_node(&self, node: NodeId, from: Option<ScanPosition>) -> Result<Needing, ObjectError> {
         let map = self.map.borrow().clone();
         let groups: Vec<GroupId> = map.groups.keys().copied().filter(|id| *id != GroupId::SYSTEM).collect();
-        let Some(Place { group, walk }) =
-            from.or_else(|| groups.first().map(|group| Place { group: *group, walk: Walk::Begin }))
+        let Some(ScanPosition { group, walk }) =
+            from.or_else(|| groups.first().map(|group| ScanPosition { group: *group, walk: Walk::Begin }))
         else {
             return Ok(Needing::default());
         };
@@ -95,9 +95,9 @@ impl Running {
         let Needed { objects, chunks, next } = self.store.unreadable(group, walk, is_there).await?;
         let next = if next == Walk::Ended {
             let following = groups.into_iter().find(|following| *following > group);
-            following.map(|group| Place { group, walk: Walk::Begin })
+            following.map(|group| ScanPosition { group, walk: Walk::Begin })
         } else {
-            Some(Place { group, walk: next })
+            Some(ScanPosition { group, walk: next })
         };
         Ok(Needing { objects: self.named(objects).await?, chunks, next })
     }
@@ -125,7 +125,7 @@ impl Running {
 
 /// Where the scan resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct ScanPosition {
     group: GroupId,
     walk: Walk,
 }
@@ -135,10 +135,10 @@ pub struct Needing {
     pub objects: Vec<(BucketName, ObjectKey)>,
     pub chunks: usize,
     /// `None` when the scan is complete.
-    pub next: Option<Place>,
+    pub next: Option<ScanPosition>,
 }
 
-impl Place {
+impl ScanPosition {
     /// The text that the command line sends back.
     pub fn to_text(self) -> String {
         let bytes = postcard::to_stdvec(&self).unwrap_or_default();
@@ -158,13 +158,13 @@ mod tests {
     use ashlar_types::PgId;
 
     #[test]
-    fn a_place_comes_back() {
+    fn a_position_survives_its_text_form() {
         for walk in [Walk::Begin, Walk::At { pg: PgId(300), after: None }] {
-            let place = Place { group: GroupId(7), walk };
-            assert_eq!(Place::parse(&place.to_text()), Some(place));
+            let position = ScanPosition { group: GroupId(7), walk };
+            assert_eq!(ScanPosition::parse(&position.to_text()), Some(position));
         }
         for bad in ["", "0", "zz", "07ff"] {
-            assert_eq!(Place::parse(bad), None, "{bad}");
+            assert_eq!(ScanPosition::parse(bad), None, "{bad}");
         }
     }
 }

@@ -74,13 +74,13 @@ pub fn without(running: &Running, node: NodeId) -> Verdict {
 }
 
 /// Availability as derived from the map and from the drives and nodes that are up.
-struct Standing {
+struct Availability {
     /// Placement groups of which fewer than k slots answer.
     unreadable: usize,
     /// Metadata groups without a leader.
     leaderless: usize,
     /// Metadata groups whose leader has no room for new objects.
-    cramped: usize,
+    short_of_space: usize,
     /// Drives that accept new shards, drives that would if they were not full, and the number that a write
     /// needs.
     taking: usize,
@@ -98,19 +98,22 @@ pub fn judge(seen: &Seen) -> Verdict {
     let map = &*seen.map;
     let standard = map.default_profile.and_then(|id| map.profiles.get(&id)).copied();
     let (Phase::Ready, Some(profile)) = (map.phase, standard) else { return forming() };
-    let standing = Standing::of(seen, &profile);
+    let availability = Availability::of(seen, &profile);
     let work = seen.work();
-    let warnings = warnings::of(seen, &standing);
-    let margin = work.map_or(Some(standing.margin), |work| sure_margin(seen, &profile, &standing, work));
-    let reads = standing.unreadable == 0 && standing.leaderless == 0 && margin.is_some();
+    let warnings = warnings::of(seen, &availability);
+    let margin =
+        work.map_or(Some(availability.margin), |work| sure_margin(seen, &profile, &availability, work));
+    let reads = availability.unreadable == 0 && availability.leaderless == 0 && margin.is_some();
     let margin = margin.unwrap_or(0);
-    let writes = standing.taking >= standing.needed && standing.leaderless == 0 && standing.cramped == 0;
-    let outage = standing.outage(reads, writes);
-    let level = if outage.is_some() || (standing.margin == 0 && standing.designed > 0) {
+    let writes = availability.taking >= availability.needed
+        && availability.leaderless == 0
+        && availability.short_of_space == 0;
+    let outage = availability.outage(reads, writes);
+    let level = if outage.is_some() || (availability.margin == 0 && availability.designed > 0) {
         Level::Danger
     } else if !work.is_some_and(|work| work.walked) {
         Level::Unknown
-    } else if margin < standing.designed || standing.designed == 0 || !warnings.is_empty() {
+    } else if margin < availability.designed || availability.designed == 0 || !warnings.is_empty() {
         Level::Look
     } else {
         Level::Safe
@@ -126,7 +129,7 @@ pub fn judge(seen: &Seen) -> Verdict {
         warnings,
         work,
     };
-    Verdict { line: line(&verdict, &standing), ..verdict }
+    Verdict { line: line(&verdict, &availability), ..verdict }
 }
 
 fn forming() -> Verdict {
@@ -149,25 +152,25 @@ fn forming() -> Verdict {
 /// The counts do not say which chunks are affected, so the missing shards of the worst chunk are added to
 /// whatever is down. For a chunk with crowded shards, only one thing is certain: each shard is on a different
 /// drive.
-fn sure_margin(seen: &Seen, profile: &Profile, standing: &Standing, work: Work) -> Option<usize> {
+fn sure_margin(seen: &Seen, profile: &Profile, availability: &Availability, work: Work) -> Option<usize> {
     let missing = usize::from(work.worst_missing);
-    let spare = standing.spare.checked_sub(missing)?;
-    let in_place = standing.margin.min(spare).min(standing.margin.saturating_sub(missing));
+    let spare = availability.spare.checked_sub(missing)?;
+    let in_place = availability.margin.min(spare).min(availability.margin.saturating_sub(missing));
     if work.crowded_slots == 0 {
         return Some(in_place);
     }
-    let away = seen.map.drives.keys().filter(|drive| !seen.answers(**drive)).count();
+    let down = seen.map.drives.keys().filter(|drive| !seen.answers(**drive)).count();
     let mut domains: BTreeMap<Option<Domain>, usize> = BTreeMap::new();
     for drive in seen.map.drives.keys() {
         *domains.entry(seen.map.domain_of(*drive, profile.domain)).or_default() += 1;
     }
     let most = domains.into_values().max().unwrap_or(1);
     let parity = seen.map.profiles.values().map(Profile::m).min()?;
-    let spare = usize::from(parity).checked_sub(missing + away)?;
+    let spare = usize::from(parity).checked_sub(missing + down)?;
     Some(in_place.min(spare / most))
 }
 
-fn line(verdict: &Verdict, standing: &Standing) -> String {
+fn line(verdict: &Verdict, availability: &Availability) -> String {
     if let Some(outage) = verdict.outage {
         return outage.line();
     }
@@ -181,7 +184,7 @@ fn line(verdict: &Verdict, standing: &Standing) -> String {
         Level::Look if margin > 0 => {
             format!("LOOK: data survives the loss of {margin} more {}; {work}", counted(margin, domain))
         }
-        Level::Look if standing.margin > 0 => {
+        Level::Look if availability.margin > 0 => {
             format!("LOOK: some data may not survive the loss of a {domain}; {work}")
         }
         Level::Look => format!("LOOK: data does not survive the loss of a {domain}; {work}"),
@@ -199,7 +202,7 @@ pub fn domain_name(domain: FailureDomain) -> &'static str {
     }
 }
 
-impl Standing {
+impl Availability {
     fn of(seen: &Seen, standard: &Profile) -> Self {
         let map = &*seen.map;
         let placeable = || map.default_profile.into_iter().flat_map(|id| map.drives_of(id));
@@ -220,7 +223,7 @@ impl Standing {
         Self {
             unreadable: now.iter().filter(|margin| **margin < 0).count(),
             leaderless: map.groups.keys().filter(|group| !seen.is_led(**group)).count(),
-            cramped: seen.groups.values().filter(|group| !group.has_room).count(),
+            short_of_space: seen.groups.values().filter(|group| !group.has_room).count(),
             taking: placeable().filter(|drive| seen.takes_shards(*drive)).count(),
             full: placeable().filter(|drive| seen.is_full(*drive)).count(),
             needed: usize::from(standard.ack_quorum()),
@@ -241,7 +244,7 @@ impl Standing {
             Outage::PossiblyUnreadable
         } else if writes {
             return None;
-        } else if self.cramped > 0 {
+        } else if self.short_of_space > 0 {
             Outage::NoMetadataSpace
         } else if self.is_full() {
             Outage::Full

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 const SECRET: [&str; 2] = ["secret", "token_hash"];
 
 /// `None` if the command does not change users, policies, buckets or the cluster.
-fn change(command: &Command, is_asked: bool) -> Option<Value> {
+fn change(command: &Command, is_requested: bool) -> Option<Value> {
     let of_bucket = |name: &str, bucket: &BucketId, value: Value| {
         Some(json!({ name: { "bucket": bucket, "to": value } }))
     };
     match command {
-        Command::System(command) => of_system(command, is_asked),
+        Command::System(command) => of_system(command, is_requested),
         Command::Partition(PartitionCommand::SetVersioning { bucket, versioning }) => {
             of_bucket("SetVersioning", bucket, json!(versioning))
         }
@@ -35,21 +35,21 @@ fn change(command: &Command, is_asked: bool) -> Option<Value> {
 
 /// The audit entries of a command. A guarded command is logged as its older, unguarded form, so that readers
 /// of the log need not know feature levels.
-pub(super) fn changes(command: &Command, is_asked: bool) -> Vec<Value> {
+pub(super) fn changes(command: &Command, is_requested: bool) -> Vec<Value> {
     match command {
         Command::System(system) => {
-            unchecked(system).iter().filter_map(|older| of_system(older, is_asked)).collect()
+            unguarded(system).iter().filter_map(|older| of_system(older, is_requested)).collect()
         }
         Command::Partition(_)
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing
         | Command::DigestMark { .. }
-        | Command::SetFeatureLevel { .. } => change(command, is_asked).into_iter().collect(),
+        | Command::SetFeatureLevel { .. } => change(command, is_requested).into_iter().collect(),
     }
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "all other commands are logged as they are")]
-fn unchecked(command: &SystemCommand) -> Vec<SystemCommand> {
+fn unguarded(command: &SystemCommand) -> Vec<SystemCommand> {
     match command.clone() {
         SystemCommand::CreateUser { user, access_key: id, secret, restore } => {
             let key = SystemCommand::PutAccessKey { id, secret, user: user.id.clone() };
@@ -72,31 +72,31 @@ fn unchecked(command: &SystemCommand) -> Vec<SystemCommand> {
     }
 }
 
-fn of_system(command: &SystemCommand, is_asked: bool) -> Option<Value> {
+fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
     // Skips later steps of a change that is already logged, and automatic changes.
-    let is_told = !matches!(
+    let is_audited = !matches!(
         command,
         SystemCommand::ActivateBucket { .. }
             | SystemCommand::AbandonBucket { .. }
             | SystemCommand::Form { .. }
     );
-    if !is_told {
+    if !is_audited {
         return None;
     }
     if let SystemCommand::UpdateMap { map, .. } = command {
-        return is_asked.then(|| json!({ "UpdateMap": { "epoch": map.epoch } }));
+        return is_requested.then(|| json!({ "UpdateMap": { "epoch": map.epoch } }));
     }
     if let SystemCommand::JoinNode(join) = command {
         return Some(json!({ "JoinNode": { "rpc": join.rpc, "s3": join.s3, "drives": join.drives.len() } }));
     }
     // A JSON value cannot hold a 128-bit number. A command with one needs a case above, but is logged even
     // without.
-    let mut told =
+    let mut entry =
         serde_json::to_value(command).unwrap_or_else(|error| json!({ "Unknown": error.to_string() }));
-    for fields in told.as_object_mut()?.values_mut().filter_map(Value::as_object_mut) {
+    for fields in entry.as_object_mut()?.values_mut().filter_map(Value::as_object_mut) {
         fields.retain(|name, _| !SECRET.contains(&name.as_str()));
     }
-    Some(told)
+    Some(entry)
 }
 
 /// The bucket id field of a change, if it has one.
@@ -110,11 +110,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_never_told() {
+    fn secrets_are_never_logged() {
         let key =
             SystemCommand::PutAccessKey { id: "AK".into(), secret: "canary".into(), user: "ann".into() };
-        let told = change(&Command::System(key), true).unwrap();
-        assert_eq!(told, json!({ "PutAccessKey": { "id": "AK", "user": "ann" } }));
+        let entry = change(&Command::System(key), true).unwrap();
+        assert_eq!(entry, json!({ "PutAccessKey": { "id": "AK", "user": "ann" } }));
         assert_eq!(change(&Command::Nothing, true), None);
         let user =
             ashlar_types::service::User { id: "ann".into(), display_name: "A".into(), email: String::new() };
@@ -125,7 +125,7 @@ mod tests {
             restore: false,
         };
         let lines = changes(&Command::System(create), true);
-        assert_eq!((&lines[0]["PutUser"]["user"]["id"], &lines[1..]), (&json!("ann"), &[told][..]));
+        assert_eq!((&lines[0]["PutUser"]["user"]["id"], &lines[1..]), (&json!("ann"), &[entry][..]));
         let remove = Command::System(SystemCommand::RemoveBucket { bucket: BucketId(7) });
         assert_eq!(bucket(&mut change(&remove, false).unwrap()), Some(&mut json!(7)));
     }

@@ -100,7 +100,7 @@ fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<IdentityDrive>, Identity
     file.drives.into_iter().map(drive).collect()
 }
 
-fn note(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<(), IdentityError> {
+fn save(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<(), IdentityError> {
     let path = data_dir.join(FILE);
     let drives = drives.iter().map(|drive| FileDrive {
         uuid: drive.uuid.to_string(),
@@ -152,7 +152,7 @@ impl Member {
             .partition(|(id, store, path)| store.state() == DriveState::Ok && self.is_still_there(*id, path));
         let in_use: Vec<PathBuf> = in_use.into_iter().map(|(.., path)| path).collect();
         let replaced: Vec<DriveId> =
-            gone.into_iter().filter(|(.., place)| *place == path).map(|(id, ..)| id).collect();
+            gone.into_iter().filter(|(.., old_path)| *old_path == path).map(|(id, ..)| id).collect();
         if in_use.contains(&path) {
             return Err(AddDriveError::Known(path));
         }
@@ -171,13 +171,13 @@ impl Member {
         sharing.push(drive.clone());
         let capacity_bytes =
             capacity::of(&sharing, &self.env, &drive).map_err(|error| unusable(with_causes(&error)))?;
-        let identity = self.formatted(&path, capacity_bytes)?;
-        let id = self.numbered(&path, identity, capacity_bytes, label.as_deref()).await?;
+        let identity = self.ensure_formatted(&path, capacity_bytes)?;
+        let id = self.register(&path, identity, capacity_bytes, label.as_deref()).await?;
 
         let mut added = load(&**disk, &self.data_dir)?;
         added.retain(|known| known.uuid != identity.drive);
         added.push(IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) });
-        note(&**disk, &self.data_dir, &added)?;
+        save(&**disk, &self.data_dir, &added)?;
         let store = DriveStore::open(&self.env, &path, identity, drive_options(capacity_bytes)).await;
         let store = store.map_err(|error| unusable(with_causes(&error)))?;
         Drives::log_opened(id, &path, identity.drive, &store);
@@ -196,14 +196,14 @@ impl Member {
     }
 
     /// Returns the identity of the drive in the directory, formatting it if needed.
-    fn formatted(&self, path: &Path, capacity_bytes: u64) -> Result<DriveIdentity, AddDriveError> {
+    fn ensure_formatted(&self, path: &Path, capacity_bytes: u64) -> Result<DriveIdentity, AddDriveError> {
         let unusable = |error: OpenError| {
             let problem = with_causes(&error);
             AddDriveError::Unusable { path: path.to_owned(), problem }
         };
         let (disk, cluster) = (&self.env.disk, self.identity.cluster);
         match DriveStore::identity(disk, path).map_err(unusable)? {
-            // Left by an earlier attempt, or used by another node, which `numbered` detects.
+            // Left by an earlier attempt, or used by another node, which `register` detects.
             Some(found) if found.cluster == cluster => Ok(found),
             Some(_) => Err(AddDriveError::Foreign(path.to_owned())),
             None => {
@@ -216,7 +216,7 @@ impl Member {
     }
 
     /// Returns the drive's id in the cluster map, assigning one if needed.
-    async fn numbered(
+    async fn register(
         &self,
         path: &Path,
         identity: DriveIdentity,
@@ -228,7 +228,7 @@ impl Member {
             let known = map.drives.iter().find(|(_, drive)| drive.uuid == identity.drive);
             known.map(|(id, drive)| (*id, drive.clone()))
         };
-        let numbered = self.change_map(|map| match number(map) {
+        let registered = self.change_map(|map| match number(map) {
             Some((_, known)) if known.node != node || known.state == placement::DriveState::Out => {
                 Err(AddDriveError::Foreign(path.to_owned()))
             }
@@ -243,7 +243,7 @@ impl Member {
                 Ok(())
             }
         });
-        let map = numbered.await?;
+        let map = registered.await?;
         Ok(number(&map).ok_or(ChangeError::MapChanged)?.0)
     }
 }

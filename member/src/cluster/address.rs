@@ -34,7 +34,7 @@ pub struct Advertised {
 
 /// Runs until the node stops or finds another machine with its identity, which it reports through
 /// `superseded`.
-pub async fn tell(
+pub async fn announce(
     member: Weak<Member>,
     advertised: Advertised,
     start: Arc<Start>,
@@ -49,7 +49,7 @@ pub async fn tell(
     while map.wait_for(|map| moved(map, id, &advertised).is_some()).await.is_ok() {
         let Some(node) = member.upgrade() else { return };
         match node.move_to(&advertised, &start).await {
-            Ok(Moved::Told) => {}
+            Ok(Moved::Announced) => {}
             Ok(Moved::Twin { address }) => {
                 let twin = StartError::Twin { node: id, address };
                 tracing::error!("{twin}");
@@ -70,7 +70,7 @@ impl Member {
     async fn move_to(&self, advertised: &Advertised, start: &Start) -> Result<Moved, ChangeError> {
         let known = self.metadata.ask(GroupId::SYSTEM, ask::Map, LIMIT).await.map_err(query_error)?;
         let known = known.ok_or(ChangeError::Unformed)?;
-        let Some(next) = moved(&known, self.identity.node, advertised) else { return Ok(Moved::Told) };
+        let Some(next) = moved(&known, self.identity.node, advertised) else { return Ok(Moved::Announced) };
         let address = known.nodes.get(&self.identity.node).map(|node| node.rpc.clone()).unwrap_or_default();
         if start.has_twin_at(&address, self.identity.node, &self.env, &self.peers).await {
             return Ok(Moved::Twin { address });
@@ -82,13 +82,13 @@ impl Member {
             s3 = advertised.s3,
             "updated this node's address in the cluster map"
         );
-        Ok(Moved::Told)
+        Ok(Moved::Announced)
     }
 }
 
 /// Outcome of announcing a new address.
 enum Moved {
-    Told,
+    Announced,
     /// Another machine runs as this node at the old address.
     Twin {
         address: String,

@@ -39,7 +39,7 @@ pub struct NodeService {
 #[tonic::async_trait]
 impl NodeServiceTrait for NodeService {
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
-        self.start.hear(self.node, request.get_ref());
+        self.start.detect_twin(self.node, request.get_ref());
         let drives = self.drives.reports().map(|DriveReport { id, health, problem }| {
             let (problem, to_do) = problem.unwrap_or_default();
             DriveHealth {

@@ -13,7 +13,7 @@ pub fn is_removed(map: &ClusterMap, node: NodeId) -> bool {
 }
 
 /// Runs until the node stops or learns that it was removed, which it reports through `superseded`.
-pub async fn hear(
+pub async fn stop_when_removed(
     mut map: watch::Receiver<Arc<ClusterMap>>,
     node: NodeId,
     superseded: watch::Sender<Option<String>>,

@@ -33,7 +33,7 @@ pub enum Step {
 
 /// The state of a drive that the map does not hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct DriveUsage {
     pub answers: bool,
     pub capacity_bytes: u64,
     pub used_bytes: u64,
@@ -117,7 +117,7 @@ pub fn retire(
     map: &mut ClusterMap,
     what: Retired,
     step: Step,
-    known: impl Fn(DriveId) -> Known,
+    known: impl Fn(DriveId) -> DriveUsage,
 ) -> Result<Cost, RetireError> {
     let drives = what.drives(map)?;
     if what.is_out(map) {
@@ -169,7 +169,7 @@ fn check_room(
     map: &ClusterMap,
     what: Retired,
     left: &[DriveId],
-    known: &impl Fn(DriveId) -> Known,
+    known: &impl Fn(DriveId) -> DriveUsage,
 ) -> Result<(), RetireError> {
     let label_of = |id: &DriveId| map.classes.drive_labels.get(id);
     // If no profile uses the label, the drive's shards are already moving to other drives.
@@ -177,7 +177,7 @@ fn check_room(
     for label in left.iter().filter(is_named).map(label_of).collect::<BTreeSet<_>>() {
         let bytes = left.iter().filter(|id| label_of(id) == label).map(|id| known(*id).used_bytes).sum();
         let free = map.placeable().filter(|(id, _)| label_of(id) == label).map(|(id, _)| {
-            let Known { capacity_bytes, used_bytes, .. } = known(id);
+            let DriveUsage { capacity_bytes, used_bytes, .. } = known(id);
             (capacity_bytes / 100 * USABLE_PERCENT).saturating_sub(used_bytes)
         });
         let free = free.sum();
@@ -193,7 +193,7 @@ fn check_gone(
     map: &ClusterMap,
     what: Retired,
     left: &[DriveId],
-    known: &impl Fn(DriveId) -> Known,
+    known: &impl Fn(DriveId) -> DriveUsage,
 ) -> Result<(), RetireError> {
     if left.iter().any(|id| known(*id).answers) {
         return Err(RetireError::InUse(what.name()));
@@ -220,7 +220,7 @@ impl Member {
             let capacity = seen.drives.get(&id).map_or(0, |drive| drive.capacity_bytes);
             let answers = self.health.answers(&seen, id);
             let used = health.map(|health| health.used_bytes).filter(|_| answers);
-            Known {
+            DriveUsage {
                 answers,
                 capacity_bytes: health.map_or(capacity, |health| health.capacity_bytes),
                 used_bytes: used.unwrap_or(mean),
@@ -273,8 +273,8 @@ mod tests {
         map
     }
 
-    fn there(_: DriveId) -> Known {
-        Known { answers: true, capacity_bytes: 1 << 40, used_bytes: USED }
+    fn there(_: DriveId) -> DriveUsage {
+        DriveUsage { answers: true, capacity_bytes: 1 << 40, used_bytes: USED }
     }
 
     #[test]
@@ -308,7 +308,7 @@ mod tests {
         let mut map = cluster(6, 2);
         let error = retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, there).unwrap_err();
         assert!(matches!(error, RetireError::InUse(_)), "{error}");
-        let gone = |id: DriveId| Known { answers: !matches!(id.0, 3 | 4), ..there(id) };
+        let gone = |id: DriveId| DriveUsage { answers: !matches!(id.0, 3 | 4), ..there(id) };
         retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap();
         assert_eq!(map.nodes[&NodeId(2)].state, NodeState::Out);
         // Removing again succeeds; undoing it does not.
@@ -320,12 +320,12 @@ mod tests {
     #[test]
     fn what_the_others_need_or_cannot_take_stays() {
         // 4+2 with three of six nodes down: their shards are needed.
-        let away = |id: DriveId| Known { answers: id.0 > 6, ..there(id) };
+        let away = |id: DriveId| DriveUsage { answers: id.0 > 6, ..there(id) };
         let error = retire(&mut cluster(6, 2), Retired::Node(NodeId(1)), Step::Remove, away).unwrap_err();
         assert!(matches!(error, RetireError::Needed { .. }), "{error}");
         let error = retire(&mut cluster(1, 4), Retired::Drive(DriveId(1)), Step::Drain, there).unwrap_err();
         assert!(matches!(error, RetireError::NoPlace { .. }), "{error}");
-        let full = |id: DriveId| Known { used_bytes: (1 << 40) / 100 * 95, ..there(id) };
+        let full = |id: DriveId| DriveUsage { used_bytes: (1 << 40) / 100 * 95, ..there(id) };
         let error = retire(&mut cluster(6, 2), Retired::Drive(DriveId(1)), Step::Drain, full).unwrap_err();
         assert!(matches!(error, RetireError::NoRoom { .. }), "{error}");
         let mut old = cluster(6, 2);

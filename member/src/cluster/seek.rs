@@ -24,7 +24,7 @@ pub async fn seek(member: Weak<Member>, addresses: Vec<String>) {
         let map = node.map.borrow().clone();
         node.peers.keep_found(|id, address| map.nodes.get(&id).is_some_and(|known| known.rpc == address));
         if map.nodes.keys().any(|id| !node.health.is_up(*id)) {
-            futures_util::future::join_all(addresses.iter().map(|address| node.look_at(address))).await;
+            futures_util::future::join_all(addresses.iter().map(|address| node.probe(address))).await;
         }
         let clock = Arc::clone(&node.env.clock);
         drop(node);
@@ -33,7 +33,7 @@ pub async fn seek(member: Weak<Member>, addresses: Vec<String>) {
 }
 
 impl Member {
-    async fn look_at(&self, address: &str) {
+    async fn probe(&self, address: &str) {
         let mut client = NodeServiceClient::new(self.peers.service(address, Class::Small));
         let ping = client.ping(ashlar_rpc::request(PingRequest::default(), ANSWER_LIMIT));
         let Ok(Ok(reply)) = self.env.clock.timeout(ANSWER_LIMIT, ping).await else { return };

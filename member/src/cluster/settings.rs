@@ -39,16 +39,16 @@ struct Spec {
     key: &'static str,
     meaning: &'static str,
     default: fn() -> String,
-    kept: Kept,
+    storage: Storage,
 }
 
-enum Kept {
+enum Storage {
     InMap {
         show: fn(&ClusterMap) -> String,
         set: fn(&mut ClusterMap, &str, Caution) -> Result<(), SettingError>,
     },
     /// Stored as text; `check` returns the normalised value.
-    Beside { check: fn(&str, Caution) -> Result<String, SettingError> },
+    AsText { check: fn(&str, Caution) -> Result<String, SettingError> },
 }
 
 const SETTINGS: &[Spec] = &[
@@ -56,7 +56,7 @@ const SETTINGS: &[Spec] = &[
         key: "read-grace",
         meaning: "how long the data of deleted and replaced objects is kept for downloads in progress",
         default: || show_duration(Duration::from_millis(READ_GRACE_MS)),
-        kept: Kept::InMap {
+        storage: Storage::InMap {
             show: |map| show_duration(Duration::from_millis(map.read_grace_ms)),
             set: set_read_grace,
         },
@@ -66,19 +66,19 @@ const SETTINGS: &[Spec] = &[
         meaning: "how much older than the newest metadata backup another may be and still find objects \
             that transitions have moved",
         default: || show_duration(BACKUP_GRACE_DEFAULT),
-        kept: Kept::Beside { check: check_backup_grace },
+        storage: Storage::AsText { check: check_backup_grace },
     },
     Spec {
         key: OUT_AFTER,
         meaning: "how long a drive may be down before its shards are rebuilt on other drives",
         default: || show_duration(Times::default().lost_after),
-        kept: Kept::Beside { check: check_out_after },
+        storage: Storage::AsText { check: check_out_after },
     },
     Spec {
         key: BACKGROUND,
         meaning: "pace of repair and rebalancing while clients are busy: gentle, normal or fast",
         default: || Pace::default().name().to_owned(),
-        kept: Kept::Beside {
+        storage: Storage::AsText {
             check: |value, _| {
                 let pace = Pace::parse(value).ok_or_else(|| {
                     SettingError::Refused(format!("`{value}` is not a pace: use gentle, normal or fast"))
@@ -91,7 +91,7 @@ const SETTINGS: &[Spec] = &[
         key: NEW_BUCKET_ACCESS,
         meaning: "whether policies and ACLs can make a new bucket public: open, or blocked as on AWS",
         default: || NewBuckets::default().name().to_owned(),
-        kept: Kept::Beside {
+        storage: Storage::AsText {
             check: |value, _| {
                 let access = NewBuckets::parse(value).ok_or_else(|| {
                     SettingError::Refused(format!("invalid value `{value}`: use open or blocked"))
@@ -105,7 +105,7 @@ const SETTINGS: &[Spec] = &[
         meaning: "encryption of new objects when neither the request nor the bucket specifies one: none \
             or aes256",
         default: || NO_ENCRYPTION.to_owned(),
-        kept: Kept::Beside {
+        storage: Storage::AsText {
             check: |value, _| match value.trim().to_ascii_lowercase().as_str() {
                 known @ (NO_ENCRYPTION | AES256) => Ok(known.to_owned()),
                 _ => Err(SettingError::Refused(format!("invalid value `{value}`: use none or aes256"))),
@@ -116,7 +116,7 @@ const SETTINGS: &[Spec] = &[
         key: AUDIT_BUCKET,
         meaning: "bucket that receives a copy of each node's audit log, or none",
         default: || NO_BUCKET.to_owned(),
-        kept: Kept::Beside {
+        storage: Storage::AsText {
             check: |value, _| match value.trim() {
                 NO_BUCKET => Ok(NO_BUCKET.to_owned()),
                 name => match BucketName::parse(name) {
@@ -216,10 +216,10 @@ pub enum SettingError {
 
 impl Spec {
     fn of(&self, map: &ClusterMap, upkeep: &Upkeep) -> Setting {
-        let Self { key, meaning, default, kept } = self;
-        let value = match kept {
-            Kept::InMap { show, .. } => show(map),
-            Kept::Beside { .. } => upkeep.get(key).unwrap_or_else(default),
+        let Self { key, meaning, default, storage } = self;
+        let value = match storage {
+            Storage::InMap { show, .. } => show(map),
+            Storage::AsText { .. } => upkeep.get(key).unwrap_or_else(default),
         };
         Setting { key: (*key).to_owned(), value, default: default(), meaning }
     }
@@ -297,12 +297,12 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
         return Ok(of_class(&map, class));
     }
     let spec = find(key)?;
-    let setting = match &spec.kept {
-        Kept::InMap { set, .. } => {
+    let setting = match &spec.storage {
+        Storage::InMap { set, .. } => {
             let map = member.change_map(|map| set(map, value, caution)).await?;
             spec.of(&map, &member.upkeep)
         }
-        Kept::Beside { check } => {
+        Storage::AsText { check } => {
             let value = check(value, caution)?;
             if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
                 return Err(SettingError::Refused(

@@ -59,7 +59,7 @@ impl Start {
     }
 
     /// Logs a ping that comes from this node's twin. The twin stops when it gets the reply.
-    pub fn hear(&self, node: NodeId, question: &PingRequest) {
+    pub fn detect_twin(&self, node: NodeId, question: &PingRequest) {
         let is_twin = question.node == node.0 && question.start != self.number;
         if is_twin && self.twin.swap(question.start, Ordering::Relaxed) != question.start {
             tracing::error!(

@@ -89,8 +89,10 @@ mod tests {
         assert_eq!(levels(1, &[Some(2), Some(2)]).target().unwrap(), 2);
         assert_eq!(levels(2, &[Some(2), Some(2)]).target().unwrap(), 2);
         assert_eq!(levels(1, &[Some(2), Some(3)]).target().unwrap(), 2);
-        let told = |levels: Levels| levels.target().unwrap_err().to_string();
-        assert!(told(levels(1, &[Some(2), Some(1), Some(1)])).starts_with("nodes 2, 3 run an older build"));
-        assert!(told(levels(1, &[None, Some(1)])).starts_with("node 1 does not answer"));
+        let message = |levels: Levels| levels.target().unwrap_err().to_string();
+        assert!(
+            message(levels(1, &[Some(2), Some(1), Some(1)])).starts_with("nodes 2, 3 run an older build")
+        );
+        assert!(message(levels(1, &[None, Some(1)])).starts_with("node 1 does not answer"));
     }
 }

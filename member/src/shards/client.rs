@@ -48,9 +48,9 @@ pub struct ShardClient {
 }
 
 /// How a drive is reached.
-enum Place {
-    Here(DriveStore),
-    There(NodeId, PeerService),
+enum DriveRoute {
+    Local(DriveStore),
+    Remote(NodeId, PeerService),
 }
 
 /// Which connection a call takes.
@@ -72,9 +72,9 @@ pub struct Located {
 }
 
 impl ShardClient {
-    fn place(&self, drive: DriveId, size: Size) -> Result<Place, ShardError> {
+    fn route(&self, drive: DriveId, size: Size) -> Result<DriveRoute, ShardError> {
         match self.drives.get(drive) {
-            Ok(store) => return Ok(Place::Here(store)),
+            Ok(store) => return Ok(DriveRoute::Local(store)),
             Err(ShardError::NotMine) => {}
             Err(error) => return Err(error),
         }
@@ -86,7 +86,7 @@ impl ShardClient {
             Size::Bulk => self.peers.bulk(target),
             Size::Fetch => self.peers.fetch(target),
         };
-        Ok(Place::There(node, service))
+        Ok(DriveRoute::Remote(node, service))
     }
 
     /// A call with payload, until its answer begins.
@@ -130,8 +130,8 @@ impl ShardClient {
         drive: DriveId,
         shard: ShardId,
     ) -> Result<Option<(ShardStat, Located)>, ShardError> {
-        match self.place(drive, Size::Small)? {
-            Place::Here(store) => {
+        match self.route(drive, Size::Small)? {
+            DriveRoute::Local(store) => {
                 let stat = store.stat(shard).await.map_err(shard_error)?;
                 let location = store.locate(shard).map(|location| Located {
                     file: location.path.display().to_string(),
@@ -141,7 +141,7 @@ impl ShardClient {
                 });
                 Ok(stat.map(|stat| (stat, location.unwrap_or_default())))
             }
-            Place::There(node, service) => {
+            DriveRoute::Remote(node, service) => {
                 let mut client = small_calls(service);
                 let request = wire::StatRequest { drive: drive.0, shard: shard.encode().to_vec().into() };
                 let reply = self.call(node, client.stat(request_within(request, CALL_TIMEOUT))).await?;
@@ -166,14 +166,14 @@ impl ShardClient {
 #[async_trait]
 impl ShardIo for ShardClient {
     async fn put(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
-        match self.place(drive, Size::Bulk)? {
-            Place::Here(store) => {
+        match self.route(drive, Size::Bulk)? {
+            DriveRoute::Local(store) => {
                 check_open(&self.map.borrow(), drive, &meta)?;
                 Ok(Box::new(LocalSink(store.put(meta).await.map_err(shard_error)?)))
             }
-            Place::There(node, service) => {
+            DriveRoute::Remote(node, service) => {
                 let opened = RemoteSink::open(self, node, service, drive, &meta).await;
-                Ok(Box::new(opened.map_err(|error| judged(&self.health, drive, error))?))
+                Ok(Box::new(opened.map_err(|error| busy_or_full(&self.health, drive, error))?))
             }
         }
     }
@@ -184,13 +184,13 @@ impl ShardIo for ShardClient {
         shard: ShardId,
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
-        match self.place(drive, Size::Fetch)? {
-            Place::Here(store) => {
+        match self.route(drive, Size::Fetch)? {
+            DriveRoute::Local(store) => {
                 let mut source = LocalSource { store, shard, left: units, ready: VecDeque::new() };
                 source.fill().await?;
                 Ok(Box::new(source))
             }
-            Place::There(node, service) => {
+            DriveRoute::Remote(node, service) => {
                 let request = wire::GetRequest {
                     drive: drive.0,
                     shard: shard.encode().to_vec().into(),
@@ -205,9 +205,9 @@ impl ShardIo for ShardClient {
     }
 
     async fn delete(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<(), ShardError> {
-        match self.place(drive, Size::Small)? {
-            Place::Here(store) => store.delete(shards).await.map_err(shard_error),
-            Place::There(node, service) => {
+        match self.route(drive, Size::Small)? {
+            DriveRoute::Local(store) => store.delete(shards).await.map_err(shard_error),
+            DriveRoute::Remote(node, service) => {
                 let mut client = small_calls(service);
                 let shards = shards.into_iter().map(|shard| shard.encode().to_vec().into()).collect();
                 let request = wire::DeleteRequest { drive: drive.0, shards };
@@ -224,12 +224,12 @@ impl ShardIo for ShardClient {
         after: Option<ShardId>,
         limit: u32,
     ) -> Result<Vec<ShardStat>, ShardError> {
-        match self.place(drive, Size::Small)? {
-            Place::Here(store) => {
+        match self.route(drive, Size::Small)? {
+            DriveRoute::Local(store) => {
                 let limit = usize::try_from(limit).unwrap_or(usize::MAX);
                 store.list(after, limit).await.map_err(shard_error)
             }
-            Place::There(node, service) => {
+            DriveRoute::Remote(node, service) => {
                 let mut client = small_calls(service);
                 let after = after.map(|shard| shard.encode().to_vec().into()).unwrap_or_default();
                 let request = wire::ListRequest { drive: drive.0, after, limit };
@@ -245,9 +245,9 @@ impl ShardIo for ShardClient {
     }
 
     async fn lacking(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<Vec<ShardId>, ShardError> {
-        match self.place(drive, Size::Small)? {
-            Place::Here(store) => store.lacking(&shards).map_err(shard_error),
-            Place::There(node, service) => {
+        match self.route(drive, Size::Small)? {
+            DriveRoute::Local(store) => store.lacking(&shards).map_err(shard_error),
+            DriveRoute::Remote(node, service) => {
                 let mut client = small_calls(service);
                 let shards = shards.into_iter().map(|shard| shard.encode().to_vec().into()).collect();
                 let request = wire::LackingRequest { drive: drive.0, shards };
@@ -268,7 +268,7 @@ impl ShardIo for ShardClient {
 }
 
 /// Peers of the first release report a full drive as busy, so the drive's reported condition decides.
-fn judged(health: &Health, drive: DriveId, error: ShardError) -> ShardError {
+fn busy_or_full(health: &Health, drive: DriveId, error: ShardError) -> ShardError {
     let is_full = || health.drive(drive).is_some_and(|drive| drive.condition == DriveCondition::Full);
     if error == ShardError::Busy && is_full() { ShardError::Full } else { error }
 }
@@ -483,11 +483,11 @@ mod tests {
     #[test]
     fn a_busy_drive_that_is_reported_full_is_full() {
         let (health, drive) = (Health::new(NodeId(1)), DriveId(2));
-        assert_eq!(judged(&health, drive, ShardError::Busy), ShardError::Busy);
+        assert_eq!(busy_or_full(&health, drive, ShardError::Busy), ShardError::Busy);
         let full =
             DriveHealth { condition: DriveCondition::Full, capacity_bytes: 1, used_bytes: 1, shards: 1 };
         health.set_drive(drive, full);
-        assert_eq!(judged(&health, drive, ShardError::Busy), ShardError::Full);
-        assert_eq!(judged(&health, drive, ShardError::Failed), ShardError::Failed);
+        assert_eq!(busy_or_full(&health, drive, ShardError::Busy), ShardError::Full);
+        assert_eq!(busy_or_full(&health, drive, ShardError::Failed), ShardError::Failed);
     }
 }

@@ -164,7 +164,7 @@ impl Drives {
             }
         }
         for (id, drive) in &absent {
-            let (problem, to_do) = drive.told();
+            let (problem, to_do) = drive.problem();
             tracing::error!(drive = id.0, problem, to_do, "cannot open a drive; continuing without it");
         }
         Ok(Self::with_absent(stores, absent))
@@ -212,7 +212,7 @@ impl Drives {
                 used_bytes: 0,
                 shards: 0,
             },
-            problem: Some(drive.told()),
+            problem: Some(drive.problem()),
         });
         open.chain(absent)
     }

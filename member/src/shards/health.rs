@@ -34,7 +34,7 @@ pub struct DriveHealth {
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct State {
     up: BTreeMap<NodeId, bool>,
     drives: BTreeMap<DriveId, DriveHealth>,
     problems: BTreeMap<DriveId, (String, String)>,
@@ -69,21 +69,21 @@ pub struct GroupView {
 #[derive(Clone, Debug)]
 pub struct Health {
     this: NodeId,
-    seen: Arc<RwLock<Seen>>,
+    state: Arc<RwLock<State>>,
 }
 
 impl Health {
     pub fn new(this: NodeId) -> Self {
-        Self { this, seen: Arc::default() }
+        Self { this, state: Arc::default() }
     }
 
     /// A peer that has not been asked yet counts as up: the first call finds out.
     pub fn is_up(&self, node: NodeId) -> bool {
-        node == self.this || self.read(|seen| seen.up.get(&node).copied().unwrap_or(true))
+        node == self.this || self.read(|state| state.up.get(&node).copied().unwrap_or(true))
     }
 
     pub fn drive(&self, drive: DriveId) -> Option<DriveHealth> {
-        self.read(|seen| seen.drives.get(&drive).copied())
+        self.read(|state| state.drives.get(&drive).copied())
     }
 
     /// Whether the drive may be read and deleted from; a full one may.
@@ -109,23 +109,23 @@ impl Health {
     }
 
     pub fn set_drive(&self, drive: DriveId, health: DriveHealth) {
-        self.write(|seen| seen.drives.insert(drive, health));
+        self.write(|state| state.drives.insert(drive, health));
     }
 
     /// Problem and remedy, as the drive's node reports them.
     pub fn problem(&self, drive: DriveId) -> Option<(String, String)> {
-        self.read(|seen| seen.problems.get(&drive).cloned())
+        self.read(|state| state.problems.get(&drive).cloned())
     }
 
     pub fn set_problem(&self, drive: DriveId, problem: Option<(String, String)>) {
-        self.write(|seen| match problem {
-            Some(problem) => seen.problems.insert(drive, problem),
-            None => seen.problems.remove(&drive),
+        self.write(|state| match problem {
+            Some(problem) => state.problems.insert(drive, problem),
+            None => state.problems.remove(&drive),
         });
     }
 
     fn set_up(&self, node: NodeId, up: bool) {
-        let before = self.write(|seen| seen.up.insert(node, up));
+        let before = self.write(|state| state.up.insert(node, up));
         match (before, up) {
             (None | Some(true), false) => tracing::warn!(peer = node.0, "peer is down"),
             (Some(false), true) => tracing::info!(peer = node.0, "peer is up"),
@@ -148,25 +148,25 @@ impl Health {
         if let Some(certificate) = &reply.certificate {
             let outlook =
                 Outlook { expires: Timestamp(certificate.expires_ms), overdue: certificate.overdue };
-            self.write(|seen| seen.certificates.insert(node, outlook));
+            self.write(|state| state.certificates.insert(node, outlook));
         }
         let leads = reply.groups.iter().filter(|view| view.leader == node.0);
         self.set_leads(node, &leads.map(|view| GroupId(view.group)).collect());
         for view in &reply.groups {
             let leader = (view.leader != 0).then_some(NodeId(view.leader));
-            let told = GroupView { leader, term: view.term, last_applied: view.last_applied };
-            self.set_group(GroupId(view.group), told);
+            let reported = GroupView { leader, term: view.term, last_applied: view.last_applied };
+            self.set_group(GroupId(view.group), reported);
             self.set_replica(GroupId(view.group), node, view.failed);
             if let Some(work) = &view.work {
                 self.set_work(GroupId(view.group), work::from_wire(work));
             }
         }
-        self.write(|seen| {
-            seen.feature_levels.insert(node, reply.feature_level);
-            seen.policies_are_checked |= reply.policies_are_checked;
-            seen.builds.insert(node, reply.build.clone());
-            seen.troubled_jobs.insert(node, reply.troubled_jobs.clone());
-            seen.keys.insert(node, NodeKeys::from(reply));
+        self.write(|state| {
+            state.feature_levels.insert(node, reply.feature_level);
+            state.policies_are_checked |= reply.policies_are_checked;
+            state.builds.insert(node, reply.build.clone());
+            state.troubled_jobs.insert(node, reply.troubled_jobs.clone());
+            state.keys.insert(node, NodeKeys::from(reply));
         });
         self.set_short(node, reply.metadata_is_short);
         self.set_share(node, reply.background_share);
@@ -176,11 +176,11 @@ impl Health {
     /// Records the groups that a node claims to lead. A node that came back without its metadata leads none,
     /// although its followers may name it until the next election.
     pub fn set_leads(&self, node: NodeId, leads: &BTreeSet<GroupId>) {
-        self.write(|seen| {
-            seen.denied.retain(|group, (denying, _)| *denying != node || !leads.contains(group));
-            for (group, view) in &mut seen.groups {
+        self.write(|state| {
+            state.denied.retain(|group, (denying, _)| *denying != node || !leads.contains(group));
+            for (group, view) in &mut state.groups {
                 if view.leader == Some(node) && !leads.contains(group) {
-                    seen.denied.insert(*group, (node, view.term));
+                    state.denied.insert(*group, (node, view.term));
                     view.leader = None;
                 }
             }
@@ -189,11 +189,11 @@ impl Health {
 
     /// Keeps the view with the newest term.
     pub fn set_group(&self, group: GroupId, view: GroupView) {
-        self.write(|seen| {
-            let denied = seen.denied.get(&group).copied();
+        self.write(|state| {
+            let denied = state.denied.get(&group).copied();
             let leader = view.leader.filter(|leader| denied != Some((*leader, view.term)));
             let view = GroupView { leader, ..view };
-            let known = seen.groups.entry(group).or_insert(view);
+            let known = state.groups.entry(group).or_insert(view);
             if (view.term, view.leader.is_some()) >= (known.term, known.leader.is_some()) {
                 *known = view;
             }
@@ -202,112 +202,113 @@ impl Health {
 
     /// The view of a group. A leader whose replica has failed is not reported as leader.
     pub fn group(&self, group: GroupId) -> Option<GroupView> {
-        self.read(|seen| {
-            let view = seen.groups.get(&group).copied()?;
-            let leader = view.leader.filter(|leader| !seen.failed_replicas.contains(&(group, *leader)));
+        self.read(|state| {
+            let view = state.groups.get(&group).copied()?;
+            let leader = view.leader.filter(|leader| !state.failed_replicas.contains(&(group, *leader)));
             Some(GroupView { leader, ..view })
         })
     }
 
     pub fn set_replica(&self, group: GroupId, node: NodeId, failed: bool) {
-        self.write(|seen| {
+        self.write(|state| {
             if failed {
-                seen.failed_replicas.insert((group, node))
+                state.failed_replicas.insert((group, node))
             } else {
-                seen.failed_replicas.remove(&(group, node))
+                state.failed_replicas.remove(&(group, node))
             }
         });
     }
 
     /// Whether the node answers and its replica of the group has not failed.
     pub fn votes(&self, group: GroupId, node: NodeId) -> bool {
-        self.is_up(node) && self.read(|seen| !seen.failed_replicas.contains(&(group, node)))
+        self.is_up(node) && self.read(|state| !state.failed_replicas.contains(&(group, node)))
     }
 
     pub fn set_short(&self, node: NodeId, short: bool) {
-        self.write(|seen| if short { seen.short.insert(node) } else { seen.short.remove(&node) });
+        self.write(|state| if short { state.short.insert(node) } else { state.short.remove(&node) });
     }
 
     /// Nodes whose metadata has no room for new objects.
     pub fn short(&self) -> BTreeSet<NodeId> {
-        self.read(|seen| seen.short.clone())
+        self.read(|state| state.short.clone())
     }
 
     /// The keys of the peers that answer.
     pub fn keys(&self) -> BTreeMap<NodeId, NodeKeys> {
-        self.read(|seen| {
-            let up = seen.keys.iter().filter(|(node, _)| seen.up.get(node).copied().unwrap_or(true));
+        self.read(|state| {
+            let up = state.keys.iter().filter(|(node, _)| state.up.get(node).copied().unwrap_or(true));
             up.map(|(node, keys)| (*node, keys.clone())).collect()
         })
     }
 
     pub fn set_troubled_jobs(&self, node: NodeId, names: Vec<String>) {
-        self.write(|seen| seen.troubled_jobs.insert(node, names));
+        self.write(|state| state.troubled_jobs.insert(node, names));
     }
 
     /// Names of the node's background jobs that are stuck or overdue, as it reported last.
     pub fn troubled_jobs(&self, node: NodeId) -> Vec<String> {
-        self.read(|seen| seen.troubled_jobs.get(&node).cloned()).unwrap_or_default()
+        self.read(|state| state.troubled_jobs.get(&node).cloned()).unwrap_or_default()
     }
 
     pub fn set_share(&self, node: NodeId, percent: u32) {
-        self.write(|seen| seen.shares.insert(node, percent));
+        self.write(|state| state.shares.insert(node, percent));
     }
 
     pub fn share(&self, node: NodeId) -> u32 {
-        self.read(|seen| seen.shares.get(&node).copied()).unwrap_or_default()
+        self.read(|state| state.shares.get(&node).copied()).unwrap_or_default()
     }
 
     /// Percentage of time that background work may use, given the client load of the other nodes that are up.
     pub fn others_share(&self) -> u32 {
-        self.read(|seen| {
-            let others = seen
+        self.read(|state| {
+            let others = state
                 .shares
                 .iter()
-                .filter(|(node, _)| **node != self.this && seen.up.get(node).copied().unwrap_or(true));
+                .filter(|(node, _)| **node != self.this && state.up.get(node).copied().unwrap_or(true));
             others.map(|(_, share)| *share).filter(|share| *share > 0).min().unwrap_or(100)
         })
     }
 
     pub fn failed_replicas(&self) -> BTreeSet<(GroupId, NodeId)> {
-        self.read(|seen| seen.failed_replicas.clone())
+        self.read(|state| state.failed_replicas.clone())
     }
 
     /// The group's pending work, as its leader last counted it; `None` if not reported.
     pub fn work(&self, group: GroupId) -> Option<Work> {
-        self.read(|seen| seen.work.get(&group).copied())
+        self.read(|state| state.work.get(&group).copied())
     }
 
     pub fn set_work(&self, group: GroupId, work: Work) {
-        self.write(|seen| seen.work.insert(group, work));
+        self.write(|state| state.work.insert(group, work));
     }
 
     /// The build that a peer runs; empty if not reported.
     pub fn build(&self, node: NodeId) -> String {
-        self.read(|seen| seen.builds.get(&node).cloned()).unwrap_or_default()
+        self.read(|state| state.builds.get(&node).cloned()).unwrap_or_default()
     }
 
     /// The highest level that a peer last reported. A build that reports none supports the first.
     pub fn feature_level(&self, node: NodeId) -> Option<u32> {
-        self.read(|seen| seen.feature_levels.get(&node).copied()).map(|level| level.max(FEATURE_LEVEL_FIRST))
+        self.read(|state| state.feature_levels.get(&node).copied())
+            .map(|level| level.max(FEATURE_LEVEL_FIRST))
     }
 
     /// Whether a peer has reported that an operator ran `ashlar policy check`.
     pub fn policies_are_checked(&self) -> bool {
-        self.read(|seen| seen.policies_are_checked)
+        self.read(|state| state.policies_are_checked)
     }
 
     /// The certificate state that a peer last reported.
     pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
-        self.read(|seen| seen.certificates.get(&node).copied())
+        self.read(|state| state.certificates.get(&node).copied())
     }
 
-    fn read<T>(&self, f: impl FnOnce(&Seen) -> T) -> T {
-        f(&sync::read(&self.seen))
+    fn read<T>(&self, f: impl FnOnce(&State) -> T) -> T {
+        f(&sync::read(&self.state))
     }
 
-    fn write<T>(&self, f: impl FnOnce(&mut Seen) -> T) -> T {
-        f(&mut sync::write(&self.seen))
+    fn write<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
+        f(&mut sync::write(&self.state))
     }
 
     /// Pings all peers in the map until the task is aborted.

@@ -8,17 +8,13 @@ use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
 use ashlar_types::{DriveId, NodeId};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
 };
 
 /// Bytes that all callers together may have in the transport on their way to the drives of a node, beside
 /// those in the budget for writes.
 pub(crate) fn in_transit_bytes(writes: &ByteBudget) -> u64 {
     writes.limit() / 3
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    lock(&mutex)
 }
 
 /// A budget of which one drive can hold half at most.
@@ -46,7 +42,7 @@ impl SharedBudget {
 
     /// Only for drives that exist: the share is kept.
     pub(super) fn of(&self, drive: DriveId) -> DriveShare {
-        let mut drives = locked(&self.drives);
+        let mut drives = lock(&self.drives);
         let own = drives.entry(drive).or_insert_with(|| ByteBudget::new(self.all.limit() / 2));
         DriveShare { all: self.all.clone(), own: own.clone() }
     }
@@ -99,7 +95,7 @@ impl Transit {
 
     pub(super) fn open(self: &Arc<Self>, caller: Option<NodeId>, drive: DriveId) -> OpenPut {
         let route = (caller, drive);
-        *locked(&self.open_puts).entry(route).or_default() += 1;
+        *lock(&self.open_puts).entry(route).or_default() += 1;
         OpenPut { transit: Arc::clone(self), route }
     }
 }
@@ -107,14 +103,14 @@ impl Transit {
 impl OpenPut {
     /// The window of this put's route now; never 0, which means on the wire that there is none.
     pub(super) fn window_bytes(&self) -> u32 {
-        let routes = locked(&self.transit.open_puts).len() as u64;
+        let routes = lock(&self.transit.open_puts).len() as u64;
         u32::try_from(self.transit.limit_bytes / routes).unwrap_or(u32::MAX).clamp(1, SEND_WINDOW_BYTES)
     }
 }
 
 impl Drop for OpenPut {
     fn drop(&mut self) {
-        let mut open_puts = locked(&self.transit.open_puts);
+        let mut open_puts = lock(&self.transit.open_puts);
         match open_puts.get_mut(&self.route) {
             Some(count) if *count > 1 => *count -= 1,
             Some(_) | None => drop(open_puts.remove(&self.route)),

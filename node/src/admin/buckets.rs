@@ -22,7 +22,7 @@ const STEP_DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) async fn list(running: &Running) -> Result<Vec<wire::Bucket>, ChangeError> {
     let rows = running.system_query(ask::BucketRows).await?;
     let active = rows.into_iter().filter(|row| row.phase == BucketPhase::Active);
-    Ok(active.map(|row| told(&row.info)).collect())
+    Ok(active.map(|row| to_wire(&row.info)).collect())
 }
 
 pub(crate) async fn create(
@@ -33,10 +33,10 @@ pub(crate) async fn create(
     let block = (running.upkeep.new_buckets() == NewBuckets::Blocked).then(ashlar_s3api::public_access_block);
     let create =
         CreateBucket { name, owner, location: String::new(), documents: block.into_iter().collect() };
-    running.gateway.buckets.create(create).await.map(|info| told(&info))
+    running.gateway.buckets.create(create).await.map(|info| to_wire(&info))
 }
 
-fn told(info: &BucketInfo) -> wire::Bucket {
+fn to_wire(info: &BucketInfo) -> wire::Bucket {
     wire::Bucket {
         name: info.name.to_string(),
         owner: info.owner.clone(),
@@ -51,7 +51,7 @@ pub(crate) async fn stats(
     name: &BucketName,
 ) -> Result<wire::BucketStatsReply, ObjectError> {
     let info = running.gateway.buckets.get(name).await?;
-    let result = counted(running, &info).await;
+    let result = read_stats(running, &info).await;
     let stats = running.gateway.buckets.settle(&info, result).await?;
     let BucketStats { counters, quota } = stats;
     let Counters { objects, noncurrent, delete_markers, bytes, uploads, upload_bytes } = counters;
@@ -96,7 +96,7 @@ pub(crate) async fn change_quota(
     running.gateway.buckets.settle(&info, result).await
 }
 
-async fn counted(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {
+async fn read_stats(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {
     let question = ask::BucketStats { bucket: info.id };
     running.metadata.ask(info.group, question, STEP_DEADLINE).await.map_err(query_error)
 }

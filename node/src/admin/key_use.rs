@@ -181,7 +181,7 @@ impl Scan<'_> {
                 };
                 let page = self.running.store.list_uploads(bucket, query).await?;
                 for upload in &page.uploads {
-                    let needs_key = self.look_at(bucket, &upload.key, &upload.metadata);
+                    let needs_key = self.inspect(bucket, &upload.key, &upload.metadata);
                     self.found.uploads += u64::from(needs_key);
                 }
                 Ok(Some(match page.next {
@@ -193,7 +193,7 @@ impl Scan<'_> {
                 let page = self.running.store.list_versions(bucket, position::page_at(&position)).await?;
                 for entry in &page.entries {
                     let ListEntry::Object(version) = entry else { continue };
-                    let needs_key = self.look_at(bucket, &version.key, &version.metadata);
+                    let needs_key = self.inspect(bucket, &version.key, &version.metadata);
                     self.found.versions += u64::from(needs_key);
                 }
                 Ok(page
@@ -204,7 +204,7 @@ impl Scan<'_> {
     }
 
     /// Whether it needs one of the keys.
-    fn look_at(&mut self, bucket: &BucketInfo, key: &ObjectKey, metadata: &ObjectMetadata) -> bool {
+    fn inspect(&mut self, bucket: &BucketInfo, key: &ObjectKey, metadata: &ObjectMetadata) -> bool {
         self.found.looked_at += 1;
         let used = metadata.seal.as_ref().and_then(|seal| Fingerprint::of(&seal.by));
         let needs_key = used.is_some_and(|used| self.erasure.keys.contains(&used));

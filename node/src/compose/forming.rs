@@ -116,7 +116,7 @@ impl Shared {
             .await
         {
             Ok(Ok(reply)) => reply.into_inner(),
-            Ok(Err(status)) => return Err(refused(told(&status))),
+            Ok(Err(status)) => return Err(refused(failure_reason(&status))),
             Err(elapsed) => return Err(refused(elapsed.to_string())),
         };
         let malformed =
@@ -185,7 +185,7 @@ impl Shared {
 }
 
 /// Why a call failed: what the peer said, or why there is no connection to it.
-fn told(status: &tonic::Status) -> String {
+fn failure_reason(status: &tonic::Status) -> String {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
         if let Some(connect) = error.downcast_ref::<ConnectError>() {

@@ -139,7 +139,7 @@ impl Node {
         let health = if identity.is_some() { health.starting() } else { health };
         let backend = Arc::new(NodeBackend::new(Arc::clone(&shared.gateway), Arc::new(health)));
         last_tasks.push(
-            env.tasks.spawn("metrics-upkeep", metrics_server::keep_up(env.clone(), until(ended.clone()))),
+            env.tasks.spawn("metrics-upkeep", metrics_server::run_upkeep(env.clone(), until(ended.clone()))),
         );
         if let Some(metrics) = metrics {
             let serving =

@@ -124,11 +124,11 @@ impl Shared {
             listener,
         )
         .await?;
-        let telling =
-            address::tell(Arc::downgrade(&running.member), advertised, start, self.superseded.clone());
-        running.begin("address", telling);
+        let announcing =
+            address::announce(Arc::downgrade(&running.member), advertised, start, self.superseded.clone());
+        running.begin("address", announcing);
         let (map, node) = (running.map.clone(), running.identity.node);
-        running.begin("removed", removed::hear(map, node, self.superseded.clone()));
+        running.begin("removed", removed::stop_when_removed(map, node, self.superseded.clone()));
         if !self.config.rpc_peers.is_empty() {
             running.begin("seek", seek(Arc::downgrade(&running.member), self.config.rpc_peers.clone()));
         }

@@ -298,19 +298,19 @@ fn each_condition_has_its_verdict() {
     ];
     for Case { what, seen, level, reads, writes, margin, line, warnings } in cases {
         let verdict = judge(&seen);
-        let told = format!("{what}: {verdict:#?}");
-        assert_eq!((verdict.level, verdict.reads, verdict.writes), (level, reads, writes), "{told}");
-        assert_eq!(verdict.margin, margin, "{told}");
-        assert!(verdict.line.starts_with(line) && verdict.line.len() <= 80, "{told}");
-        assert!(verdict.warnings.iter().all(|warning| !warning.to_do.is_empty()), "{told}");
+        let context = format!("{what}: {verdict:#?}");
+        assert_eq!((verdict.level, verdict.reads, verdict.writes), (level, reads, writes), "{context}");
+        assert_eq!(verdict.margin, margin, "{context}");
+        assert!(verdict.line.starts_with(line) && verdict.line.len() <= 80, "{context}");
+        assert!(verdict.warnings.iter().all(|warning| !warning.to_do.is_empty()), "{context}");
         for expected in warnings {
             assert!(
                 verdict.warnings.iter().any(|warning| warning.what.starts_with(expected)),
-                "{expected}: {told}"
+                "{expected}: {context}"
             );
         }
         if warnings.is_empty() {
-            assert_eq!(verdict.warnings, [], "{told}");
+            assert_eq!(verdict.warnings, [], "{context}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The warnings of `ashlar status`, each with its remedy.
 
-use super::{Seen, Standing, Warning};
+use super::{Availability, Seen, Warning};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::shards::fill::DriveSeen;
 use ashlar_placement::{DriveState, NodeState};
@@ -12,14 +12,14 @@ fn warning(what: impl Into<String>, to_do: impl Into<String>) -> Warning {
 }
 
 /// The most urgent first.
-pub(super) fn of(seen: &Seen, standing: &Standing) -> Vec<Warning> {
+pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
     let mut warnings = Vec::new();
     groups(seen, &mut warnings);
     space(seen, &mut warnings);
-    writes(seen, standing, &mut warnings);
+    writes(seen, availability, &mut warnings);
     classes(seen, &mut warnings);
     nodes(seen, &mut warnings);
-    drives(seen, standing, &mut warnings);
+    drives(seen, availability, &mut warnings);
     work(seen, &mut warnings);
     level(seen, &mut warnings);
     warnings.extend(seen.others.iter().cloned());
@@ -72,9 +72,9 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
 }
 
-fn writes(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
-    let Standing { taking, full, needed, .. } = standing;
-    if standing.is_full() {
+fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
+    let Availability { taking, full, needed, .. } = availability;
+    if availability.is_full() {
         warnings.push(warning(
             format!(
                 "the store is full: {full} drives are full, {taking} accept new shards, a write needs \
@@ -109,7 +109,7 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
 }
 
 /// Covers only nodes that are up; the drives of the others are implied by the node's warning.
-fn drives(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
+fn drives(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
     let there =
         seen.map.drives.iter().filter(|(_, drive)| drive.state != DriveState::Out && seen.is_up(drive.node));
     for (id, drive) in there {
@@ -121,7 +121,7 @@ fn drives(seen: &Seen, standing: &Standing, warnings: &mut Vec<Warning>) {
                 "delete objects, add drives with `ashlar drive add`, or add nodes before it fills up",
             )),
             // The warning about the full store covers it.
-            DriveSeen::Full if standing.is_full() => {}
+            DriveSeen::Full if availability.is_full() => {}
             DriveSeen::Full => {
                 let (why, to_do) = match seen.problems.get(id) {
                     Some((problem, to_do)) => (format!(": {problem}"), to_do.as_str()),

@@ -54,7 +54,7 @@ pub enum Absence {
 
 impl AbsentDrive {
     /// Problem and remedy.
-    pub fn told(&self) -> (String, String) {
+    pub fn problem(&self) -> (String, String) {
         let path = self.path.as_deref().map(Path::display);
         match (&self.why, path) {
             (Absence::NotConfigured, Some(path)) => (
@@ -150,11 +150,11 @@ pub fn recognise(
             Some(path) => config.path == *path,
             None => in_order && *at == position,
         });
-        let away = match found.map(|found| without.swap_remove(found)) {
+        let missing = match found.map(|found| without.swap_remove(found)) {
             Some((_, config, why)) => AbsentDrive { path: Some(config.path.clone()), why },
             None => AbsentDrive { path: drive.path.clone(), why: Absence::NotConfigured },
         };
-        absent.insert(drive.id, away);
+        absent.insert(drive.id, missing);
     }
     // An empty directory may be the new path of a missing drive.
     let unplaced = absent.values().filter(|drive| drive.why == Absence::NotConfigured).count();
