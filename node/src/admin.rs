@@ -4,19 +4,22 @@
 //! Methods check the request's limits and delegate to the file of their noun in `admin/`.
 
 pub(crate) mod buckets;
+mod cluster;
+mod drives;
 pub mod explain;
 pub(crate) mod groups;
 pub(crate) mod json;
 mod key_use;
 mod limits;
 mod rewrap;
+mod settings;
 pub mod status;
+mod upgrade;
 pub mod users;
 
 use crate::{
-    admin::{explain::explain, limits::checked, status::status},
+    admin::{limits::checked, status::status},
     compose::{running::Running, shared::Shared},
-    stopping::{MayStop, ScanPosition},
 };
 use ashlar_datapath::Standing;
 use ashlar_jobs::{
@@ -25,35 +28,20 @@ use ashlar_jobs::{
 };
 use ashlar_member::{
     backup::{Kept, private_tmp},
-    cluster::{
-        added_drives::AddDriveError,
-        credentials::root_user,
-        error::ChangeError,
-        forming::{Choices, GROUPS_DEFAULT},
-        retiring::{RetireError, Retired, Step},
-        settings::{self, Caution, Setting, SettingError},
-        upgrade::{Levels, UpgradeError},
-        upkeep::Maintenance,
-    },
-    config::DriveConfig,
+    cluster::error::ChangeError,
     key_state,
     text::with_causes,
 };
-use ashlar_metadata::node::LastEntry;
 use ashlar_proto::{
     admin as wire,
     admin::admin_service_server::{AdminService as AdminServiceTrait, AdminServiceServer},
 };
 use ashlar_storage::ScrubLimits;
-use ashlar_types::{
-    BucketName, DriveId, ETagPolicy, GroupId, NodeId, ObjectError, ObjectKey, ShardId, Timestamp,
-    service::Quota,
-};
+use ashlar_types::{BucketName, DriveId, NodeId, ObjectError, ShardId, Timestamp};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 use tonic::{Request, Response, Status};
 
@@ -87,54 +75,18 @@ fn shard_at(position: &str) -> Option<ShardId> {
 #[tonic::async_trait]
 impl AdminServiceTrait for AdminService {
     async fn init(&self, request: Request<wire::InitRequest>) -> Result<Response<wire::InitReply>, Status> {
-        let request = checked(request)?;
-        let formed = self.shared.init(&request.access_key, &request.secret_key).await;
-        let formed = formed.map_err(Status::from)?;
-        Ok(Response::new(wire::InitReply {
-            cluster: formed.cluster.to_string(),
-            node: formed.node.0,
-            access_key: formed.root.id,
-            secret_key: formed.root.secret,
-            join_token: formed.join_token,
-        }))
+        cluster::init(self, checked(request)?).await.map(Response::new)
     }
 
     async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::JoinReply>, Status> {
-        let request = checked(request)?;
-        let running = self.shared.join(&request.peer, &request.token).await.map_err(Status::from)?;
-        Ok(Response::new(wire::JoinReply {
-            cluster: running.identity.cluster.to_string(),
-            node: running.identity.node.0,
-        }))
+        cluster::join(self, checked(request)?).await.map(Response::new)
     }
 
     async fn bootstrap(
         &self,
         request: Request<wire::BootstrapRequest>,
     ) -> Result<Response<wire::BootstrapReply>, Status> {
-        let request = checked(request)?;
-        let choices = Choices {
-            profile: (!request.profile.is_empty()).then_some(request.profile),
-            groups: Some(if request.groups == 0 { GROUPS_DEFAULT } else { request.groups }),
-            read_grace: request.read_grace_ms.map(Duration::from_millis),
-        };
-        let running = self.running()?;
-        let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
-        if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
-            settled.warnings.push(
-                "encrypted objects cannot be read without the store's keys: run `ashlar key backup FILE` \
-                 and keep the file off these machines"
-                    .into(),
-            );
-        }
-        Ok(Response::new(wire::BootstrapReply {
-            profile: settled.profile.to_string(),
-            domain: format!("{:?}", settled.profile.domain).to_lowercase(),
-            groups: settled.groups,
-            voters: u32::try_from(settled.voters).unwrap_or(u32::MAX),
-            placement_groups: u32::try_from(settled.placement_groups).unwrap_or(u32::MAX),
-            warnings: settled.warnings,
-        }))
+        cluster::bootstrap(self, checked(request)?).await.map(Response::new)
     }
 
     async fn token(&self, _: Request<wire::TokenRequest>) -> Result<Response<wire::TokenReply>, Status> {
@@ -150,16 +102,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainReply>, Status> {
-        let request = checked(request)?;
-        let invalid = |error: String| Status::invalid_argument(error);
-        let bucket = BucketName::parse(&request.bucket).map_err(|error| invalid(error.to_string()))?;
-        let key = ObjectKey::parse(&request.key).map_err(|error| invalid(error.to_string()))?;
-        let version = match request.version.as_str() {
-            "" => None,
-            text => Some(text.parse().map_err(|_| invalid(format!("`{text}` is not a version id")))?),
-        };
-        let reply = explain(self.running()?, &bucket, &key, version).await;
-        reply.map(Response::new).map_err(|error| Status::not_found(error.to_string()))
+        explain::answer(self, checked(request)?).await.map(Response::new)
     }
 
     async fn groups(
@@ -173,191 +116,77 @@ impl AdminServiceTrait for AdminService {
         &self,
         _request: Request<wire::SettingsRequest>,
     ) -> Result<Response<wire::SettingsReply>, Status> {
-        let settings = settings::settings(&self.running()?.map.borrow(), &self.running()?.upkeep);
-        Ok(Response::new(wire::SettingsReply { settings: settings.into_iter().map(setting).collect() }))
+        settings::list(self).map(Response::new)
     }
 
     async fn set_setting(
         &self,
         request: Request<wire::SetSettingRequest>,
     ) -> Result<Response<wire::Setting>, Status> {
-        let wire::SetSettingRequest { key, value, force } = checked(request)?;
-        let caution = if force { Caution::Forced } else { Caution::Careful };
-        let set = settings::set(self.running()?, &key, &value, caution).await;
-        set.map(setting).map(Response::new).map_err(not_set)
+        settings::set(self, checked(request)?).await.map(Response::new)
     }
 
     async fn label_drives(
         &self,
         request: Request<wire::LabelDrivesRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        let wire::LabelDrivesRequest { drives, label, force } = checked(request)?;
-        let drives: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
-        let caution = if force { Caution::Forced } else { Caution::Careful };
-        settings::label(self.running()?, &drives, &label, caution).await.map_err(not_set)?;
-        Ok(Response::new(wire::Changed {}))
+        settings::label_drives(self, checked(request)?).await.map(Response::new)
     }
 
     async fn upgrade_status(
         &self,
         _request: Request<wire::UpgradeStatusRequest>,
     ) -> Result<Response<wire::UpgradeReply>, Status> {
-        let running = self.running()?;
-        Ok(Response::new(upgrade(running, &running.feature_levels().await)))
+        upgrade::status(self).await.map(Response::new)
     }
 
     async fn upgrade_finalize(
         &self,
         _request: Request<wire::UpgradeFinalizeRequest>,
     ) -> Result<Response<wire::UpgradeReply>, Status> {
-        let running = self.running()?;
-        let current = running.raise_feature_level().await.map_err(|error| match error {
-            UpgradeError::Map(error) => error.into(),
-            UpgradeError::Silent { .. } | UpgradeError::Older { .. } => {
-                Status::failed_precondition(error.to_string())
-            }
-        })?;
-        // This node's copy of the map may not have the change yet.
-        Ok(Response::new(upgrade(running, &Levels { current, ..running.feature_levels().await })))
+        upgrade::finalize(self).await.map(Response::new)
     }
 
     async fn may_stop(
         &self,
         request: Request<wire::MayStopRequest>,
     ) -> Result<Response<wire::MayStopReply>, Status> {
-        let running = self.running()?;
-        let node = member(running, checked(request)?.node)?;
-        let answer = running.ask_may_stop(node).await;
-        let (may_stop, unknown) = (matches!(answer, MayStop::Yes(_)), matches!(answer, MayStop::Perhaps(_)));
-        let (MayStop::Yes(reason) | MayStop::Perhaps(reason) | MayStop::No(reason)) = answer;
-        Ok(Response::new(wire::MayStopReply { node: node.0, may_stop, reason, unknown }))
+        upgrade::may_stop(self, checked(request)?).await.map(Response::new)
     }
 
     async fn needs_node(
         &self,
         request: Request<wire::NeedsNodeRequest>,
     ) -> Result<Response<wire::NeedsNodeReply>, Status> {
-        let wire::NeedsNodeRequest { node, after } = checked(request)?;
-        let running = self.running()?;
-        let node = member(running, node)?;
-        let from =
-            match after.as_str() {
-                "" => None,
-                text => Some(ScanPosition::parse(text).ok_or_else(|| {
-                    Status::invalid_argument("`after` is not the `next` of the previous page")
-                })?),
-            };
-        let needing = running.needs_node(node, from).await;
-        let needing = needing.map_err(|error| Status::unavailable(error.to_string()))?;
-        let name = |(bucket, key): (BucketName, ObjectKey)| wire::ObjectName {
-            bucket: bucket.to_string(),
-            key: key.to_string(),
-        };
-        Ok(Response::new(wire::NeedsNodeReply {
-            objects: needing.objects.into_iter().map(name).collect(),
-            chunks: needing.chunks as u64,
-            next: needing.next.map(ScanPosition::to_text).unwrap_or_default(),
-        }))
+        upgrade::needs_node(self, checked(request)?).await.map(Response::new)
     }
 
     async fn survivors(
         &self,
         request: Request<wire::SurvivorsRequest>,
     ) -> Result<Response<wire::SurvivorsReply>, Status> {
-        let running = self.running()?;
-        let left = running.survivors(GroupId(checked(request)?.group)).await;
-        let left = left.map_err(|error| Status::not_found(with_causes(&error)))?;
-        let map = running.map.borrow().clone();
-        let voter = |(node, entry): (NodeId, Option<LastEntry>)| wire::Survivor {
-            node: node.0,
-            term: entry.map(|entry| entry.term),
-            last_log_index: entry.map(|entry| entry.index),
-            s3: map.nodes.get(&node).map(|node| node.s3.clone()).unwrap_or_default(),
-        };
-        Ok(Response::new(wire::SurvivorsReply {
-            node: running.identity.node.0,
-            leader: left.leader.map_or(0, |leader| leader.0),
-            voters: left.voters.into_iter().map(voter).collect(),
-        }))
+        groups::survivors(self, checked(request)?).await.map(Response::new)
     }
 
     async fn recover_group(
         &self,
         request: Request<wire::RecoverGroupRequest>,
     ) -> Result<Response<wire::RecoverGroupReply>, Status> {
-        let (running, group) = (self.running()?, GroupId(checked(request)?.group));
-        let audit = || running.gateway.audit.note(serde_json::json!({ "RecoverGroup": { "group": group } }));
-        let recovered = running.recover_group(group, audit).await;
-        let id = recovered.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
-        Ok(Response::new(wire::RecoverGroupReply { node: id.node.0, incarnation: id.incarnation.0 }))
+        groups::recover(self, checked(request)?).await.map(Response::new)
     }
 
     async fn retire(
         &self,
         request: Request<wire::RetireRequest>,
     ) -> Result<Response<wire::RetireReply>, Status> {
-        let wire::RetireRequest { node, drive, step, preview } = checked(request)?;
-        let what = match (node, drive) {
-            (0, drive @ 1..) => Retired::Drive(DriveId(drive)),
-            (node @ 1.., 0) => Retired::Node(NodeId(node)),
-            _ => return Err(Status::invalid_argument("specify either `node` or `drive`")),
-        };
-        let step = match step.as_str() {
-            "drain" => Step::Drain,
-            "remove" => Step::Remove,
-            "keep" => Step::Keep,
-            _ => return Err(Status::invalid_argument("`step` must be `drain`, `remove` or `keep`")),
-        };
-        let retired = self.running()?.retire(what, step, !preview).await;
-        let cost = retired.map_err(|error| match error {
-            RetireError::Map(error) => error.into(),
-            RetireError::Unknown(_) => Status::not_found(error.to_string()),
-            RetireError::Gone(_)
-            | RetireError::InUse(_)
-            | RetireError::Needed { .. }
-            | RetireError::NoPlace { .. }
-            | RetireError::NoRoom { .. }
-            | RetireError::OldLevel => Status::failed_precondition(error.to_string()),
-        })?;
-        Ok(Response::new(wire::RetireReply {
-            drives: cost.drives.iter().map(|drive| drive.0).collect(),
-            bytes: cost.bytes,
-            slots: u32::try_from(cost.slots).unwrap_or(u32::MAX),
-        }))
+        drives::retire(self, checked(request)?).await.map(Response::new)
     }
 
     async fn add_drive(
         &self,
         request: Request<wire::AddDriveRequest>,
     ) -> Result<Response<wire::AddDriveReply>, Status> {
-        let wire::AddDriveRequest { path, same_device, replaces, label } = checked(request)?;
-        let running = self.running()?;
-        let path = match running.drive_path(DriveId(replaces)).filter(|_| path.is_empty()) {
-            Some(former) => former,
-            None if path.is_empty() => {
-                return Err(Status::not_found(format!(
-                    "this node does not know the path of drive {replaces}: give the new drive's \
-                     directory, or run the command on the drive's node"
-                )));
-            }
-            None => PathBuf::from(path),
-        };
-        check_lasting(&path)?;
-        let drive = DriveConfig { path, capacity: None };
-        let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
-        let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
-        let added = running.add_drive(drive, same_device, label.as_deref()).await;
-        let drive = added.map_err(|error| match error {
-            AddDriveError::Map(error) => error.into(),
-            AddDriveError::Relative(_)
-            | AddDriveError::Known(_)
-            | AddDriveError::Label(_)
-            | AddDriveError::SameDevice { .. }
-            | AddDriveError::Foreign(_)
-            | AddDriveError::Unusable { .. }
-            | AddDriveError::Identity(_) => Status::failed_precondition(with_causes(&error)),
-        })?;
-        Ok(Response::new(wire::AddDriveReply { drive: drive.0 }))
+        drives::add(self, checked(request)?).await.map(Response::new)
     }
 
     async fn verify_drive(
@@ -424,21 +253,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::MaintenanceRequest>,
     ) -> Result<Response<wire::MaintenanceReply>, Status> {
-        let wire::MaintenanceRequest { step, node, for_ms } = checked(request)?;
-        let running = self.running()?;
-        let node = if node == 0 { None } else { Some(member(running, node)?) };
-        let maintained = match step.as_str() {
-            "" => Ok(running.upkeep.maintenance(running.env.clock.wall().0)),
-            "start" => running.maintain(node, Some(Duration::from_millis(for_ms))).await,
-            "end" => running.maintain(node, None).await,
-            _ => return Err(Status::invalid_argument("`step` must be `start`, `end` or empty")),
-        };
-        let maintained = maintained.map_err(Status::from)?;
-        let to_wire = |known: &Maintenance| wire::Maintained {
-            node: known.node.map_or(0, |node| node.0),
-            until_ms: known.until,
-        };
-        Ok(Response::new(wire::MaintenanceReply { maintained: maintained.iter().map(to_wire).collect() }))
+        cluster::maintenance(self, checked(request)?).await.map(Response::new)
     }
 
     async fn backup_metadata(
@@ -487,11 +302,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::CreateBucketRequest>,
     ) -> Result<Response<wire::Bucket>, Status> {
-        let wire::CreateBucketRequest { name, owner } = checked(request)?;
-        let name = bucket(&name)?;
-        let owner = if owner.is_empty() { root_user().id } else { owner };
-        let made = buckets::create(self.running()?, name.clone(), owner).await;
-        made.map(Response::new).map_err(|error| refused(&name, &error))
+        buckets::create_bucket(self, checked(request)?).await.map(Response::new)
     }
 
     async fn delete_bucket(
@@ -505,35 +316,21 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::BucketStatsRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let name = bucket(&checked(request)?.bucket)?;
-        let stats = buckets::stats(self.running()?, &name).await;
-        stats.map(Response::new).map_err(|error| refused(&name, &error))
+        buckets::bucket_stats(self, checked(request)?).await.map(Response::new)
     }
 
     async fn set_bucket_quota(
         &self,
         request: Request<wire::SetBucketQuotaRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let request = checked(request)?;
-        let name = bucket(&request.bucket)?;
-        let quota = Quota { bytes: request.bytes, objects: request.objects };
-        let set = buckets::set_quota(self.running()?, &name, quota).await;
-        set.map_err(|error| refused(&name, &error))?;
-        let stats = buckets::stats(self.running()?, &name).await;
-        stats.map(Response::new).map_err(|error| refused(&name, &error))
+        buckets::set_bucket_quota(self, checked(request)?).await.map(Response::new)
     }
 
     async fn change_bucket_quota(
         &self,
         request: Request<wire::ChangeBucketQuotaRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let wire::ChangeBucketQuotaRequest { bucket: name, bytes, objects } = checked(request)?;
-        let name = bucket(&name)?;
-        let (bytes, objects) = (bytes.map(|bytes| bytes.limit), objects.map(|objects| objects.limit));
-        let changed = buckets::change_quota(self.running()?, &name, bytes, objects).await;
-        changed.map_err(|error| refused(&name, &error))?;
-        let stats = buckets::stats(self.running()?, &name).await;
-        stats.map(Response::new).map_err(|error| refused(&name, &error))
+        buckets::change_bucket_quota(self, checked(request)?).await.map(Response::new)
     }
 
     async fn store_keys(
@@ -630,19 +427,7 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::SetBucketETagsRequest>,
     ) -> Result<Response<wire::BucketStatsReply>, Status> {
-        let wire::SetBucketETagsRequest { bucket: name, etags } = checked(request)?;
-        let name = bucket(&name)?;
-        let etags = ETagPolicy::parse(&etags).ok_or_else(|| {
-            Status::invalid_argument(format!("the ETag policy must be `md5` or `opaque`, not `{etags}`"))
-        })?;
-        let running = self.running()?;
-        let set = running.gateway.buckets.set_etag_policy(&name, etags).await;
-        let info = set.map_err(|error| refused(&name, &error))?;
-        let stats = buckets::stats(running, &name).await;
-        // This node's copy of the directory may not have the change yet.
-        let stats =
-            stats.map(|stats| wire::BucketStatsReply { etags: info.etags.name().to_owned(), ..stats });
-        stats.map(Response::new).map_err(|error| refused(&name, &error))
+        buckets::set_bucket_e_tags(self, checked(request)?).await.map(Response::new)
     }
 }
 
@@ -658,11 +443,6 @@ fn check_lasting(dir: &Path) -> Result<(), Status> {
     Ok(())
 }
 
-fn setting(setting: Setting) -> wire::Setting {
-    let Setting { key, value, default, meaning } = setting;
-    wire::Setting { key, value, default, meaning: meaning.into() }
-}
-
 /// Resolves a node id; 0 means this node.
 fn member(running: &Running, node: u32) -> Result<NodeId, Status> {
     let node = if node == 0 { running.identity.node } else { NodeId(node) };
@@ -673,38 +453,8 @@ fn member(running: &Running, node: u32) -> Result<NodeId, Status> {
     }
 }
 
-fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {
-    let (target, obstacle) = match levels.target() {
-        Ok(target) => (target, String::new()),
-        Err(error) => (levels.current, error.to_string()),
-    };
-    let map = running.map.borrow();
-    let node = |(id, understands): (&NodeId, &Option<u32>)| wire::NodeLevel {
-        node: id.0,
-        understands: *understands,
-        build: if *id == running.identity.node { running.build.into() } else { running.health.build(*id) },
-        rpc: map.nodes.get(id).map(|node| node.rpc.clone()).unwrap_or_default(),
-    };
-    wire::UpgradeReply {
-        feature_level: levels.current,
-        target,
-        obstacle,
-        nodes: levels.nodes.iter().map(node).collect(),
-    }
-}
-
 fn bucket(text: &str) -> Result<BucketName, Status> {
     BucketName::parse(text).map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-fn not_set(error: SettingError) -> Status {
-    match error {
-        SettingError::Map(error) => error.into(),
-        SettingError::Unknown { .. }
-        | SettingError::Duration(_)
-        | SettingError::Class(_)
-        | SettingError::Refused(_) => Status::invalid_argument(error.to_string()),
-    }
 }
 
 fn unplanned(bucket: &BucketName, error: &PlanError) -> Status {

@@ -1,22 +1,89 @@
 //! `ashlar bucket`: listing, creation, exact counters, quotas and the ETag policy.
 
-use crate::compose::running::Running;
+use crate::{
+    admin::{AdminService, bucket, refused},
+    compose::running::Running,
+};
 use ashlar_catalog::{
     Ask, ask,
     command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
     query::{BucketPhase, BucketStats, Counters},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_member::cluster::{error::ChangeError, upkeep::NewBuckets};
+use ashlar_member::cluster::{credentials::root_user, error::ChangeError, upkeep::NewBuckets};
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    BucketName, ObjectError,
+    BucketName, ETagPolicy, ObjectError,
     service::{BucketInfo, CreateBucket, Quota},
 };
 use std::time::Duration;
+use tonic::Status;
 
 /// Long enough for several elections.
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
+
+pub(super) async fn create_bucket(
+    admin: &AdminService,
+    request: wire::CreateBucketRequest,
+) -> Result<wire::Bucket, Status> {
+    let wire::CreateBucketRequest { name, owner } = request;
+    let name = bucket(&name)?;
+    let owner = if owner.is_empty() { root_user().id } else { owner };
+    let made = create(admin.running()?, name.clone(), owner).await;
+    made.map_err(|error| refused(&name, &error))
+}
+
+pub(super) async fn bucket_stats(
+    admin: &AdminService,
+    request: wire::BucketStatsRequest,
+) -> Result<wire::BucketStatsReply, Status> {
+    let name = bucket(&request.bucket)?;
+    let stats = stats(admin.running()?, &name).await;
+    stats.map_err(|error| refused(&name, &error))
+}
+
+pub(super) async fn set_bucket_quota(
+    admin: &AdminService,
+    request: wire::SetBucketQuotaRequest,
+) -> Result<wire::BucketStatsReply, Status> {
+    let name = bucket(&request.bucket)?;
+    let quota = Quota { bytes: request.bytes, objects: request.objects };
+    let set = set_quota(admin.running()?, &name, quota).await;
+    set.map_err(|error| refused(&name, &error))?;
+    let stats = stats(admin.running()?, &name).await;
+    stats.map_err(|error| refused(&name, &error))
+}
+
+pub(super) async fn change_bucket_quota(
+    admin: &AdminService,
+    request: wire::ChangeBucketQuotaRequest,
+) -> Result<wire::BucketStatsReply, Status> {
+    let wire::ChangeBucketQuotaRequest { bucket: name, bytes, objects } = request;
+    let name = bucket(&name)?;
+    let (bytes, objects) = (bytes.map(|bytes| bytes.limit), objects.map(|objects| objects.limit));
+    let changed = change_quota(admin.running()?, &name, bytes, objects).await;
+    changed.map_err(|error| refused(&name, &error))?;
+    let stats = stats(admin.running()?, &name).await;
+    stats.map_err(|error| refused(&name, &error))
+}
+
+pub(super) async fn set_bucket_e_tags(
+    admin: &AdminService,
+    request: wire::SetBucketETagsRequest,
+) -> Result<wire::BucketStatsReply, Status> {
+    let wire::SetBucketETagsRequest { bucket: name, etags } = request;
+    let name = bucket(&name)?;
+    let etags = ETagPolicy::parse(&etags).ok_or_else(|| {
+        Status::invalid_argument(format!("the ETag policy must be `md5` or `opaque`, not `{etags}`"))
+    })?;
+    let running = admin.running()?;
+    let set = running.gateway.buckets.set_etag_policy(&name, etags).await;
+    let info = set.map_err(|error| refused(&name, &error))?;
+    let stats = stats(running, &name).await;
+    // This node's copy of the directory may not have the change yet.
+    let stats = stats.map(|stats| wire::BucketStatsReply { etags: info.etags.name().to_owned(), ..stats });
+    stats.map_err(|error| refused(&name, &error))
+}
 
 /// The active buckets of all users.
 pub(crate) async fn list(running: &Running) -> Result<Vec<wire::Bucket>, ChangeError> {

@@ -2,12 +2,29 @@
 //! now.
 
 use crate::{
+    admin::AdminService,
     compose::running::Running,
     verdict::{domain_name, voters_margin},
 };
 use ashlar_datapath::{ExplainedChunk, ExplainedSlot, ExplainedSource, ShardError, ShardIo, SlotState};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, DriveId, FailureDomain, ObjectError, ObjectKey, Profile, ShardId, VersionId};
+use tonic::Status;
+
+pub(super) async fn answer(
+    admin: &AdminService,
+    request: wire::ExplainRequest,
+) -> Result<wire::ExplainReply, Status> {
+    let invalid = |error: String| Status::invalid_argument(error);
+    let bucket = BucketName::parse(&request.bucket).map_err(|error| invalid(error.to_string()))?;
+    let key = ObjectKey::parse(&request.key).map_err(|error| invalid(error.to_string()))?;
+    let version = match request.version.as_str() {
+        "" => None,
+        text => Some(text.parse().map_err(|_| invalid(format!("`{text}` is not a version id")))?),
+    };
+    let reply = explain(admin.running()?, &bucket, &key, version).await;
+    reply.map_err(|error| Status::not_found(error.to_string()))
+}
 
 /// Reads every shard of the object: its state is what a read would find.
 pub async fn explain(

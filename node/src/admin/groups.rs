@@ -1,9 +1,43 @@
 //! `ashlar group`: the replicas of the metadata groups, for operators.
 
-use crate::compose::running::Running;
-use ashlar_metadata::node::{Condition, GroupStatus, Role};
+use crate::{admin::AdminService, compose::running::Running};
+use ashlar_member::text::with_causes;
+use ashlar_metadata::node::{Condition, GroupStatus, LastEntry, Role};
 use ashlar_proto::admin as wire;
-use ashlar_types::{NodeId, ReplicaId};
+use ashlar_types::{GroupId, NodeId, ReplicaId};
+use tonic::Status;
+
+pub(super) async fn survivors(
+    admin: &AdminService,
+    request: wire::SurvivorsRequest,
+) -> Result<wire::SurvivorsReply, Status> {
+    let running = admin.running()?;
+    let left = running.survivors(GroupId(request.group)).await;
+    let left = left.map_err(|error| Status::not_found(with_causes(&error)))?;
+    let map = running.map.borrow().clone();
+    let voter = |(node, entry): (NodeId, Option<LastEntry>)| wire::Survivor {
+        node: node.0,
+        term: entry.map(|entry| entry.term),
+        last_log_index: entry.map(|entry| entry.index),
+        s3: map.nodes.get(&node).map(|node| node.s3.clone()).unwrap_or_default(),
+    };
+    Ok(wire::SurvivorsReply {
+        node: running.identity.node.0,
+        leader: left.leader.map_or(0, |leader| leader.0),
+        voters: left.voters.into_iter().map(voter).collect(),
+    })
+}
+
+pub(super) async fn recover(
+    admin: &AdminService,
+    request: wire::RecoverGroupRequest,
+) -> Result<wire::RecoverGroupReply, Status> {
+    let (running, group) = (admin.running()?, GroupId(request.group));
+    let audit = || running.gateway.audit.note(serde_json::json!({ "RecoverGroup": { "group": group } }));
+    let recovered = running.recover_group(group, audit).await;
+    let id = recovered.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
+    Ok(wire::RecoverGroupReply { node: id.node.0, incarnation: id.incarnation.0 })
+}
 
 /// Asks every node of the map.
 pub(crate) async fn groups(running: &Running) -> wire::GroupsReply {

@@ -1,0 +1,85 @@
+//! `ashlar cluster` and `ashlar maintenance`: forming a cluster, and planned downtime.
+
+use crate::admin::{AdminService, member};
+use ashlar_member::{
+    cluster::{
+        forming::{Choices, GROUPS_DEFAULT},
+        upkeep::Maintenance,
+    },
+    key_state,
+};
+use ashlar_proto::admin as wire;
+use std::time::Duration;
+use tonic::Status;
+
+pub(super) async fn init(
+    admin: &AdminService,
+    request: wire::InitRequest,
+) -> Result<wire::InitReply, Status> {
+    let formed = admin.shared.init(&request.access_key, &request.secret_key).await;
+    let formed = formed.map_err(Status::from)?;
+    Ok(wire::InitReply {
+        cluster: formed.cluster.to_string(),
+        node: formed.node.0,
+        access_key: formed.root.id,
+        secret_key: formed.root.secret,
+        join_token: formed.join_token,
+    })
+}
+
+pub(super) async fn join(
+    admin: &AdminService,
+    request: wire::JoinRequest,
+) -> Result<wire::JoinReply, Status> {
+    let running = admin.shared.join(&request.peer, &request.token).await.map_err(Status::from)?;
+    Ok(wire::JoinReply { cluster: running.identity.cluster.to_string(), node: running.identity.node.0 })
+}
+
+pub(super) async fn bootstrap(
+    admin: &AdminService,
+    request: wire::BootstrapRequest,
+) -> Result<wire::BootstrapReply, Status> {
+    let choices = Choices {
+        profile: (!request.profile.is_empty()).then_some(request.profile),
+        groups: Some(if request.groups == 0 { GROUPS_DEFAULT } else { request.groups }),
+        read_grace: request.read_grace_ms.map(Duration::from_millis),
+    };
+    let running = admin.running()?;
+    let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
+    if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
+        settled.warnings.push(
+            "encrypted objects cannot be read without the store's keys: run `ashlar key backup FILE` \
+                 and keep the file off these machines"
+                .into(),
+        );
+    }
+    Ok(wire::BootstrapReply {
+        profile: settled.profile.to_string(),
+        domain: format!("{:?}", settled.profile.domain).to_lowercase(),
+        groups: settled.groups,
+        voters: u32::try_from(settled.voters).unwrap_or(u32::MAX),
+        placement_groups: u32::try_from(settled.placement_groups).unwrap_or(u32::MAX),
+        warnings: settled.warnings,
+    })
+}
+
+pub(super) async fn maintenance(
+    admin: &AdminService,
+    request: wire::MaintenanceRequest,
+) -> Result<wire::MaintenanceReply, Status> {
+    let wire::MaintenanceRequest { step, node, for_ms } = request;
+    let running = admin.running()?;
+    let node = if node == 0 { None } else { Some(member(running, node)?) };
+    let maintained = match step.as_str() {
+        "" => Ok(running.upkeep.maintenance(running.env.clock.wall().0)),
+        "start" => running.maintain(node, Some(Duration::from_millis(for_ms))).await,
+        "end" => running.maintain(node, None).await,
+        _ => return Err(Status::invalid_argument("`step` must be `start`, `end` or empty")),
+    };
+    let maintained = maintained.map_err(Status::from)?;
+    let to_wire = |known: &Maintenance| wire::Maintained {
+        node: known.node.map_or(0, |node| node.0),
+        until_ms: known.until,
+    };
+    Ok(wire::MaintenanceReply { maintained: maintained.iter().map(to_wire).collect() })
+}

@@ -1,0 +1,83 @@
+//! Adding drives, and draining or removing drives and nodes.
+
+use crate::admin::{AdminService, check_lasting};
+use ashlar_member::{
+    cluster::{
+        added_drives::AddDriveError,
+        retiring::{RetireError, Retired, Step},
+    },
+    config::DriveConfig,
+    text::with_causes,
+};
+use ashlar_proto::admin as wire;
+use ashlar_types::{DriveId, NodeId};
+use std::path::PathBuf;
+use tonic::Status;
+
+pub(super) async fn retire(
+    admin: &AdminService,
+    request: wire::RetireRequest,
+) -> Result<wire::RetireReply, Status> {
+    let wire::RetireRequest { node, drive, step, preview } = request;
+    let what = match (node, drive) {
+        (0, drive @ 1..) => Retired::Drive(DriveId(drive)),
+        (node @ 1.., 0) => Retired::Node(NodeId(node)),
+        _ => return Err(Status::invalid_argument("specify either `node` or `drive`")),
+    };
+    let step = match step.as_str() {
+        "drain" => Step::Drain,
+        "remove" => Step::Remove,
+        "keep" => Step::Keep,
+        _ => return Err(Status::invalid_argument("`step` must be `drain`, `remove` or `keep`")),
+    };
+    let retired = admin.running()?.retire(what, step, !preview).await;
+    let cost = retired.map_err(|error| match error {
+        RetireError::Map(error) => error.into(),
+        RetireError::Unknown(_) => Status::not_found(error.to_string()),
+        RetireError::Gone(_)
+        | RetireError::InUse(_)
+        | RetireError::Needed { .. }
+        | RetireError::NoPlace { .. }
+        | RetireError::NoRoom { .. }
+        | RetireError::OldLevel => Status::failed_precondition(error.to_string()),
+    })?;
+    Ok(wire::RetireReply {
+        drives: cost.drives.iter().map(|drive| drive.0).collect(),
+        bytes: cost.bytes,
+        slots: u32::try_from(cost.slots).unwrap_or(u32::MAX),
+    })
+}
+
+pub(super) async fn add(
+    admin: &AdminService,
+    request: wire::AddDriveRequest,
+) -> Result<wire::AddDriveReply, Status> {
+    let wire::AddDriveRequest { path, same_device, replaces, label } = request;
+    let running = admin.running()?;
+    let path = match running.drive_path(DriveId(replaces)).filter(|_| path.is_empty()) {
+        Some(former) => former,
+        None if path.is_empty() => {
+            return Err(Status::not_found(format!(
+                "this node does not know the path of drive {replaces}: give the new drive's \
+                     directory, or run the command on the drive's node"
+            )));
+        }
+        None => PathBuf::from(path),
+    };
+    check_lasting(&path)?;
+    let drive = DriveConfig { path, capacity: None };
+    let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
+    let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
+    let added = running.add_drive(drive, same_device, label.as_deref()).await;
+    let drive = added.map_err(|error| match error {
+        AddDriveError::Map(error) => error.into(),
+        AddDriveError::Relative(_)
+        | AddDriveError::Known(_)
+        | AddDriveError::Label(_)
+        | AddDriveError::SameDevice { .. }
+        | AddDriveError::Foreign(_)
+        | AddDriveError::Unusable { .. }
+        | AddDriveError::Identity(_) => Status::failed_precondition(with_causes(&error)),
+    })?;
+    Ok(wire::AddDriveReply { drive: drive.0 })
+}

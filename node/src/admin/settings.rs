@@ -1,0 +1,48 @@
+//! Cluster settings, storage classes and drive labels.
+
+use crate::admin::AdminService;
+use ashlar_member::cluster::settings::{self, Caution, Setting, SettingError};
+use ashlar_proto::admin as wire;
+use ashlar_types::DriveId;
+use tonic::Status;
+
+pub(super) fn list(admin: &AdminService) -> Result<wire::SettingsReply, Status> {
+    let settings = settings::settings(&admin.running()?.map.borrow(), &admin.running()?.upkeep);
+    Ok(wire::SettingsReply { settings: settings.into_iter().map(setting).collect() })
+}
+
+pub(super) async fn set(
+    admin: &AdminService,
+    request: wire::SetSettingRequest,
+) -> Result<wire::Setting, Status> {
+    let wire::SetSettingRequest { key, value, force } = request;
+    let caution = if force { Caution::Forced } else { Caution::Careful };
+    let set = settings::set(admin.running()?, &key, &value, caution).await;
+    set.map(setting).map_err(not_set)
+}
+
+pub(super) async fn label_drives(
+    admin: &AdminService,
+    request: wire::LabelDrivesRequest,
+) -> Result<wire::Changed, Status> {
+    let wire::LabelDrivesRequest { drives, label, force } = request;
+    let drives: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
+    let caution = if force { Caution::Forced } else { Caution::Careful };
+    settings::label(admin.running()?, &drives, &label, caution).await.map_err(not_set)?;
+    Ok(wire::Changed {})
+}
+
+fn setting(setting: Setting) -> wire::Setting {
+    let Setting { key, value, default, meaning } = setting;
+    wire::Setting { key, value, default, meaning: meaning.into() }
+}
+
+fn not_set(error: SettingError) -> Status {
+    match error {
+        SettingError::Map(error) => error.into(),
+        SettingError::Unknown { .. }
+        | SettingError::Duration(_)
+        | SettingError::Class(_)
+        | SettingError::Refused(_) => Status::invalid_argument(error.to_string()),
+    }
+}

@@ -1,0 +1,87 @@
+//! `ashlar upgrade`: feature levels, and whether a node may stop.
+
+use crate::{
+    admin::{AdminService, member},
+    compose::running::Running,
+    stopping::{MayStop, ScanPosition},
+};
+use ashlar_member::cluster::upgrade::{Levels, UpgradeError};
+use ashlar_proto::admin as wire;
+use ashlar_types::{BucketName, NodeId, ObjectKey};
+use tonic::Status;
+
+pub(super) async fn status(admin: &AdminService) -> Result<wire::UpgradeReply, Status> {
+    let running = admin.running()?;
+    Ok(upgrade(running, &running.feature_levels().await))
+}
+
+pub(super) async fn finalize(admin: &AdminService) -> Result<wire::UpgradeReply, Status> {
+    let running = admin.running()?;
+    let current = running.raise_feature_level().await.map_err(|error| match error {
+        UpgradeError::Map(error) => error.into(),
+        UpgradeError::Silent { .. } | UpgradeError::Older { .. } => {
+            Status::failed_precondition(error.to_string())
+        }
+    })?;
+    // This node's copy of the map may not have the change yet.
+    Ok(upgrade(running, &Levels { current, ..running.feature_levels().await }))
+}
+
+pub(super) async fn may_stop(
+    admin: &AdminService,
+    request: wire::MayStopRequest,
+) -> Result<wire::MayStopReply, Status> {
+    let running = admin.running()?;
+    let node = member(running, request.node)?;
+    let answer = running.ask_may_stop(node).await;
+    let (may_stop, unknown) = (matches!(answer, MayStop::Yes(_)), matches!(answer, MayStop::Perhaps(_)));
+    let (MayStop::Yes(reason) | MayStop::Perhaps(reason) | MayStop::No(reason)) = answer;
+    Ok(wire::MayStopReply { node: node.0, may_stop, reason, unknown })
+}
+
+pub(super) async fn needs_node(
+    admin: &AdminService,
+    request: wire::NeedsNodeRequest,
+) -> Result<wire::NeedsNodeReply, Status> {
+    let wire::NeedsNodeRequest { node, after } = request;
+    let running = admin.running()?;
+    let node = member(running, node)?;
+    let from = match after.as_str() {
+        "" => None,
+        text => Some(
+            ScanPosition::parse(text)
+                .ok_or_else(|| Status::invalid_argument("`after` is not the `next` of the previous page"))?,
+        ),
+    };
+    let needing = running.needs_node(node, from).await;
+    let needing = needing.map_err(|error| Status::unavailable(error.to_string()))?;
+    let name = |(bucket, key): (BucketName, ObjectKey)| wire::ObjectName {
+        bucket: bucket.to_string(),
+        key: key.to_string(),
+    };
+    Ok(wire::NeedsNodeReply {
+        objects: needing.objects.into_iter().map(name).collect(),
+        chunks: needing.chunks as u64,
+        next: needing.next.map(ScanPosition::to_text).unwrap_or_default(),
+    })
+}
+
+fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {
+    let (target, obstacle) = match levels.target() {
+        Ok(target) => (target, String::new()),
+        Err(error) => (levels.current, error.to_string()),
+    };
+    let map = running.map.borrow();
+    let node = |(id, understands): (&NodeId, &Option<u32>)| wire::NodeLevel {
+        node: id.0,
+        understands: *understands,
+        build: if *id == running.identity.node { running.build.into() } else { running.health.build(*id) },
+        rpc: map.nodes.get(id).map(|node| node.rpc.clone()).unwrap_or_default(),
+    };
+    wire::UpgradeReply {
+        feature_level: levels.current,
+        target,
+        obstacle,
+        nodes: levels.nodes.iter().map(node).collect(),
+    }
+}
