@@ -37,13 +37,7 @@ use ashlar_s3api::{
     bucket_log::BucketLog,
 };
 use ashlar_storage::DriveStore;
-use std::{
-    fmt::Debug,
-    io,
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-};
+use std::{fmt::Debug, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::sync::{Mutex, watch};
 
 /// The memory that [`Budgets::connections`] counts per connection.
@@ -70,83 +64,85 @@ pub struct Node {
 impl Node {
     /// Binds, opens and serves. `budgets` may be shared by several nodes of one process.
     pub async fn start(config: Config, env: Env, budgets: Budgets) -> Result<Self, StartError> {
-        let unusable = |source| StartError::DataDir { path: config.data_dir.clone(), source };
-        // Looked at before anything is made, and again under the lock.
+        // Checked before anything is created, and again under the lock.
         check(&config, &env)?;
-        let s3 = listen(&env, config.s3_listen, "S3", "s3_listen").await?;
-        let rpc_identity = RpcIdentity::secured(&env);
-        let rpc = ashlar_rpc::bind_for(&env, &config.rpc_listen.to_string(), &rpc_identity)
-            .await
-            .map_err(|source| StartError::Rpc { source })?;
-        let metrics = match config.metrics_listen {
-            Some(address) => Some(listen(&env, address, "metrics", "metrics_listen").await?),
-            None => None,
-        };
-        let bound = |listener: &dyn Listener| listener.local_addr().map_err(unusable);
-        let s3_label: Arc<str> = bound(&*s3)?.to_string().into();
-        let certificate = match &config.s3_certificate {
-            Some(files) => {
-                let label = Arc::clone(&s3_label);
-                Some(Arc::new(ServedCertificate::load(&env, label, files.clone())?))
-            }
-            None => None,
-        };
-
-        env.disk.create_dir_all(&config.data_dir).map_err(unusable)?;
-        let lock = env.disk.lock(&config.data_dir.join("lock")).map_err(|error| {
-            if error.kind() == io::ErrorKind::WouldBlock {
-                StartError::DataDirLocked { path: config.data_dir.clone() }
-            } else {
-                unusable(error)
-            }
-        })?;
+        let ports = Ports::bind(&config, &env).await?;
+        let lock = lock_data_dir(&config, &env)?;
         let identity = check(&config, &env)?;
-        let (access_log, log_writer) = match &config.access_log {
-            Some(log) => {
-                let (way, lines) = AccessLog::new(log.format, Arc::clone(&s3_label));
-                (Some(way), Some(AccessLogWriter::start(&env, &log.to, lines)?))
-            }
-            None => (None, None),
-        };
-        let (bucket_log, records) = BucketLog::new(Arc::clone(&s3_label));
-        let bucket_logs = BucketLogWriter::start(&env, &config.data_dir, records).map_err(unusable)?;
-        let admin_path = config.data_dir.join(ADMIN_SOCKET);
-        let admin = env.net.listen_unix(&admin_path).await.map_err(unusable)?;
+        let (access_log, log_writer) = open_access_log(&config, &env, &ports.s3_label)?.unzip();
+        let (bucket_log, records) = BucketLog::new(Arc::clone(&ports.s3_label));
+        let bucket_logs =
+            BucketLogWriter::start(&env, &config.data_dir, records).map_err(unusable(&config))?;
+        let addresses = ports.addresses(&config)?;
+        let admin = env.net.listen_unix(&addresses.admin).await.map_err(unusable(&config))?;
 
-        let addresses = Addresses {
-            s3: bound(&*s3)?,
-            s3_scheme: if certificate.is_some() { "https" } else { "http" },
-            rpc: bound(&*rpc)?,
-            admin: admin_path,
-            metrics: metrics.as_deref().map(bound).transpose()?,
-        };
-        let running = Arc::new(OnceLock::new());
-        let shared = Arc::new(Shared {
+        let Ports { s3, s3_label, certificate, rpc, rpc_identity, metrics } = ports;
+        let shared = Shared {
             config,
-            env: env.clone(),
+            env,
             budgets,
             rpc_identity,
-            running: Arc::clone(&running),
+            running: Arc::default(),
             gateway: Arc::default(),
             addresses,
             rpc: Mutex::new(Some(rpc)),
             superseded: watch::channel(None).0,
-        });
-        let (stop, stopped) = watch::channel(false);
-        let (end, ended) = watch::channel(false);
-        let (tasks, last_tasks) = (TaskSet::new(), TaskSet::new());
-        let health = NodeHealth::new(running).until(stopped.clone());
-        let health = if identity.is_some() { health.starting() } else { health };
-        let backend = Arc::new(NodeBackend::new(Arc::clone(&shared.gateway), Arc::new(health)));
-        last_tasks.push(
-            env.tasks.spawn("metrics-upkeep", metrics_server::run_upkeep(env.clone(), until(ended.clone()))),
-        );
-        if let Some(metrics) = metrics {
-            let serving =
-                metrics_server::serve(env.clone(), metrics, Arc::clone(&backend) as _, until(ended));
-            last_tasks.push(env.tasks.spawn("metrics", serving));
+        };
+        let node = Self {
+            shared: Arc::new(shared),
+            stop: watch::Sender::new(false),
+            tasks: TaskSet::new(),
+            end: watch::Sender::new(false),
+            last_tasks: TaskSet::new(),
+            certificate,
+            access_log: log_writer,
+            bucket_logs,
+            _lock: lock,
+        };
+        let backend = node.backend(identity.as_ref());
+        node.serve_metrics(metrics, &backend);
+        node.serve_s3(s3, backend, node.s3_config(s3_label, access_log, bucket_log));
+
+        if let Some(identity) = identity
+            && let Err(error) = node.shared.run(identity).await
+        {
+            let _ = node.stop.send(true);
+            node.tasks.join_all().await;
+            // If this fails, the next start replaces the socket.
+            let _ = node.shared.env.disk.unlink(&node.shared.addresses.admin);
+            return Err(error);
         }
-        let s3_config = S3Config {
+        node.serve_admin(admin);
+        node.watch_certificate();
+        Ok(node)
+    }
+
+    /// Until the node runs, the backend reports it as starting if it has an identity, and else as unformed.
+    fn backend(&self, identity: Option<&Identity>) -> Arc<NodeBackend> {
+        let health = NodeHealth::new(Arc::clone(&self.shared.running)).until(self.stop.subscribe());
+        let health = if identity.is_some() { health.starting() } else { health };
+        Arc::new(NodeBackend::new(Arc::clone(&self.shared.gateway), Arc::new(health)))
+    }
+
+    fn serve_metrics(&self, listener: Option<Box<dyn Listener>>, backend: &Arc<NodeBackend>) {
+        let env = &self.shared.env;
+        let upkeep = metrics_server::run_upkeep(env.clone(), until(self.end.subscribe()));
+        self.last_tasks.push(env.tasks.spawn("metrics-upkeep", upkeep));
+        if let Some(listener) = listener {
+            let ended = until(self.end.subscribe());
+            let serving = metrics_server::serve(env.clone(), listener, Arc::clone(backend) as _, ended);
+            self.last_tasks.push(env.tasks.spawn("metrics", serving));
+        }
+    }
+
+    fn s3_config(
+        &self,
+        s3_label: Arc<str>,
+        access_log: Option<AccessLog>,
+        bucket_log: BucketLog,
+    ) -> S3Config {
+        let shared = &self.shared;
+        S3Config {
             node: s3_label,
             host_id: format!("ashlar-{}", shared.addresses.s3),
             region: shared.config.region.clone(),
@@ -160,12 +156,17 @@ impl Node {
                 domains: shared.config.s3_domain.iter().cloned().collect(),
                 ..AuthConfig::default()
             },
-            tls: certificate.as_ref().map(|certificate| certificate.tls()),
+            tls: self.certificate.as_ref().map(|certificate| certificate.tls()),
             access_log,
             bucket_log: Some(bucket_log),
-            administration: Some(Arc::new(JsonCalls::new(&shared))),
+            administration: Some(Arc::new(JsonCalls::new(shared))),
             ..S3Config::default()
-        };
+        }
+    }
+
+    fn serve_s3(&self, s3: Box<dyn Listener>, backend: Arc<NodeBackend>, s3_config: S3Config) {
+        let Self { shared, tasks, .. } = self;
+        let (env, stopped) = (&shared.env, self.stop.subscribe());
         let service = Arc::new(S3Service::new(backend, env.clone(), s3_config));
         let delivering =
             bucket_logs::deliver(env.clone(), shared.config.data_dir.clone(), Arc::downgrade(&service));
@@ -192,44 +193,28 @@ impl Node {
             let stopped = until(stopped.clone());
             async move { service.serve(s3, stopped).await }
         }));
-        if let Some(identity) = identity
-            && let Err(error) = shared.run(identity).await
-        {
-            let _ = stop.send(true);
-            tasks.join_all().await;
-            // A socket that is left is replaced by the next start.
-            let _ = env.disk.unlink(&shared.addresses.admin);
-            return Err(error);
-        }
-        tasks.push(env.tasks.spawn("admin", {
-            let (env, shared, stopped) = (env.clone(), Arc::clone(&shared), until(stopped.clone()));
-            async move {
-                let routes = ashlar_rpc::Routes::new()
-                    .add_open(ByOperator(crate::admin::users::service(Arc::clone(&shared))))
-                    .add_open(ByOperator(crate::admin::service(shared)));
-                ashlar_rpc::serve(&env, admin, routes, RpcIdentity::unformed(), stopped).await;
+    }
+
+    fn serve_admin(&self, listener: Box<dyn Listener>) {
+        let (shared, stopped) = (Arc::clone(&self.shared), until(self.stop.subscribe()));
+        self.tasks.push(self.shared.env.tasks.spawn("admin", async move {
+            let env = shared.env.clone();
+            let routes = ashlar_rpc::Routes::new()
+                .add_open(ByOperator(crate::admin::users::service(Arc::clone(&shared))))
+                .add_open(ByOperator(crate::admin::service(shared)));
+            ashlar_rpc::serve(&env, listener, routes, RpcIdentity::unformed(), stopped).await;
+        }));
+    }
+
+    fn watch_certificate(&self) {
+        let Some(certificate) = self.certificate.clone() else { return };
+        let stopped = until(self.stop.subscribe());
+        self.tasks.push(self.shared.env.tasks.spawn("s3-certificate", async move {
+            tokio::select! {
+                () = certificate.run() => {}
+                () = stopped => {}
             }
         }));
-        if let Some(certificate) = &certificate {
-            let (certificate, stopped) = (Arc::clone(certificate), until(stopped));
-            tasks.push(env.tasks.spawn("s3-certificate", async move {
-                tokio::select! {
-                    () = certificate.run() => {}
-                    () = stopped => {}
-                }
-            }));
-        }
-        Ok(Self {
-            shared,
-            stop,
-            tasks,
-            end,
-            last_tasks,
-            certificate,
-            access_log: log_writer,
-            bucket_logs,
-            _lock: lock,
-        })
     }
 
     /// Reloads the certificate of the S3 port and reopens the access log.
@@ -287,6 +272,77 @@ impl Node {
         // If this fails, the next start replaces the socket.
         let _ = self.shared.env.disk.unlink(&self.shared.addresses.admin);
     }
+}
+
+/// The bound network ports of a node, with their TLS state.
+struct Ports {
+    s3: Box<dyn Listener>,
+    /// The S3 address, which identifies the node in metrics and logs.
+    s3_label: Arc<str>,
+    certificate: Option<Arc<ServedCertificate>>,
+    rpc: Box<dyn Listener>,
+    rpc_identity: RpcIdentity,
+    metrics: Option<Box<dyn Listener>>,
+}
+
+impl Ports {
+    async fn bind(config: &Config, env: &Env) -> Result<Self, StartError> {
+        let s3 = listen(env, config.s3_listen, "S3", "s3_listen").await?;
+        let rpc_identity = RpcIdentity::secured(env);
+        let rpc = ashlar_rpc::bind_for(env, &config.rpc_listen.to_string(), &rpc_identity)
+            .await
+            .map_err(|source| StartError::Rpc { source })?;
+        let metrics = match config.metrics_listen {
+            Some(address) => Some(listen(env, address, "metrics", "metrics_listen").await?),
+            None => None,
+        };
+        let s3_label: Arc<str> = s3.local_addr().map_err(unusable(config))?.to_string().into();
+        let certificate = match &config.s3_certificate {
+            Some(files) => {
+                let label = Arc::clone(&s3_label);
+                Some(Arc::new(ServedCertificate::load(env, label, files.clone())?))
+            }
+            None => None,
+        };
+        Ok(Self { s3, s3_label, certificate, rpc, rpc_identity, metrics })
+    }
+
+    fn addresses(&self, config: &Config) -> Result<Addresses, StartError> {
+        let bound = |listener: &dyn Listener| listener.local_addr().map_err(unusable(config));
+        Ok(Addresses {
+            s3: bound(&*self.s3)?,
+            s3_scheme: if self.certificate.is_some() { "https" } else { "http" },
+            rpc: bound(&*self.rpc)?,
+            admin: config.data_dir.join(ADMIN_SOCKET),
+            metrics: self.metrics.as_deref().map(bound).transpose()?,
+        })
+    }
+}
+
+/// Creates the data directory, and locks it until the result is dropped.
+fn lock_data_dir(config: &Config, env: &Env) -> Result<Box<dyn Debug + Send + Sync>, StartError> {
+    env.disk.create_dir_all(&config.data_dir).map_err(unusable(config))?;
+    env.disk.lock(&config.data_dir.join("lock")).map_err(|error| {
+        if error.kind() == io::ErrorKind::WouldBlock {
+            StartError::DataDirLocked { path: config.data_dir.clone() }
+        } else {
+            unusable(config)(error)
+        }
+    })
+}
+
+fn open_access_log(
+    config: &Config,
+    env: &Env,
+    s3_label: &Arc<str>,
+) -> Result<Option<(AccessLog, AccessLogWriter)>, StartError> {
+    let Some(log) = &config.access_log else { return Ok(None) };
+    let (access_log, lines) = AccessLog::new(log.format, Arc::clone(s3_label));
+    Ok(Some((access_log, AccessLogWriter::start(env, &log.to, lines)?)))
+}
+
+fn unusable(config: &Config) -> impl Fn(io::Error) -> StartError {
+    |source| StartError::DataDir { path: config.data_dir.clone(), source }
 }
 
 /// Loads the identity and checks the drives: a member must have its own, an unformed node empty directories.
