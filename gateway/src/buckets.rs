@@ -12,7 +12,7 @@ mod tests;
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
     command::{Command, Done, PartitionCommand, SystemCommand},
-    query::{Answer, BucketPhase, BucketRow},
+    query::{BucketPhase, BucketRow},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_runtime::{Env, RngExt};

@@ -43,7 +43,10 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let text = deputy.text(&backup).await?;
     ensure!(text.contains("on the node"), "somebody else than root received the secret keys: {text}");
     operator
-        .refused(&["backup", "metadata", story.dir().to_str().context("a path is text")?], "is not a metadata backup")
+        .refused(
+            &["backup", "metadata", story.dir().to_str().context("a path is text")?],
+            "is not a metadata backup",
+        )
         .await?;
     store.stop(Signal::Term).await
 }

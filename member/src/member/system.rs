@@ -5,7 +5,6 @@ use crate::cluster::error::ChangeError;
 use ashlar_catalog::{
     Ask, ask,
     command::{Command, Done, Outcome, Refusal, SystemCommand},
-    query::Answer,
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_types::{GroupId, ObjectError};

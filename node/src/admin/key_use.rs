@@ -2,12 +2,12 @@
 //! them.
 //!
 //! The scan is a proof because nothing can get one of the keys once it has begun:
-//!  - A node's keys change only with a restart. Every node encrypts with another key before the scan, and each page
-//!    checks that the same processes still run.
-//!  - A write in flight with an old key therefore belongs to a process that has ended. If it had proposed its command,
-//!    an entry in the log of every group decides that command before the scan.
-//!  - A multipart upload keeps its key and may become a version at any time, so a bucket's uploads are scanned before
-//!    its versions. Nothing else moves a key: a copy gets a new one.
+//!  - A node's keys change only with a restart. Every node encrypts with another key before the scan, and
+//!    each page checks that the same processes still run.
+//!  - A write in flight with an old key therefore belongs to a process that has ended. If it had proposed its
+//!    command, an entry in the log of every group decides that command before the scan.
+//!  - A multipart upload keeps its key and may become a version at any time, so a bucket's uploads are
+//!    scanned before its versions. Nothing else moves a key: a copy gets a new one.
 
 use crate::{admin::refused, compose::running::Running};
 use ashlar_catalog::{
