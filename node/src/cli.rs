@@ -29,8 +29,8 @@ mod bench;
 mod bucket;
 mod check;
 mod cluster;
+mod connection;
 mod dev;
-mod door;
 mod drive;
 mod escape;
 mod group;
@@ -55,7 +55,7 @@ use crate::metrics_server;
 use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_runtime::RealDisk;
 use clap::{Parser, Subcommand};
-use door::Admin;
+use connection::Admin;
 use logging::log;
 use std::{fmt, io, process::ExitCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -134,7 +134,7 @@ enum Command {
 
 /// Runs the command that the process was called with.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse_from(door::flags_behind(std::env::args_os()));
+    let cli = Cli::parse_from(connection::flags_behind(std::env::args_os()));
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -257,7 +257,7 @@ fn print_changed(admin: &Admin) -> anyhow::Result<()> {
 /// The same for a removal. With `if_exists` it is no error that there was nothing to remove.
 fn print_removed<T>(admin: &Admin, result: anyhow::Result<T>, if_exists: bool) -> anyhow::Result<()> {
     match result {
-        Err(error) if if_exists && door::is_not_found(&error) => eprintln!("nothing changed: {error}"),
+        Err(error) if if_exists && connection::is_not_found(&error) => eprintln!("nothing changed: {error}"),
         result => drop(result?),
     }
     print_changed(admin)

@@ -2,7 +2,7 @@
 
 use super::{
     Admin,
-    door::{Client, is_denied, is_older},
+    connection::{Client, is_denied, is_older},
     print_json,
     status::size,
 };

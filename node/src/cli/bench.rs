@@ -2,7 +2,7 @@
 
 mod space;
 
-use super::{Hangup, Signals, dev, door, print_json, print_text};
+use super::{Hangup, Signals, connection, dev, print_json, print_text};
 use anyhow::{Context, anyhow, bail};
 use ashlar_bench::{
     Difference, Endpoint, Operation, Plan, Progress, Report, RunError, Running, Signer, Space, Weighted,
@@ -200,7 +200,7 @@ impl Load {
         let signer = match dev::Keys::kept(&*env.disk, Path::new(FOLDER)).filter(|_| is_here) {
             Some(keys) => SigV4Signer::new(keys.access_key, keys.secret_key, region),
             None => {
-                let keys = door::keys(&variable)?;
+                let keys = connection::keys(&variable)?;
                 SigV4Signer::new(keys.access_key, keys.secret_key, region)
             }
         };
@@ -336,7 +336,7 @@ fn endpoint(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::R
     let host = uri.authority().cloned().ok_or_else(wrong)?;
     let tls = match (uri.scheme_str(), uri.path()) {
         (Some("http"), "" | "/") => None,
-        (Some("https"), "" | "/") => Some(TlsConnector::from(Arc::new(door::trust(variable)?))),
+        (Some("https"), "" | "/") => Some(TlsConnector::from(Arc::new(connection::trust(variable)?))),
         _ => return Err(wrong()),
     };
     Ok(Endpoint { host, tls })

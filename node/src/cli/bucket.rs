@@ -2,7 +2,7 @@
 
 use super::{
     Admin,
-    door::{is_denied, is_older},
+    connection::{is_denied, is_older},
     lifecycle::Lifecycle,
     print_json,
     status::size,

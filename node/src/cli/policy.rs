@@ -4,7 +4,7 @@ mod check;
 
 use super::{
     Admin,
-    door::{Client, is_denied, is_older},
+    connection::{Client, is_denied, is_older},
     print_changed, print_json, print_removed, print_text,
 };
 use anyhow::{Context, anyhow};

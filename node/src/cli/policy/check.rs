@@ -1,6 +1,6 @@
 //! `ashlar policy check`.
 
-use super::{super::door::is_older, Admin, print_json, print_text};
+use super::{super::connection::is_older, Admin, print_json, print_text};
 use anyhow::anyhow;
 use ashlar_proto::admin::{self as wire, PolicyFinding};
 use std::{

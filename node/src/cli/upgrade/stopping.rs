@@ -3,7 +3,7 @@
 use super::build;
 use crate::cli::{
     Admin,
-    door::{is_older, is_refusal},
+    connection::{is_older, is_refusal},
     print_json,
 };
 use ashlar_proto::admin::{self as wire, MayStopReply, NodeLevel, ObjectName};

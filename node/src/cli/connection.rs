@@ -80,13 +80,13 @@ pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsS
 
 /// Where a node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Door {
+enum Address {
     Socket(PathBuf),
     Endpoint(String),
 }
 
 /// What decides where no flag does.
-struct Surroundings<'a> {
+struct Defaults<'a> {
     variable: &'a dyn Fn(&str) -> Option<OsString>,
     folder: &'a Path,
     config: &'a Path,
@@ -117,42 +117,42 @@ impl Admin {
 
     async fn open(&self) -> anyhow::Result<Client> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        let surroundings =
-            Surroundings { variable: &variable, folder: Path::new(FOLDER), config: Path::new(CONFIG) };
-        match self.door(&surroundings)? {
-            Door::Socket(path) => Client::connect(path).await,
-            Door::Endpoint(url) => Ok(Client::Remote(Remote::new(&url, &variable)?)),
+        let defaults =
+            Defaults { variable: &variable, folder: Path::new(FOLDER), config: Path::new(CONFIG) };
+        match self.address(&defaults)? {
+            Address::Socket(path) => Client::connect(path).await,
+            Address::Endpoint(url) => Ok(Client::Remote(Remote::new(&url, &variable)?)),
         }
     }
 
-    fn door(&self, surroundings: &Surroundings<'_>) -> anyhow::Result<Door> {
-        let Surroundings { variable, folder, config } = surroundings;
+    fn address(&self, defaults: &Defaults<'_>) -> anyhow::Result<Address> {
+        let Defaults { variable, folder, config } = defaults;
         if let Some(path) = &self.admin {
-            return Ok(Door::Socket(path.clone()));
+            return Ok(Address::Socket(path.clone()));
         }
         if let Some(url) = &self.endpoint {
-            return Ok(Door::Endpoint(url.clone()));
+            return Ok(Address::Endpoint(url.clone()));
         }
         match (variable(SOCKET_VARIABLE), variable(ENDPOINT_VARIABLE)) {
             (Some(_), Some(_)) => {
                 bail!("{SOCKET_VARIABLE} and {ENDPOINT_VARIABLE} are both set: unset one of them")
             }
-            (Some(path), None) => return Ok(Door::Socket(path.into())),
+            (Some(path), None) => return Ok(Address::Socket(path.into())),
             (None, Some(url)) => {
                 let url = url.into_string();
                 return url
-                    .map(Door::Endpoint)
+                    .map(Address::Endpoint)
                     .map_err(|_| anyhow::anyhow!("{ENDPOINT_VARIABLE} is not text"));
             }
             (None, None) => {}
         }
         if folder.is_dir() {
-            return Ok(Door::Socket(folder.join("node-1/data").join(ADMIN_SOCKET)));
+            return Ok(Address::Socket(folder.join("node-1/data").join(ADMIN_SOCKET)));
         }
         if config.exists() {
             let data_dir =
                 data_dir(config).with_context(|| format!("cannot find the node of {}", config.display()))?;
-            return Ok(Door::Socket(data_dir.join(ADMIN_SOCKET)));
+            return Ok(Address::Socket(data_dir.join(ADMIN_SOCKET)));
         }
         bail!(
             "no node is named, and there is neither ./{} nor {}: name a node with --admin DATA_DIR/{ADMIN_SOCKET} or \
@@ -190,7 +190,7 @@ impl Client {
     /// Connects now, so that a node that is not there is told at once.
     async fn connect(path: PathBuf) -> anyhow::Result<Self> {
         let channel = Endpoint::from_static("http://admin.invalid")
-            .connect_with_connector(Socket(path.clone()))
+            .connect_with_connector(SocketConnector(path.clone()))
             .await
             .with_context(|| {
                 format!(
@@ -261,9 +261,9 @@ fn has_code(error: &anyhow::Error, code: &str) -> bool {
 }
 
 #[derive(Clone)]
-struct Socket(PathBuf);
+struct SocketConnector(PathBuf);
 
-impl Service<Uri> for Socket {
+impl Service<Uri> for SocketConnector {
     type Response = TokioIo<Box<dyn Connection>>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
@@ -301,27 +301,27 @@ mod tests {
     fn the_first_node_that_is_named_is_meant() {
         let dir = tempfile::tempdir().unwrap();
         let (folder, config) = (dir.path().join("ashlar-data"), dir.path().join("node.toml"));
-        let door = |admin: Option<&str>, endpoint: Option<&str>, variables: &[(&str, &str)]| {
+        let address = |admin: Option<&str>, endpoint: Option<&str>, variables: &[(&str, &str)]| {
             let variable = |name: &str| {
                 variables.iter().find(|(known, _)| *known == name).map(|(_, value)| OsString::from(value))
             };
             let admin =
                 Admin { admin: admin.map(PathBuf::from), endpoint: endpoint.map(str::to_owned), json: false };
-            admin.door(&Surroundings { variable: &variable, folder: &folder, config: &config })
+            admin.address(&Defaults { variable: &variable, folder: &folder, config: &config })
         };
-        let socket = |path: &str| Door::Socket(path.into());
+        let socket = |path: &str| Address::Socket(path.into());
         let set = [(SOCKET_VARIABLE, "/v")];
 
-        let told = door(None, None, &[]).unwrap_err().to_string();
+        let told = address(None, None, &[]).unwrap_err().to_string();
         assert!(told.contains("--admin") && told.contains("--endpoint"), "{told}");
         fs::write(&config, "\u{feff}data_dir = '/var/lib/x'\nnonsense = 1").unwrap();
-        assert_eq!(door(None, None, &[]).unwrap(), socket("/var/lib/x/admin.sock"));
+        assert_eq!(address(None, None, &[]).unwrap(), socket("/var/lib/x/admin.sock"));
         fs::create_dir(&folder).unwrap();
-        assert_eq!(door(None, None, &[]).unwrap(), Door::Socket(folder.join("node-1/data/admin.sock")));
-        assert_eq!(door(None, None, &set).unwrap(), socket("/v"));
-        assert_eq!(door(None, None, &[(ENDPOINT_VARIABLE, "u")]).unwrap(), Door::Endpoint("u".into()));
-        assert!(door(None, None, &[set[0], (ENDPOINT_VARIABLE, "u")]).is_err());
-        assert_eq!(door(Some("/f"), None, &set).unwrap(), socket("/f"));
-        assert_eq!(door(None, Some("e"), &set).unwrap(), Door::Endpoint("e".into()));
+        assert_eq!(address(None, None, &[]).unwrap(), Address::Socket(folder.join("node-1/data/admin.sock")));
+        assert_eq!(address(None, None, &set).unwrap(), socket("/v"));
+        assert_eq!(address(None, None, &[(ENDPOINT_VARIABLE, "u")]).unwrap(), Address::Endpoint("u".into()));
+        assert!(address(None, None, &[set[0], (ENDPOINT_VARIABLE, "u")]).is_err());
+        assert_eq!(address(Some("/f"), None, &set).unwrap(), socket("/f"));
+        assert_eq!(address(None, Some("e"), &set).unwrap(), Address::Endpoint("e".into()));
     }
 }
