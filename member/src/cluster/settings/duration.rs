@@ -1,15 +1,17 @@
-//! Durations as people write them: `30s`, `1h`, `90 min`, `2 hours`, `1d 12h`.
+//! Parses and formats durations: `30s`, `1.5h`, `1h30m`, `90 min`, `2 hours`, `1d 12h`.
 
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a duration: {problem}; write a number and a unit, for example 30s, 90min, 2h or 1d")]
+#[error(
+    "`{text}` is not a duration: {problem}; write a number and a unit, for example 30s, 90min, 1.5h or 1d"
+)]
 pub struct DurationError {
     text: String,
     problem: String,
 }
 
-/// Milliseconds of each unit, under all names it is taken by; the first is the one that is shown.
+/// Milliseconds per unit, and the unit's names. Output uses the first name.
 const UNITS: [(u64, &[&str]); 6] = [
     (604_800_000, &["w", "week", "weeks"]),
     (86_400_000, &["d", "day", "days"]),
@@ -19,7 +21,7 @@ const UNITS: [(u64, &[&str]); 6] = [
     (1, &["ms", "millisecond", "milliseconds"]),
 ];
 
-/// Letter case and spaces do not matter; several units add up.
+/// Ignores letter case and spaces. Several units add up. Fractions are rounded down to milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let wrong = |problem: String| DurationError { text: text.to_owned(), problem };
     let lower = text.to_ascii_lowercase();
@@ -29,26 +31,42 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     }
     let mut millis = 0_u64;
     while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
+        let (number, after) = rest.split_at(end);
         let after = after.trim_start();
         let (unit, after) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
         if number.is_empty() {
-            return Err(wrong(format!("a whole number is missing before `{rest}`")));
+            return Err(wrong(format!("a number is missing before `{rest}`")));
+        }
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+        if fraction.is_empty() || fraction.contains('.') {
+            return Err(wrong(format!("`{number}` is not a number")));
         }
         if unit.is_empty() {
             return Err(wrong(format!("{number} has no unit")));
         }
         let known = UNITS.iter().find(|(_, names)| names.contains(&unit));
-        let (factor, _) = known.ok_or_else(|| wrong(format!("`{unit}` is no unit")))?;
-        let part = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*factor));
-        let sum = part.and_then(|part| millis.checked_add(part));
+        let (factor, _) = known.ok_or_else(|| wrong(format!("`{unit}` is not a unit")))?;
+        let whole = if whole.is_empty() { Some(0) } else { whole.parse::<u64>().ok() };
+        let sum = whole.and_then(|whole| {
+            whole.checked_mul(*factor)?.checked_add(fraction_millis(fraction, *factor))?.checked_add(millis)
+        });
         millis = sum.ok_or_else(|| wrong("it is too long".into()))?;
         rest = after.trim_start();
+    }
+    // Zero often means "at once" or "no limit", so rounding must not produce it.
+    if millis == 0 && lower.contains(|c| matches!(c, '1'..='9')) {
+        return Err(wrong("it is shorter than a millisecond".into()));
     }
     Ok(Duration::from_millis(millis))
 }
 
-/// In the largest unit that says it exactly with one number, up to days; [`parse_duration`] takes it.
+/// `0.DIGITS` times `factor`, rounded down. Long multiplication is exact for any number of digits.
+fn fraction_millis(digits: &str, factor: u64) -> u64 {
+    digits.bytes().rev().fold(0, |carry, digit| (u64::from(digit - b'0') * factor + carry) / 10)
+}
+
+/// Formats with the largest unit, up to days, that gives a whole number. [`parse_duration`] reads the result.
 pub fn show_duration(duration: Duration) -> String {
     let millis = duration.as_millis();
     let whole = |(factor, _): &&(u64, &[&str])| millis.is_multiple_of(u128::from(*factor));
@@ -63,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_taken_as_people_write_them() {
+    fn common_spellings_are_accepted() {
         for (text, seconds) in [
             ("30s", 30),
             ("1h", 3600),
@@ -73,6 +91,11 @@ mod tests {
             ("1D", 86_400),
             (" 1h 30min ", 5400),
             ("1h30m", 5400),
+            ("1.5h", 5400),
+            (".5 d", 43_200),
+            ("0.1h 0.5min", 390),
+            ("1.000000000000000000000000001s", 1),
+            ("0.0h", 0),
             ("0s", 0),
             ("2w", 1_209_600),
         ] {
@@ -82,23 +105,26 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_what_was_wrong_and_what_is_taken() {
+    fn an_error_names_the_mistake_and_gives_examples() {
         for (text, problem) in [
             ("", "empty"),
             ("5", "5 has no unit"),
             ("h", "number is missing before `h`"),
             ("-1s", "number is missing before `-1s`"),
-            ("1.5h", "1 has no unit"),
-            ("5 fortnights", "`fortnights` is no unit"),
+            ("1.5", "1.5 has no unit"),
+            ("1.h", "`1.` is not a number"),
+            ("1.2.3h", "`1.2.3` is not a number"),
+            ("0.0001s", "shorter than a millisecond"),
+            ("5 fortnights", "`fortnights` is not a unit"),
             ("99999999999999999999s", "too long"),
         ] {
-            let told = parse_duration(text).unwrap_err().to_string();
-            assert!(told.contains(problem) && told.contains("30s"), "{text}: {told}");
+            let message = parse_duration(text).unwrap_err().to_string();
+            assert!(message.contains(problem) && message.contains("30s"), "{text}: {message}");
         }
     }
 
     #[test]
-    fn what_is_shown_is_taken_again() {
+    fn formatted_durations_parse_back() {
         for (millis, shown) in
             [(0, "0s"), (1, "1ms"), (1500, "1500ms"), (5_400_000, "90min"), (604_800_000, "7d")]
         {
