@@ -1,6 +1,7 @@
 //! Shard access: this node's drives, the service for peers, the client for their drives, and peer health.
 
 pub mod client;
+pub mod device;
 pub mod drives;
 pub mod endpoint;
 pub mod fill;

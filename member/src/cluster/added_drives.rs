@@ -15,7 +15,10 @@ use crate::{
     },
     config::{Config, DriveConfig},
     member::Member,
-    shards::drives::{Absence, AbsentDrive, Drives, drive_options},
+    shards::{
+        device::Location,
+        drives::{Absence, AbsentDrive, Drives, drive_options},
+    },
     text::with_causes,
 };
 use ashlar_placement as placement;
@@ -181,6 +184,7 @@ impl Member {
         let store = DriveStore::open(&self.env, &path, identity, drive_options(capacity_bytes)).await;
         let store = store.map_err(|error| unusable(with_causes(&error)))?;
         Drives::log_opened(id, &path, identity.drive, &store);
+        self.drives.set_location(id, Location::read(&**disk, id, &path));
         self.drives.insert(id, path, store);
         self.report();
         Ok(id)

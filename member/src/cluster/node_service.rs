@@ -3,6 +3,7 @@
 use crate::{
     cluster::{earlier_policies::EarlierPolicies, twin::Start},
     shards::{
+        device::Location,
         drives::{DriveReport, Drives},
         health::Health,
         work,
@@ -42,6 +43,7 @@ impl NodeServiceTrait for NodeService {
         self.start.detect_twin(self.node, request.get_ref());
         let drives = self.drives.reports().map(|DriveReport { id, health, problem }| {
             let (problem, to_do) = problem.unwrap_or_default();
+            let Location { path, device, model, serial } = self.drives.location(id);
             DriveHealth {
                 drive: id.0,
                 condition: health.condition.into(),
@@ -50,7 +52,10 @@ impl NodeServiceTrait for NodeService {
                 shards: health.shards,
                 problem,
                 to_do,
-                ..DriveHealth::default()
+                path,
+                device,
+                model,
+                serial,
             }
         });
         let groups = self.metadata.status().into_iter().map(|group| GroupView {

@@ -9,7 +9,10 @@ pub use recognise::{Absence, AbsentDrive, PresentDrive, Recognised, recognise};
 use crate::{
     cluster::capacity,
     config::Config,
-    shards::health::{DriveHealth, Health},
+    shards::{
+        device::Location,
+        health::{DriveHealth, Health},
+    },
     start::StartError,
     text::with_causes,
 };
@@ -43,6 +46,8 @@ struct Inner {
     /// Problem and remedy for drives that still work.
     notes: BTreeMap<DriveId, (String, String)>,
     read_through: BTreeMap<DriveId, ReadThrough>,
+    /// Read when a drive is opened, and kept when it fails.
+    locations: BTreeMap<DriveId, Location>,
 }
 
 /// Progress of a drive's scrub, which reads the shards in order, pass after pass.
@@ -77,7 +82,11 @@ impl Drives {
         stores: BTreeMap<DriveId, DriveStore>,
         absent: BTreeMap<DriveId, AbsentDrive>,
     ) -> Self {
+        let directory = |(id, drive): (&DriveId, &AbsentDrive)| {
+            Some((*id, Location::of_directory(drive.path.as_deref()?)))
+        };
         Self(Arc::new(RwLock::new(Inner {
+            locations: absent.iter().filter_map(directory).collect(),
             stores,
             absent,
             added: BTreeMap::new(),
@@ -117,6 +126,15 @@ impl Drives {
         }
     }
 
+    pub(crate) fn set_location(&self, id: DriveId, location: Location) {
+        sync::write(&self.0).locations.insert(id, location);
+    }
+
+    /// The directory and device of one of this node's drives.
+    pub fn location(&self, id: DriveId) -> Location {
+        self.read().locations.get(&id).cloned().unwrap_or_default()
+    }
+
     pub fn set_read_through(&self, id: DriveId, read: ReadThrough) {
         sync::write(&self.0).read_through.insert(id, read);
     }
@@ -141,8 +159,9 @@ impl Drives {
             absent.values().filter(|drive| is_empty(drive)).map(|drive| drive.path.clone()).collect();
         let mut sharing = config.drives.clone();
         sharing.retain(|drive| !empty.contains(&Some(drive.path.clone())));
-        let mut stores = BTreeMap::new();
+        let (mut stores, mut locations) = (BTreeMap::new(), Vec::new());
         for PresentDrive { id, identity, config: drive } in present {
+            locations.push((id, Location::read(&*env.disk, id, &drive.path)));
             let unusable =
                 |text| AbsentDrive { path: Some(drive.path.clone()), why: Absence::Unusable(text) };
             let capacity = match capacity::of(&sharing, env, &drive) {
@@ -167,7 +186,9 @@ impl Drives {
             let (problem, to_do) = drive.problem();
             tracing::error!(drive = id.0, problem, to_do, "cannot open a drive; continuing without it");
         }
-        Ok(Self::with_absent(stores, absent))
+        let drives = Self::with_absent(stores, absent);
+        sync::write(&drives.0).locations.extend(locations);
+        Ok(drives)
     }
 
     /// `NotMine` for a drive of another node; `Failed` for one of this node that is not open, so that its
@@ -238,6 +259,7 @@ impl Drives {
         for report in self.reports() {
             health.set_drive(report.id, report.health);
             health.set_problem(report.id, report.problem);
+            health.set_location(report.id, self.location(report.id));
         }
     }
 

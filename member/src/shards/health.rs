@@ -3,7 +3,11 @@
 //! This is soft state, outside the cluster map: a peer that fails a ping or a call counts as down until it
 //! answers again. Reads and writes consult it before they try a drive. It never decides what exists.
 
-use crate::{shards::work, store_keys::NodeKeys, tls::Outlook};
+use crate::{
+    shards::{device::Location, work},
+    store_keys::NodeKeys,
+    tls::Outlook,
+};
 use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
@@ -37,6 +41,7 @@ pub struct DriveHealth {
 struct State {
     up: BTreeMap<NodeId, bool>,
     drives: BTreeMap<DriveId, DriveHealth>,
+    locations: BTreeMap<DriveId, Location>,
     problems: BTreeMap<DriveId, (String, String)>,
     groups: BTreeMap<GroupId, GroupView>,
     /// Leaders, with their term, that others still name but that deny leading.
@@ -124,6 +129,15 @@ impl Health {
         });
     }
 
+    /// The last known directory and device of a drive, also while the drive or its node is down.
+    pub fn location(&self, drive: DriveId) -> Location {
+        self.read(|seen| seen.locations.get(&drive).cloned()).unwrap_or_default()
+    }
+
+    pub(crate) fn set_location(&self, drive: DriveId, location: Location) {
+        self.write(|seen| seen.locations.entry(drive).or_default().update(location));
+    }
+
     fn set_up(&self, node: NodeId, up: bool) {
         let before = self.write(|state| state.up.insert(node, up));
         match (before, up) {
@@ -142,6 +156,13 @@ impl Health {
                 shards: drive.shards,
             };
             self.set_drive(DriveId(drive.drive), health);
+            let location = Location {
+                path: drive.path.clone(),
+                device: drive.device.clone(),
+                model: drive.model.clone(),
+                serial: drive.serial.clone(),
+            };
+            self.set_location(DriveId(drive.drive), location);
             let problem = (drive.problem.clone(), drive.to_do.clone());
             self.set_problem(DriveId(drive.drive), Some(problem).filter(|(problem, _)| !problem.is_empty()));
         }

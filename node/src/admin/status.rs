@@ -7,7 +7,7 @@ use crate::{
     verdict::{Level, Verdict, domain_name, verdict},
 };
 use ashlar_catalog::query::Work;
-use ashlar_member::warning::Warning;
+use ashlar_member::{shards::device::Location, warning::Warning};
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
 use ashlar_types::{DriveId, GroupId, StorageClass};
@@ -149,6 +149,7 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         (_, _, Some(DriveCondition::Full)) => "full",
         (_, _, Some(DriveCondition::Failed | DriveCondition::Unspecified)) => "failed",
     };
+    let Location { path, device, model, serial } = running.health.location(id);
     wire::Drive {
         id: id.0,
         uuid: entry.uuid.to_string(),
@@ -159,7 +160,10 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         shards: health.map_or(0, |h| h.shards),
         slots: slots.get(&id).copied().unwrap_or(0),
         label: map.classes.drive_labels.get(&id).cloned().unwrap_or_default(),
-        ..wire::Drive::default()
+        path,
+        device,
+        model,
+        serial,
     }
 }
 
