@@ -113,7 +113,7 @@ fn shown(element: &Element) -> String {
 }
 
 /// The known name that is nearest, if a third of it at most is written otherwise. The case of letters is no distance.
-fn meant(name: &str, known: &[Schema]) -> Option<&'static str> {
+pub(crate) fn meant(name: &str, known: &[Schema]) -> Option<&'static str> {
     let near = known.iter().filter_map(|schema| {
         let far = schema.name.len() / 3;
         // Only names of about that length are compared: one that was sent may be very long.

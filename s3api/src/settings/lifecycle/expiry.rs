@@ -2,8 +2,8 @@
 //!
 //! Where S3's documents leave a question open, the answer here keeps more.
 
-use super::{Expiring, Lifecycle, Noncurrent, Parts, Rule, When, json};
-use crate::{documents, settings::Document, table::Operation};
+use super::{Expiring, Lifecycle, Noncurrent, Rule, When, json};
+use crate::settings::Document;
 use ashlar_types::{ObjectKey, StorageClass, Timestamp};
 
 pub use super::calendar::Calendar;
@@ -92,18 +92,11 @@ impl ExpiryRules {
     /// Of a document that a client could put: XML, or the JSON of AWS' command line. An error says what is wrong with it.
     pub fn of_client(document: &str) -> Result<Self, String> {
         let document = document.trim_start_matches('\u{feff}').trim();
-        let xml;
-        let document = if document.starts_with('{') {
-            xml = json::to_xml(document)?;
-            &xml
+        let lifecycle = if document.starts_with(['{', '[']) {
+            json::read(document)?
         } else {
-            document
+            json::read_xml(document).map_err(|error| error.message)?
         };
-        let schema = documents::of(Operation::PutBucketLifecycleConfiguration);
-        let lifecycle = schema
-            .read(document.as_bytes())
-            .and_then(|root| Lifecycle::read_new(&root, Parts::InAnd))
-            .map_err(|error| error.message.to_string())?;
         Ok(Self { lifecycle, digest: 0, in_force: None })
     }
 

@@ -1,9 +1,22 @@
-//! The JSON in which AWS' command line takes the rules, as their XML.
+//! Lifecycle rules in the JSON format of the AWS CLI.
+//!
+//! The JSON is translated to XML and read like a request, so both formats accept the same rules. The XML reader
+//! answers most mistakes with S3's generic `MalformedXML`; for a refused file, `mistake` finds the rule and the
+//! field instead.
 
+mod mistake;
+
+use super::{Lifecycle, Parts};
+use crate::{
+    documents,
+    error::{ErrorCode, S3Result},
+    table::Operation,
+    xml::schema::Schema,
+};
 use quick_xml::escape::escape;
 use serde_json::{Map, Value};
 
-/// Lists there, and the elements that are repeated here.
+/// JSON lists, and the repeated XML elements that they stand for.
 const LISTS: [(&str, &str); 4] = [
     ("Rules", "Rule"),
     ("Tags", "Tag"),
@@ -11,24 +24,49 @@ const LISTS: [(&str, &str); 4] = [
     ("NoncurrentVersionTransitions", "NoncurrentVersionTransition"),
 ];
 
-pub(super) fn to_xml(text: &str) -> Result<String, String> {
-    let root: Map<String, Value> = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let mut xml = String::new();
-    write("LifecycleConfiguration", &Value::Object(root), &mut xml)?;
-    Ok(xml)
+/// The error is a message for the author of the file.
+pub(super) fn read(text: &str) -> Result<Lifecycle, String> {
+    let root = serde_json::from_str(text).map_err(|error| format!("the file is not valid JSON: {error}"))?;
+    let Value::Object(root) = root else {
+        return Err(r#"the file must hold an object: {"Rules": [...]}"#.to_owned());
+    };
+    read_object(&root).map_err(|error| mistake::find(&root, &error))
 }
 
-fn write(name: &str, value: &Value, xml: &mut String) -> Result<(), String> {
-    let name = LISTS.iter().find(|(list, _)| *list == name).map_or(name, |(_, element)| element);
+/// Reads a document as `PutBucketLifecycleConfiguration` does.
+pub(super) fn read_xml(xml: &str) -> S3Result<Lifecycle> {
+    Lifecycle::read_new(&schema().read(xml.as_bytes())?, Parts::InAnd)
+}
+
+fn schema() -> &'static Schema {
+    documents::of(Operation::PutBucketLifecycleConfiguration)
+}
+
+fn read_object(root: &Map<String, Value>) -> S3Result<Lifecycle> {
+    let mut xml = String::new();
+    root.iter().try_for_each(|(field, value)| write(field, value, &mut xml))?;
+    read_xml(&format!("<LifecycleConfiguration>{xml}</LifecycleConfiguration>"))
+}
+
+fn element_name(field: &str) -> &str {
+    LISTS.iter().find(|(list, _)| *list == field).map_or(field, |(_, element)| element)
+}
+
+/// The items of a list, or a single value as a list of one.
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+fn write(field: &str, value: &Value, xml: &mut String) -> S3Result<()> {
+    let name = element_name(field);
     if !name.chars().all(|c| c.is_ascii_alphanumeric()) {
-        return Err(format!("{name:?} is no field of lifecycle rules"));
+        return Err(ErrorCode::MalformedXML.into());
     }
-    let one = std::slice::from_ref(value);
-    for value in value.as_array().map_or(one, Vec::as_slice) {
+    for value in items(value) {
         *xml += &format!("<{name}>");
         match value {
             Value::Object(fields) => {
-                fields.iter().try_for_each(|(name, value)| write(name, value, xml))?;
+                fields.iter().try_for_each(|(field, value)| write(field, value, xml))?;
             }
             Value::String(text) => *xml += &escape(text),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) => *xml += &value.to_string(),
