@@ -17,6 +17,10 @@ const FORMAT: &str = "ASHLAR_LOG_FORMAT";
 /// It tells of every vote, and of every attempt to reach a node that is down.
 const CHATTER: &str = "openraft";
 
+/// A level for `NODE` also applies to `NODE_PARTS`, whose messages have that target in earlier releases.
+const NODE: &str = "ashlar_node";
+const NODE_PARTS: [&str; 3] = ["ashlar_member", "ashlar_gateway", "ashlar_jobs"];
+
 pub(super) fn log(default: Level) {
     let wanted = env::var(LEVELS).unwrap_or_default();
     let levels = levels(&wanted, default);
@@ -51,6 +55,7 @@ fn levels(wanted: &str, default: Level) -> Option<Targets> {
     if wanted.split(',').any(is_module) {
         return None;
     }
+    let levels = with_node_parts(levels);
     let levels = if levels.default_level().is_none() { levels.with_default(default) } else { levels };
     // The HTTP/2 library prints malformed URLs, query included, at debug level. It does so only on request.
     let names_http2 = levels.iter().any(|(target, _)| target.starts_with("h2"));
@@ -59,6 +64,21 @@ fn levels(wanted: &str, default: Level) -> Option<Targets> {
         if is_verbose && !names_http2 { levels.with_target("h2", LevelFilter::INFO) } else { levels };
     let names_it = levels.iter().any(|(target, _)| target.starts_with(CHATTER));
     Some(if names_it { levels } else { quiet(levels) })
+}
+
+/// Copies the entries for `NODE` and its modules to each of `NODE_PARTS` that has no entry of its own for them.
+fn with_node_parts(levels: Targets) -> Targets {
+    let mut copies = Vec::new();
+    for (target, level) in levels.iter() {
+        let Some(module) = target.strip_prefix(NODE) else { continue };
+        for part in NODE_PARTS {
+            let copy = format!("{part}{module}");
+            if !levels.iter().any(|(named, _)| named.starts_with(part) && copy.starts_with(named)) {
+                copies.push((copy, level));
+            }
+        }
+    }
+    levels.with_targets(copies)
 }
 
 /// Whoever asks for everything gets it.
@@ -87,6 +107,14 @@ mod tests {
             ("warn,ashlar_datapath=debug", "ashlar_datapath::read", Level::DEBUG, true),
             ("warn,ashlar_datapath=debug", "ashlar_node", Level::INFO, false),
             ("ashlar_datapath=debug", "ashlar_node", Level::INFO, true),
+            ("ashlar_node=debug", "ashlar_member::shards", Level::DEBUG, true),
+            ("ashlar_node=error", "ashlar_gateway", Level::WARN, false),
+            ("ashlar_node=debug", "ashlar_datapath", Level::DEBUG, false),
+            ("ashlar_node=debug,ashlar_jobs=warn", "ashlar_jobs", Level::INFO, false),
+            ("ashlar_node=debug,ashlar_member::tls=warn", "ashlar_member::tls", Level::INFO, false),
+            ("ashlar_node=debug,ashlar_member::tls=warn", "ashlar_member::shards", Level::DEBUG, true),
+            ("ashlar_node::shards=debug", "ashlar_member::shards::health", Level::DEBUG, true),
+            ("ashlar_node::shards=debug", "ashlar_member::tls", Level::DEBUG, false),
             ("info,openraft=warn", "openraft::core", Level::WARN, true),
         ] {
             assert_eq!(would(wanted, target, level), Some(expected), "{wanted} {target} {level}");
