@@ -72,6 +72,8 @@ impl Endpoint {
         for address in tokio::net::lookup_host((host, port)).await? {
             match RealNet.connect(address).await {
                 Ok(connection) => return Ok(connection),
+                // A refusal says more than a later address that has no route, such as `::1` without IPv6.
+                Err(_) if last.kind() == io::ErrorKind::ConnectionRefused => {}
                 Err(error) => last = error,
             }
         }

@@ -2,7 +2,11 @@
 
 mod space;
 
-use super::{Hangup, Signals, connection, dev, print_json, print_text};
+use super::{
+    Hangup, Signals,
+    connection::{self, Scheme, Url},
+    dev, print_json, print_text,
+};
 use anyhow::{Context, anyhow, bail};
 use ashlar_bench::{
     Difference, Endpoint, Operation, Plan, Progress, Report, RunError, Running, Signer, Space, Weighted,
@@ -183,9 +187,9 @@ impl Load {
     async fn run(self) -> anyhow::Result<()> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         let is_here = self.endpoint.is_empty() && first(&ENDPOINT_VARIABLES, &variable).is_none();
-        let urls = self.urls(&variable);
+        let urls: Vec<Url> = self.urls(&variable).iter().map(|url| Url::complete(url)).collect();
         let endpoints =
-            urls.iter().map(|url| endpoint(url, &variable)).collect::<anyhow::Result<Vec<_>>>()?;
+            urls.iter().map(|url| endpoint(&url.text, &variable)).collect::<anyhow::Result<Vec<_>>>()?;
         let plans = self.plans(endpoints.len())?;
         for plan in &plans {
             plan.check()?;
@@ -239,7 +243,7 @@ impl Load {
             if let Err(RunError::NoRoom(no_room)) = report {
                 bail!("{}", space::refusal(space, no_room));
             }
-            let report = report?;
+            let report = report.map_err(|error| with_advice(&error, &urls))?;
             if !self.json {
                 print_run(&report)?;
             }
@@ -324,6 +328,21 @@ impl Load {
 fn problems(run: &Report) -> impl Iterator<Item = String> + use<> {
     let failure = run.failure().map(|failure| format!("{}: {failure}", heading(&run.plan)));
     failure.into_iter().chain(run.left.clone())
+}
+
+/// Adds what to do if the run could not reach the store.
+fn with_advice(error: &RunError, urls: &[Url]) -> anyhow::Error {
+    let RunError::NoBucket { at, why } = error else { return anyhow!("{error}") };
+    if why.contains("connection refused") {
+        return anyhow!(
+            "the node is not running: {at} gives `{why}`. Start it, or choose another store with --endpoint"
+        );
+    }
+    let Some((url, scheme)) = urls.iter().find_map(|url| Some((url, url.assumed?))) else {
+        return anyhow!("{error}");
+    };
+    let serves = if scheme == Scheme::Http { "serves" } else { "does not serve" };
+    anyhow!("{error}. If the store {serves} TLS, use --endpoint {}", url.alternative())
 }
 
 fn first(names: &[&str], variable: &dyn Fn(&str) -> Option<OsString>) -> Option<String> {

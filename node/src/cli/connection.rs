@@ -5,9 +5,10 @@
 
 mod keys;
 mod remote;
+mod url;
 
 use crate::compose::node::ADMIN_SOCKET;
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use ashlar_member::text_file;
 use ashlar_proto::admin::{Call, StatusRequest};
 use ashlar_runtime::{Connection, Net, RealNet};
@@ -35,6 +36,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use tonic_prost::ProstCodec;
+pub(super) use url::{Scheme, Url};
 
 const SOCKET_VARIABLE: &str = "ASHLAR_ADMIN";
 const ENDPOINT_VARIABLE: &str = "ASHLAR_ENDPOINT";
@@ -117,8 +119,7 @@ impl Admin {
 
     async fn open(&self) -> anyhow::Result<Client> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        let defaults =
-            Defaults { variable: &variable, folder: Path::new(FOLDER), config: Path::new(CONFIG) };
+        let defaults = Defaults { variable: &variable, folder: Path::new(FOLDER), config: Path::new(CONFIG) };
         match self.address(&defaults)? {
             Address::Socket(path) => Client::connect(path).await,
             Address::Endpoint(url) => Ok(Client::Remote(Remote::new(&url, &variable)?)),
@@ -140,9 +141,7 @@ impl Admin {
             (Some(path), None) => return Ok(Address::Socket(path.into())),
             (None, Some(url)) => {
                 let url = url.into_string();
-                return url
-                    .map(Address::Endpoint)
-                    .map_err(|_| anyhow::anyhow!("{ENDPOINT_VARIABLE} is not text"));
+                return url.map(Address::Endpoint).map_err(|_| anyhow!("{ENDPOINT_VARIABLE} is not text"));
             }
             (None, None) => {}
         }
@@ -189,31 +188,63 @@ impl fmt::Display for Client {
 impl Client {
     /// Connects now, so that a node that is not there is told at once.
     async fn connect(path: PathBuf) -> anyhow::Result<Self> {
-        let channel = Endpoint::from_static("http://admin.invalid")
-            .connect_with_connector(SocketConnector(path.clone()))
-            .await
-            .with_context(|| {
-                format!(
-                    "no node answers on {}; start it, or name another one with --admin or --endpoint",
-                    path.display()
-                )
-            })?;
-        Ok(Self::Socket { channel, path })
+        let endpoint = Endpoint::from_static("http://admin.invalid");
+        match endpoint.connect_with_connector(SocketConnector(path.clone())).await {
+            Ok(channel) => Ok(Self::Socket { channel, path }),
+            // The transport's error wraps the cause in several layers. A second attempt returns it directly.
+            Err(_) => Err(match RealNet.connect_unix(&path).await {
+                Ok(_) => connection_lost(&path),
+                Err(error) => not_connected(&path, &error),
+            }),
+        }
     }
 
     pub(super) async fn call<C: Call>(&mut self, request: C) -> anyhow::Result<C::Reply> {
         match self {
-            Self::Socket { channel, .. } => {
+            Self::Socket { channel, path } => {
                 let mut client = Grpc::new(channel.clone());
-                client.ready().await.context("the node does not answer any more")?;
+                client.ready().await.map_err(|_| connection_lost(path))?;
                 let codec: ProstCodec<C, C::Reply> = ProstCodec::default();
                 let reply =
                     client.unary(Request::new(request), PathAndQuery::from_static(C::PATH), codec).await;
-                Ok(reply.map_err(|status| Refused::of(C::METHOD, &status))?.into_inner())
+                match reply {
+                    Ok(reply) => Ok(reply.into_inner()),
+                    // Only a status that the transport made has a source.
+                    Err(status) if std::error::Error::source(&status).is_some() => Err(connection_lost(path)),
+                    Err(status) => Err(Refused::of(C::METHOD, &status).into()),
+                }
             }
             Self::Remote(remote) => remote.call(request).await,
         }
     }
+}
+
+fn not_connected(socket: &Path, error: &io::Error) -> anyhow::Error {
+    let socket = socket.display();
+    if error.kind() == io::ErrorKind::NotFound {
+        not_running(&format!("its admin socket {socket} does not exist"))
+    } else if error.kind() == io::ErrorKind::ConnectionRefused {
+        not_running(&format!("nothing is listening on {socket}"))
+    } else if error.kind() == io::ErrorKind::PermissionDenied {
+        anyhow!("permission denied for {socket}: run the command with sudo, or use --endpoint")
+    } else {
+        anyhow!("cannot connect to {socket}: {error}")
+    }
+}
+
+fn not_running(evidence: &str) -> anyhow::Error {
+    anyhow!(
+        "the node is not running: {evidence}. Start it (`systemctl start ashlar` or `ashlar dev`), or choose \
+         another node with --admin or --endpoint"
+    )
+}
+
+fn connection_lost(socket: &Path) -> anyhow::Error {
+    anyhow!(
+        "lost the connection to the node at {}; it may have stopped. If the command was a change, check \
+         whether it took effect before you repeat it",
+        socket.display()
+    )
 }
 
 /// The node answered that it does not do it. The text is the node's.
@@ -294,6 +325,22 @@ mod tests {
         assert_eq!(behind("ashlar --json --admin=S user list"), "ashlar user list --json --admin=S");
         for same in ["ashlar", "ashlar status --admin S", "ashlar --version", "ashlar --admin"] {
             assert_eq!(behind(same), same);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_or_dead_socket_means_that_the_node_is_not_running() {
+        let dir = tempfile::tempdir().unwrap();
+        let (missing, dead) = (dir.path().join("missing.sock"), dir.path().join("dead.sock"));
+        drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
+        for (path, evidence) in [(missing, "does not exist"), (dead, "nothing is listening")] {
+            let error = Client::connect(path).await.err().unwrap();
+            let message = format!("{error:#}");
+            assert!(
+                message.starts_with("the node is not running") && message.contains(evidence),
+                "{message}"
+            );
+            assert!(!message.contains("transport") && !is_refusal(&error), "{message}");
         }
     }
 

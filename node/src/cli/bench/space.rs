@@ -1,5 +1,6 @@
 //! The free space of the store that `ashlar bench` loads, and the messages about it.
 
+use crate::cli::connection::Url;
 use ashlar_bench::{LoadBytes, NoRoom, Sizing, Space};
 use ashlar_member::{http_client::Endpoint, size::show_size};
 use ashlar_proto::admin::{Call, StatusReply, StatusRequest};
@@ -15,10 +16,10 @@ const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
 /// Bytes of objects that still fit, as the first address says. S3 has no such question: `None` for other stores, for older
 /// builds, and for users without `admin:Status`.
-pub(super) async fn free(urls: &[String], signer: &SigV4Signer) -> Option<u64> {
+pub(super) async fn free(urls: &[Url], signer: &SigV4Signer) -> Option<u64> {
     let bundle = std::env::var_os(BUNDLE_VARIABLE).filter(|value| !value.is_empty());
     let endpoint =
-        Endpoint::new(urls.first()?.trim(), bundle.as_deref().map(Path::new), BUNDLE_VARIABLE).ok()?;
+        Endpoint::new(&urls.first()?.text, bundle.as_deref().map(Path::new), BUNDLE_VARIABLE).ok()?;
     let document = Bytes::from(serde_json::to_vec(&StatusRequest {}).ok()?);
     let payload = SignedPayload::of(&document);
     let path = format!("/-/admin/{}", StatusRequest::METHOD);

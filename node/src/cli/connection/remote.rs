@@ -1,7 +1,7 @@
 //! Administration from any machine: signed requests to `/-/admin/METHOD` at the S3 address of a node.
 
-use super::{Refused, keys};
-use anyhow::{Context, bail};
+use super::{Refused, Scheme, Url, keys, not_running};
+use anyhow::{Context, anyhow, bail};
 use ashlar_member::http_client::{self, Endpoint};
 use ashlar_proto::admin::Call;
 use ashlar_runtime::{Clock, RealClock};
@@ -11,7 +11,7 @@ use http::StatusCode;
 use http_body_util::Full;
 use rustls::ClientConfig;
 use serde::Deserialize;
-use std::{ffi::OsString, fmt, path::Path, time::Duration};
+use std::{ffi::OsString, fmt, io, path::Path, time::Duration};
 
 /// Ashlar takes any region; this is the one that clients name who know none.
 const REGION: &str = "us-east-1";
@@ -20,6 +20,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
 pub(in crate::cli) struct Remote {
+    url: Url,
     endpoint: Endpoint,
     signer: SigV4Signer,
 }
@@ -39,10 +40,11 @@ impl fmt::Display for Remote {
 
 impl Remote {
     pub(super) fn new(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Self> {
+        let url = Url::complete(url);
         let endpoint =
-            Endpoint::new(url, variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)?;
+            Endpoint::new(&url.text, variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)?;
         let keys = keys::find(variable)?;
-        Ok(Self { endpoint, signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION) })
+        Ok(Self { url, endpoint, signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION) })
     }
 
     pub(super) async fn call<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
@@ -51,7 +53,8 @@ impl Remote {
         let mut request =
             self.endpoint.post_json(&format!("/-/admin/{}", C::METHOD)).body(Full::new(document))?;
         self.signer.sign(&mut request, RealClock::new().wall(), &payload)?;
-        let (head, body) = self.endpoint.ask(request, ANSWER_LIMIT).await?.into_parts();
+        let response = self.endpoint.ask(request, ANSWER_LIMIT).await;
+        let (head, body) = response.map_err(|error| self.unreachable(&error))?.into_parts();
         if head.status == StatusCode::OK {
             return serde_json::from_slice(&body).context("the answer is none of an Ashlar node");
         }
@@ -59,10 +62,33 @@ impl Remote {
             Ok(Refusal { code, message }) => Err(Refused { code, message }.into()),
             // Older builds take the path for that of a bucket, and so do other stores.
             Err(_) => bail!(
-                "{self} answers {}, as a store that cannot be administered over its S3 port: is it an Ashlar node, and of \
-                 a build that can?",
-                head.status
+                "{self} answered {} to an admin request: it is not an Ashlar node, or its build cannot be \
+                 administered over the S3 port{}",
+                head.status,
+                self.scheme_advice()
             ),
+        }
+    }
+
+    fn unreachable(&self, error: &anyhow::Error) -> anyhow::Error {
+        if error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::ConnectionRefused) {
+            return not_running(&format!("{self} refuses connections"));
+        }
+        anyhow!("{error:#}{}", self.scheme_advice())
+    }
+
+    /// What to type if the assumed scheme was the wrong one. Empty if the user gave a scheme.
+    fn scheme_advice(&self) -> String {
+        match self.url.assumed {
+            None => String::new(),
+            Some(Scheme::Http) => {
+                format!(". If the node serves TLS, use --endpoint {}", self.url.alternative())
+            }
+            Some(Scheme::Https) => {
+                ". Admin commands need TLS to reach another machine. If the node does not \
+                                    serve TLS, run the command on the node, without --endpoint"
+                    .to_owned()
+            }
         }
     }
 }
