@@ -43,6 +43,7 @@ mod passphrase;
 mod policy;
 mod preflight;
 mod retire;
+mod s3_uri;
 mod server;
 mod service_manager;
 mod shell;

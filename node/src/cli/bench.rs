@@ -129,7 +129,7 @@ struct Load {
     #[arg(long, value_name = "SIZE", requires = "mix")]
     part_size: Option<String>,
     /// Work below a prefix of this bucket. Default: a bucket that is made, and deleted afterwards.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = s3_uri::bucket)]
     bucket: Option<String>,
     /// Spread clients and objects over so many new buckets. A bucket has its metadata in one group.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "mix", conflicts_with = "bucket")]

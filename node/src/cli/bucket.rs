@@ -4,7 +4,7 @@ use super::{
     Admin,
     connection::{is_denied, is_older},
     lifecycle::Lifecycle,
-    print_json,
+    print_json, s3_uri,
     status::size,
 };
 use anyhow::anyhow;
@@ -37,6 +37,8 @@ pub(super) struct List {
 
 #[derive(Args)]
 pub(super) struct Create {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     /// Id of the user whose it will be. Default: root.
     #[arg(long, value_name = "USER", default_value = "", hide_default_value = true)]
@@ -47,6 +49,8 @@ pub(super) struct Create {
 
 #[derive(Args)]
 pub(super) struct Stats {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     #[command(flatten)]
     admin: Admin,
@@ -54,6 +58,8 @@ pub(super) struct Stats {
 
 #[derive(Args)]
 pub(super) struct Quota {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     /// All versions and parts of open uploads together: `500 GiB`, or `none`.
     #[arg(long, value_name = "SIZE")]
@@ -67,6 +73,8 @@ pub(super) struct Quota {
 
 #[derive(Args)]
 pub(super) struct Etags {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     /// `md5`: the MD5 of the bytes, as clients expect it of S3. `opaque`: no MD5 where a CRC-64/NVME or SHA-256 checksum
     /// comes with the bytes, which makes large writes several times cheaper; clients that compare the tag with an MD5 of

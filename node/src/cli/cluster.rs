@@ -1,6 +1,7 @@
 //! `ashlar cluster`: init, join, bootstrap, token, settings, set.
 
-use super::{Admin, parse_duration, print_json};
+use super::{Admin, parse_duration, print_json, s3_uri};
+use ashlar_member::cluster::upkeep::AUDIT_BUCKET;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -173,8 +174,11 @@ impl Settings {
 impl Set {
     async fn run(self) -> anyhow::Result<()> {
         // `2 hours` without quotes comes as two words.
-        let request =
-            wire::SetSettingRequest { key: self.key, value: self.value.join(" "), force: self.force };
+        let mut value = self.value.join(" ");
+        if self.key == AUDIT_BUCKET {
+            value = s3_uri::bucket(&value).map_err(anyhow::Error::msg)?;
+        }
+        let request = wire::SetSettingRequest { key: self.key, value, force: self.force };
         let reply = self.admin.change(request).await?;
         if self.admin.json {
             return print_json(&reply);

@@ -9,7 +9,7 @@ mod greeting;
 mod keys;
 mod moved;
 
-use super::{Hangup, Signals, parse_duration, passphrase};
+use super::{Hangup, Signals, parse_duration, passphrase, s3_uri};
 use crate::{compose::node::Node, ready};
 use anyhow::{Context, bail};
 use ashlar_datapath::TagHashing;
@@ -123,7 +123,7 @@ fn on_loopback(text: &str) -> Result<SocketAddr, String> {
 }
 
 fn bucket_name(text: &str) -> Result<BucketName, String> {
-    BucketName::parse(text).map_err(|error| error.to_string())
+    BucketName::parse(&s3_uri::bucket(text)?).map_err(|error| error.to_string())
 }
 
 impl Dev {

@@ -1,6 +1,6 @@
 //! `ashlar bucket lifecycle`: what the rules of a bucket delete.
 
-use super::{Admin, print_changed, print_json, status::size};
+use super::{Admin, print_changed, print_json, s3_uri, status::size};
 use anyhow::Context;
 use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
@@ -21,6 +21,8 @@ pub(super) enum Lifecycle {
 
 #[derive(Args)]
 pub(super) struct Plan {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     /// Try the rules of this file in place of the bucket's: XML or JSON, as `aws s3api put-bucket-lifecycle-configuration` takes them.
     #[arg(long, value_name = "FILE")]
@@ -31,6 +33,8 @@ pub(super) struct Plan {
 
 #[derive(Args)]
 pub(super) struct Start {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
     #[command(flatten)]
     admin: Admin,

@@ -1,14 +1,16 @@
 //! `ashlar explain`.
 
-use super::{Admin, print_json, status::size};
+use super::{Admin, print_json, s3_uri, status::size};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
-use clap::Args;
+use clap::{Args, error::ErrorKind};
 
 #[derive(Args)]
 pub(super) struct Explain {
+    /// Bucket name, or the whole object as s3://BUCKET/KEY.
     bucket: String,
-    key: String,
+    /// Object key, unless the first argument includes it.
+    key: Option<String>,
     /// Version id. Default: the latest.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     version_id: String,
@@ -18,7 +20,10 @@ pub(super) struct Explain {
 
 impl Explain {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let request = wire::ExplainRequest { bucket: self.bucket, key: self.key, version: self.version_id };
+        let (bucket, key) = s3_uri::object(&self.bucket, self.key.as_deref()).unwrap_or_else(|problem| {
+            clap::Error::raw(ErrorKind::InvalidValue, format!("{problem}\n")).exit()
+        });
+        let request = wire::ExplainRequest { bucket, key, version: self.version_id };
         let reply = self.admin.ask(request).await?;
         if self.admin.json {
             return print_json(&reply);
