@@ -307,9 +307,17 @@ impl AdminServiceTrait for AdminService {
 
     async fn delete_bucket(
         &self,
-        _: Request<wire::DeleteBucketRequest>,
+        request: Request<wire::DeleteBucketRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+        let name = bucket(&checked(request)?.name)?;
+        match buckets::delete(self.running()?, &name).await {
+            Ok(()) => Ok(Response::new(wire::Changed {})),
+            Err(ObjectError::BucketNotEmpty) => Err(Status::failed_precondition(format!(
+                "bucket {name} is not empty: delete its objects, noncurrent versions and delete markers \
+                 first; `ashlar bucket info {name}` counts them"
+            ))),
+            Err(error) => Err(refused(&name, &error)),
+        }
     }
 
     async fn bucket_stats(

@@ -1,21 +1,11 @@
 //! `ashlar bucket`: listing, creation, exact counters, quotas and the ETag policy.
 
-use crate::{
-    admin::{AdminService, bucket, refused},
-    compose::running::Running,
-};
-use ashlar_catalog::{
-    Ask, ask,
-    command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
-    query::{BucketPhase, BucketStats, Counters},
-};
+use ashlar_catalog::{Ask, ask, command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand}, query::{BucketPhase, BucketStats, Counters}};
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_member::cluster::{credentials::root_user, error::ChangeError, upkeep::NewBuckets};
 use ashlar_proto::admin as wire;
-use ashlar_types::{
-    BucketName, ETagPolicy, ObjectError,
-    service::{BucketInfo, CreateBucket, Quota},
-};
+use ashlar_types::{BucketName, ETagPolicy, ObjectError, service::{BucketInfo, CreateBucket, Quota}};
+use crate::{admin::{AdminService, bucket, refused}, compose::running::Running};
 use std::time::Duration;
 use tonic::Status;
 
@@ -101,6 +91,12 @@ pub(crate) async fn create(
     let create =
         CreateBucket { name, owner, location: String::new(), documents: block.into_iter().collect() };
     running.gateway.buckets.create(create).await.map(|info| to_wire(&info))
+}
+
+/// Fails unless the bucket is empty.
+pub(crate) async fn delete(running: &Running, name: &BucketName) -> Result<(), ObjectError> {
+    let info = running.gateway.buckets.get(name).await?;
+    running.gateway.buckets.delete(&info).await
 }
 
 fn to_wire(info: &BucketInfo) -> wire::Bucket {

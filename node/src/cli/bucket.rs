@@ -4,20 +4,31 @@ use super::{
     Admin,
     connection::{is_denied, is_older},
     lifecycle::Lifecycle,
-    print_json, s3_uri,
+    print_json, print_removed, s3_uri,
     status::size,
 };
 use anyhow::anyhow;
-use ashlar_member::size::parse_size;
+use ashlar_member::{size::parse_size, tls::Outlook};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
+use serde::Serialize;
 
 #[derive(Subcommand)]
 pub(super) enum Bucket {
     /// All buckets, with their owners.
     List(List),
     /// Make a bucket for a user.
+    #[command(visible_alias = "add")]
     Create(Create),
+    /// Show the owner, creation time, usage and quotas of a bucket.
+    #[command(visible_alias = "show")]
+    Info(Info),
+    /// Delete an empty bucket.
+    ///
+    /// The bucket must have no objects, noncurrent versions or delete markers. Its incomplete multipart uploads
+    /// are discarded.
+    #[command(visible_aliases = ["rm", "remove"])]
+    Delete(Delete),
     /// Exact numbers of objects, versions and bytes.
     Stats(Stats),
     /// Show or set the limits of a bucket.
@@ -43,6 +54,37 @@ pub(super) struct Create {
     /// Id of the user whose it will be. Default: root.
     #[arg(long, value_name = "USER", default_value = "", hide_default_value = true)]
     owner: String,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+#[derive(Args)]
+pub(super) struct Info {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
+    bucket: String,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+/// The JSON output of `bucket info`.
+#[derive(Serialize)]
+struct Details<'a> {
+    #[serde(flatten)]
+    stats: &'a wire::BucketStatsReply,
+    /// This and `created_ms` are `None` for a user who may not list buckets.
+    owner: Option<&'a str>,
+    created_ms: Option<u64>,
+}
+
+#[derive(Args)]
+pub(super) struct Delete {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
+    bucket: String,
+    /// Succeed even if the bucket does not exist.
+    #[arg(long)]
+    if_exists: bool,
     #[command(flatten)]
     admin: Admin,
 }
@@ -90,6 +132,10 @@ impl Bucket {
         match self {
             Self::List(list) => list.run().await,
             Self::Create(create) => create.run().await,
+            Self::Info(info) => info.run().await,
+            Self::Delete(Delete { bucket: name, if_exists, admin }) => {
+                print_removed(&admin, admin.change(wire::DeleteBucketRequest { name }).await, if_exists)
+            }
             Self::Stats(stats) => stats.run().await,
             Self::Quota(quota) => quota.run().await,
             Self::Etags(etags) => etags.run().await,
@@ -119,6 +165,31 @@ impl Create {
             return print_json(&made);
         }
         println!("{} belongs to {}", made.name, made.owner);
+        Ok(())
+    }
+}
+
+impl Info {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { bucket, admin } = self;
+        let stats = admin.ask(wire::BucketStatsRequest { bucket }).await?;
+        let buckets = match admin.ask(wire::ListBucketsRequest {}).await {
+            Err(error) if is_denied(&error) => Vec::new(),
+            reply => reply?.buckets,
+        };
+        let listed = buckets.iter().find(|bucket| bucket.name == stats.bucket);
+        if admin.json {
+            return print_json(&Details {
+                stats: &stats,
+                owner: listed.map(|bucket| bucket.owner.as_str()),
+                created_ms: listed.map(|bucket| bucket.created_ms),
+            });
+        }
+        print(&stats);
+        if let Some(bucket) = listed {
+            println!("owner                {}", bucket.owner);
+            println!("created              {}", Outlook::minute(bucket.created_ms));
+        }
         Ok(())
     }
 }
