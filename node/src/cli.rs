@@ -34,6 +34,7 @@ mod dev;
 mod drive;
 mod escape;
 mod group;
+mod inventory;
 mod key;
 mod lifecycle;
 mod logging;

@@ -2,7 +2,7 @@
 //! from its directory alone.
 
 use super::{
-    Admin, print_changed, print_json,
+    Admin, inventory, print_changed, print_json,
     retire::{self, Kind, Retire},
     status::size,
 };
@@ -29,6 +29,8 @@ const PROGRESS_IN_FILE: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
 pub(super) enum Drive {
+    /// List the drives with their state, directory, block device, model and serial number.
+    List(inventory::List),
     /// Superblock, log, segments and space of a drive; changes nothing. Exit code 0: sound, 1: damage was found, 2: it
     /// could not be opened.
     Inspect(Inspect),
@@ -220,6 +222,7 @@ pub(super) struct Inspect {
 impl Drive {
     pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
         match self {
+            Self::List(list) => list.drives().await,
             Self::Inspect(inspect) => return inspect.run(),
             Self::Verify(verify) => return verify.run().await,
             Self::Drain(retire) => retire.run(Kind::Drive, "drain").await,

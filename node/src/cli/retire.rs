@@ -1,6 +1,6 @@
 //! `ashlar drive|node drain|remove|keep`: says what it means, asks, and has the cluster do it.
 
-use super::{Admin, print_json, status::size};
+use super::{Admin, inventory, print_json, status::size};
 use anyhow::bail;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
@@ -8,6 +8,8 @@ use std::io::{IsTerminal, stdin};
 
 #[derive(Subcommand)]
 pub(super) enum Node {
+    /// List the nodes with their state, capacity and addresses.
+    List(inventory::List),
     /// Move what is on a node's drives to the others. Then it can be removed.
     Drain(Retire),
     /// Give up a node that is gone, or empty: its shards are made again on others, which take its votes too.
@@ -36,6 +38,7 @@ pub(super) enum Kind {
 impl Node {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
+            Self::List(list) => list.nodes().await,
             Self::Drain(retire) => retire.run(Kind::Node, "drain").await,
             Self::Remove(retire) => retire.run(Kind::Node, "remove").await,
             Self::Keep(retire) => retire.run(Kind::Node, "keep").await,
