@@ -295,10 +295,17 @@ fn print_line(format: &str, line: fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_well_formed() {
-        use clap::CommandFactory;
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_user_id_is_given_exactly_once() {
+        let parses = |line: &str| Cli::try_parse_from(line.split(' ')).is_ok();
+        assert!(parses("ashlar user create alice") && parses("ashlar user add --id alice"));
+        assert!(!parses("ashlar user create") && !parses("ashlar user create alice --id bob"));
     }
 }

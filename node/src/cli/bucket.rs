@@ -16,6 +16,7 @@ use serde::Serialize;
 #[derive(Subcommand)]
 pub(super) enum Bucket {
     /// All buckets, with their owners.
+    #[command(visible_alias = "ls")]
     List(List),
     /// Make a bucket for a user.
     #[command(visible_alias = "add")]

@@ -30,6 +30,7 @@ const PROGRESS_IN_FILE: Duration = Duration::from_secs(5);
 #[derive(Subcommand)]
 pub(super) enum Drive {
     /// List the drives with their state, directory, block device, model and serial number.
+    #[command(visible_alias = "ls")]
     List(inventory::List),
     /// Superblock, log, segments and space of a drive; changes nothing. Exit code 0: sound, 1: damage was found, 2: it
     /// could not be opened.
@@ -37,6 +38,7 @@ pub(super) enum Drive {
     /// Move what is on a drive to others. Then it can be pulled.
     Drain(Retire),
     /// Give up a drive that is gone: its shards are made again on others.
+    #[command(visible_alias = "rm")]
     Remove(Retire),
     /// Read a drive again while it is in use, and have made anew what is damaged.
     Verify(Verify),

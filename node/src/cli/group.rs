@@ -9,8 +9,10 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Subcommand)]
 pub(super) enum Group {
     /// One line a group: leader, members, indexes, lag, latency.
+    #[command(visible_alias = "ls")]
     List(List),
     /// All replicas of a group.
+    #[command(visible_alias = "info")]
     Show(Show),
     /// Let a group that has lost the majority of its voters go on from one that is left. What only the others had is lost.
     Recover(Recover),

@@ -10,7 +10,10 @@ use ashlar_runtime::{RealDisk, rng::RealRng};
 use clap::{Args, Subcommand};
 use rotation::{Erase, Promote, Rewrap};
 use serde::Serialize;
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 #[derive(Subcommand)]
 pub(super) enum Key {
@@ -28,6 +31,28 @@ pub(super) enum Key {
     Promote(Promote),
     /// Take the keys that encrypt no more out of the file, once the cluster has shown that nothing needs them.
     Erase(Erase),
+    /// Explain that S3 access keys are managed by `ashlar user`.
+    #[command(
+        hide = true,
+        disable_help_flag = true,
+        aliases = ["add", "list", "ls", "info", "show", "delete", "remove", "rm"]
+    )]
+    Create(Misdirected),
+}
+
+const ACCESS_KEYS: &str = "\
+`ashlar key` manages encryption keys. S3 access keys are under `ashlar user`:
+  ashlar user create NAME             create a user with an access key
+  ashlar user key add --user NAME     add an access key to a user
+  ashlar user list                    list users and their access keys
+  ashlar user key delete ACCESS_KEY   delete an access key
+To create an encryption key, run `ashlar key new`.";
+
+#[derive(Args)]
+pub(super) struct Misdirected {
+    /// Ignored.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
 }
 
 #[derive(Args)]
@@ -87,6 +112,7 @@ impl Key {
             Self::Promote(promote) => promote.run().await,
             Self::Erase(erase) => erase.run().await,
             Self::Rewrap(rewrap) => rewrap.run().await,
+            Self::Create(Misdirected { arguments: _ignored }) => bail!(ACCESS_KEYS),
         }
     }
 }

@@ -13,6 +13,7 @@ pub(super) enum Maintenance {
     /// It is over before its time.
     End(End),
     /// Nodes that may be away, and until when.
+    #[command(visible_alias = "ls")]
     List(List),
 }
 

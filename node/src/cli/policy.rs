@@ -20,10 +20,13 @@ pub(super) enum Policy {
     /// Store a policy, or change one: users that have it are judged by it at once.
     Put(Put),
     /// Names of the policies there are.
+    #[command(visible_alias = "ls")]
     List(List),
     /// The document of one.
+    #[command(visible_alias = "info")]
     Show(Named),
     /// Remove one that no user has.
+    #[command(visible_aliases = ["rm", "remove"])]
     Delete(Delete),
     /// Give one to a user.
     Attach(OfUser),

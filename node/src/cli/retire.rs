@@ -9,10 +9,12 @@ use std::io::{IsTerminal, stdin};
 #[derive(Subcommand)]
 pub(super) enum Node {
     /// List the nodes with their state, capacity and addresses.
+    #[command(visible_alias = "ls")]
     List(inventory::List),
     /// Move what is on a node's drives to the others. Then it can be removed.
     Drain(Retire),
     /// Give up a node that is gone, or empty: its shards are made again on others, which take its votes too.
+    #[command(visible_alias = "rm")]
     Remove(Retire),
     /// Keep a node that was being drained.
     Keep(Retire),

@@ -1,16 +1,23 @@
 //! `ashlar user`: who may sign requests.
 
 use super::{Admin, print_json, print_removed};
+use anyhow::Context;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub(super) enum User {
     /// Make a user with an access key, or give an existing one another key.
+    #[command(visible_alias = "add")]
     Create(CreateUser),
     /// Users, with their access keys and policies.
+    #[command(visible_alias = "ls")]
     List(List),
+    /// Show the access keys and policies of one user.
+    #[command(visible_alias = "show")]
+    Info(Info),
     /// Remove a user and its access keys. One that owns buckets stays.
+    #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteUser),
     /// Access keys of users.
     #[command(subcommand)]
@@ -19,9 +26,12 @@ pub(super) enum User {
 
 #[derive(Args)]
 pub(super) struct CreateUser {
-    /// Canonical id, shown as Owner.ID: 1 to 128 letters, digits and `+=,.@_-`.
+    /// User ID, which S3 shows as Owner.ID: 1 to 128 letters, digits and `+=,.@_-`.
+    #[arg(value_name = "ID", required_unless_present = "id", conflicts_with = "id")]
+    name: Option<String>,
+    /// Give the user ID as an option instead.
     #[arg(long)]
-    id: String,
+    id: Option<String>,
     /// Default: the id.
     #[arg(long, default_value = "", hide_default_value = true)]
     display_name: String,
@@ -47,7 +57,16 @@ pub(super) struct List {
 }
 
 #[derive(Args)]
+pub(super) struct Info {
+    /// User ID.
+    id: String,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+#[derive(Args)]
 pub(super) struct DeleteUser {
+    /// User ID.
     id: String,
     /// Succeed also if there is no such user.
     #[arg(long)]
@@ -59,8 +78,10 @@ pub(super) struct DeleteUser {
 #[derive(Subcommand)]
 pub(super) enum Key {
     /// Give an existing user another access key.
+    #[command(visible_alias = "create")]
     Add(AddKey),
     /// Delete an access key. All nodes refuse requests signed with it within moments.
+    #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteKey),
 }
 
@@ -94,6 +115,7 @@ impl User {
         match self {
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
+            Self::Info(command) => command.run().await,
             Self::Delete(DeleteUser { id, if_exists, admin }) => {
                 print_removed(&admin, admin.change(wire::DeleteUserRequest { id }).await, if_exists)
             }
@@ -110,7 +132,8 @@ impl User {
 
 impl CreateUser {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { id, display_name, email, access_key, secret_key, restore, admin } = self;
+        let Self { name, id, display_name, email, access_key, secret_key, restore, admin } = self;
+        let id = name.or(id).expect("the parser requires one of them");
         let request = wire::CreateUserRequest { id, display_name, email, access_key, secret_key, restore };
         print_key(&admin, &admin.change(request).await?)
     }
@@ -138,6 +161,24 @@ impl List {
             let policies = joined(&user.policies);
             println!("  policies     {policies}");
         }
+        Ok(())
+    }
+}
+
+impl Info {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { id, admin } = self;
+        let users = admin.ask(wire::ListUsersRequest {}).await?.users;
+        let user = users.into_iter().find(|user| user.id == id);
+        let user = user.with_context(|| format!("no such user: {id}; `ashlar user list` shows all users"))?;
+        if admin.json {
+            return print_json(&user);
+        }
+        println!("user          {}", user.id);
+        println!("display name  {}", user.display_name);
+        println!("email         {}", if user.email.is_empty() { "none" } else { &user.email });
+        println!("access keys   {}", joined(&user.access_keys));
+        println!("policies      {}", joined(&user.policies));
         Ok(())
     }
 }
