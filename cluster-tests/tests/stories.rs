@@ -13,6 +13,7 @@ mod stories {
     pub(crate) mod dev;
     pub(crate) mod expired;
     pub(crate) mod flipped_bytes;
+    pub(crate) mod habits;
     pub(crate) mod keys;
     pub(crate) mod missing_drive;
     pub(crate) mod released;
@@ -34,4 +35,5 @@ ashlar_cluster_tests::stories! {
     a_node_without_one_of_its_drives_reads_and_writes: missing_drive,
     a_setting_is_changed_while_the_cluster_runs: settings,
     an_operator_is_anywhere: anywhere,
+    commands_typed_from_habit_work: habits,
 }
