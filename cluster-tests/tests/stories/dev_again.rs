@@ -44,7 +44,7 @@ async fn other_flags_are_refused(story: &Story, random: &mut Random) -> Result<(
 
     for flags in [["--nodes", "6"], ["--drives", "2"], ["--profile", "2+1"]] {
         let told = dev.refused(&flags).await?;
-        for part in ["was made with 1 node of 6 drives, coded 4+2", &flags.join(" "), "--dir"] {
+        for part in ["was created with 1 node of 6 drives, coded 4+2", &flags.join(" "), "--dir"] {
             ensure!(told.contains(part), "{flags:?} was refused without {part:?}: {told}");
         }
     }

@@ -1,8 +1,8 @@
 //! `ashlar dev`: a whole cluster in this process, over real loopback sockets.
 //!
-//! Nothing is special about its nodes: it writes their configurations, starts them, and does what an operator does
-//! with `cluster init`, `join` and `bootstrap`. A directory that was formed is started with the nodes and drives that it
-//! was made with, whatever the defaults are.
+//! Its nodes are ordinary ones. This command configures and starts them, then does what an operator does with
+//! `cluster init`, `join` and `bootstrap`. An existing directory is started with the nodes and drives that it
+//! was created with, whatever the defaults are.
 
 mod folder;
 mod greeting;
@@ -38,78 +38,82 @@ use std::{
     time::Duration,
 };
 
-/// Nodes that one machine is asked to simulate.
+/// The most nodes that one process runs.
 const NODES_MAX: u16 = 32;
-/// Of a new directory with one node, and with several.
+/// Default drives per node, for one node and for several.
 const DRIVES_ALONE: u16 = 6;
 const DRIVES_BESIDE_OTHERS: u16 = 2;
-/// RPC ports lie this far above the S3 ports, metrics ports twice as far. Where another program has one of them (9100 is
-/// that of Prometheus' `node_exporter`), both go up by two steps more.
+/// RPC ports are this far above the S3 ports, metrics ports twice as far. If one is in use (9100 is the port
+/// of Prometheus' `node_exporter`), both move up by two more steps.
 const PORT_STEP: u16 = 100;
 const PORT_TRIES: u16 = 10;
-/// Two groups show that there are several; more would only cost heartbeats on one machine.
+/// Two groups exercise the code for several; more would only add heartbeats.
 const GROUPS: u32 = 2;
-/// Small segments: a drive of a try-out takes little space before it holds anything.
+/// Small segments keep an empty drive small.
 const SEGMENT_BYTES_MAX: u64 = 64 << 20;
-/// Of the directory, so that encryption can be tried at once.
+/// The key file in the directory, so that encryption works without setup.
 const STORE_KEYS: &str = "keys";
-/// Within which the cluster must be able to answer.
+/// How long the cluster may take to become ready.
 const READY_DEADLINE: Duration = Duration::from_secs(60);
 const READY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 pub(super) struct Dev {
-    /// Where everything is kept; used again by the next run.
+    /// Store all data in this directory. The next run reuses it.
     #[arg(long, value_name = "DIR", default_value = "./ashlar-data")]
     dir: PathBuf,
-    /// Nodes of a new directory, each with its own ports, drives and Raft membership. Default: 1.
+    /// Create this many nodes, each with its own ports, drives and Raft membership (first run only). Default:
+    /// 1.
     #[arg(long)]
     nodes: Option<u16>,
-    /// Drive directories a node of a new directory. Default: six for one node, two for several.
+    /// Create this many drive directories per node (first run only). Default: 6 for one node, 2 for several.
     #[arg(long)]
     drives: Option<u16>,
-    /// S3 endpoint of the first node; the others follow on the next ports.
+    /// Serve S3 on this loopback address. Further nodes use the following ports.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", value_parser = on_loopback)]
     listen: SocketAddr,
-    /// A bucket to make, if it is not there.
+    /// Create this bucket if it does not exist.
     #[arg(long, value_name = "NAME", value_parser = bucket_name)]
     bucket: Option<BucketName>,
-    /// Default: generated at the first run.
+    /// Use this access key for root. Default: generated on the first run.
     #[arg(long)]
     access_key: Option<String>,
+    /// Use this secret key for root. Default: generated on the first run.
     #[arg(long)]
     secret_key: Option<String>,
-    /// Written when the cluster answers.
+    /// Write this file when the cluster is ready.
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
-    /// k+m of a new directory. Default: by the number of nodes and drives.
+    /// Use this erasure coding profile, for example 4+2 (first run only). Default: chosen from the number of
+    /// nodes and drives.
     #[arg(long, value_name = "K+M")]
     profile: Option<String>,
-    /// How long deleted bytes of a new cluster stay for reads that run. Default: 1h.
+    /// Keep deleted data this long for reads in progress (first run only). Default: 1h.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     read_grace: Option<Duration>,
-    /// How long a day is for lifecycle rules, to see what they do.
+    /// Shorten a day of lifecycle rules to this duration, for testing them.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     lifecycle_day: Option<Duration>,
-    /// Serves S3 over TLS, with a certificate for this machine that is made at the first run.
+    /// Serve S3 over TLS, with a self-signed certificate that is created on the first run.
     #[arg(long)]
     tls: bool,
-    /// Which compatibility switches are on.
+    /// Select the S3 compatibility settings.
     #[arg(long, value_enum, default_value_t = S3Profile::Default)]
     s3_profile: S3Profile,
-    /// Hashes each body alone, for the benchmark that compares.
+    /// Compute each MD5 separately, as a baseline for benchmarks.
     #[arg(long, hide = true)]
     md5_alone: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum S3Profile {
+    /// Behave as a production cluster does.
     Default,
-    /// As the conformance suite wants it.
+    /// Behave as the S3 conformance suite expects.
     Conformance,
 }
 
-/// Of the nodes in `dir`, which have one recorder. `None`: nothing was formed there.
+/// The metrics address of the nodes in `dir`, which share one recorder. `None` if there is no cluster.
 pub(super) fn metrics_address(disk: &dyn Disk, dir: &Path) -> Option<Authority> {
     let made = Made::find(disk, dir).ok()??;
     let mut address = made.nodes.first()?.rpc?;
@@ -117,7 +121,7 @@ pub(super) fn metrics_address(disk: &dyn Disk, dir: &Path) -> Option<Authority> 
     address.to_string().parse().ok()
 }
 
-/// Without an address the port is meant for this machine alone, as all of `dev` is.
+/// A port without an address means loopback.
 fn on_loopback(text: &str) -> Result<SocketAddr, String> {
     parse_listen(text, Ipv4Addr::LOCALHOST)
 }
@@ -133,7 +137,7 @@ impl Dev {
         }
         let env = Env::real();
         let dir = std::path::absolute(&self.dir)?;
-        env.disk.create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        env.disk.create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let _lock = folder::lock(&*env.disk, &dir)?;
         let found = Made::find(&*env.disk, &dir)?;
         let is_new = found.is_none();
@@ -150,7 +154,7 @@ impl Dev {
         };
         for number in &made.missing {
             println!(
-                "warning: {} is missing; the others go on without it",
+                "warning: {} is missing; starting the other nodes without it",
                 folder::node_dir(&dir, *number).display()
             );
         }
@@ -161,7 +165,8 @@ impl Dev {
             store_keys::add(&*env.disk, &*env.rng, &store_keys, None, &*passphrase::keeper(None)).await?;
             if !is_new {
                 println!(
-                    "note: {} was not there, and has a new key now. If this store had keys, add their lines to the file",
+                    "note: {} was missing and was created with a new key. If this store had keys, add \
+                     their lines to the file",
                     store_keys.display()
                 );
             }
@@ -175,7 +180,7 @@ impl Dev {
                 return Err(error);
             }
         };
-        // Without a terminal nobody but an operator sends it.
+        // Without a terminal, SIGHUP can only be an operator's request to reload.
         let signals =
             Signals::take(if std::io::stdin().is_terminal() { Hangup::Stop } else { Hangup::Reload })?;
         if let (Some(name), Some(running)) = (&self.bucket, nodes[0].running()) {
@@ -190,7 +195,7 @@ impl Dev {
                 .buckets
                 .create(create)
                 .await
-                .with_context(|| format!("cannot make the bucket {name}"))?;
+                .with_context(|| format!("cannot create the bucket {name}"))?;
         }
         if let Some(path) = &self.ready_file {
             let shown = Some((keys.access_key.as_str(), keys.secret_key.as_str()));
@@ -204,18 +209,19 @@ impl Dev {
         Ok(())
     }
 
-    /// What an empty directory is made with.
+    /// The layout for a new directory.
     fn new_nodes(&self) -> anyhow::Result<Made> {
         let nodes = self.nodes.unwrap_or(1);
         if nodes == 0 || nodes > NODES_MAX {
-            bail!("--nodes takes 1 to {NODES_MAX}");
+            bail!("--nodes must be between 1 and {NODES_MAX}");
         }
         let drives = self.drives.unwrap_or(if nodes == 1 { DRIVES_ALONE } else { DRIVES_BESIDE_OTHERS });
         let nodes = (1..=nodes).map(|number| MadeNode { number, drives, rpc: None }).collect();
         Ok(Made { nodes, profile: self.profile.clone(), missing: Vec::new() })
     }
 
-    /// Refuses flags that a formed directory was not made with: other nodes or drives would hide what it holds.
+    /// Refuses flags that differ from an existing directory's layout: other nodes or drives would hide its
+    /// data.
     fn check(&self, made: &Made) -> anyhow::Result<()> {
         let mut others = Vec::new();
         if let Some(nodes) = self.nodes
@@ -238,12 +244,13 @@ impl Dev {
         }
         let others = others.join(" ");
         bail!(
-            "{} was made with {made}. Start it without {others}, or give `--dir` another directory for a new store",
+            "{} was created with {made}. Start it without {others}, or use `--dir` with another directory \
+             for a new store",
             self.dir.display()
         )
     }
 
-    /// All of the directory's nodes.
+    /// Starts all nodes of the directory.
     async fn start(
         &self,
         env: &Env,
@@ -275,7 +282,7 @@ impl Dev {
         Ok(nodes)
     }
 
-    /// How far above the S3 ports those for RPC lie. If no try finds all of them free, the start says which is in use.
+    /// The offset of the RPC ports from the S3 ports. If no offset is free, startup reports the port in use.
     async fn free_ports(&self, env: &Env, made: &Made) -> anyhow::Result<u16> {
         for above in (0..PORT_TRIES).map(|tried| (2 * tried + 1) * PORT_STEP) {
             let mut is_free = true;
@@ -292,10 +299,11 @@ impl Dev {
         Ok(PORT_STEP)
     }
 
-    /// Of a node, so many ports above its S3 port.
+    /// The address `above` ports above a node's S3 port.
     fn address(&self, above: u16, number: u16) -> anyhow::Result<SocketAddr> {
         let port = self.listen.port().checked_add(above + number - 1);
-        let port = port.context("--listen leaves no room for the ports above it")?;
+        let port =
+            port.context("the port of --listen is too high: the RPC and metrics ports must fit above it")?;
         Ok(SocketAddr::new(self.listen.ip(), port))
     }
 
@@ -310,7 +318,7 @@ impl Dev {
         // All directories of all nodes are on one device.
         let directories: u64 = made.nodes.iter().map(|node| u64::from(node.drives)).sum();
         let capacity = env.disk.usage(dir)?.total_bytes / directories.max(1);
-        // A node alone tells its own map where it is.
+        // A single node updates its own address in the cluster map.
         let known = node.rpc.filter(|_| made.nodes.len() > 1);
         Ok(Config {
             data_dir: folder::data_dir(dir, node.number),
@@ -336,7 +344,7 @@ impl Dev {
             access_log: None,
             s3_domain: None,
             sigv2: None,
-            // Nobody listens on loopback.
+            // Loopback traffic does not leave the machine.
             customer_keys_over_http: true,
             conformance: self.s3_profile == S3Profile::Conformance,
             tag_hashing: if self.md5_alone { TagHashing::Alone } else { TagHashing::BesideOthers },
@@ -344,7 +352,7 @@ impl Dev {
         })
     }
 
-    /// Forms the cluster where that is still to be done, and waits until it answers.
+    /// Forms the cluster if necessary, and waits until it is ready.
     async fn bring_up(&self, env: &Env, dir: &Path, nodes: &[Node], made: &mut Made) -> anyhow::Result<Keys> {
         let first = &nodes[0];
         let keys = match first.running() {
@@ -375,17 +383,18 @@ impl Dev {
             }
         } else if self.read_grace.is_some() {
             println!(
-                "warning: --read-grace counts when the store is made; `ashlar cluster set` changes it later"
+                "warning: --read-grace applies only to a new store; change it with `ashlar cluster set \
+                 read-grace`"
             );
         }
         env.clock
             .timeout(READY_DEADLINE, all_answer(env, nodes))
             .await
-            .context("the cluster did not answer in time; run again with ASHLAR_LOG=info")?;
+            .context("the cluster did not become ready in time; run again with ASHLAR_LOG=info")?;
         made.store(&*env.disk, dir)?;
         // All nodes are in this process, so none can be of an older build.
         if let Err(error) = running.raise_feature_level().await {
-            tracing::warn!(%error, "the cluster goes on without what this build has added");
+            tracing::warn!(%error, "cannot raise the feature level; continuing at the current level");
         }
         let keys = match keys {
             Some(keys) => keys,
@@ -394,7 +403,7 @@ impl Dev {
 
         let given = (self.access_key.as_ref(), self.secret_key.as_ref());
         if given.0.is_some_and(|access| *access != keys.access_key) && given.1.is_none() {
-            println!("warning: the store has its keys: give --secret-key as well for a further one");
+            println!("warning: the store already has an access key; pass --secret-key too to add this one");
         }
         if let (Some(access), Some(secret)) = given
             && (*access != keys.access_key || *secret != keys.secret_key)
@@ -409,19 +418,19 @@ impl Dev {
     }
 }
 
-/// Ends when each node reaches all groups and all nodes: else the first writes would be refused for want of drives.
+/// Waits until each node reaches all groups and nodes. Earlier writes would be refused for lack of drives.
 async fn all_answer(env: &Env, nodes: &[Node]) {
     let running: Vec<_> = nodes.iter().filter_map(Node::running).collect();
     for node in &running {
         node.wait_until_ready().await;
-        // Those of the map that are not in this process may be gone for good.
+        // Other nodes in the cluster map may be gone permanently.
         while !running.iter().all(|other| node.health.is_up(other.identity.node)) {
             env.clock.sleep(READY_PAUSE).await;
         }
     }
 }
 
-/// In the reverse order, all of them.
+/// Stops all nodes in reverse order.
 async fn stop(nodes: Vec<Node>) {
     for node in nodes.into_iter().rev() {
         node.shutdown().await;

@@ -1,4 +1,4 @@
-//! `ashlar preflight`: whether this machine is fit to be a node.
+//! `ashlar preflight`: checks whether this machine is suitable as a node.
 
 use super::{Hangup, Signals, print_json};
 use ashlar_member::config::{Config, default_memory_limit};
@@ -26,19 +26,20 @@ const WRONG_USE: u8 = 2;
 
 #[derive(Args)]
 pub(super) struct Preflight {
-    /// Check what this configuration of a node names; default: /etc/ashlar/node.toml, if it is there.
+    /// Check the drives, directories and ports of this node configuration. Default: /etc/ashlar/node.toml, if
+    /// it exists.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["drive", "data_dir"])]
     config: Option<PathBuf>,
-    /// Check directories for drives, in place of a configuration.
+    /// Check these drive directories instead of a configuration.
     #[arg(long, value_name = "DIR", num_args = 1..)]
     drive: Vec<PathBuf>,
-    /// Check a data directory, in place of a configuration.
+    /// Check this data directory instead of a configuration.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Measure the network to machines on which `ashlar preflight --listen` runs.
+    /// Measure the network to these machines, which must be running `ashlar preflight --listen`.
     #[arg(long, value_name = "HOST[:PORT]", num_args = 1..)]
     peer: Vec<Address>,
-    /// Answer other machines that measure the network, until Ctrl-C: 0.0.0.0 for all interfaces.
+    /// Serve network measurements from other machines until Ctrl-C. Use 0.0.0.0 for all interfaces.
     #[arg(
         long,
         value_name = "IP[:PORT]",
@@ -52,7 +53,7 @@ pub(super) struct Preflight {
 }
 
 fn listen_address(text: &str) -> Result<SocketAddr, String> {
-    let wrong = || "not of the form IP or IP:PORT".to_owned();
+    let wrong = || "expected IP or IP:PORT".to_owned();
     let Address { host, port } = text.parse().map_err(|_: NotAnAddress| wrong())?;
     let ip: IpAddr = host.parse().map_err(|_| wrong())?;
     Ok(SocketAddr::new(ip, port))
@@ -73,14 +74,14 @@ impl Preflight {
         };
         if request.drives.is_empty() {
             eprintln!(
-                "No drives are checked: name a configuration with --config, or directories with --drive."
+                "No drives are checked: pass a configuration with --config, or directories with --drive."
             );
         }
         let on_terminal = io::stderr().is_terminal();
         let report = ashlar_preflight::run(&env, &System::real(), &request, &mut |next| {
             if on_terminal {
                 eprint!("\r\x1b[Kmeasuring {next}");
-                // Nobody is told of an error on standard error.
+                // A failure to write to standard error cannot be reported.
                 let _ = io::stderr().flush();
             }
         })
@@ -127,7 +128,7 @@ impl Preflight {
 
 fn print_text(text: &str) -> io::Result<()> {
     match io::stdout().write_all(super::escape::lines(text).as_bytes()) {
-        // `| head` has seen enough.
+        // The reader, such as `head`, closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }
@@ -136,8 +137,8 @@ fn print_text(text: &str) -> io::Result<()> {
 fn keep(env: &Env, report: &report::Report, data_dir: &Path) {
     let path = data_dir.join(report::FILE);
     match report.keep(&*env.disk, data_dir) {
-        Ok(()) => eprintln!("Kept in {}", path.display()),
-        Err(error) => eprintln!("Not kept in {}: {error}", path.display()),
+        Ok(()) => eprintln!("Saved the report in {}", path.display()),
+        Err(error) => eprintln!("Cannot save the report in {}: {error}", path.display()),
     }
 }
 
@@ -154,12 +155,13 @@ async fn listen(env: &Env, address: SocketAddr) -> anyhow::Result<ExitCode> {
         peer::PORT_DEFAULT => String::new(),
         _ => format!(":{}", listener.local_addr()?.port()),
     };
-    eprintln!("Answering on {} until Ctrl-C. On the others, type:", listener.local_addr()?);
+    eprintln!("Listening on {} until Ctrl-C. On the other machines, run:", listener.local_addr()?);
     eprintln!("  ashlar preflight --peer THIS-HOST{port}");
     let system = System::real();
-    let told = Arc::new(|caller: SocketAddr| eprintln!("{} has measured", caller.ip().to_canonical()));
+    let on_measured =
+        Arc::new(|caller: SocketAddr| eprintln!("{} finished its measurement", caller.ip().to_canonical()));
     tokio::select! {
-        () = answer_all(env, &system, &*listener, told) => {}
+        () = answer_all(env, &system, &*listener, on_measured) => {}
         () = signals.until_stop(async || {}) => {}
     }
     Ok(ExitCode::SUCCESS)

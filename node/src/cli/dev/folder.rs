@@ -1,10 +1,10 @@
-//! The directory of `ashlar dev`: which nodes and drives were made in it.
+//! The directory of `ashlar dev`: the nodes and drives that were created in it.
 //!
-//! Owns `dev.json`, and the rule for directories that have none because an older release made them: then the nodes say it
-//! themselves. A store that was never formed to its end holds nothing, because buckets need the groups that bootstrap
-//! begins; it is removed, so that the start after an interrupted one begins anew.
+//! Owns `dev.json`. Directories of older releases have none, and their layout is read from the nodes. A store
+//! whose setup never finished holds no data, because buckets need the groups that bootstrap creates. It is
+//! removed, so that the next run starts over.
 //!
-//! Invariant: nothing is removed below a directory that has a partition group or a record on a drive.
+//! Invariant: nothing is removed from a directory that has a partition group or a record on a drive.
 
 use anyhow::{Context, bail};
 use ashlar_member::{
@@ -25,15 +25,15 @@ use std::{
 
 const FILE: &str = "dev.json";
 const FORMAT_VERSION: u32 = 1;
-/// A record of the most nodes is a few KiB.
+/// The file is a few KiB with the maximum number of nodes.
 const LEN_MAX: u64 = 1 << 20;
-/// In a log segment of a drive, as `docs/formats/drive.md` has it.
+/// Offset in a drive's log segment; see `docs/formats/drive.md`.
 const FIRST_BATCH_AT: u64 = 4096;
 /// What a node directory holds.
 const DATA: &str = "data";
 const DRIVE_PREFIX: &str = "drive-";
 
-/// What a directory was made with.
+/// The layout that a directory was created with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Made {
     /// In the order of their numbers, without those that are missing.
@@ -46,10 +46,10 @@ pub(super) struct Made {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MadeNode {
-    /// Of its directory, from 1 on.
+    /// The number in its directory's name, starting at 1.
     pub(super) number: u16,
     pub(super) drives: u16,
-    /// Where the cluster map has it; `None` for a new one.
+    /// Its address in the cluster map; `None` for a new node.
     pub(super) rpc: Option<SocketAddr>,
 }
 
@@ -81,7 +81,7 @@ pub(super) fn drive_dir(dir: &Path, number: u16, drive: u16) -> PathBuf {
 }
 
 impl Made {
-    /// `None`: nothing was formed here yet. Reads only.
+    /// `None` if no cluster was created here yet. Changes nothing.
     pub(super) fn find(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<Self>> {
         let record = Record::load(disk, dir)?;
         if record.is_none() && !holds_data(disk, dir)? {
@@ -105,7 +105,8 @@ impl Made {
         let missing = listed.filter(|number| nodes.iter().all(|node| node.number != *number)).collect();
         if nodes.is_empty() {
             bail!(
-                "{} lists nodes, but none of them is in {}: bring them back, or remove the file to begin anew",
+                "{} lists nodes, but none of them is in {}: restore their directories, or remove the file \
+                 to start over",
                 dir.join(FILE).display(),
                 dir.display()
             );
@@ -160,7 +161,7 @@ impl Record {
         struct Version {
             format_version: u32,
         }
-        let damaged = || format!("{} is damaged: remove it, and it is made anew", path.display());
+        let damaged = || format!("{} is damaged: remove it, and the next run recreates it", path.display());
         let Version { format_version } = serde_json::from_slice(&bytes).with_context(damaged)?;
         if format_version > FORMAT_VERSION {
             bail!(
@@ -172,7 +173,7 @@ impl Record {
     }
 }
 
-/// Removes what an interrupted first start left. Refused while another process runs it.
+/// Removes the remains of an interrupted first run. Fails while another process uses them.
 pub(super) fn begin_anew(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     for number in numbers(disk, dir)? {
         let (node, data) = (node_dir(dir, number), data_dir(dir, number));
@@ -183,8 +184,9 @@ pub(super) fn begin_anew(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
             false => None,
         };
         for name in names {
-            disk.remove_tree(&node.join(&name))
-                .with_context(|| format!("cannot remove {}, which was never finished", node.display()))?;
+            disk.remove_tree(&node.join(&name)).with_context(|| {
+                format!("cannot remove {}, which an interrupted first run left behind", node.display())
+            })?;
         }
     }
     Ok(())
@@ -219,7 +221,7 @@ fn holds_data(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Whether a drive ever took a shard. Segments are made ahead: one without a batch is all zeros behind its header.
+/// Whether a drive ever stored a shard. Segments are preallocated: an unused one is zero after its header.
 fn has_records(disk: &dyn Disk, drive: &Path) -> io::Result<bool> {
     if !names(disk, &drive.join("index"))?.is_empty() {
         return Ok(true);
@@ -238,7 +240,7 @@ fn has_records(disk: &dyn Disk, drive: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Of the node directories, in their order.
+/// The numbers of the node directories, sorted.
 fn numbers(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<u16>> {
     let number = |name: &String| name.strip_prefix("node-")?.parse().ok();
     let mut numbers: Vec<u16> = names(disk, dir)?.iter().filter_map(number).collect();
@@ -246,7 +248,7 @@ fn numbers(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<u16>> {
     Ok(numbers)
 }
 
-/// None for a directory that does not exist.
+/// Empty if the directory does not exist.
 fn names(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     match disk.list_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -254,7 +256,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     }
 }
 
-/// The map that a node kept. One that cannot be read is passed over: the others have it too.
+/// A node's copy of the cluster map. An unreadable one is skipped: the other nodes have copies too.
 fn known_map(disk: &dyn Disk, data_dir: &Path) -> Option<ClusterMap> {
     match Entry::load(disk, data_dir).ok()? {
         Entry::Form(map) | Entry::Joined(map) | Entry::Member(map) => Some(*map),

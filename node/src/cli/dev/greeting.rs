@@ -1,4 +1,4 @@
-//! What `ashlar dev` prints when it is up: end points, keys, and commands to paste. It fits 80 columns.
+//! The startup message of `ashlar dev`: endpoints, keys and commands to paste. It fits 80 columns.
 
 use super::keys::Keys;
 use crate::compose::node::Node;
@@ -6,7 +6,7 @@ use ashlar_member::config::CertificateFiles;
 use ashlar_types::BucketName;
 use std::path::Path;
 
-/// Of the bucket that the commands make where none was asked for.
+/// The bucket in the example commands, if `--bucket` was not given.
 const BUCKET: &str = "demo";
 
 pub(super) fn greet(
@@ -21,7 +21,7 @@ pub(super) fn greet(
     for node in nodes {
         println!("  {}", node.addresses().s3_url());
     }
-    println!("\nIts keys, to paste into a shell:\n");
+    println!("\nPaste these credentials into a shell:\n");
     println!("export AWS_ACCESS_KEY_ID={}", keys.access_key);
     println!("export AWS_SECRET_ACCESS_KEY={}", keys.secret_key);
     println!("export AWS_DEFAULT_REGION=us-east-1");

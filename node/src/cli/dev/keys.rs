@@ -1,4 +1,4 @@
-//! The root key of a directory of `ashlar dev`, kept in it so that the next start answers to the same key.
+//! The root access key of `ashlar dev`, stored in its directory so that it stays the same across runs.
 
 use super::folder::read;
 use crate::compose::running::Running;
@@ -17,12 +17,12 @@ pub(in crate::cli) struct Keys {
 }
 
 impl Keys {
-    /// Those of a directory that a store was made in.
+    /// Reads the stored keys, if there are any.
     pub(in crate::cli) fn kept(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         serde_json::from_slice(&read(disk, &dir.join(FILE)).ok()??).ok()
     }
 
-    /// Those of the directory. Where they are lost, root gets new ones: its objects must not be out of reach.
+    /// Reads the stored keys. If they are lost, root gets new ones, so that its objects stay accessible.
     pub(super) async fn of(running: &Running, dir: &Path) -> anyhow::Result<Self> {
         let disk = &*running.env.disk;
         let path = dir.join(FILE);

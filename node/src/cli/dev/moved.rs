@@ -1,8 +1,8 @@
-//! The network of nodes that all moved at once.
+//! Address translation for nodes whose ports all changed at once.
 //!
-//! The cluster map has the addresses of their first start, and no node could tell the others its new one: they all look
-//! in the old places. This process owns them all and knows where each listens now, so the map's addresses stay as they
-//! are, as names, and connections to them are led to the present ones.
+//! The cluster map has the addresses of the first run, and no node could announce its new one, because its
+//! peers are not at their old addresses either. This process knows where each node listens now. The map's
+//! addresses therefore stay as names, and connections to them are redirected.
 
 use ashlar_runtime::{Connection, Listener, Net};
 use async_trait::async_trait;
@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, io, net::SocketAddr, path::Path, sync::Arc};
 #[derive(Debug)]
 pub(super) struct Moved {
     pub(super) net: Arc<dyn Net>,
-    /// By the address that the map has.
+    /// Current addresses, by the address in the cluster map.
     pub(super) now: BTreeMap<SocketAddr, SocketAddr>,
 }
 
