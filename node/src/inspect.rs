@@ -1,6 +1,6 @@
-//! What `ashlar drive inspect` tells of a drive: read from the directory alone, without a node.
+//! The report of `ashlar drive inspect`, read from a drive's directory without a node.
 //!
-//! Owns the words and the judgement: what is damage, what is a remark, and what to do about either.
+//! Decides what counts as damage and what as a harmless note, and words the advice for each.
 
 use ashlar_runtime::Clock;
 use ashlar_storage::{OfflineDrive, RecoveryReport, SegmentUse, VerifyProgress, VerifyReport};
@@ -8,7 +8,7 @@ use ashlar_types::ShardId;
 use serde::Serialize;
 use std::{path::Path, time::Duration};
 
-/// Everything, as `--json` prints it. Ids are text, lengths are bytes, times are microseconds.
+/// The whole report, as `--json` prints it. Ids are text, lengths are bytes, times are microseconds.
 #[derive(Clone, Debug, Serialize)]
 pub struct Inspection {
     pub dir: String,
@@ -16,32 +16,32 @@ pub struct Inspection {
     pub drive: String,
     pub format_version: u32,
     pub segment_bytes: u64,
-    /// Of the superblock.
+    /// The superblock's generation.
     pub generation: u64,
-    /// That the superblock names; 0 before the first.
+    /// The checkpoint in the superblock; 0 before the first.
     pub checkpoint: u64,
     pub recovery: Recovery,
     pub shards: u64,
     pub live_bytes: u64,
     pub dead_bytes: u64,
-    /// Shards that are known to be damaged, now or since an earlier opening, and were not put again.
+    /// Shards found damaged, now or at an earlier opening, and not yet repaired.
     pub damaged_shards: Vec<String>,
     pub segments: Vec<Segment>,
-    /// Without `--verify` nothing.
+    /// `None` without `--verify`.
     pub verified: Option<Verified>,
     /// No damage was found.
     pub sound: bool,
     /// What is wrong, and what to do.
     pub damage: Vec<String>,
-    /// What is worth knowing and harmless.
+    /// Harmless findings.
     pub remarks: Vec<String>,
 }
 
-/// What bringing the index up to date found.
+/// The result of replaying the log into the index.
 #[derive(Clone, Debug, Serialize)]
 pub struct Recovery {
     pub took_us: u64,
-    /// The checkpoint it began with.
+    /// The checkpoint that the replay started from.
     pub checkpoint: Option<u64>,
     pub replayed_records: u64,
     pub replayed_bytes: u64,
@@ -51,7 +51,7 @@ pub struct Recovery {
     pub rebuilt: bool,
 }
 
-/// Bytes of a log segment that do not verify.
+/// A region of a log segment that fails its checksums.
 #[derive(Clone, Debug, Serialize)]
 pub struct Region {
     pub segment: String,
@@ -71,11 +71,11 @@ pub struct Segment {
     pub written_bytes: u64,
     pub live_bytes: u64,
     pub dead_bytes: u64,
-    /// That the file takes on the device.
+    /// Space that the file uses on the device.
     pub allocated_bytes: u64,
 }
 
-/// What reading every live unit found.
+/// The result of verifying every live unit.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verified {
     pub took_us: u64,
@@ -83,21 +83,21 @@ pub struct Verified {
     pub units: u64,
     pub bytes: u64,
     pub corrupt: Vec<Corrupt>,
-    /// Shards that the device would not read.
+    /// Shards for which the device returned an I/O error.
     pub unreadable: Vec<String>,
 }
 
-/// A unit that does not verify; with unit 0 and no key perhaps the shard's description.
+/// A unit that fails its checksum. With unit 0 and no key, the shard's header may be the damaged part.
 #[derive(Clone, Debug, Serialize)]
 pub struct Corrupt {
     pub shard: String,
     pub unit: u32,
-    /// Whose bytes they are, if the shard can still say so.
+    /// The object's bucket and key, if the shard's header is readable.
     pub bucket: Option<u64>,
     pub key: Option<String>,
 }
 
-/// Segments of one kind and use, together.
+/// Totals for the segments of one kind and use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub count: u64,
@@ -108,7 +108,7 @@ pub struct Tally {
 }
 
 impl Inspection {
-    /// Looks at what opening the drive brought to light; reads no payload.
+    /// Reports what opening the drive found. Reads no shard data.
     pub fn of(drive: &OfflineDrive, dir: &Path) -> Self {
         let (superblock, usage) = (drive.superblock(), drive.usage());
         let segments = drive.segments().into_iter().map(|segment| Segment {
@@ -194,43 +194,44 @@ impl Inspection {
         let recovery = &self.recovery;
         if recovery.rebuilt {
             damage.push(
-                "no checkpoint of the index verifies; it was made again from the whole log, and shards that were \
-                 deleted long ago may be listed again: check the device; nothing that is live is lost by it"
+                "all index checkpoints are damaged, so the index was rebuilt from the whole log. No live \
+                 data was lost, but shards that were deleted long ago may be listed again; check the \
+                 device"
                     .into(),
             );
         } else if recovery.checkpoint.unwrap_or(0) < self.checkpoint {
             damage.push(format!(
-                "checkpoint {} of the index does not verify; an older one and the log gave the same index: check the \
-                 device; the next checkpoint replaces it",
+                "checkpoint {} of the index is damaged; the index was recovered from an older one and the \
+                 log. The next checkpoint will replace it; check the device",
                 self.checkpoint
             ));
         }
         if !recovery.damaged.is_empty() {
             let bytes: u64 = recovery.damaged.iter().map(|region| region.len).sum();
             damage.push(format!(
-                "{bytes} bytes of the log in {} do not verify, though the log goes on behind them: check the device; \
-                 shards and deletes written there are lost on this drive",
+                "{bytes} bytes in the middle of the log are damaged, in {}. Shards and deletes written \
+                 there are lost on this drive; check the device",
                 count(recovery.damaged.len(), "place")
             ));
         }
         if !self.damaged_shards.is_empty() {
             damage.push(format!(
-                "{} acknowledged once and lost on this drive: reads get them from the other drives of their placement \
-                 groups; replace the drive if its device reports errors",
+                "{} lost on this drive after being acknowledged. Reads use the other drives of the \
+                 placement group; replace the drive if the device reports errors",
                 count(self.damaged_shards.len(), "shard")
             ));
         }
         let Some(verified) = &self.verified else { return damage };
         if !verified.corrupt.is_empty() {
             damage.push(format!(
-                "{} with bytes that do not verify: reads get them from other drives; see with `ashlar explain` how \
-                 many losses the objects still survive, and replace the drive if its device reports errors",
+                "{} with checksum errors (bit rot). Reads use other drives; `ashlar explain` shows how \
+                 many more failures the objects survive. Replace the drive if the device reports errors",
                 count(verified.corrupt.len(), "shard")
             ));
         }
         if !verified.unreadable.is_empty() {
             damage.push(format!(
-                "{} that the device does not read: replace the drive; reads get them from other drives until then",
+                "{} unreadable because of I/O errors. Replace the drive; until then, reads use other drives",
                 count(verified.unreadable.len(), "shard")
             ));
         }
@@ -241,15 +242,16 @@ impl Inspection {
         let mut remarks = Vec::new();
         if self.recovery.torn_tail {
             remarks.push(
-                "the log ends in a batch that was cut off while it was written and never acknowledged; the next \
-                 one takes its place"
+                "the log ends with an incomplete write that was never acknowledged; the next write will \
+                 replace it"
                     .into(),
             );
         }
         let junk = self.segments.iter().filter(|segment| segment.using == "junk").count();
         if junk > 0 {
             remarks.push(format!(
-                "{} left by an interrupted preparation; a node that has the drive open removes what is left",
+                "{} left over from an interrupted segment allocation; the node cleans this up when it \
+                 opens the drive",
                 count(junk, "file")
             ));
         }
@@ -280,7 +282,7 @@ impl Recovery {
 impl Verified {
     fn of(drive: &OfflineDrive, report: VerifyReport, took: Duration) -> Self {
         let corrupt = |corrupt: &ashlar_storage::CorruptUnit| {
-            // A description that does not verify says nothing; the shard's id is what is left.
+            // If the header is damaged, only the shard's id is known.
             let meta = drive.stat(corrupt.shard).ok().flatten().map(|stat| stat.meta);
             Corrupt {
                 shard: corrupt.shard.to_string(),

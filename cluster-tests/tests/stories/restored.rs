@@ -62,7 +62,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
         ensure!(told.contains("nothing was changed"), "{told}");
         let deleted = check(&["--delete-before-restore", "--yes"]).await?;
         let told = String::from_utf8_lossy(&deleted.stdout).into_owned();
-        ensure!(told.contains("were deleted"), "{told}");
+        ensure!(told.contains("orphan shards"), "{told}");
         ensure!(check(&[]).await?.status.success(), "node {id} still has shards from before the restore");
     }
     for id in cluster.ids() {

@@ -1,26 +1,26 @@
-//! `ashlar check`: the books of a node's drives.
+//! `ashlar check`: reconciles a node's drives with the metadata, and shows what uses their space.
 
 use super::{Admin, print_json, retire::ask, status::size};
 use ashlar_proto::admin as wire;
 use clap::Args;
 use std::process::ExitCode;
 
-/// Something is there that no object needs, and more than failed writes leave.
-const TO_LOOK_AT: u8 = 1;
+/// Exit code: there are orphan shards from before a restore, which need a decision.
+const NEEDS_ATTENTION: u8 = 1;
 
 #[derive(Args)]
 pub(super) struct Check {
-    /// Numbers of drives, as `ashlar status` shows them. Default: all of the node that is asked.
+    /// Drive numbers, as `ashlar drive list` shows them. Default: all drives of the node.
     drives: Vec<u32>,
-    /// Delete what no object needs now, and not after a day: downloads of objects that were deleted lately break off. Not after an old backup of the metadata was restored: a newer one may
-    /// still name it.
+    /// Delete orphan shards now instead of after a day. Downloads of recently deleted objects may fail. Do
+    /// not use this after restoring an old metadata backup: a newer one may still refer to the shards.
     #[arg(long)]
     delete_unnamed: bool,
-    /// Delete what no object needs and is older than the last restore or recovery of the metadata. Only when no newer copy of them will
-    /// ever be restored: what that names is gone then.
+    /// Delete orphan shards from before the last metadata restore or recovery. Use this only if you will
+    /// never restore a newer copy of the metadata: its objects would be lost.
     #[arg(long)]
     delete_before_restore: bool,
-    /// Without a question.
+    /// Do not ask for confirmation.
     #[arg(long, requires = "delete_before_restore")]
     yes: bool,
     #[command(flatten)]
@@ -31,9 +31,8 @@ impl Check {
     pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
         let Self { mut drives, delete_unnamed, delete_before_restore, yes, admin } = self;
         if delete_before_restore && !yes {
-            ask(
-                "Shards go that only a newer copy of the metadata could name. Once they are gone, such a copy is of no use.",
-            )?;
+            ask("This deletes shards that only a newer copy of the metadata could refer to. Such a copy \
+                 will be useless afterwards.")?;
         }
         if drives.is_empty() {
             let status = admin.ask(wire::StatusRequest {}).await?;
@@ -43,14 +42,14 @@ impl Check {
         }
         let mut code = ExitCode::SUCCESS;
         for drive in drives {
-            let books = of_drive(&admin, drive, (delete_unnamed, delete_before_restore)).await?;
+            let usage = of_drive(&admin, drive, (delete_unnamed, delete_before_restore)).await?;
             if admin.json {
-                print_json(&books)?;
+                print_json(&usage)?;
             } else {
-                print(drive, &books);
+                print(drive, &usage);
             }
-            if held(&books.before_restore).shards > 0 {
-                code = ExitCode::from(TO_LOOK_AT);
+            if held(&usage.before_restore).shards > 0 {
+                code = ExitCode::from(NEEDS_ATTENTION);
             }
         }
         Ok(code)
@@ -96,32 +95,32 @@ async fn of_drive(
     }
 }
 
-fn print(drive: u32, books: &wire::CheckDriveReply) {
+fn print(drive: u32, usage: &wire::CheckDriveReply) {
     println!("drive {drive}");
     let line = |name: &str, bytes: u64, note: &str| println!("  {name:<28} {:>10}  {note}", size(bytes));
     let shards = |of: &Option<wire::Held>| format!("{} shards", held(of).shards);
-    line("needed by objects", held(&books.live).bytes, &shards(&books.live));
-    line("too young to judge", held(&books.young).bytes, &shards(&books.young));
-    line("needed by no object", held(&books.unnamed).bytes, &shards(&books.unnamed));
-    if held(&books.before_restore).shards > 0 {
-        let note = format!("{}; kept until `--delete-before-restore`", shards(&books.before_restore));
-        line("from before a restore", held(&books.before_restore).bytes, &note);
+    line("referenced by objects", held(&usage.live).bytes, &shards(&usage.live));
+    line("too recent to check", held(&usage.young).bytes, &shards(&usage.young));
+    line("orphans", held(&usage.unnamed).bytes, &shards(&usage.unnamed));
+    if held(&usage.before_restore).shards > 0 {
+        let note = format!("{}; kept until `--delete-before-restore`", shards(&usage.before_restore));
+        line("orphans from before restore", held(&usage.before_restore).bytes, &note);
     }
-    let payload: u64 = [&books.live, &books.young, &books.unnamed, &books.before_restore]
+    let payload: u64 = [&usage.live, &usage.young, &usage.unnamed, &usage.before_restore]
         .into_iter()
         .map(|part| held(part).bytes)
         .sum();
-    line("headers and checksums", books.live_bytes.saturating_sub(payload), "");
-    line("deleted, not given back yet", books.dead_bytes, "");
-    let other = books.used_bytes.saturating_sub(books.live_bytes + books.dead_bytes);
+    line("headers and checksums", usage.live_bytes.saturating_sub(payload), "");
+    line("deleted, not yet reclaimed", usage.dead_bytes, "");
+    let other = usage.used_bytes.saturating_sub(usage.live_bytes + usage.dead_bytes);
     if other > 0 {
-        line("copies of metadata", other, "");
+        line("metadata copies", other, "");
     }
-    line("free", books.free_bytes, "");
-    let reserve = books.capacity_bytes.saturating_sub(books.used_bytes + books.free_bytes);
+    line("free", usage.free_bytes, "");
+    let reserve = usage.capacity_bytes.saturating_sub(usage.used_bytes + usage.free_bytes);
     line("reserve", reserve, "");
-    line("capacity", books.capacity_bytes, "the sum of all");
-    if books.deleted > 0 {
-        println!("  {} shards that no object needs were deleted", books.deleted);
+    line("capacity", usage.capacity_bytes, "sum of the above");
+    if usage.deleted > 0 {
+        println!("  deleted {} orphan shards", usage.deleted);
     }
 }

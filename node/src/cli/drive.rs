@@ -1,5 +1,5 @@
-//! `ashlar drive`: drives of a running cluster are emptied and given up; `inspect` says what a drive holds and whether it is sound,
-//! from its directory alone.
+//! `ashlar drive`: manages the drives of a running cluster. `inspect` reads a drive's directory without a
+//! node.
 
 use super::{
     Admin, inventory, print_changed, print_json,
@@ -21,9 +21,9 @@ use std::{
 
 const DAMAGED: u8 = 1;
 const NOT_OPENED: u8 = 2;
-/// Lines of one list; a broken drive must not hide its summary behind thousands of them.
+/// Lines per list, so that thousands of them do not hide the summary of a broken drive.
 const LISTED_MAX: usize = 50;
-/// Between two lines of progress: on a terminal, where each replaces the one before it, and elsewhere.
+/// Intervals of progress lines: on a terminal, where each replaces the previous one, and elsewhere.
 const PROGRESS_ON_TERMINAL: Duration = Duration::from_millis(250);
 const PROGRESS_IN_FILE: Duration = Duration::from_secs(5);
 
@@ -32,34 +32,37 @@ pub(super) enum Drive {
     /// List the drives with their state, directory, block device, model and serial number.
     #[command(visible_alias = "ls")]
     List(inventory::List),
-    /// Superblock, log, segments and space of a drive; changes nothing. Exit code 0: sound, 1: damage was found, 2: it
-    /// could not be opened.
+    /// Inspect a stopped node's drive: superblock, log, segments and space.
+    ///
+    /// Changes nothing. Exit code 0: no damage. 1: damage was found. 2: the drive cannot be opened.
     Inspect(Inspect),
-    /// Move what is on a drive to others. Then it can be pulled.
+    /// Move all data off a drive, so that it can be removed.
     Drain(Retire),
-    /// Give up a drive that is gone: its shards are made again on others.
+    /// Permanently remove a dead or drained drive, and rebuild its shards on other drives.
     #[command(visible_alias = "rm")]
     Remove(Retire),
-    /// Read a drive again while it is in use, and have made anew what is damaged.
+    /// Scrub a drive now and repair damaged shards.
     Verify(Verify),
-    /// Keep a drive that was being drained.
+    /// Cancel the draining of a drive.
     Keep(Retire),
-    /// Give the node a further drive while it runs. It gets its share of the data.
+    /// Add a drive to a running node and rebalance data onto it.
     Add(Add),
-    /// Take a new disk in the place of a drive: what that one had moves, or is made again.
+    /// Replace a drive with a new disk, and move or rebuild its data.
     Replace(Replace),
-    /// Set drives apart for the storage classes that name the label. Data of other classes moves off them.
+    /// Label drives to reserve them for the storage classes that use the label.
+    ///
+    /// Data of other storage classes moves off these drives.
     Label(Label),
 }
 
 #[derive(Args)]
 pub(super) struct Label {
-    /// For example hdd; `none` takes the label away.
+    /// Label to set, for example hdd. Use `none` to remove the label.
     label: String,
-    /// Their numbers, as `ashlar status` shows them.
+    /// Drive numbers, as `ashlar drive list` shows them.
     #[arg(required = true, value_delimiter = ',')]
     drives: Vec<u32>,
-    /// Do it although objects would not survive the loss of a node then.
+    /// Apply the label even if objects would no longer survive the loss of a node.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -72,10 +75,12 @@ impl Label {
         admin.change(wire::LabelDrivesRequest { drives, label, force }).await?;
         if !admin.json {
             println!(
-                "Data that does not belong on these drives moves off them now; `ashlar status` shows how far it is."
+                "Data of other storage classes is moving off these drives; `ashlar status` shows the \
+                 progress."
             );
             println!(
-                "`ashlar cluster set class.NAME K+M on LABEL` puts a storage class on drives with a label."
+                "To put a storage class on labelled drives, run `ashlar cluster set class.NAME K+M on \
+                 LABEL`."
             );
         }
         print_changed(&admin)
@@ -84,7 +89,7 @@ impl Label {
 
 #[derive(Args)]
 pub(super) struct Verify {
-    /// Its number, as `ashlar status` shows it. Ask the node that has it.
+    /// Drive number, as `ashlar drive list` shows it. Run the command against the drive's node.
     number: u32,
     #[command(flatten)]
     admin: Admin,
@@ -115,10 +120,11 @@ impl Verify {
         if admin.json {
             print_json(&all)?;
         } else if all.damaged == 0 {
-            println!("drive {number}: {} shards, {}: all verify", all.shards, size(all.bytes));
+            println!("drive {number}: scrubbed {} shards, {}: no damage found", all.shards, size(all.bytes));
         } else {
             println!(
-                "drive {number}: {} of {} shards are damaged. They are made anew from the others within minutes; look at the device",
+                "drive {number}: {} of {} shards are damaged. They will be repaired from other drives \
+                 within minutes; check the device for errors",
                 all.damaged, all.shards
             );
         }
@@ -128,12 +134,12 @@ impl Verify {
 
 #[derive(Args)]
 pub(super) struct Add {
-    /// An empty directory, best on a disk of its own, on the machine of the node that is asked.
+    /// Empty directory on the node's machine, preferably on a dedicated disk.
     path: PathBuf,
-    /// Keep it for the storage classes that name this label.
+    /// Reserve the drive for the storage classes that use this label.
     #[arg(long, default_value = "", hide_default_value = true)]
     label: String,
-    /// Take it though it shares its device with something else.
+    /// Accept a directory that shares its device with another drive, the data directory or `/`.
     #[arg(long)]
     same_device: bool,
     #[command(flatten)]
@@ -143,29 +149,31 @@ pub(super) struct Add {
 impl Add {
     async fn run(self) -> anyhow::Result<()> {
         let Self { path, label, same_device, admin } = self;
-        let path =
-            path.into_os_string().into_string().map_err(|_| anyhow::anyhow!("the path is no UTF-8"))?;
+        let path = path
+            .into_os_string()
+            .into_string()
+            .map_err(|_| anyhow::anyhow!("the path is not valid UTF-8"))?;
         let reply = admin
             .change(wire::AddDriveRequest { path: path.clone(), same_device, replaces: 0, label })
             .await?;
         if admin.json {
             return print_json(&reply);
         }
-        println!("{path} is drive {} now, and gets its share of the data", reply.drive);
+        println!("{path} is now drive {}; data will be rebalanced onto it", reply.drive);
         Ok(())
     }
 }
 
 #[derive(Args)]
 pub(super) struct Replace {
-    /// Number of the old drive, as `ashlar status` shows it. Ask the node that has it.
+    /// Number of the old drive, as `ashlar drive list` shows it. Run the command against its node.
     old: u32,
-    /// Empty directory of the new one. Default: where the old one was.
+    /// Empty directory of the new drive. Default: the old drive's directory.
     path: Option<PathBuf>,
-    /// Take it though it shares its device with something else.
+    /// Accept a directory that shares its device with another drive, the data directory or `/`.
     #[arg(long)]
     same_device: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -176,12 +184,13 @@ impl Replace {
     async fn run(self) -> anyhow::Result<()> {
         let Self { old, path, same_device, yes, admin } = self;
         let path = path.map(|path| path.into_os_string().into_string());
-        let path = path.transpose().map_err(|_| anyhow::anyhow!("the path is no UTF-8"))?.unwrap_or_default();
+        let path =
+            path.transpose().map_err(|_| anyhow::anyhow!("the path is not valid UTF-8"))?.unwrap_or_default();
         if !yes {
-            let place = if path.is_empty() { "the disk that is there now" } else { &*path };
+            let place = if path.is_empty() { "the disk now mounted in its directory" } else { &*path };
             retire::ask(&format!(
-                "drive {old} is replaced by {place}: what it has moves, or is made again where it is gone, and its number does not \
-                 come back"
+                "drive {old} will be replaced by {place}: its data will be moved, or rebuilt if it is \
+                 unreadable, and its number will not be reused"
             ))?;
         }
         let added = admin
@@ -195,12 +204,9 @@ impl Replace {
         if admin.json {
             return print_json(&added);
         }
-        println!(
-            "drive {} takes the place of drive {old}; `ashlar status` shows how far it is.",
-            added.drive
-        );
+        println!("drive {} replaces drive {old}; `ashlar status` shows the progress.", added.drive);
         if step == "drain" {
-            println!("Leave drive {old} where it is until it is `out`.");
+            println!("Keep drive {old} connected until its state is `out`.");
         }
         Ok(())
     }
@@ -210,7 +216,7 @@ impl Replace {
 pub(super) struct Inspect {
     /// The drive's directory, as in `drives` of the node's configuration. The node must be stopped.
     dir: PathBuf,
-    /// Read every live unit and compare it with its checksum.
+    /// Read all live data and verify its checksums.
     #[arg(long)]
     verify: bool,
     /// Print one line for each segment.
@@ -239,7 +245,7 @@ impl Drive {
 }
 
 impl Inspect {
-    /// Blocks: nothing else is going on.
+    /// Blocks the runtime, which has nothing else to do.
     fn run(self) -> anyhow::Result<ExitCode> {
         let env = Env::real();
         let drive = match OfflineDrive::open(&env.disk, &self.dir) {
@@ -309,7 +315,7 @@ impl Inspect {
         print_lists(drive);
         println!();
         for remark in &drive.remarks {
-            println!("remark: {remark}");
+            println!("note: {remark}");
         }
         for damage in &drive.damage {
             println!("DAMAGE: {damage}");
@@ -317,7 +323,7 @@ impl Inspect {
         match (drive.sound, &drive.verified) {
             (false, _) => {}
             (true, None) => {
-                println!("sound, as far as its log and index tell; --verify reads the shards as well")
+                println!("sound: the log and the index have no damage; use --verify to check the shards too")
             }
             (true, Some(verified)) => println!(
                 "sound: {} shards, {} units, {} verified in {} ms",
@@ -330,7 +336,7 @@ impl Inspect {
     }
 }
 
-/// Sizes, and the share of what was used that is live.
+/// Sizes, and the live share of the used bytes.
 fn columns(tally: Tally) -> String {
     let share = match tally.live_bytes.saturating_add(tally.dead_bytes) {
         0 => "-".to_owned(),
@@ -345,21 +351,21 @@ fn columns(tally: Tally) -> String {
     )
 }
 
-/// What is damaged, by name.
+/// Lists the damaged regions and shards.
 fn print_lists(drive: &Inspection) {
     let regions = drive.recovery.damaged.iter();
-    list("LOG THAT DOES NOT VERIFY", regions.map(|it| format!("{} @{} +{}", it.segment, it.offset, it.len)));
+    list("DAMAGED LOG REGION", regions.map(|it| format!("{} @{} +{}", it.segment, it.offset, it.len)));
     list("LOST SHARD", drive.damaged_shards.iter().cloned());
     let Some(verified) = &drive.verified else { return };
     let corrupt = verified.corrupt.iter().map(|it| {
         let object = match (it.bucket, &it.key) {
             (Some(bucket), Some(key)) => format!("bucket {bucket}  {key}"),
-            _ => "(its description does not verify)".to_owned(),
+            _ => "(its header is damaged)".to_owned(),
         };
         format!("{}  unit {}  {object}", it.shard, it.unit)
     });
     list("CORRUPT SHARD, FIRST BAD UNIT, OBJECT", corrupt);
-    list("SHARD THAT THE DEVICE DOES NOT READ", verified.unreadable.iter().cloned());
+    list("UNREADABLE SHARD (I/O ERROR)", verified.unreadable.iter().cloned());
 }
 
 fn list(title: &str, mut lines: impl ExactSizeIterator<Item = String>) {
@@ -375,7 +381,7 @@ fn list(title: &str, mut lines: impl ExactSizeIterator<Item = String>) {
     }
 }
 
-/// How far verifying is, on standard error.
+/// Shows the progress of verification on standard error.
 struct Progress {
     clock: Arc<dyn Clock>,
     began: Duration,
@@ -408,7 +414,7 @@ impl Progress {
         }
         (self.shown, self.wrote) = (now, true);
         let line = progress_line(done, self.bytes_total, now.saturating_sub(self.began));
-        // Nobody is told of an error on standard error.
+        // A failure to write to standard error cannot be reported.
         let mut stderr = std::io::stderr().lock();
         let _ = if self.on_terminal {
             write!(stderr, "\r\x1b[K{line}").and_then(|()| stderr.flush())
@@ -417,7 +423,7 @@ impl Progress {
         };
     }
 
-    /// Leaves the terminal's line to what is printed next.
+    /// Clears the progress line.
     fn end(&self) {
         if self.wrote && self.on_terminal {
             eprint!("\r\x1b[K");

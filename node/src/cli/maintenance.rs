@@ -1,4 +1,4 @@
-//! `ashlar maintenance`: machines that are away on purpose.
+//! `ashlar maintenance`: planned downtime of nodes.
 
 use super::{Admin, parse_duration, print_json};
 use ashlar_member::tls::Outlook;
@@ -8,21 +8,21 @@ use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(super) enum Maintenance {
-    /// For so long nothing is moved because a node does not answer.
+    /// Start maintenance: do not rebuild a node's data while it is down.
     Start(Start),
-    /// It is over before its time.
+    /// End maintenance early.
     End(End),
-    /// Nodes that may be away, and until when.
+    /// List the nodes in maintenance, and until when.
     #[command(visible_alias = "ls")]
     List(List),
 }
 
 #[derive(Args)]
 pub(super) struct Start {
-    /// Its number, as `ashlar status` shows it. Default: any node.
+    /// Node number, as `ashlar node list` shows it. Default: all nodes.
     #[arg(default_value_t = 0, hide_default_value = true)]
     node: u32,
-    /// For example 30min or 2h; at most 7d.
+    /// End maintenance after this time, for example 30min or 1.5h; at most 7d.
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     time: Duration,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub(super) struct Start {
 
 #[derive(Args)]
 pub(super) struct End {
-    /// As it was given to `start`.
+    /// Node number, as given to `maintenance start`. Default: the maintenance of all nodes.
     #[arg(default_value_t = 0, hide_default_value = true)]
     node: u32,
     #[command(flatten)]
@@ -67,11 +67,11 @@ impl Maintenance {
             return print_json(&reply);
         }
         if reply.maintained.is_empty() {
-            println!("no node is away on purpose");
+            println!("no node is in maintenance");
         }
         for wire::Maintained { node, until_ms } in &reply.maintained {
-            let whose = if *node == 0 { "any node".to_owned() } else { format!("node {node}") };
-            println!("{whose} may be away until {}", Outlook::minute(*until_ms));
+            let whose = if *node == 0 { "every node".to_owned() } else { format!("node {node}") };
+            println!("{whose} is in maintenance until {}", Outlook::minute(*until_ms));
         }
         Ok(())
     }

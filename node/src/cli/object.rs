@@ -11,7 +11,7 @@ pub(super) struct Explain {
     bucket: String,
     /// Object key, unless the first argument includes it.
     key: Option<String>,
-    /// Version id. Default: the latest.
+    /// Explain this version. Default: the latest.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     version_id: String,
     #[command(flatten)]
@@ -34,7 +34,7 @@ impl Explain {
         }
         for chunk in &reply.chunks {
             println!(
-                "chunk {}  {}  {}+{}  pg {} interval {}  margin {} ({} shards to spare at the commit)",
+                "chunk {}  {}  {}+{}  pg {} interval {}  margin {} ({} spare shards when written)",
                 chunk.id,
                 size(chunk.len),
                 chunk.k,
@@ -54,7 +54,7 @@ impl Explain {
                     slot.file,
                     slot.offset,
                     slot.len,
-                    read_ago(slot.read_since_ms)
+                    scrubbed_ago(slot.read_since_ms)
                 );
             }
         }
@@ -69,16 +69,16 @@ impl Explain {
     }
 }
 
-/// When the drive has read the shard by itself, in whole days or hours.
-fn read_ago(since_ms: u64) -> String {
+/// When the shard was last scrubbed, rounded up to hours or days.
+fn scrubbed_ago(since_ms: u64) -> String {
     const HOUR: u64 = 3600;
     if since_ms == 0 {
         return String::new();
     }
     let seconds = RealClock::new().wall().0.saturating_sub(since_ms) / 1000;
     match seconds / HOUR {
-        0 => "  read within the last hour".to_owned(),
-        hours @ 1..48 => format!("  read within {} hours", hours + 1),
-        hours => format!("  read within {} days", hours / 24 + 1),
+        0 => "  scrubbed within the last hour".to_owned(),
+        hours @ 1..48 => format!("  scrubbed within {} hours", hours + 1),
+        hours => format!("  scrubbed within {} days", hours / 24 + 1),
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar drive|node drain|remove|keep`: says what it means, asks, and has the cluster do it.
+//! `ashlar drive|node drain|remove|keep`: previews the effect, asks for confirmation and makes the change.
 
 use super::{Admin, inventory, print_json, status::size};
 use anyhow::bail;
@@ -11,20 +11,22 @@ pub(super) enum Node {
     /// List the nodes with their state, capacity and addresses.
     #[command(visible_alias = "ls")]
     List(inventory::List),
-    /// Move what is on a node's drives to the others. Then it can be removed.
+    /// Move all data off a node's drives, so that it can be removed.
     Drain(Retire),
-    /// Give up a node that is gone, or empty: its shards are made again on others, which take its votes too.
+    /// Permanently remove a dead or drained node.
+    ///
+    /// Its shards are rebuilt on other nodes, which also take over its votes in the metadata groups.
     #[command(visible_alias = "rm")]
     Remove(Retire),
-    /// Keep a node that was being drained.
+    /// Cancel the draining of a node.
     Keep(Retire),
 }
 
 #[derive(Args)]
 pub(super) struct Retire {
-    /// Its number, as `ashlar status` shows it.
+    /// Number of the node or drive, as `ashlar status` shows it.
     number: u32,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -55,27 +57,27 @@ impl Retire {
         let request = |preview| wire::RetireRequest { node, drive, step: step.to_owned(), preview };
         if !yes && step != "keep" {
             let cost = admin.ask(request(true)).await?;
-            ask(&told(kind, number, step, &cost))?;
+            ask(&describe(kind, number, step, &cost))?;
         }
         let done = admin.change(request(false)).await?;
         if admin.json {
             return print_json(&done);
         }
-        println!("{}", told(kind, number, step, &done));
+        println!("{}", describe(kind, number, step, &done));
         if step != "keep" {
-            println!("`ashlar status` shows how far it is.");
+            println!("`ashlar status` shows the progress.");
         }
         Ok(())
     }
 }
 
-/// Says what a command would do, and fails unless a person agrees.
+/// Describes what a command would do, and fails unless the user confirms.
 pub(super) fn ask(what: &str) -> anyhow::Result<()> {
     eprintln!("{what}");
     if !stdin().is_terminal() {
-        bail!("nothing was changed; --yes does it without a question");
+        bail!("nothing was changed; pass --yes to confirm without a terminal");
     }
-    eprint!("Go on? [y/N] ");
+    eprint!("Continue? [y/N] ");
     let mut typed = String::new();
     stdin().read_line(&mut typed)?;
     if !matches!(typed.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
@@ -84,19 +86,20 @@ pub(super) fn ask(what: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn told(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
+fn describe(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
     let what = if kind == Kind::Node { "node" } else { "drive" };
     let bytes = size(cost.bytes);
     match step {
         "drain" => {
-            format!("{what} {number}: {bytes} move to other drives, then it is `out` and can be removed")
+            format!("{what} {number}: {bytes} will move to other drives; when it is `out`, it can be removed")
         }
         "remove" if cost.drives.is_empty() => {
-            format!("{what} {number}: it is empty, and is given up for good")
+            format!("{what} {number} is empty and will be removed permanently")
         }
         "remove" => format!(
-            "{what} {number}: {bytes} are made again on other drives; it is given up for good, and can only come back as a new one"
+            "{what} {number}: {bytes} will be rebuilt on other drives; the removal is permanent, and it \
+             can only return as a new {what}"
         ),
-        _ => format!("{what} {number} is kept"),
+        _ => format!("{what} {number} stays in service"),
     }
 }
