@@ -1,4 +1,4 @@
-//! `ashlar audit`: who changed what.
+//! `ashlar audit`: verifies the audit log.
 
 use super::print_json;
 use anyhow::Context;
@@ -10,13 +10,13 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(super) enum Audit {
-    /// Whether an audit log is as it was written: no line changed, removed or added.
+    /// Verify that no line of an audit log was changed, removed or inserted.
     Verify(Verify),
 }
 
 #[derive(Args)]
 pub(super) struct Verify {
-    /// `audit.log` of a node's `data_dir`, or pieces of it, in their order.
+    /// `audit.log` from a node's data directory, or consecutive parts of it in order.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Print one JSON document.
@@ -33,7 +33,7 @@ impl Audit {
             found.extend(&text).with_context(|| file.display().to_string())?;
         }
         let (Some((first, since)), Some((last, until))) = (found.from, found.until) else {
-            anyhow::bail!("there is no change in it");
+            anyhow::bail!("the audit log has no entries");
         };
         if json {
             return print_json(&json!({
@@ -41,11 +41,12 @@ impl Audit {
             }));
         }
         println!(
-            "{} changes, number {first} to {last}, from {since} to {until}: all as they were written",
+            "{} changes, numbers {first} to {last}, from {since} to {until}: the log is intact",
             found.changes
         );
         println!(
-            "What came after the last line cannot be missed here: compare its number with a copy in a bucket."
+            "Lines removed from the end cannot be detected here: compare the last number with the copy in \
+             the audit bucket."
         );
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `ashlar bucket`: what a bucket holds, and how much it may.
+//! `ashlar bucket`: creation, deletion, usage, quotas and the ETag policy.
 
 use super::{
     Admin,
@@ -15,10 +15,10 @@ use serde::Serialize;
 
 #[derive(Subcommand)]
 pub(super) enum Bucket {
-    /// All buckets, with their owners.
+    /// List all buckets and their owners.
     #[command(visible_alias = "ls")]
     List(List),
-    /// Make a bucket for a user.
+    /// Create a bucket for a user.
     #[command(visible_alias = "add")]
     Create(Create),
     /// Show the owner, creation time, usage and quotas of a bucket.
@@ -30,13 +30,13 @@ pub(super) enum Bucket {
     /// are discarded.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(Delete),
-    /// Exact numbers of objects, versions and bytes.
+    /// Show the exact number of objects, versions and bytes in a bucket.
     Stats(Stats),
-    /// Show or set the limits of a bucket.
+    /// Show or set the quotas of a bucket.
     Quota(Quota),
-    /// Show or set what entity tags new objects get.
+    /// Show or set how the ETags of new objects are computed.
     Etags(Etags),
-    /// What lifecycle rules delete.
+    /// Preview and activate lifecycle rules.
     #[command(subcommand)]
     Lifecycle(Lifecycle),
 }
@@ -52,7 +52,7 @@ pub(super) struct Create {
     /// Bucket name, or s3://BUCKET.
     #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
-    /// Id of the user whose it will be. Default: root.
+    /// Make this user the owner. Default: root.
     #[arg(long, value_name = "USER", default_value = "", hide_default_value = true)]
     owner: String,
     #[command(flatten)]
@@ -104,10 +104,11 @@ pub(super) struct Quota {
     /// Bucket name, or s3://BUCKET.
     #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
-    /// All versions and parts of open uploads together: `500 GiB`, or `none`.
+    /// Limit the total size of all versions and incomplete uploads, for example `500 GiB`. Use `none` for no
+    /// limit.
     #[arg(long, value_name = "SIZE")]
     bytes: Option<String>,
-    /// Live objects and older versions together: a number, or `none`.
+    /// Limit the number of objects, including noncurrent versions. Use `none` for no limit.
     #[arg(long, value_name = "N")]
     objects: Option<String>,
     #[command(flatten)]
@@ -119,9 +120,9 @@ pub(super) struct Etags {
     /// Bucket name, or s3://BUCKET.
     #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
-    /// `md5`: the MD5 of the bytes, as clients expect it of S3. `opaque`: no MD5 where a CRC-64/NVME or SHA-256 checksum
-    /// comes with the bytes, which makes large writes several times cheaper; clients that compare the tag with an MD5 of
-    /// their own take it for that of a multipart object.
+    /// New ETag policy. `md5`: the MD5 of the data, as S3 clients expect. `opaque`: skip the MD5 if an upload
+    /// has a CRC-64/NVME or SHA-256 checksum, which makes large writes several times cheaper; clients that
+    /// compare ETags with their own MD5 treat such objects as multipart objects.
     #[arg(value_parser = ["md5", "opaque"])]
     etags: Option<String>,
     #[command(flatten)]
@@ -203,7 +204,7 @@ impl Stats {
 }
 
 impl Quota {
-    /// Without limits it shows; a limit that is not named stays.
+    /// Without options, shows the quotas. A quota that is not given stays unchanged.
     async fn run(self) -> anyhow::Result<()> {
         let Self { bucket, bytes, objects, admin } = self;
         let bytes = bytes.as_deref().map(|text| limit(text, bytes_of)).transpose()?;
@@ -250,7 +251,7 @@ fn objects_of(text: &str) -> anyhow::Result<u64> {
 }
 
 fn bytes_of(text: &str) -> anyhow::Result<u64> {
-    parse_size(text).map_err(|error| anyhow!("{error}; `none` takes the limit away"))
+    parse_size(text).map_err(|error| anyhow!("{error}; use `none` to remove the limit"))
 }
 
 fn show(admin: &Admin, stats: &wire::BucketStatsReply) -> anyhow::Result<()> {
@@ -262,17 +263,16 @@ fn show(admin: &Admin, stats: &wire::BucketStatsReply) -> anyhow::Result<()> {
 }
 
 fn print(stats: &wire::BucketStatsReply) {
-    let of =
-        |limit: Option<String>| limit.map_or_else(|| "no limit".to_owned(), |limit| format!("of {limit}"));
+    let of = |limit: Option<String>| limit.unwrap_or_else(|| "no limit".to_owned());
     println!("bucket               {} (metadata group {})", stats.bucket, stats.group);
     println!("objects              {}", stats.objects);
     println!("noncurrent versions  {}", stats.noncurrent_versions);
     println!("delete markers       {}", stats.delete_markers);
     println!("bytes                {} ({})", size(stats.bytes), stats.bytes);
-    println!("open uploads         {}, {}", stats.uploads, size(stats.upload_bytes));
-    println!("quota of bytes       {}", of(stats.quota_bytes.map(size)));
-    println!("entity tags          {}", stats.etags);
-    println!("quota of objects     {}", of(stats.quota_objects.map(|limit| limit.to_string())));
+    println!("incomplete uploads   {}, {}", stats.uploads, size(stats.upload_bytes));
+    println!("size quota           {}", of(stats.quota_bytes.map(size)));
+    println!("object quota         {}", of(stats.quota_objects.map(|limit| limit.to_string())));
+    println!("ETags                {}", stats.etags);
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `ashlar key`: keys with which the store encrypts objects.
+//! `ashlar key`: the keys for server-side encryption.
 
 mod rotation;
 
@@ -17,19 +17,25 @@ use std::{
 
 #[derive(Subcommand)]
 pub(super) enum Key {
-    /// Add a key to the file that `key_file` names, or make the file.
+    /// Add an encryption key to a key file, creating the file if needed.
     New(New),
-    /// Copy the keys of a running node to a file, to be kept apart from the cluster.
+    /// Copy a running node's keys to a backup file, to store outside the cluster.
     Backup(Backup),
-    /// Encrypt the key file with a passphrase or by Vault, or otherwise than before.
+    /// Encrypt the key file with a passphrase or with Vault, or change how it is encrypted.
     Seal(Seal),
-    /// Give a node that has started the keys of its file, which lies encrypted. Until then it serves no encrypted objects.
+    /// Unlock a running node's encrypted key file.
+    ///
+    /// Until it is unlocked, the node cannot serve encrypted objects.
     Unlock(Unlock),
-    /// Encrypt the keys of all objects with the newest keys of the store, so that older ones are needed no more. Objects stay as they are.
+    /// Re-encrypt all object keys with the current keys, so that older keys can be erased.
+    ///
+    /// Object data is not rewritten.
     Rewrap(Rewrap),
-    /// Make the key that `key new` has added the one that encrypts. A second run changes nothing.
+    /// Start encrypting with the key that `key new` added.
+    ///
+    /// Running it a second time changes nothing.
     Promote(Promote),
-    /// Take the keys that encrypt no more out of the file, once the cluster has shown that nothing needs them.
+    /// Remove old keys from the key file, after the cluster confirms that nothing needs them.
     Erase(Erase),
     /// Explain that S3 access keys are managed by `ashlar user`.
     #[command(
@@ -57,9 +63,11 @@ pub(super) struct Misdirected {
 
 #[derive(Args)]
 pub(super) struct New {
+    /// Key file, as `key_file` in the node's configuration.
     #[arg(default_value = "/etc/ashlar/keys")]
     file: PathBuf,
-    /// By which clients can choose it: SSE-KMS. Without a name it is for all who ask for encryption and choose none.
+    /// Name the key, so that clients can select it with SSE-KMS. The unnamed key is used when a client asks
+    /// for encryption without selecting a key.
     #[arg(long)]
     name: Option<String>,
     /// Print one JSON document.
@@ -69,10 +77,11 @@ pub(super) struct New {
 
 #[derive(Args)]
 pub(super) struct Seal {
+    /// Key file to encrypt.
     #[arg(default_value = "/etc/ashlar/keys")]
     file: PathBuf,
-    /// Have this key of Vault's transit engine keep the passphrase, for example transit/ashlar. Reads VAULT_ADDR, VAULT_TOKEN and
-    /// VAULT_CACERT.
+    /// Protect the passphrase with this key of Vault's transit engine, for example transit/ashlar. Reads
+    /// VAULT_ADDR, VAULT_TOKEN and VAULT_CACERT.
     #[arg(long, value_name = "MOUNT/KEY")]
     vault: Option<String>,
     /// Print one JSON document.
@@ -88,7 +97,7 @@ pub(super) struct Unlock {
 
 #[derive(Args)]
 pub(super) struct Backup {
-    /// Must not be there yet.
+    /// Backup file to create. It must not exist yet.
     file: PathBuf,
     #[command(flatten)]
     admin: Admin,
@@ -132,13 +141,14 @@ impl New {
         let named = name.as_ref().map_or_else(String::new, |name| format!(" named {name}"));
         if keys == 1 {
             println!(
-                "{path} has a key{named}. Copy the file to all nodes and name it in their configuration:"
+                "{path} has a key{named}. Copy the file to all nodes and set it in their configuration:"
             );
             println!("  key_file = \"{path}\"");
         } else {
             println!("{path} has {keys} keys{named}. The first encrypts, all decrypt.");
             println!(
-                "Copy the file to all nodes and restart them, before `ashlar key promote` makes the new one the first."
+                "Copy the file to all nodes and restart them. Then run `ashlar key promote` to encrypt \
+                 with the new key."
             );
         }
         println!("Then run `ashlar key backup`: without the keys, encrypted objects are lost.");
@@ -152,9 +162,10 @@ impl Seal {
         let vault = vault.map(|path| std::env::var("VAULT_ADDR").map(|url| TransitKey { url, path }));
         let vault = vault.transpose().context("set VAULT_ADDR to the address of Vault, https://HOST:8200")?;
         let next = if vault.is_some() {
-            "Nodes ask Vault when they start: give them `vault = { token_file = \"...\" }` in their configuration."
+            "Nodes contact Vault at startup: add `vault = { token_file = \"...\" }` to their configuration."
         } else {
-            "After each start of a node run `ashlar key unlock` there: it serves no encrypted objects before."
+            "Run `ashlar key unlock` on a node after each start: until then it cannot serve encrypted \
+             objects."
         };
         let file = std::path::absolute(file)?;
         let Saved { keys, former } = store_keys::seal(
@@ -169,7 +180,7 @@ impl Seal {
         if json {
             return print_json(&Added { file, name: None, keys });
         }
-        println!("{} lies encrypted now. Copy it to all nodes.", file.display());
+        println!("{} is now encrypted. Copy it to all nodes.", file.display());
         println!("{next}");
         Ok(())
     }
@@ -181,7 +192,7 @@ impl Unlock {
         let passphrase = std::mem::take(&mut *passphrase::known()?);
         admin.change(wire::UnlockKeysRequest { passphrase }).await?;
         if !admin.json {
-            println!("The node has its keys. `ashlar status` names others whose keys are locked.");
+            println!("The node's keys are unlocked. `ashlar status` lists nodes that are still locked.");
         }
         print_changed(&admin)
     }
@@ -192,7 +203,7 @@ impl Backup {
         let Self { file, admin } = self;
         let keys = admin.ask(wire::StoreKeysRequest {}).await?;
         if keys.file.is_empty() {
-            bail!("the node has no keys; `ashlar key new` makes one");
+            bail!("the node has no keys; create one with `ashlar key new`");
         }
         ensure!(!keys.mark.is_empty(), "the node's keys are locked: run `ashlar key unlock` first");
         let mark = store_keys::copy(
@@ -204,25 +215,26 @@ impl Backup {
         .await?;
         ensure!(
             mark == keys.mark,
-            "{} has other keys than the node has read; the copy has those of the file. Restart the node, then remove {} and try \
-             again",
+            "{} differs from the keys that the node loaded, and the backup has the file's keys. Restart \
+             the node, remove {} and try again",
             keys.file,
             file.display()
         );
-        admin
-            .change(wire::StoreKeysCopiedRequest { mark })
-            .await
-            .context("the copy was made, but not noted")?;
+        admin.change(wire::StoreKeysCopiedRequest { mark }).await.context(
+            "the backup was written, but the cluster could not record it; `ashlar status` may still \
+                 ask for one",
+        )?;
         if admin.json {
             return print_json(&wire::StoreKeysReply { copied: true, ..keys });
         }
         println!(
-            "{} has the keys. Keep it apart from these machines, where only you can read it.",
+            "Backed up the keys to {}. Store the file outside these machines, where only you can read it.",
             file.display()
         );
         if store_keys::transit_key(&file).is_some() {
             println!(
-                "It is lost with Vault's key: `ashlar key seal {}` gives it a passphrase instead.",
+                "The backup is unreadable without the Vault key. Run `ashlar key seal {}` to protect it \
+                 with a passphrase instead.",
                 file.display()
             );
         }
@@ -233,7 +245,8 @@ impl Backup {
 fn warn_of(former: Former, file: &Path) {
     if former == Former::StillLinked {
         eprintln!(
-            "warning: the former {} was not overwritten, because it has another hard link, which still has its keys",
+            "warning: the previous version of {} was not overwritten because it has another hard link, \
+             which still holds its keys",
             file.display()
         );
     }

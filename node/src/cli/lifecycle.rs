@@ -1,4 +1,4 @@
-//! `ashlar bucket lifecycle`: what the rules of a bucket delete.
+//! `ashlar bucket lifecycle`: previews and activates a bucket's lifecycle rules.
 
 use super::{Admin, print_changed, print_json, s3_uri, status::size};
 use anyhow::Context;
@@ -7,15 +7,15 @@ use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
-/// Versions between two lines that say how far it is.
-const TOLD_EVERY: u64 = 1_000_000;
+/// Versions between two progress lines.
+const PROGRESS_EVERY: u64 = 1_000_000;
 const EXAMPLES: usize = 10;
 
 #[derive(Subcommand)]
 pub(super) enum Lifecycle {
     /// Show what the rules would delete now. Deletes nothing.
     Plan(Plan),
-    /// Carry out rules that an earlier build only kept.
+    /// Activate rules that an older build stored but did not apply.
     Start(Start),
 }
 
@@ -24,7 +24,8 @@ pub(super) struct Plan {
     /// Bucket name, or s3://BUCKET.
     #[arg(value_parser = s3_uri::bucket)]
     bucket: String,
-    /// Try the rules of this file in place of the bucket's: XML or JSON, as `aws s3api put-bucket-lifecycle-configuration` takes them.
+    /// Preview the rules in this file instead of the bucket's. Takes XML, or the JSON of `aws s3api
+    /// put-bucket-lifecycle-configuration`.
     #[arg(long, value_name = "FILE")]
     rules: Option<PathBuf>,
     #[command(flatten)]
@@ -82,8 +83,8 @@ impl Plan {
             if all.next.is_empty() {
                 break;
             }
-            if all.looked_at / TOLD_EVERY > before / TOLD_EVERY {
-                eprintln!("{} versions were looked at", all.looked_at);
+            if all.looked_at / PROGRESS_EVERY > before / PROGRESS_EVERY {
+                eprintln!("checked {} versions", all.looked_at);
             }
         }
         if admin.json {
@@ -105,22 +106,22 @@ fn print(bucket: &str, is_tried: bool, plan: &wire::LifecyclePlanReply) {
         println!("  ...");
     }
     if plan.colder > 0 {
-        println!("another storage class  {} versions", plan.colder);
+        println!("would transition now  {} versions", plan.colder);
     }
     if let Some(read) = plan.read_versions {
         println!(
-            "The bucket is being read for new rules: {read} of {looked_at} versions. Then they are carried out."
+            "The bucket is being indexed for the new rules: {read} of {looked_at} versions. They apply \
+             when that is done."
         );
     } else if is_tried {
         println!(
-            "These rules were only tried. Clients put them, as with `aws s3api put-bucket-lifecycle-configuration`."
+            "This was only a preview. To apply the rules, use `aws s3api \
+             put-bucket-lifecycle-configuration`."
         );
     } else if plan.in_force {
-        println!("The rules are carried out, each day after midnight (UTC).");
+        println!("The rules are active and run every day after midnight UTC.");
     } else {
-        println!(
-            "The rules are not carried out: an earlier build kept them, maybe without all that they said."
-        );
-        println!("Look at them, then run `ashlar bucket lifecycle start {bucket}`, or put them again.");
+        println!("The rules are not active: an older build stored them and may have dropped parts of them.");
+        println!("Review them, then run `ashlar bucket lifecycle start {bucket}` or upload them again.");
     }
 }

@@ -1,4 +1,4 @@
-//! Passphrases: typed by a person and not shown, or a line of standard input, as programs give them, or kept by Vault.
+//! Passphrases: typed at a terminal without echo, read as a line of standard input, or kept by Vault.
 
 use ashlar_member::store_keys::{self, Keeper, Secret, TransitKey, Vault};
 use async_trait::async_trait;
@@ -11,7 +11,7 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Shorter ones are found by trying.
+/// Shorter passphrases can be guessed by brute force.
 const LEN_MIN: usize = 12;
 /// A buffer that grows leaves a copy behind.
 const LINE_CAPACITY: usize = 4096;
@@ -34,7 +34,7 @@ pub(super) fn keeper_of(file: &Path) -> Box<dyn Keeper> {
     keeper(store_keys::transit_key(file))
 }
 
-/// Vault, with the variables of its own command line; without a key of it, the person who runs this.
+/// Vault, configured by the variables of its own CLI; without a transit key, the user.
 pub(super) fn keeper(key: Option<TransitKey>) -> Box<dyn Keeper> {
     let Some(key) = key else { return Box::new(Person) };
     Box::new(Vault {
@@ -44,28 +44,31 @@ pub(super) fn keeper(key: Option<TransitKey>) -> Box<dyn Keeper> {
     })
 }
 
-/// That with which keys lie encrypted.
+/// Asks for the passphrase of an encrypted key file.
 pub(super) fn known() -> io::Result<Zeroizing<String>> {
-    said("Passphrase of the keys: ")
+    read("Key file passphrase: ")
 }
 
-/// One for keys that are to lie encrypted, typed twice by people.
+/// Asks for a new passphrase, twice on a terminal.
 fn new() -> io::Result<Zeroizing<String>> {
-    let passphrase = said("New passphrase: ")?;
+    let passphrase = read("New passphrase: ")?;
     if passphrase.chars().count() < LEN_MIN {
-        return Err(io::Error::other(format!("it needs {LEN_MIN} characters: take a few words")));
+        return Err(io::Error::other(format!(
+            "it must have at least {LEN_MIN} characters; use several words"
+        )));
     }
-    if stdin().is_terminal() && said("The same again: ")? != passphrase {
-        return Err(io::Error::other("the two are not the same"));
+    if stdin().is_terminal() && read("Repeat the passphrase: ")? != passphrase {
+        return Err(io::Error::other("the passphrases do not match"));
     }
     Ok(passphrase)
 }
 
-fn said(prompt: &str) -> io::Result<Zeroizing<String>> {
+fn read(prompt: &str) -> io::Result<Zeroizing<String>> {
     if stdin().is_terminal() {
         return rpassword::prompt_password(prompt).map(Zeroizing::new);
     }
-    // Past the buffer of `Stdin`, which cannot be wiped, and byte by byte, since another passphrase may follow.
+    // Bypasses the buffer of `Stdin`, which cannot be wiped. Reads single bytes: another passphrase may
+    // follow.
     let mut input = File::from(stdin().as_fd().try_clone_to_owned()?);
     let (mut line, mut byte) = (Zeroizing::new(Vec::with_capacity(LINE_CAPACITY)), [0]);
     while input.read(&mut byte)? == 1 && byte != *b"\n" {
@@ -73,7 +76,7 @@ fn said(prompt: &str) -> io::Result<Zeroizing<String>> {
     }
     let line = str::from_utf8(&line).map_err(io::Error::other)?.trim_end_matches('\r');
     if line.is_empty() {
-        return Err(io::Error::other("standard input has none"));
+        return Err(io::Error::other("standard input is empty; pass the passphrase as one line"));
     }
     Ok(Zeroizing::new(line.to_owned()))
 }

@@ -1,4 +1,4 @@
-//! `ashlar policy`: what users may do beyond what they own, or less than that.
+//! `ashlar policy`: the access policies of users.
 
 mod check;
 
@@ -13,34 +13,35 @@ use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
-/// A user without policies may do everything with what it owns, and nothing else. What policies say takes the place of
-/// that.
 #[derive(Subcommand)]
 pub(super) enum Policy {
-    /// Store a policy, or change one: users that have it are judged by it at once.
+    /// Create or replace a policy. The change applies to its users immediately.
     Put(Put),
-    /// Names of the policies there are.
+    /// List the names of all policies.
     #[command(visible_alias = "ls")]
     List(List),
-    /// The document of one.
+    /// Print a policy document.
     #[command(visible_alias = "info")]
     Show(Named),
-    /// Remove one that no user has.
+    /// Delete a policy that is not attached to any user.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(Delete),
-    /// Give one to a user.
+    /// Attach a policy to a user.
     Attach(OfUser),
-    /// Take one from a user.
+    /// Detach a policy from a user.
     Detach(Detach),
-    /// After an upgrade: which statements, also of buckets' policies, decide otherwise than in older builds, or
-    /// would be refused if they were put today. Changes nothing.
+    /// Find policy statements whose effect changed with an upgrade.
+    ///
+    /// Checks user and bucket policies, and also reports statements that would be rejected today. Changes
+    /// nothing.
     Check(List),
 }
 
 #[derive(Args)]
 pub(super) struct Put {
+    /// Policy name.
     name: String,
-    /// JSON as AWS has it, without principals.
+    /// Policy document in the JSON format of AWS IAM, without principals.
     #[arg(value_name = "FILE")]
     document: PathBuf,
     #[command(flatten)]
@@ -55,6 +56,7 @@ pub(super) struct List {
 
 #[derive(Args)]
 pub(super) struct Named {
+    /// Policy name.
     name: String,
     #[command(flatten)]
     admin: Admin,
@@ -62,8 +64,9 @@ pub(super) struct Named {
 
 #[derive(Args)]
 pub(super) struct OfUser {
+    /// Policy name.
     name: String,
-    /// Its id.
+    /// ID of the user.
     #[arg(long)]
     user: String,
     #[command(flatten)]
@@ -74,7 +77,7 @@ pub(super) struct OfUser {
 pub(super) struct Delete {
     #[command(flatten)]
     named: Named,
-    /// Succeed also if there is no such policy.
+    /// Succeed even if the policy does not exist.
     #[arg(long)]
     if_exists: bool,
 }
@@ -83,7 +86,7 @@ pub(super) struct Delete {
 pub(super) struct Detach {
     #[command(flatten)]
     of_user: OfUser,
-    /// Succeed also if the user does not have the policy.
+    /// Succeed even if the policy is not attached to the user.
     #[arg(long)]
     if_exists: bool,
 }
@@ -110,7 +113,7 @@ impl Policy {
             Self::Show(Named { name, admin }) => {
                 let policy = all(&admin).await?.into_iter().find(|policy| policy.name == name);
                 let policy = policy.ok_or_else(|| {
-                    anyhow!("there is no policy {name}; `ashlar policy list` shows those there are")
+                    anyhow!("no such policy: {name}; `ashlar policy list` shows all policies")
                 })?;
                 if admin.json {
                     return print_json(&policy);
@@ -145,7 +148,7 @@ impl OfUser {
                 reply => reply?.already,
             };
         if already {
-            eprintln!("nothing changed: {user} has the policy {name} already");
+            eprintln!("nothing changed: {user} already has the policy {name}");
         }
         print_changed(&admin)
     }
@@ -166,12 +169,13 @@ impl OfUser {
     }
 }
 
-/// Of two denials, the first names the right that is meant.
+/// If both calls were denied, the first error names the permission that the user needs.
 fn best(first: anyhow::Error, second: anyhow::Error) -> anyhow::Error {
     if is_denied(&first) && is_denied(&second) { first } else { second }
 }
 
-/// Reads the user's policies and writes them back, which is all that an older node offers. Gives whether they changed.
+/// Reads the user's policies and writes them back, which is all that older nodes offer. Returns whether they
+/// changed.
 async fn set_on_older_node(
     client: &mut Client,
     user: &str,
@@ -180,8 +184,7 @@ async fn set_on_older_node(
 ) -> anyhow::Result<bool> {
     let known =
         client.call(wire::ListUsersRequest {}).await?.users.into_iter().find(|known| known.id == user);
-    let known =
-        known.ok_or_else(|| anyhow!("there is no user {user}; `ashlar user list` shows those there are"))?;
+    let known = known.ok_or_else(|| anyhow!("no such user: {user}; `ashlar user list` shows all users"))?;
     let mut policies = known.policies;
     if policies.iter().any(|policy| policy == name) == attached {
         return Ok(false);

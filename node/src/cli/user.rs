@@ -1,4 +1,4 @@
-//! `ashlar user`: who may sign requests.
+//! `ashlar user`: users and their access keys.
 
 use super::{Admin, print_json, print_removed};
 use anyhow::Context;
@@ -7,19 +7,19 @@ use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub(super) enum User {
-    /// Make a user with an access key, or give an existing one another key.
+    /// Create a user with an access key, or add a key to an existing user.
     #[command(visible_alias = "add")]
     Create(CreateUser),
-    /// Users, with their access keys and policies.
+    /// List all users with their access keys and policies.
     #[command(visible_alias = "ls")]
     List(List),
     /// Show the access keys and policies of one user.
     #[command(visible_alias = "show")]
     Info(Info),
-    /// Remove a user and its access keys. One that owns buckets stays.
+    /// Delete a user and their access keys. Fails if the user owns buckets.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteUser),
-    /// Access keys of users.
+    /// Add and delete access keys.
     #[command(subcommand)]
     Key(Key),
 }
@@ -32,18 +32,20 @@ pub(super) struct CreateUser {
     /// Give the user ID as an option instead.
     #[arg(long)]
     id: Option<String>,
-    /// Default: the id.
+    /// Set the display name. Default: the user ID.
     #[arg(long, default_value = "", hide_default_value = true)]
     display_name: String,
+    /// Set the email address, by which ACL grants can refer to the user.
     #[arg(long, default_value = "", hide_default_value = true)]
     email: String,
-    /// Default: generated.
+    /// Use this access key. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     access_key: String,
-    /// Default: generated.
+    /// Use this secret key. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     secret_key: String,
-    /// Where a deleted user had the id: the new one gets the objects, grants and policies that still name it.
+    /// Reuse the ID of a deleted user. The new user gets the objects, grants and policies that still refer to
+    /// it.
     #[arg(long)]
     restore: bool,
     #[command(flatten)]
@@ -68,7 +70,7 @@ pub(super) struct Info {
 pub(super) struct DeleteUser {
     /// User ID.
     id: String,
-    /// Succeed also if there is no such user.
+    /// Succeed even if the user does not exist.
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
@@ -77,23 +79,23 @@ pub(super) struct DeleteUser {
 
 #[derive(Subcommand)]
 pub(super) enum Key {
-    /// Give an existing user another access key.
+    /// Add an access key to an existing user.
     #[command(visible_alias = "create")]
     Add(AddKey),
-    /// Delete an access key. All nodes refuse requests signed with it within moments.
+    /// Delete an access key. All nodes reject it within moments.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteKey),
 }
 
 #[derive(Args)]
 pub(super) struct AddKey {
-    /// Id of the user.
+    /// Add the key to the user with this ID.
     #[arg(long)]
     user: String,
-    /// Default: generated.
+    /// Use this access key. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     access_key: String,
-    /// Default: generated.
+    /// Use this secret key. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     secret_key: String,
     #[command(flatten)]
@@ -102,8 +104,9 @@ pub(super) struct AddKey {
 
 #[derive(Args)]
 pub(super) struct DeleteKey {
+    /// Access key to delete, as `ashlar user list` shows it.
     access_key: String,
-    /// Succeed also if there is no such key.
+    /// Succeed even if the key does not exist.
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]

@@ -22,14 +22,14 @@ pub(super) async fn run(admin: &Admin) -> anyhow::Result<()> {
 
 async fn all(admin: &Admin) -> anyhow::Result<Vec<PolicyFinding>> {
     let mut findings: Vec<PolicyFinding> = Vec::new();
-    // A policy is looked at with each set of policies that some user has together.
+    // A policy is checked once for each combination of policies that a user has, so findings repeat.
     let mut known = BTreeSet::new();
     let mut after = String::new();
     loop {
         let page = admin.ask(wire::CheckPoliciesRequest { after }).await;
         let wire::CheckPoliciesReply { findings: found, next } = page.map_err(|error| {
             if is_older(&error) {
-                anyhow!("this node runs an older build, which has no check; ask an upgraded one")
+                anyhow!("this node runs an older build without this check; run it against an upgraded node")
             } else {
                 error
             }
@@ -53,7 +53,7 @@ fn place(finding: &PolicyFinding) -> (&str, &str, u32) {
 
 fn write(out: &mut impl Write, findings: &[PolicyFinding]) -> io::Result<()> {
     if findings.is_empty() {
-        return writeln!(out, "every stored policy decides as in older builds, and would be taken today");
+        return writeln!(out, "all stored policies are valid and have the same effect as in older builds");
     }
     let mut last = None;
     for finding in findings {
@@ -104,15 +104,15 @@ fn wrap(out: &mut impl Write, indent: &str, text: &str) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn told(findings: &[PolicyFinding]) -> String {
+    fn written(findings: &[PolicyFinding]) -> String {
         let mut text = Vec::new();
         write(&mut text, findings).unwrap();
         String::from_utf8(text).unwrap()
     }
 
     #[test]
-    fn findings_are_told_by_statement_on_80_columns() {
-        assert_eq!(told(&[]).lines().count(), 1);
+    fn findings_are_grouped_by_statement_on_80_columns() {
+        assert_eq!(written(&[]).lines().count(), 1);
         let tags = PolicyFinding {
             policy: "homes".into(),
             statement: 2,
@@ -127,7 +127,7 @@ mod tests {
         let of_bucket =
             PolicyFinding { policy: String::new(), bucket: "photos".into(), statement: 0, ..refused.clone() };
         assert_eq!(
-            told(&[tags, refused, of_bucket]),
+            written(&[tags, refused, of_bucket]),
             "policy homes, statement 2 (Write)\n  \
              PUT /homes/ann/a-name-that-is-long-enough.jpg with x-amz-tagging: a=b by ann:\n  \
              was allowed, is denied.\n    \
