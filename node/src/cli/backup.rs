@@ -27,16 +27,16 @@ use std::{
 
 #[derive(Subcommand)]
 pub(super) enum Backup {
-    /// Copy the metadata of the whole cluster to a directory of this machine, while the cluster runs.
+    /// Back up the metadata of the running cluster to a local directory.
     Metadata(Metadata),
 }
 
 #[derive(Args)]
 pub(super) struct Metadata {
-    /// An empty directory, one that is not there yet, or that of an earlier backup: then only what has changed is copied.
-    /// It holds every secret key of the cluster.
+    /// Backup directory: new, empty, or an earlier backup to update incrementally. It will contain every
+    /// secret key of the cluster.
     dir: PathBuf,
-    /// Have the node write the directory on its own machine, as its own user.
+    /// Write the directory on the node's machine, as the node's user.
     #[arg(long)]
     on_node: bool,
     #[command(flatten)]
@@ -45,22 +45,24 @@ pub(super) struct Metadata {
 
 #[derive(Subcommand)]
 pub(super) enum Restore {
-    /// Make the metadata of a node from a backup, or from the copy `metadata-copy` on one of its drives. The node must be
-    /// stopped. The cluster goes on from this node alone; other nodes get their metadata from it.
+    /// Restore a stopped node's metadata from a backup.
+    ///
+    /// The directory `metadata-copy` on one of the node's drives can serve as the backup. The cluster
+    /// restarts from this node alone, and the other nodes get their metadata from it.
     Metadata(Put),
 }
 
 #[derive(Args)]
 pub(super) struct Put {
-    /// Where the backup is.
+    /// Backup directory.
     dir: PathBuf,
-    /// The node's configuration.
+    /// Read the node's data directory from this configuration.
     #[arg(long, value_name = "FILE", default_value = "/etc/ashlar/node.toml", conflicts_with = "data_dir")]
     config: PathBuf,
-    /// The node's data directory, where there is no configuration.
+    /// Restore into this data directory, without reading a configuration.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Set metadata aside that is there.
+    /// Move existing metadata aside instead of failing.
     #[arg(long)]
     replace: bool,
     /// Print one JSON document.
@@ -68,13 +70,14 @@ pub(super) struct Put {
     json: bool,
 }
 
-/// Between two lines of progress.
+/// Interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 
 impl Backup {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let Self::Metadata(Metadata { dir, on_node, admin }) = self;
-        let dir = std::path::absolute(&dir).with_context(|| format!("{} is no path", dir.display()))?;
+        let dir =
+            std::path::absolute(&dir).with_context(|| format!("{} is not a valid path", dir.display()))?;
         let mut client = admin.open_to_change().await?;
         let received = if on_node { None } else { receive(&mut client, &dir).await? };
         let place = if received.is_some() { "" } else { " on the node" };
@@ -89,7 +92,7 @@ impl Backup {
             return print_json(&reply);
         }
         println!(
-            "{} metadata groups are in {}{place}: {}, of which {} were copied now",
+            "backed up {} metadata groups to {}{place}: {} in total, {} copied in this run",
             reply.groups,
             dir.display(),
             size(reply.bytes),
@@ -99,14 +102,14 @@ impl Backup {
     }
 }
 
-/// `None`: the node does not send backups to this caller.
+/// `None` if the node does not send backups to this caller.
 async fn receive(client: &mut Client, dir: &Path) -> anyhow::Result<Option<wire::BackupMetadataReply>> {
     let begin = wire::ReceiveBackupRequest { kept: kept_files(&RealDisk, dir)?, ..Default::default() };
     let first = match client.call(begin).await {
         Err(error) if is_older(&error) || is_denied(&error) => {
             eprintln!(
-                "warning: the node sends backups only to root, and only in newer builds; asking it to write {} on its \
-                 own machine",
+                "warning: only newer builds send backups, and only to root; asking the node to write {} \
+                 on its own machine instead",
                 dir.display()
             );
             return Ok(None);
@@ -136,7 +139,10 @@ async fn receive(client: &mut Client, dir: &Path) -> anyhow::Result<Option<wire:
     let made = receiver.finish()?;
     let stored = wire::ReceiveBackupRequest { stored_ms: Some(made_ms), ..Default::default() };
     if let Err(error) = client.call(stored).await {
-        eprintln!("warning: the backup is complete, but `backup-grace` does not count from it: {error:#}");
+        eprintln!(
+            "warning: the backup is complete, but the cluster could not record it for `backup-grace`: \
+             {error:#}"
+        );
     }
     Ok(Some(made.into()))
 }
@@ -157,13 +163,13 @@ impl Restore {
             }));
         }
         println!(
-            "node {node} has the metadata of {groups} groups again, as of {}",
+            "restored {groups} metadata groups on node {node}, as of {}",
             ashlar_member::tls::Outlook::day(made.0)
         );
         if let Some(aside) = aside {
-            println!("what was there is in {}", aside.display());
+            println!("the previous metadata was moved to {}", aside.display());
         }
-        println!("start it first; every other node of the cluster then gets its metadata from it");
+        println!("start this node first; all other nodes then get their metadata from it");
         Ok(())
     }
 }

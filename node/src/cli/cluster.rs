@@ -8,15 +8,15 @@ use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(super) enum Cluster {
-    /// Make a cluster of the node behind the socket; prints the first root key and a join token.
+    /// Create a cluster on this node, and print the root access key and a join token.
     Init(Init),
-    /// Let the node behind the socket join the cluster of a peer.
+    /// Join this node to an existing cluster.
     Join(Join),
-    /// Settle profile, placement groups, metadata groups and voters; from here on the cluster takes data.
+    /// Choose the erasure coding profile and the metadata groups, and start accepting data.
     Bootstrap(Bootstrap),
-    /// Another one-time join token.
+    /// Create a single-use join token.
     Token(Token),
-    /// What can be changed while the cluster runs: value, default, meaning.
+    /// List the cluster settings with their values, defaults and meanings.
     Settings(Settings),
     /// Change a setting for the whole cluster.
     Set(Set),
@@ -26,10 +26,10 @@ pub(super) enum Cluster {
 pub(super) struct Init {
     #[command(flatten)]
     admin: Admin,
-    /// Default: generated.
+    /// Use this access key for root. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     access_key: String,
-    /// Default: generated.
+    /// Use this secret key for root. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     secret_key: String,
 }
@@ -38,11 +38,11 @@ pub(super) struct Init {
 pub(super) struct Join {
     #[command(flatten)]
     admin: Admin,
-    /// RPC address of any member.
+    /// Contact the cluster at this RPC address of any member.
     #[arg(long, value_name = "HOST:PORT")]
     peer: String,
-    /// Join token from `cluster init` or `cluster token`; valid once. `-`: from standard input, so that nobody sees it in the list of
-    /// processes.
+    /// Use this join token from `cluster init` or `cluster token`. Pass `-` to read it from standard input,
+    /// which keeps it out of the process list.
     #[arg(long)]
     token: String,
 }
@@ -51,13 +51,14 @@ pub(super) struct Join {
 pub(super) struct Bootstrap {
     #[command(flatten)]
     admin: Admin,
-    /// k+m, for example 4+2. Default: the widest that survives the loss of a failure domain.
+    /// Use this erasure coding profile, for example 4+2. Default: the widest that survives the loss of a
+    /// failure domain.
     #[arg(long, value_name = "K+M", default_value = "", hide_default_value = true)]
     profile: String,
-    /// Metadata groups besides the system group. Default: 8.
+    /// Create this many metadata groups in addition to the system group. Default: 8.
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     groups: u32,
-    /// How long deleted bytes stay for reads that run. Default: 1h.
+    /// Keep deleted data this long for reads in progress. Default: 1h.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     read_grace: Option<Duration>,
 }
@@ -76,12 +77,13 @@ pub(super) struct Settings {
 
 #[derive(Args)]
 pub(super) struct Set {
-    /// As `ashlar cluster settings` lists it, for example read-grace or class.GLACIER.
+    /// Name of the setting, as `ashlar cluster settings` lists it, for example read-grace or class.GLACIER.
     key: String,
-    /// With its unit, for example 30s, 90min, 2h or 1d. For a class: 8+2, or 8+2 on LABEL.
+    /// New value. A duration needs a unit, for example 30s, 90min, 1.5h or 1d. A storage class takes 8+2, or
+    /// 8+2 on LABEL.
     #[arg(num_args = 1.., required = true)]
     value: Vec<String>,
-    /// Take a value that does harm.
+    /// Accept a value that is otherwise refused as unsafe.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -149,8 +151,8 @@ impl Bootstrap {
         for warning in &reply.warnings {
             println!("warning: {warning}");
         }
-        println!("\nNext: `ashlar upgrade finalize`, unless a node is to go back to an older build;");
-        println!("until then `ashlar status` cannot say whether all data has its shards.");
+        println!("\nNext: run `ashlar upgrade finalize`, unless you may need to downgrade a node.");
+        println!("Until then, `ashlar status` cannot report whether all data has full redundancy.");
         Ok(())
     }
 }
@@ -183,7 +185,7 @@ impl Set {
         if self.admin.json {
             return print_json(&reply);
         }
-        println!("{} is {} from now on", reply.key, reply.value);
+        println!("{} is now {}", reply.key, reply.value);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar group`: who leads and votes in the metadata groups, and how their replicas are.
+//! `ashlar group`: leaders, voters and replica health of the metadata groups.
 
 use super::{Admin, print_json, status::size};
 use anyhow::bail;
@@ -8,13 +8,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Subcommand)]
 pub(super) enum Group {
-    /// One line a group: leader, members, indexes, lag, latency.
+    /// List the metadata groups with their leader, members, lag and latency.
     #[command(visible_alias = "ls")]
     List(List),
-    /// All replicas of a group.
+    /// Show all replicas of a metadata group.
     #[command(visible_alias = "info")]
     Show(Show),
-    /// Let a group that has lost the majority of its voters go on from one that is left. What only the others had is lost.
+    /// Recover a group that has lost its quorum, from one surviving voter.
+    ///
+    /// Changes that only the lost voters had are lost.
     Recover(Recover),
 }
 
@@ -26,7 +28,7 @@ pub(super) struct List {
 
 #[derive(Args)]
 pub(super) struct Show {
-    /// Number of the group; 0 is the system group.
+    /// Group number; 0 is the system group.
     group: u32,
     #[command(flatten)]
     admin: Admin,
@@ -34,9 +36,9 @@ pub(super) struct Show {
 
 #[derive(Args)]
 pub(super) struct Recover {
-    /// Number of the group; 0 is the system group.
+    /// Group number; 0 is the system group.
     group: u32,
-    /// Number of the node that it goes on from. Ask that node. Default: the one that is asked.
+    /// Recover from this node, which must be the one that the command connects to. Default: that node.
     #[arg(long, value_name = "NODE")]
     from: Option<u32>,
     #[command(flatten)]
@@ -75,11 +77,11 @@ impl List {
     }
 }
 
-/// The leader's word counts; without one, that of the replica with the newest term.
+/// Uses the leader's view or, without a leader, that of the replica with the newest term.
 fn line(group: u32, replicas: &[&wire::Replica]) -> String {
     let newest = replicas.iter().max_by_key(|replica| (replica.role == "leader", replica.term));
     let Some(newest) = newest else { return String::new() };
-    // One that hears from too few voters names nobody.
+    // A leader without a quorum reports no leader.
     let leads = newest.role == "leader" && newest.leader == newest.node;
     let mut unsound: Vec<String> = replicas
         .iter()
@@ -87,7 +89,7 @@ fn line(group: u32, replicas: &[&wire::Replica]) -> String {
         .map(|replica| format!("node {} {}", replica.node, replica.condition))
         .collect();
     if newest.changing {
-        unsound.push("members change".to_owned());
+        unsound.push("membership change in progress".to_owned());
     }
     if !leads {
         unsound.push("no leader".to_owned());
@@ -113,7 +115,7 @@ impl Show {
             return print_json(&reply);
         }
         if reply.replicas.is_empty() {
-            bail!("no node that answers has a replica of metadata group {}", self.group);
+            bail!("no reachable node has a replica of metadata group {}", self.group);
         }
         for replica in &reply.replicas {
             show(replica);
@@ -136,7 +138,7 @@ impl Recover {
         if from != left.node {
             let s3 =
                 left.voters.iter().find(|voter| voter.node == from).map_or("its address", |voter| &voter.s3);
-            bail!("ask node {from} itself: on that machine, or with --endpoint {s3}");
+            bail!("run this command against node {from}: on that machine, or with --endpoint {s3}");
         }
         let lost: Vec<u32> = left
             .voters
@@ -145,12 +147,12 @@ impl Recover {
             .map(|voter| voter.node)
             .collect();
         eprintln!(
-            "\nThe group goes on from node {from}. What only nodes {} had is lost; they must not start where they cannot reach \
-             node {from}.",
+            "\nThe group will be recovered from node {from}. Changes that only nodes {} had will be lost. \
+             Do not start those nodes unless they can reach node {from}.",
             nodes(&lost)
         );
         let words = format!("recover group {}", self.group);
-        eprint!("Type `{words}` to go on: ");
+        eprint!("Type `{words}` to continue: ");
         let mut typed = String::new();
         std::io::stdin().read_line(&mut typed)?;
         if typed.trim() != words {
@@ -160,18 +162,21 @@ impl Recover {
         if self.admin.json {
             return print_json(&reply);
         }
-        println!("group {} goes on from node {}; other nodes join it within minutes", self.group, reply.node);
+        println!(
+            "group {} was recovered from node {}; other nodes will join it within minutes",
+            self.group, reply.node
+        );
         Ok(())
     }
 }
 
-/// The newest first.
+/// One line per voter, the most up to date first.
 fn survivors(left: &wire::SurvivorsReply) -> Vec<String> {
     let mut voters: Vec<_> = left.voters.iter().collect();
     voters.sort_by_key(|voter| std::cmp::Reverse((voter.term, voter.last_log_index)));
     let line = |voter: &&wire::Survivor| match (voter.term, voter.last_log_index) {
-        (Some(term), Some(index)) => format!("node {}: entries up to {index}, of term {term}", voter.node),
-        _ => format!("node {}: does not answer, or its replica cannot be read", voter.node),
+        (Some(term), Some(index)) => format!("node {}: log entries up to {index}, term {term}", voter.node),
+        _ => format!("node {}: unreachable, or its replica cannot be read", voter.node),
     };
     voters.iter().map(line).collect()
 }
@@ -213,7 +218,7 @@ async fn ask(admin: &Admin) -> anyhow::Result<wire::GroupsReply> {
 
 fn silent(reply: &wire::GroupsReply) {
     if !reply.silent_nodes.is_empty() {
-        println!("nodes that do not answer: {}", nodes(&reply.silent_nodes));
+        println!("unreachable nodes: {}", nodes(&reply.silent_nodes));
     }
 }
 
@@ -239,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_who_leads_and_what_is_wrong() {
+    fn a_line_shows_the_leader_and_problems() {
         let replica = |node, role: &str, condition: &str, term| wire::Replica {
             group: 3,
             node,
@@ -252,9 +257,9 @@ mod tests {
             ..Default::default()
         };
         let (leader, other) = (replica(1, "leader", "sound", 4), replica(2, "stopped", "damaged", 0));
-        let told = line(3, &[&leader, &other]);
-        assert!(told.contains("1 2") && told.contains("77") && told.ends_with("node 2 damaged"), "{told}");
-        let told = line(3, &[&replica(2, "candidate", "sound", 5)]);
-        assert!(told.ends_with("no leader"), "{told}");
+        let text = line(3, &[&leader, &other]);
+        assert!(text.contains("1 2") && text.contains("77") && text.ends_with("node 2 damaged"), "{text}");
+        let text = line(3, &[&replica(2, "candidate", "sound", 5)]);
+        assert!(text.ends_with("no leader"), "{text}");
     }
 }

@@ -14,10 +14,10 @@ use std::{
     time::Duration,
 };
 
-/// Between two pictures of `--watch`.
+/// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// How often `--check` looks again, an interval apart, before it calls a danger.
-const DANGER_LOOKS: u32 = 4;
+/// How often `--check` asks again, one interval apart, before it reports danger.
+const DANGER_RECHECKS: u32 = 4;
 /// Clears the screen and goes to its top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
@@ -25,11 +25,11 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub(super) struct Status {
     #[command(flatten)]
     admin: Admin,
-    /// Paint it anew every second until Ctrl-C; one line a second where the output is no terminal.
+    /// Refresh every second until Ctrl-C. Prints one line per second if the output is not a terminal.
     #[arg(long)]
     watch: bool,
-    /// Print the answer and the warnings only, and exit with 0 (safe), 1 (look at it), 2 (data or writes are
-    /// in danger) or 3 (no node answers).
+    /// Print only the summary and the warnings, and exit with 0 (safe), 1 (needs attention), 2 (data or
+    /// writes are in danger) or 3 (the node is unreachable).
     #[arg(long, conflicts_with = "watch")]
     check: bool,
 }
@@ -41,9 +41,9 @@ impl Status {
         }
         let mut reply = self.ask().await;
         if self.check {
-            // The loss of a leader is made good within a second or two, and no reason to wake a person.
+            // A lost leader is replaced within a second or two, which should not page anyone.
             let clock = RealClock::new();
-            for _ in 0..DANGER_LOOKS {
+            for _ in 0..DANGER_RECHECKS {
                 if !reply.as_ref().is_ok_and(|reply| level(reply) == Level::Danger.name()) {
                     break;
                 }
@@ -64,7 +64,7 @@ impl Status {
         } else {
             let mut text = Vec::new();
             if self.check { write_verdict(&mut text, &reply) } else { write_all(&mut text, &reply) }?;
-            // `status | head` has seen enough.
+            // It does not matter if a reader such as `head` has closed the pipe.
             let _: Reader = say(&escaped(&text))?;
         }
         Ok(if self.check { ExitCode::from(exit_code(level(&reply))) } else { ExitCode::SUCCESS })
@@ -83,7 +83,7 @@ impl Status {
                 Ok(reply) if self.admin.json => writeln!(text, "{}", serde_json::to_string(reply)?)?,
                 Ok(reply) if is_terminal => write_all(&mut text, reply)?,
                 Ok(reply) => writeln!(text, "{}", line(reply))?,
-                // It may be restarting: whoever watches wants to see it come back.
+                // The node may be restarting, so keep watching.
                 Err(error) => writeln!(text, "NO ANSWER: {error:#}")?,
             }
             if !self.admin.json {
@@ -103,19 +103,19 @@ impl Status {
     }
 }
 
-/// Of standard output.
+/// The reader of standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reader {
     There,
     Gone,
 }
 
-/// Without control characters but line breaks.
+/// Escapes control characters other than line breaks.
 fn escaped(text: &[u8]) -> Vec<u8> {
     escape::lines(&String::from_utf8_lossy(text)).into_owned().into_bytes()
 }
 
-/// Prints it in one go, so that a screen does not flicker.
+/// Prints with one write, so that the screen does not flicker.
 fn say(text: &[u8]) -> io::Result<Reader> {
     let mut out = io::stdout();
     match out.write_all(text).and_then(|()| out.flush()) {
@@ -125,14 +125,14 @@ fn say(text: &[u8]) -> io::Result<Reader> {
     }
 }
 
-/// What a screen of so many lines and columns can show from the top on: the answer stands first. A terminal that
-/// does not know its size says 0.
+/// Cuts the text to a screen of this height and width, keeping the summary at the top. A terminal of unknown
+/// size reports 0.
 fn fit(text: &str, size: Option<(usize, usize)>) -> String {
     let Some((height, width)) = size.filter(|(height, width)| *height > 1 && *width > 0) else {
         return text.to_owned();
     };
     let lines: Vec<&str> = text.lines().collect();
-    // The cursor stands on a line of its own.
+    // The cursor needs a line of its own.
     let room = height - 1;
     let shown = if lines.len() > room { room - 1 } else { lines.len() };
     let mut out = String::new();
@@ -153,10 +153,10 @@ fn level(status: &wire::StatusReply) -> &str {
     status.verdict.as_ref().map_or(Level::Unknown.name(), |verdict| &verdict.level)
 }
 
-/// No node answers.
+/// Exit code: the node is unreachable.
 const UNANSWERED: u8 = 3;
 
-/// Of `--check`, by the verdict's level. Not knowing is a reason to look.
+/// The exit code of `--check`. An unknown level needs attention too.
 fn exit_code(level: &str) -> u8 {
     match level {
         "safe" => 0,
@@ -178,20 +178,20 @@ fn write_verdict(out: &mut impl Write, status: &wire::StatusReply) -> io::Result
     Ok(())
 }
 
-/// What is being made whole, and when that ends.
+/// The repair backlog and its estimated end.
 fn repairing(status: &wire::StatusReply) -> Option<String> {
     let work = status.verdict.as_ref()?.work.as_ref()?;
     let left = work.missing_shards + work.crowded_shards;
     let end = match (work.shards_per_second, work.ends_in_seconds) {
         (Some(rate), Some(seconds)) => {
-            format!("{rate:.0} a second, about {} to go", show_duration(rounded(seconds)))
+            format!("{rate:.0} per second, about {} left", show_duration(rounded(seconds)))
         }
-        _ => "the end is not known yet".to_owned(),
+        _ => "no time estimate yet".to_owned(),
     };
-    (left > 0).then(|| format!("repair: {left} shards are to be made again or moved; {end}"))
+    (left > 0).then(|| format!("repair: {left} shards to rebuild or move; {end}"))
 }
 
-/// Of hours, nobody wants the seconds.
+/// Rounds up to a unit that suits the length.
 fn rounded(seconds: u64) -> Duration {
     let unit = match seconds {
         0..120 => 1,
@@ -214,7 +214,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if !status.metadata.is_empty() {
         writeln!(out, "{}", status.metadata)?;
     }
-    writeln!(out, "\nNODE  STATE     CERTIFICATE UNTIL   RACK/ZONE       S3")?;
+    writeln!(out, "\nNODE  STATE     CERTIFICATE EXPIRY  RACK/ZONE       S3")?;
     for node in &status.nodes {
         let state = if node.up { node.state.as_str() } else { "DOWN" };
         let labels = format!("{}/{}", escape::line(&node.rack), escape::line(&node.zone));
@@ -279,12 +279,12 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     Ok(())
 }
 
-/// The part of the used space that waits to be freed.
+/// The used space that garbage collection will free.
 fn garbage(status: &wire::StatusReply) -> Option<String> {
     let work = status.verdict.as_ref()?.work.as_ref().filter(|work| work.garbage_rows > 0)?;
     Some(match work.garbage_bytes {
-        Some(bytes) => format!("{} of deleted data waits to be freed", size(bytes)),
-        None => "deleted data waits to be freed; its size is not known yet".to_owned(),
+        Some(bytes) => format!("{} of deleted data awaits garbage collection", size(bytes)),
+        None => "deleted data awaits garbage collection; its size is not known yet".to_owned(),
     })
 }
 
@@ -357,12 +357,9 @@ mod tests {
             repairing(&wire::StatusReply { verdict: Some(verdict), ..Default::default() })
         };
         assert_eq!(of(0, None, None), None);
-        assert!(of(5, None, None).unwrap().ends_with("the end is not known yet"));
-        let told = of(90_000, Some(310.4), Some(290)).unwrap();
-        assert_eq!(
-            told,
-            "repair: 90000 shards are to be made again or moved; 310 a second, about 5min to go"
-        );
+        assert!(of(5, None, None).unwrap().ends_with("no time estimate yet"));
+        let text = of(90_000, Some(310.4), Some(290)).unwrap();
+        assert_eq!(text, "repair: 90000 shards to rebuild or move; 310 per second, about 5min left");
     }
 
     #[test]
@@ -375,8 +372,8 @@ mod tests {
                 .unwrap();
             String::from_utf8(text).unwrap()
         };
-        assert!(!of(0, Some(0)).contains("freed"));
-        assert!(of(3, Some(300 << 20)).ends_with("300 MiB of deleted data waits to be freed\n"));
+        assert!(!of(0, Some(0)).contains("garbage collection"));
+        assert!(of(3, Some(300 << 20)).ends_with("300 MiB of deleted data awaits garbage collection\n"));
         assert!(of(3, None).ends_with("its size is not known yet\n"));
     }
 

@@ -10,19 +10,23 @@ use std::{process::ExitCode, time::Duration};
 
 #[derive(Subcommand)]
 pub(super) enum Upgrade {
-    /// Wait until the next node with another build may stop, and name it. Ask a node that was upgraded.
+    /// Name the next node to upgrade, and wait until it can stop safely.
+    ///
+    /// Run this against a node that is already upgraded.
     Next(Next),
-    /// Whether the cluster can do without a node now. Exit code 0: it can, 1: it cannot, and what is in the way.
+    /// Check whether a node can stop safely now.
+    ///
+    /// Exit code 0: it can. 1: it cannot, and the output says why.
     Check(Check),
-    /// What each node understands, and whether the cluster can use it already. Changes nothing.
+    /// Show the feature level of the cluster and the build of each node.
     Status(Status),
-    /// Raise the feature level to what all nodes understand. No node can go back to an older build then.
+    /// Raise the feature level to the highest that all nodes support. This prevents downgrades.
     Finalize(Finalize),
 }
 
 #[derive(Args)]
 pub(super) struct Next {
-    /// How long the answer may be no.
+    /// Wait up to this long until the node can stop.
     #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = parse_duration)]
     wait: Duration,
     #[command(flatten)]
@@ -31,10 +35,10 @@ pub(super) struct Next {
 
 #[derive(Args)]
 pub(super) struct Check {
-    /// Number of the node. Default: the one that is asked.
+    /// Check the node with this number. Default: the node that the command connects to.
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     node: u32,
-    /// How long the answer may be no.
+    /// Wait up to this long until the node can stop.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration)]
     wait: Duration,
     #[command(flatten)]
@@ -72,7 +76,8 @@ impl Upgrade {
         if is_final {
             let level = reply.feature_level;
             println!(
-                "the cluster is at feature level {level}; no node can go back to a build that does not know it"
+                "the cluster is at feature level {level}; nodes cannot be downgraded to builds that do \
+                 not support it"
             );
         } else {
             print(&reply);
@@ -86,19 +91,19 @@ fn print(reply: &wire::UpgradeReply) {
     println!("the cluster is at feature level {level}");
     for node in &reply.nodes {
         match node.understands {
-            Some(level) => println!("  node {:<4} understands {level}, runs {}", node.node, build(node)),
-            None => println!("  node {:<4} does not answer", node.node),
+            Some(level) => println!("  node {:<4} supports level {level}, runs {}", node.node, build(node)),
+            None => println!("  node {:<4} is unreachable", node.node),
         }
     }
     if !reply.obstacle.is_empty() {
-        println!("it cannot be raised now: {}", reply.obstacle);
+        println!("the level cannot be raised now: {}", reply.obstacle);
     } else if reply.target > level {
         println!(
-            "`ashlar upgrade finalize` raises it to {}; no node can go back to an older build then",
+            "`ashlar upgrade finalize` raises it to {}; after that, nodes cannot be downgraded",
             reply.target
         );
     } else {
-        println!("there is nothing to raise");
+        println!("there is nothing to finalize");
     }
 }
 

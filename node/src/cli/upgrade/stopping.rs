@@ -1,4 +1,4 @@
-//! `ashlar upgrade next` and `check`: which node may stop now, and what is in the way.
+//! `ashlar upgrade next` and `check`: which node can stop now, and what prevents it.
 
 use super::build;
 use crate::cli::{
@@ -12,7 +12,7 @@ use serde::Serialize;
 use std::{process::ExitCode, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Objects that are named. When more are found, the look at all data ends.
+/// How many objects are listed. The scan stops when it has found more.
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Default, Serialize)]
@@ -21,7 +21,7 @@ struct Answer {
     node: Option<u32>,
     may_stop: bool,
     reason: String,
-    /// That cannot be read without the node, the first of them.
+    /// The first objects that cannot be read without the node.
     objects: Vec<ObjectName>,
     /// There are more than those.
     more_objects: bool,
@@ -64,7 +64,10 @@ pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCo
     println!("next is node {} ({}), which runs {}", next.node, next.rpc, build(next));
     print(&answer);
     if answer.may_stop {
-        println!("install the new program there, `systemctl restart ashlar`, then ask for the next");
+        println!(
+            "Install the new build on that node, run `systemctl restart ashlar`, then run `ashlar upgrade \
+             next` again."
+        );
     }
     Ok(exit(&answer))
 }
@@ -72,7 +75,7 @@ pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCo
 /// The next step when no node is left to upgrade, or none was upgraded yet.
 fn when_all_are_alike(levels: &wire::UpgradeReply) -> &'static str {
     if levels.target > levels.feature_level {
-        "all nodes run the same build: `ashlar upgrade finalize` lets the cluster use what is new in it"
+        "all nodes run the same build: run `ashlar upgrade finalize` to enable its new features"
     } else if levels.obstacle.is_empty() {
         "all nodes run the same build, and there is nothing to finalize. To begin an upgrade, choose a node \
          and run `ashlar upgrade check --wait 10min` on it"
@@ -85,8 +88,8 @@ fn unknown_build(node: &wire::Node) -> NodeLevel {
     NodeLevel { node: node.id, rpc: node.rpc.clone(), ..NodeLevel::default() }
 }
 
-/// The first that runs another build than the node that was asked. One that does not say what it runs is the first to be
-/// upgraded itself.
+/// The first node whose build differs from that of the queried node. If the queried node reports no build, it
+/// is the first to upgrade.
 fn next_of(nodes: &[NodeLevel], asked: u32) -> Option<&NodeLevel> {
     let own = nodes.iter().find(|node| node.node == asked)?;
     if own.build.is_empty() { Some(own) } else { nodes.iter().find(|node| node.build != own.build) }
@@ -97,23 +100,25 @@ fn exit(answer: &Answer) -> ExitCode {
 }
 
 fn print(answer: &Answer) {
-    println!("{}: {}", if answer.may_stop { "it may stop" } else { "IT MAY NOT STOP" }, answer.reason);
+    let node = answer.node.map_or_else(|| "The node".to_owned(), |node| format!("Node {node}"));
+    let verdict = if answer.may_stop { "can stop safely" } else { "cannot stop safely" };
+    println!("{node} {verdict}: {}", answer.reason);
     for ObjectName { bucket, key } in &answer.objects {
-        println!("  needs it: {bucket}/{key}");
+        println!("  unreadable without it: {bucket}/{key}");
     }
     if answer.more_objects {
         println!("  and more");
     }
 }
 
-/// Asks until the answer is yes or the time is over. Then all data is looked at for what is in the way.
+/// Polls until the node can stop or the time is up. In the second case, scans for objects that need the node.
 async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer> {
     let clock = RealClock::new();
     let end = clock.monotonic() + wait;
-    let mut told = String::new();
+    let mut reported = String::new();
     let reply = loop {
         let reply = match may_stop(admin, node).await {
-            // A node that was restarted a moment ago answers soon.
+            // A node that has just restarted will respond soon.
             Err(error) if !is_refusal(&error) && clock.monotonic() < end => {
                 MayStopReply { node, reason: format!("{error:#}"), ..MayStopReply::default() }
             }
@@ -122,9 +127,9 @@ async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer>
         if reply.may_stop || reply.unknown || clock.monotonic() >= end {
             break reply;
         }
-        if reply.reason != told {
+        if reply.reason != reported {
             eprintln!("waiting: {}", reply.reason);
-            told.clone_from(&reply.reason);
+            reported.clone_from(&reply.reason);
         }
         clock.sleep(INTERVAL).await;
     };
@@ -134,7 +139,7 @@ async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer>
         return Ok(answer);
     }
     let objects = match needing(admin, node).await {
-        // It has only said what it could.
+        // An older node cannot scan.
         Err(error) if is_older(&error) => return Ok(answer),
         found => found?,
     };
@@ -159,11 +164,11 @@ async fn may_stop(admin: &Admin, node: u32) -> anyhow::Result<MayStopReply> {
     }
 }
 
-/// What the status of a node of an older build allows: it is the first to stop, so nothing was written while another one was
-/// away for an upgrade.
+/// Decides from the status of an older node. It is the first to stop, so nothing was written while another
+/// node was down for the upgrade.
 fn of_older(status: wire::StatusReply) -> MayStopReply {
     let down =
-        status.nodes.iter().find(|node| !node.up).map(|node| format!("node {} does not answer", node.id));
+        status.nodes.iter().find(|node| !node.up).map(|node| format!("node {} is unreachable", node.id));
     let leaderless = || {
         status
             .groups
@@ -175,13 +180,15 @@ fn of_older(status: wire::StatusReply) -> MayStopReply {
         let failed = status.drives.iter().find(|drive| !matches!(drive.condition.as_str(), "ok" | "full"));
         failed.map(|drive| format!("drive {} is {}", drive.id, drive.condition))
     };
-    let few = || (status.nodes.len() < 3).then(|| "a store of fewer than three nodes needs each".to_owned());
+    let few = || {
+        (status.nodes.len() < 3).then(|| "a cluster of fewer than three nodes needs all of them".to_owned())
+    };
     let trouble = down.or_else(leaderless).or_else(failed).or_else(few);
     MayStopReply {
         node: status.node,
         may_stop: trouble.is_none(),
         reason: trouble.unwrap_or_else(|| {
-            "all nodes, drives and groups are there, which is all that its build can tell".into()
+            "all nodes, drives and metadata groups are up; its older build cannot check more".into()
         }),
         unknown: false,
     }
@@ -189,16 +196,16 @@ fn of_older(status: wire::StatusReply) -> MayStopReply {
 
 async fn needing(admin: &Admin, node: u32) -> anyhow::Result<Vec<ObjectName>> {
     let (mut objects, mut chunks, mut after) = (Vec::new(), 0, String::new());
-    let mut told = 0;
+    let mut reported = 0;
     loop {
         let page = admin.ask(wire::NeedsNodeRequest { node, after }).await?;
         objects.extend(page.objects);
         chunks += page.chunks;
-        if chunks >= told + 10_000 {
-            eprintln!("looked at {chunks} chunks");
-            told = chunks;
+        if chunks >= reported + 10_000 {
+            eprintln!("checked {chunks} chunks");
+            reported = chunks;
         }
-        // The first are enough to see what is in the way.
+        // The first few objects are enough to show the problem.
         if page.next.is_empty() || objects.len() > NAMED_MAX {
             return Ok(objects);
         }
@@ -235,7 +242,7 @@ mod tests {
         let whole = wire::StatusReply { nodes: vec![node.clone(); 3], ..Default::default() };
         assert!(of_older(whole.clone()).may_stop);
         let drive = wire::Drive { condition: "failed".into(), ..Default::default() };
-        for (status, told) in [
+        for (status, reported) in [
             (
                 wire::StatusReply {
                     nodes: vec![node.clone(), node.clone(), wire::Node::default()],
@@ -248,7 +255,7 @@ mod tests {
             (wire::StatusReply { groups: vec![wire::Group::default()], ..whole }, "no leader"),
         ] {
             let answer = of_older(status);
-            assert!(!answer.may_stop && answer.reason.contains(told), "{}", answer.reason);
+            assert!(!answer.may_stop && answer.reason.contains(reported), "{}", answer.reason);
         }
     }
 }
