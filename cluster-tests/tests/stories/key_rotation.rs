@@ -81,7 +81,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
 
     operator.copy_to(&[1])?;
     cluster.kill_all().await?;
-    operator.cannot_erase("no node answers").await?;
+    operator.cannot_erase("the node is not running").await?;
     cluster.node_mut(1).spawn()?;
     cluster.node_mut(1).wait_ready().await?;
     operator.cannot_erase("node 2 does not answer").await?;

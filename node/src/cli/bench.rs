@@ -1,11 +1,11 @@
-//! `ashlar bench`: loads any S3 store as programs do, and says what limits it.
+//! `ashlar bench`: benchmarks any S3 store and reports its bottleneck.
 
 mod space;
 
 use super::{
     Hangup, Signals,
     connection::{self, Scheme, Url},
-    dev, print_json, print_text,
+    dev, print_json, print_text, s3_uri,
 };
 use anyhow::{Context, anyhow, bail};
 use ashlar_bench::{
@@ -31,19 +31,19 @@ use std::{
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
-/// That of `ashlar dev`.
+/// The defaults of `ashlar dev`.
 const ENDPOINT: &str = "http://127.0.0.1:9000";
 const FOLDER: &str = "ashlar-data";
-/// Where other tools are told an address.
+/// Variables that name an endpoint, in order of precedence.
 const ENDPOINT_VARIABLES: [&str; 3] = ["ASHLAR_ENDPOINT", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
 const REGION_VARIABLES: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
 const REGION: &str = "us-east-1";
 const MIB: u64 = 1 << 20;
-/// Clients of a run that does not say how many.
+/// Default number of clients.
 const CLIENTS: usize = 32;
 const OBJECTS: u64 = 1000;
 const PART: u64 = 16 * MIB;
-/// Of the profile for clusters: several, so that the groups of all nodes have work.
+/// For the scale-out profile: several, so that the metadata groups of all nodes have work.
 const BUCKETS_A_NODE: usize = 4;
 
 #[derive(Args)]
@@ -57,20 +57,23 @@ pub(super) struct Bench {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs of several machines at the same time, kept with --json, as one.
+    /// Merge the --json results of simultaneous runs on several machines.
     Merge {
+        /// Result files, written by `ashlar bench --json`.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
-        /// Write a page with pictures, one file that needs nothing else.
+        /// Write a self-contained HTML report with charts to this file.
         #[arg(long, value_name = "FILE")]
         html: Option<PathBuf>,
         /// Print one JSON document.
         #[arg(long)]
         json: bool,
     },
-    /// What changed between two runs, kept with --json, beyond the noise of each.
+    /// Compare the --json results of two runs, and show which changes exceed the noise.
     Compare {
+        /// Result file of the earlier run.
         before: PathBuf,
+        /// Result file of the later run.
         after: PathBuf,
         /// Print one JSON document.
         #[arg(long)]
@@ -80,70 +83,73 @@ enum Command {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Profile {
-    /// A minute.
+    /// Run for one minute.
     Quick,
-    /// Eight minutes.
+    /// Run for eight minutes.
     Standard,
-    /// For a cluster: so many clients and buckets for each address that all its nodes have work. Four minutes.
+    /// Run for four minutes, with enough clients and buckets per endpoint to load all nodes.
     ScaleOut,
 }
 
 #[derive(Args)]
 struct Load {
-    /// S3 address, of any store; several are taken in turn. Default: ASHLAR_ENDPOINT, AWS_ENDPOINT_URL, else that of `ashlar
-    /// dev`. Signed with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the keys of AWS_PROFILE.
+    /// Benchmark this S3 endpoint; repeat the option to spread clients over several. Without a scheme, uses
+    /// http for loopback and https otherwise. Default: ASHLAR_ENDPOINT, AWS_ENDPOINT_URL, then the endpoint
+    /// of `ashlar dev`. Signs with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the keys of AWS_PROFILE.
     #[arg(long, value_name = "URL")]
     endpoint: Vec<String>,
-    /// Where nodes of Ashlar have their metrics, so that the run can say what their processors and drives did. Without it, programs
-    /// that answer on this machine are watched.
+    /// Read CPU and drive load from this metrics address of an Ashlar node; repeat it for each node. Default:
+    /// watch the local processes that serve the endpoints.
     #[arg(long, value_name = "HOST:PORT")]
     metrics: Vec<Authority>,
-    /// Small and large objects, written, read and listed, one after the other. What runs without --mix.
+    /// Run this preset, which writes, reads and lists small and large objects in turn. Used unless --mix is
+    /// given.
     #[arg(long, value_enum, default_value_t = Profile::Quick, conflicts_with = "mix")]
     profile: Profile,
-    /// Requests, with how often each: put, get, head, list, delete, multipart. For example get=70,put=30.
+    /// Run this weighted mix of put, get, head, list, delete and multipart, for example get=70,put=30.
     #[arg(long, value_name = "KIND[=N],..")]
     mix: Option<String>,
-    /// Of objects, with how often each. For example 4KiB=90,1MiB=10. Default: 1 MiB.
+    /// Use these weighted object sizes, for example 4KiB=90,1MiB=10. Default: 1 MiB.
     #[arg(long, value_name = "SIZE[=N],..", requires = "mix")]
     size: Option<String>,
-    /// Each has one request at a time.
+    /// Run this many clients, each with one request at a time.
     #[arg(long, value_name = "N", default_value_t = CLIENTS, requires = "mix")]
     clients: usize,
-    /// Requests a second of all clients together, begun when they are due. Latency counts from then.
+    /// Start this many requests per second in total. Latency counts from each request's scheduled start.
     #[arg(long, value_name = "N", requires = "mix")]
     rate: Option<f64>,
-    /// Default: 30s.
+    /// Measure for this long. Default: 30s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "mix")]
     time: Option<Duration>,
-    /// Runs before that, and is not counted. Default: 3s.
+    /// Warm up for this long before measuring. Default: 3s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "mix")]
     warm_up: Option<Duration>,
-    /// Written before the run, for requests that read. Default: 1000, or as many as the write limit allows.
+    /// Write this many objects beforehand for the read requests. Default: 1000, or as many as the write limit
+    /// allows.
     #[arg(long, value_name = "N", requires = "mix")]
     objects: Option<u64>,
-    /// What each load may write; it ends early when it has. Default: half of the free space, where the store tells it.
+    /// End each load early after writing this much. Default: half of the free space, if the store reports it.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     write_limit: Option<u64>,
-    /// Of uploads in parts. Default: 16 MiB.
+    /// Use this part size for multipart uploads. Default: 16 MiB.
     #[arg(long, value_name = "SIZE", requires = "mix")]
     part_size: Option<String>,
-    /// Work below a prefix of this bucket. Default: a bucket that is made, and deleted afterwards.
+    /// Work under a prefix in this existing bucket. Default: a temporary bucket.
     #[arg(long, value_name = "NAME", value_parser = s3_uri::bucket)]
     bucket: Option<String>,
-    /// Spread clients and objects over so many new buckets. A bucket has its metadata in one group.
+    /// Spread clients and objects over this many new buckets. Each bucket uses one metadata group.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "mix", conflicts_with = "bucket")]
     buckets: usize,
     /// Compare every byte that is read with what was written.
     #[arg(long)]
     verify: bool,
-    /// The same keys, sizes and bytes for the same number.
+    /// Seed the generator of keys, sizes and data. The same seed gives the same ones.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Write a page with pictures, one file that needs nothing else.
+    /// Write a self-contained HTML report with charts to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Print one JSON document, to keep and to compare.
+    /// Print one JSON document, for `bench compare` and `bench merge`.
     #[arg(long)]
     json: bool,
 }
@@ -200,7 +206,7 @@ impl Load {
             named => named.to_vec(),
         };
         let region = first(&REGION_VARIABLES, &variable).unwrap_or_else(|| REGION.to_owned());
-        // The keys of this shell may well be for another store.
+        // The credentials in the environment may be for another store.
         let signer = match dev::Keys::kept(&*env.disk, Path::new(FOLDER)).filter(|_| is_here) {
             Some(keys) => SigV4Signer::new(keys.access_key, keys.secret_key, region),
             None => {
@@ -232,7 +238,7 @@ impl Load {
             if *running.stop.borrow() {
                 break;
             }
-            // What earlier loads have deleted may still take space.
+            // Data that earlier loads deleted may still use space.
             let free = space::free(&urls, &keys.0).await;
             let space =
                 Space { free, write_limit: self.write_limit, objects_are_fixed: self.objects.is_some() };
@@ -286,7 +292,8 @@ impl Load {
         };
         let operation = |name: &str| {
             let known = || Operation::ALL.map(|(_, name)| name).join(", ");
-            Operation::parse(name).ok_or_else(|| format!("`{name}` is none of {}", known()))
+            Operation::parse(name)
+                .ok_or_else(|| format!("`{name}` is not a request type; use one of {}", known()))
         };
         let mut plan = self.plan(Weighted::parse(mix, operation)?);
         if let Some(sizes) = &self.size {
@@ -324,7 +331,7 @@ impl Load {
     }
 }
 
-/// What makes the command fail after it has printed the run.
+/// Problems that make the command fail after it has printed the results.
 fn problems(run: &Report) -> impl Iterator<Item = String> + use<> {
     let failure = run.failure().map(|failure| format!("{}: {failure}", heading(&run.plan)));
     failure.into_iter().chain(run.left.clone())
@@ -333,9 +340,10 @@ fn problems(run: &Report) -> impl Iterator<Item = String> + use<> {
 /// Adds what to do if the run could not reach the store.
 fn with_advice(error: &RunError, urls: &[Url]) -> anyhow::Error {
     let RunError::NoBucket { at, why } = error else { return anyhow!("{error}") };
-    if why.contains("connection refused") {
+    if why == "connection refused" {
         return anyhow!(
-            "the node is not running: {at} gives `{why}`. Start it, or choose another store with --endpoint"
+            "the node is not running: {at} refuses connections. Start it, or choose another store with \
+             --endpoint"
         );
     }
     let Some((url, scheme)) = urls.iter().find_map(|url| Some((url, url.assumed?))) else {
@@ -350,7 +358,7 @@ fn first(names: &[&str], variable: &dyn Fn(&str) -> Option<OsString>) -> Option<
 }
 
 fn endpoint(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Endpoint> {
-    let wrong = || anyhow!("`{url}` is no S3 address: write it as https://HOST:PORT");
+    let wrong = || anyhow!("`{url}` is not a valid S3 endpoint: write it as https://HOST:PORT");
     let uri: Uri = url.trim().parse().map_err(|_| wrong())?;
     let host = uri.authority().cloned().ok_or_else(wrong)?;
     let tls = match (uri.scheme_str(), uri.path()) {
@@ -366,7 +374,7 @@ fn stop_on_signal(env: &Env, stopping: watch::Sender<bool>) -> anyhow::Result<Ta
     let signals = Signals::take(Hangup::Stop)?;
     Ok(env.tasks.spawn("bench-signals", async move {
         signals.until_stop(async || {}).await;
-        eprintln!("\nstopping: what was written is removed; Ctrl-C again leaves it there");
+        eprintln!("\nstopping and deleting the test objects; press Ctrl-C again to leave them");
         let _ = stopping.send(true);
         if let Ok(again) = Signals::take(Hangup::Stop) {
             again.until_stop(async || {}).await;
@@ -395,7 +403,7 @@ fn show(progress: &Progress) {
     } else {
         format!("{step}  {percent:.0} %")
     };
-    // Nobody misses a line of progress.
+    // A lost progress line does no harm.
     let _ = write!(io::stderr(), "\r\x1b[K{line}");
 }
 
@@ -410,7 +418,7 @@ fn keep(runs: Vec<Report>, html: Option<&Path>, json: bool) -> anyhow::Result<()
     if json { print_json(&Document { runs }) } else { Ok(()) }
 }
 
-/// The first runs of all together, then the second ones.
+/// Merges the first run of each document, then the second, and so on.
 fn merged(documents: &[Document]) -> anyhow::Result<Vec<Report>> {
     let steps = documents.iter().map(|document| document.runs.len()).min().unwrap_or_default();
     let step = |step: usize| {
@@ -422,7 +430,9 @@ fn merged(documents: &[Document]) -> anyhow::Result<Vec<Report>> {
 
 fn read(file: &Path) -> anyhow::Result<Document> {
     let text = text_file::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let no_run = || format!("{} holds no run: keep one with `ashlar bench --json > FILE`", file.display());
+    let no_run = || {
+        format!("{} is not a benchmark result: create one with `ashlar bench --json > FILE`", file.display())
+    };
     serde_json::from_str(&text).with_context(no_run)
 }
 

@@ -1,7 +1,7 @@
-//! How commands reach a node: over its admin socket, or from any machine over its S3 port.
+//! The connection to a node: over its admin socket, or from any machine over its S3 port.
 //!
-//! Which node is meant is decided once, by the first of: a flag, the environment, `./ashlar-data`, `/etc/ashlar`. One that is
-//! there and does not answer is an error. To take the next would change another cluster than the one that was meant.
+//! The node is chosen once, by the first of: a flag, the environment, `./ashlar-data`, `/etc/ashlar`. If that
+//! node does not respond, the command fails. Falling back to the next could change the wrong cluster.
 
 mod keys;
 mod remote;
@@ -40,20 +40,20 @@ pub(super) use url::{Scheme, Url};
 
 const SOCKET_VARIABLE: &str = "ASHLAR_ADMIN";
 const ENDPOINT_VARIABLE: &str = "ASHLAR_ENDPOINT";
-/// Of `ashlar dev`.
+/// The default directory of `ashlar dev`.
 const FOLDER: &str = "ashlar-data";
-/// Of packages.
+/// Where packages install the configuration.
 const CONFIG: &str = "/etc/ashlar/node.toml";
 
-/// Which node to ask, and how to print.
+/// The options that select a node and the output format.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Admin {
-    /// Admin socket of a node on this machine: DATA_DIR/admin.sock. Without it and --endpoint: the variable
-    /// ASHLAR_ADMIN or ASHLAR_ENDPOINT, else the node of ./ashlar-data, else that of /etc/ashlar/node.toml.
+    /// Connect to this admin socket, DATA_DIR/admin.sock of a local node. Default: ASHLAR_ADMIN or
+    /// ASHLAR_ENDPOINT, then the node in ./ashlar-data, then the node of /etc/ashlar/node.toml.
     #[arg(long, value_name = "PATH", conflicts_with = "endpoint")]
     admin: Option<PathBuf>,
-    /// S3 address of a node, from any machine: https://HOST:PORT. Signed with AWS_ACCESS_KEY_ID and
-    /// AWS_SECRET_ACCESS_KEY, or the keys of AWS_PROFILE.
+    /// Connect to a node's S3 endpoint, https://HOST:PORT. Without a scheme, uses http for loopback and https
+    /// otherwise. Signs with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the keys of AWS_PROFILE.
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     /// Print one JSON document.
@@ -61,10 +61,10 @@ pub(super) struct Admin {
     pub(super) json: bool,
 }
 
-/// Flags that may stand before the command, as in `ashlar --endpoint URL status`.
+/// Flags that may precede the command, as in `ashlar --endpoint URL status`, and whether each takes a value.
 const BEFORE: [(&str, bool); 3] = [("--admin", true), ("--endpoint", true), ("--json", false)];
 
-/// The command line with such flags behind the command, where each command has them.
+/// Moves those flags after the command, where each command defines them.
 pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments = arguments.peekable();
     let (mut line, mut flags): (Vec<OsString>, Vec<OsString>) = (Vec::new(), Vec::new());
@@ -80,14 +80,14 @@ pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsS
     line
 }
 
-/// Where a node is.
+/// The address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Address {
     Socket(PathBuf),
     Endpoint(String),
 }
 
-/// What decides where no flag does.
+/// What selects the node when no flag does.
 struct Defaults<'a> {
     variable: &'a dyn Fn(&str) -> Option<OsString>,
     folder: &'a Path,
@@ -95,24 +95,24 @@ struct Defaults<'a> {
 }
 
 impl Admin {
-    /// Asks the node, which changes nothing.
+    /// Sends a read-only request.
     pub(super) async fn ask<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
         self.open().await?.call(request).await
     }
 
-    /// Has the node change something, and says first in which cluster.
+    /// Sends a change, after printing which cluster it affects.
     pub(super) async fn change<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
         self.open_to_change().await?.call(request).await
     }
 
-    /// The same for a change that takes several calls.
+    /// Connects and prints the cluster, for a change that takes several calls.
     pub(super) async fn open_to_change(&self) -> anyhow::Result<Client> {
         let mut client = self.open().await?;
-        // A node that belongs to no cluster has none, and some users may not ask.
+        // The node may belong to no cluster, and the user may lack `admin:Status`.
         if let Ok(status) = client.call(StatusRequest {}).await
             && !status.cluster.is_empty()
         {
-            eprintln!("cluster {}, by node {} at {client}", status.cluster, status.node);
+            eprintln!("cluster {}, via node {} at {client}", status.cluster, status.node);
         }
         Ok(client)
     }
@@ -141,7 +141,9 @@ impl Admin {
             (Some(path), None) => return Ok(Address::Socket(path.into())),
             (None, Some(url)) => {
                 let url = url.into_string();
-                return url.map(Address::Endpoint).map_err(|_| anyhow!("{ENDPOINT_VARIABLE} is not text"));
+                return url
+                    .map(Address::Endpoint)
+                    .map_err(|_| anyhow!("{ENDPOINT_VARIABLE} is not valid UTF-8"));
             }
             (None, None) => {}
         }
@@ -149,33 +151,33 @@ impl Admin {
             return Ok(Address::Socket(folder.join("node-1/data").join(ADMIN_SOCKET)));
         }
         if config.exists() {
-            let data_dir =
-                data_dir(config).with_context(|| format!("cannot find the node of {}", config.display()))?;
+            let data_dir = data_dir(config)
+                .with_context(|| format!("cannot read the data directory from {}", config.display()))?;
             return Ok(Address::Socket(data_dir.join(ADMIN_SOCKET)));
         }
         bail!(
-            "no node is named, and there is neither ./{} nor {}: name a node with --admin DATA_DIR/{ADMIN_SOCKET} or \
-             --endpoint https://HOST:PORT",
+            "no node to connect to: neither ./{} nor {} exists. Choose a node with --admin \
+             DATA_DIR/{ADMIN_SOCKET} or --endpoint https://HOST:PORT",
             folder.display(),
             config.display()
         )
     }
 }
 
-/// Of a configuration that may have mistakes elsewhere: its node may run with the one before.
+/// Reads only `data_dir`: the file may have other mistakes while its node still runs with an earlier version.
 fn data_dir(config: &Path) -> anyhow::Result<PathBuf> {
     let table: toml::Table = text_file::read(config)?.parse()?;
-    let path = table.get("data_dir").and_then(toml::Value::as_str).context("it has no `data_dir`")?;
+    let path = table.get("data_dir").and_then(toml::Value::as_str).context("`data_dir` is not set")?;
     Ok(path.into())
 }
 
-/// A node that can be asked.
+/// A connection to a node.
 pub(super) enum Client {
     Socket { channel: Channel, path: PathBuf },
     Remote(Remote),
 }
 
-/// For people.
+/// The address, for messages.
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -186,7 +188,7 @@ impl fmt::Display for Client {
 }
 
 impl Client {
-    /// Connects now, so that a node that is not there is told at once.
+    /// Connects immediately, so that a stopped node is reported before the first call.
     async fn connect(path: PathBuf) -> anyhow::Result<Self> {
         let endpoint = Endpoint::from_static("http://admin.invalid");
         match endpoint.connect_with_connector(SocketConnector(path.clone())).await {
@@ -247,11 +249,11 @@ fn connection_lost(socket: &Path) -> anyhow::Error {
     )
 }
 
-/// The node answered that it does not do it. The text is the node's.
+/// The node refused the request. The message is the node's.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct Refused {
-    /// As gRPC names it.
+    /// The name of the gRPC status code.
     code: String,
     message: String,
 }
@@ -260,7 +262,10 @@ impl Refused {
     fn of(method: &str, status: &Status) -> Self {
         let message = match status.message() {
             "" if status.code() == Code::Unimplemented => {
-                format!("this node runs an older build, which does not know {method}; ask an upgraded one")
+                format!(
+                    "this node runs an older build without {method}; run the command against an upgraded \
+                     node"
+                )
             }
             message => message.to_owned(),
         };
@@ -268,7 +273,7 @@ impl Refused {
     }
 }
 
-/// Whether a node answered, and not whatever lies between.
+/// Whether the error came from the node itself, not from the connection.
 pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
     error.is::<Refused>()
 }
@@ -278,7 +283,7 @@ pub(super) fn is_older(error: &anyhow::Error) -> bool {
     has_code(error, &format!("{:?}", Code::Unimplemented))
 }
 
-/// Whether the S3 port refused the method. An older build does so for a method that it does not know, unless root asks.
+/// Whether the S3 port denied the method. Older builds also deny unknown methods, except to root.
 pub(super) fn is_denied(error: &anyhow::Error) -> bool {
     has_code(error, "AccessDenied")
 }
@@ -320,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_all_commands_may_stand_in_front() {
+    fn common_flags_may_precede_the_command() {
         assert_eq!(behind("ashlar --endpoint U status --check"), "ashlar status --check --endpoint U");
         assert_eq!(behind("ashlar --json --admin=S user list"), "ashlar user list --json --admin=S");
         for same in ["ashlar", "ashlar status --admin S", "ashlar --version", "ashlar --admin"] {
@@ -345,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_node_that_is_named_is_meant() {
+    fn the_first_source_that_names_a_node_wins() {
         let dir = tempfile::tempdir().unwrap();
         let (folder, config) = (dir.path().join("ashlar-data"), dir.path().join("node.toml"));
         let address = |admin: Option<&str>, endpoint: Option<&str>, variables: &[(&str, &str)]| {
@@ -359,8 +364,8 @@ mod tests {
         let socket = |path: &str| Address::Socket(path.into());
         let set = [(SOCKET_VARIABLE, "/v")];
 
-        let told = address(None, None, &[]).unwrap_err().to_string();
-        assert!(told.contains("--admin") && told.contains("--endpoint"), "{told}");
+        let message = address(None, None, &[]).unwrap_err().to_string();
+        assert!(message.contains("--admin") && message.contains("--endpoint"), "{message}");
         fs::write(&config, "\u{feff}data_dir = '/var/lib/x'\nnonsense = 1").unwrap();
         assert_eq!(address(None, None, &[]).unwrap(), socket("/var/lib/x/admin.sock"));
         fs::create_dir(&folder).unwrap();

@@ -1,4 +1,4 @@
-//! The log of the process, on standard error: one line an event.
+//! Logging to standard error, one line per event.
 
 use std::env;
 use tracing::Level;
@@ -11,10 +11,10 @@ use tracing_subscriber::{
 
 /// A level, or levels by module: `info`, `warn,ashlar_datapath=debug`.
 const LEVELS: &str = "ASHLAR_LOG";
-/// `json`: an object a line. Otherwise text.
+/// `json` selects one JSON object per line. Anything else selects text.
 const FORMAT: &str = "ASHLAR_LOG_FORMAT";
 
-/// It tells of every vote, and of every attempt to reach a node that is down.
+/// Logs every vote and every attempt to reach a node that is down.
 const CHATTER: &str = "openraft";
 
 /// A level for `NODE` also applies to `NODE_PARTS`, whose messages have that target in earlier releases.
@@ -33,24 +33,25 @@ pub(super) fn log(default: Level) {
         };
     let is_wrong = levels.is_none();
     let levels = levels.unwrap_or_else(|| quiet(Targets::new().with_default(default)));
-    // A second subscriber in one process is refused; the first one goes on.
+    // If the process already has a subscriber, that one stays.
     let _ = tracing_subscriber::registry().with(lines.with_filter(levels)).try_init();
     if is_wrong {
         tracing::warn!(
             wanted,
-            "{LEVELS} is no list of levels, so it counts as not set: write `info`, or `warn,ashlar_datapath=debug`"
+            "{LEVELS} is not a valid list of log levels; ignoring it. Use for example `info` or \
+             `warn,ashlar_datapath=debug`"
         );
     }
 }
 
-/// `None`: the text means nothing.
+/// `None` if the text is not a valid list of levels.
 fn levels(wanted: &str, default: Level) -> Option<Targets> {
     let wanted = wanted.trim();
     if wanted.is_empty() {
         return Some(quiet(Targets::new().with_default(default)));
     }
     let levels: Targets = wanted.to_ascii_lowercase().parse().ok()?;
-    // A word that is no level is taken for a module of which all is wanted.
+    // The parser would read a mistyped level as a module to trace.
     let is_module = |word: &str| !word.contains('=') && word.trim().parse::<LevelFilter>().is_err();
     if wanted.split(',').any(is_module) {
         return None;
@@ -81,7 +82,7 @@ fn with_node_parts(levels: Targets) -> Targets {
     levels.with_targets(copies)
 }
 
-/// Whoever asks for everything gets it.
+/// Silences `CHATTER`, unless the default level is `debug` or `trace`.
 fn quiet(levels: Targets) -> Targets {
     let asks_for_all = levels.default_level().is_some_and(|level| level >= LevelFilter::DEBUG);
     if asks_for_all { levels } else { levels.with_target(CHATTER, LevelFilter::OFF) }
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_one_or_one_a_module() {
+    fn levels_are_global_or_per_module() {
         let would = |wanted: &str, target: &str, level: Level| {
             levels(wanted, Level::INFO).map(|levels| levels.would_enable(target, &level))
         };

@@ -16,13 +16,13 @@ use std::{path::PathBuf, sync::Arc};
 
 #[derive(Args)]
 pub(super) struct Server {
-    /// The node's configuration.
+    /// Read the node's configuration from this file.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Say whether the node would start with it, and change nothing. Exit code 0: it would.
+    /// Check whether the node would start with this configuration, and exit with 0 if so. Changes nothing.
     #[arg(long)]
     check: bool,
-    /// Written when the listeners are up.
+    /// Write this file when the node is listening.
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
 }
@@ -33,7 +33,7 @@ impl Server {
         let env = Env::real();
         if self.check {
             check(&config, &env)?;
-            println!("{} is good", self.config.display());
+            println!("{} is valid", self.config.display());
             return Ok(());
         }
         let manager = ServiceManager::of_process(&env);

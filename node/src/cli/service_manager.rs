@@ -1,14 +1,14 @@
-//! What the service manager is told of `ashlar server`: that it is up, reloads or stops, how it is, and that it lives.
+//! Notifications to the service manager: ready, reloading, stopping, a status line and watchdog pings.
 //!
-//! The manager names its socket in the environment; without one, nothing is told. Trouble with it is logged and changes
-//! nothing else. systemd's sd_notify(3) and sd_watchdog_enabled(3) have the words.
+//! The manager passes its socket in the environment; without one, nothing is sent. Failures are logged and
+//! have no other effect. The protocol is in systemd's sd_notify(3) and sd_watchdog_enabled(3).
 
 use ashlar_runtime::{ClockExt, Env, NotifySocket, TaskHandle, notify::monotonic_micros};
 use std::{ffi::OsStr, time::Duration};
 
-/// Between two messages on how the node is, where the manager asks for none sooner.
+/// Interval between status messages, unless the watchdog needs them sooner.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// For one message: a manager that reads none is no reason to wait.
+/// Timeout for one message: a manager that does not read must not block the node.
 const SEND_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub(super) struct ServiceManager {
 }
 
 impl ServiceManager {
-    /// The one that started this process.
+    /// The manager that started this process.
     pub(super) fn of_process(env: &Env) -> Self {
         let text = |name| std::env::var(name).ok();
         let pause = pause(text("WATCHDOG_USEC").as_deref(), text("WATCHDOG_PID").as_deref());
@@ -30,7 +30,7 @@ impl ServiceManager {
         let socket = socket.and_then(|name| match NotifySocket::named(name) {
             Ok(socket) => Some(socket),
             Err(error) => {
-                tracing::warn!(%error, ?name, "the service manager cannot be told that the node is up");
+                tracing::warn!(%error, ?name, "invalid NOTIFY_SOCKET; not notifying the service manager");
                 None
             }
         });
@@ -38,46 +38,46 @@ impl ServiceManager {
     }
 
     pub(super) async fn starting(&self) {
-        self.tell("STATUS=opening drives and metadata").await;
+        self.notify("STATUS=opening drives and metadata").await;
     }
 
     /// The listeners are up, or a reload is done.
     pub(super) async fn ready(&self, status: &str) {
-        self.tell(&format!("READY=1\nSTATUS={status}")).await;
+        self.notify(&format!("READY=1\nSTATUS={status}")).await;
     }
 
     pub(super) async fn reloading(&self) {
-        self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_micros())).await;
+        self.notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_micros())).await;
     }
 
     pub(super) async fn stopping(&self) {
-        self.tell("STOPPING=1").await;
+        self.notify("STOPPING=1").await;
     }
 
-    /// Says again and again that the node lives, from the runtime that serves its requests: one that hangs says nothing, and
-    /// the manager starts it anew. Ends with the handle.
+    /// Sends watchdog pings from the runtime that serves requests, so that the manager restarts a node that
+    /// hangs. Stops when the handle is dropped.
     pub(super) fn watch(&self, status: impl Fn() -> String + Send + 'static) -> TaskHandle {
         let manager = self.clone();
         self.env.tasks.spawn("service-manager", async move {
             while manager.socket.is_some() {
                 manager.env.clock.sleep(manager.pause).await;
-                manager.tell(&format!("WATCHDOG=1\nSTATUS={}", status())).await;
+                manager.notify(&format!("WATCHDOG=1\nSTATUS={}", status())).await;
             }
         })
     }
 
-    async fn tell(&self, message: &str) {
+    async fn notify(&self, message: &str) {
         let Some(socket) = &self.socket else { return };
         let problem = match self.env.clock.timeout(SEND_WITHIN, socket.send(message)).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(elapsed) => elapsed.to_string(),
         };
-        tracing::warn!(problem, message, "the service manager was not told");
+        tracing::warn!(problem, message, "cannot notify the service manager; continuing");
     }
 }
 
-/// Half of what the manager waits for a sign of life, if it waits for one of this process.
+/// Half of the watchdog timeout, if the watchdog is for this process.
 fn pause(watchdog_micros: Option<&str>, watchdog_pid: Option<&str>) -> Duration {
     let other = watchdog_pid.is_some_and(|pid| pid.parse() != Ok(std::process::id()));
     let micros = watchdog_micros.filter(|_| !other).and_then(|micros| micros.parse().ok());

@@ -1,4 +1,4 @@
-//! `ashlar completions` and `ashlar man`: what shells and `man` are told of the command line.
+//! `ashlar completions` and `ashlar man`: shell completions and manual pages.
 
 use super::{Cli, print_bytes};
 use anyhow::Context;
@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(super) struct Completions {
+    /// Shell to print the script for.
     shell: clap_complete::Shell,
 }
 
@@ -20,13 +21,14 @@ impl Completions {
 
 #[derive(Args)]
 pub(super) struct Man {
-    /// Gets a page for each command.
+    /// Directory that receives one page per command.
     dir: PathBuf,
 }
 
 impl Man {
     pub(super) fn run(self) -> anyhow::Result<()> {
-        clap_mangen::generate_to(Cli::command(), &self.dir)
-            .with_context(|| format!("cannot write {}; it must be a directory", self.dir.display()))
+        clap_mangen::generate_to(Cli::command(), &self.dir).with_context(|| {
+            format!("cannot write to {}; it must be an existing directory", self.dir.display())
+        })
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 #[derive(Args)]
 pub(super) struct Version {
-    /// Print JSON.
+    /// Print one JSON document.
     #[arg(long)]
     json: bool,
 }
@@ -38,7 +38,7 @@ impl Version {
             return print_json(&build);
         }
         println!("ashlar {}", build.build);
-        println!("understands feature levels up to {}", build.feature_level);
+        println!("supports feature levels up to {}", build.feature_level);
         Ok(())
     }
 }

@@ -14,8 +14,8 @@ use std::{path::Path, time::Duration};
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
-/// Bytes of objects that still fit, as the first address says. S3 has no such question: `None` for other stores, for older
-/// builds, and for users without `admin:Status`.
+/// Free space for objects, as the first endpoint reports it. S3 has no such call, so this is `None` for other
+/// stores, for older builds, and for users without `admin:Status`.
 pub(super) async fn free(urls: &[Url], signer: &SigV4Signer) -> Option<u64> {
     let bundle = std::env::var_os(BUNDLE_VARIABLE).filter(|value| !value.is_empty());
     let endpoint =
@@ -38,7 +38,9 @@ pub(super) fn announcement(space: Space, sizing: Sizing) -> String {
     let load = match load {
         LoadBytes::Nothing => None,
         LoadBytes::AtMost(bytes) => Some(format!("up to {} under load", show_size(bytes))),
-        LoadBytes::Unlimited => Some("as much as the store takes under load (see --write-limit)".to_owned()),
+        LoadBytes::Unlimited => {
+            Some("as much as the store accepts under load (see --write-limit)".to_owned())
+        }
     };
     let writes: Vec<String> = prepared.into_iter().chain(load).collect();
     format!("writes {}; {}", writes.join(", then "), free_space(space))
@@ -57,6 +59,6 @@ pub(super) fn refusal(space: Space, no_room: NoRoom) -> String {
 fn free_space(space: Space) -> String {
     match space.free {
         Some(free) => format!("{} are free", show_size(free)),
-        None => "the store does not tell its free space".to_owned(),
+        None => "the store does not report its free space".to_owned(),
     }
 }

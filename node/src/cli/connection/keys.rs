@@ -1,4 +1,4 @@
-//! The keys that commands sign with, where other S3 tools of the same person have them
+//! The credentials that commands sign with, read from the same places as the AWS CLI
 //! (<https://docs.aws.amazon.com/cli/latest/userguide/cli-configure-files.html>).
 
 use anyhow::{Context, anyhow};
@@ -11,7 +11,7 @@ pub(in crate::cli) struct Keys {
     pub(in crate::cli) secret_key: String,
 }
 
-/// From the environment, else from the profile's section of the file of credentials.
+/// Reads the environment first, then the profile's section of the credentials file.
 pub(in crate::cli) fn find(variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Keys> {
     let text = |name: &str| variable(name).and_then(|value| value.into_string().ok());
     if let (Some(access_key), Some(secret_key)) = (text("AWS_ACCESS_KEY_ID"), text("AWS_SECRET_ACCESS_KEY")) {
@@ -22,8 +22,8 @@ pub(in crate::cli) fn find(variable: &dyn Fn(&str) -> Option<OsString>) -> anyho
     let profile = text("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
     let missing = || {
         anyhow!(
-            "there are no keys to sign with: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a \
-             profile that has them"
+            "no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE to \
+             a profile that has them"
         )
     };
     let file = file.filter(|file| file.exists()).ok_or_else(missing)?;
@@ -77,8 +77,8 @@ mod tests {
         assert_eq!(keys(&[("AWS_PROFILE", "store")]).unwrap(), "B t");
         assert_eq!(keys(&[("AWS_ACCESS_KEY_ID", "C"), ("AWS_SECRET_ACCESS_KEY", "u")]).unwrap(), "C u");
         for absent in ["empty", "other"] {
-            let told = keys(&[("AWS_PROFILE", absent)]).unwrap_err().to_string();
-            assert!(told.contains(absent), "{told}");
+            let message = keys(&[("AWS_PROFILE", absent)]).unwrap_err().to_string();
+            assert!(message.contains(absent), "{message}");
         }
     }
 }

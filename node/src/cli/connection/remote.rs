@@ -13,9 +13,9 @@ use rustls::ClientConfig;
 use serde::Deserialize;
 use std::{ffi::OsString, fmt, io, path::Path, time::Duration};
 
-/// Ashlar takes any region; this is the one that clients name who know none.
+/// Ashlar accepts any region; this is the usual default of clients.
 const REGION: &str = "us-east-1";
-/// To settle a new cluster takes longest.
+/// Long enough for the slowest call, `cluster bootstrap`.
 const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
@@ -25,7 +25,7 @@ pub(in crate::cli) struct Remote {
     signer: SigV4Signer,
 }
 
-/// What a node says besides an answer.
+/// The body of an error response.
 #[derive(Deserialize)]
 struct Refusal {
     code: String,
@@ -56,11 +56,12 @@ impl Remote {
         let response = self.endpoint.ask(request, ANSWER_LIMIT).await;
         let (head, body) = response.map_err(|error| self.unreachable(&error))?.into_parts();
         if head.status == StatusCode::OK {
-            return serde_json::from_slice(&body).context("the answer is none of an Ashlar node");
+            return serde_json::from_slice(&body)
+                .context("the response is not from an Ashlar node; check the endpoint");
         }
         match serde_json::from_slice(&body) {
             Ok(Refusal { code, message }) => Err(Refused { code, message }.into()),
-            // Older builds take the path for that of a bucket, and so do other stores.
+            // Older builds and other stores read the path as a bucket name.
             Err(_) => bail!(
                 "{self} answered {} to an admin request: it is not an Ashlar node, or its build cannot be \
                  administered over the S3 port{}",
@@ -93,7 +94,7 @@ impl Remote {
     }
 }
 
-/// The certificates of the bundle that other S3 tools are given, else those of the system.
+/// Trusts the certificates in `AWS_CA_BUNDLE`, or else the system's.
 pub(in crate::cli) fn trust(variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<ClientConfig> {
     http_client::trust(variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)
 }
