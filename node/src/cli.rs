@@ -1,9 +1,13 @@
-//! The command line: parses, calls the node over its admin socket, prints.
+//! The command line: parses arguments, calls a node and prints the result.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this is the one place that talks to people")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "this module is the only one that prints for users"
+)]
 
-/// As that of the standard library, but it escapes control characters in its arguments, line breaks included, and
-/// does not panic where a reader such as `head` has seen enough. Text of several lines goes to `print_text`.
+/// Like `std::println!`, but escapes control characters in its arguments, line breaks included, and does not
+/// panic if a reader such as `head` closes the pipe. Use `print_text` for several lines.
 macro_rules! println {
     () => {
         $crate::cli::print_line("", format_args!(""))
@@ -13,7 +17,7 @@ macro_rules! println {
     };
 }
 
-/// As that of the standard library, but it escapes control characters. Line breaks stay: errors can have several lines.
+/// Like `std::eprintln!`, but escapes control characters. Line breaks stay: errors can have several lines.
 macro_rules! eprintln {
     () => {
         std::eprintln!()
@@ -62,9 +66,9 @@ use logging::log;
 use std::{fmt, io, process::ExitCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// S3-compatible object store for clusters of machines that you own.
+/// Run and administer Ashlar, an S3-compatible object store for your own machines.
 #[derive(Parser)]
-#[command(name = "ashlar", version = env!("ASHLAR_VERSION"))]
+#[command(name = "ashlar", version = env!("ASHLAR_VERSION"), max_term_width = 110)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -72,69 +76,74 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// A cluster in one process on this machine: no configuration, no root.
+    /// Run a local cluster in one process, without configuration or root.
     Dev(dev::Dev),
-    /// One node of a cluster.
+    /// Run one node of a cluster.
     Server(server::Server),
-    /// Whether this machine is fit to be a node, and what to do. Exit code 0: it is, 1: something failed, 2: wrong use.
+    /// Check whether this machine is suitable as a node.
+    ///
+    /// Exit code 0: it is suitable. 1: a check failed. 2: usage error.
     Preflight(preflight::Preflight),
-    /// Make a cluster, let nodes join, settle it.
+    /// Create a cluster, join nodes to it and change its settings.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Whether data is safe and writes work, and what to do; then nodes, drives, groups, profiles, capacity.
+    /// Show cluster health, warnings, nodes, drives and capacity.
     Status(status::Status),
-    /// Where an object's shards are, and how many losses it survives.
+    /// Show where an object's shards are and how many failures it survives.
     Explain(object::Explain),
-    /// Whether drives have what metadata names, and nothing else; what takes their space.
+    /// Check drives for orphan shards and show what uses their space.
     Check(check::Check),
-    /// Nodes that are away on purpose: nothing is moved because of them.
+    /// Announce planned downtime, so that it does not start a rebuild.
     #[command(subcommand)]
     Maintenance(maintenance::Maintenance),
-    /// Metadata groups: who leads and votes, and how their replicas are.
+    /// Inspect and recover metadata groups.
     #[command(subcommand)]
     Group(group::Group),
-    /// Load any S3 store as programs do: rates, latencies, and what limits it.
+    /// Benchmark any S3 store: throughput, latency and bottlenecks.
     Bench(Box<bench::Bench>),
-    /// Copy what the cluster knows of its objects; the objects themselves are on several drives each.
+    /// Back up the cluster's metadata (not the object data).
     #[command(subcommand)]
     Backup(backup::Backup),
-    /// Put it back, on a node that is stopped.
+    /// Restore metadata from a backup onto a stopped node.
     #[command(subcommand)]
     Restore(backup::Restore),
-    /// Node by node to a newer build, then let the cluster use what is new in it.
+    /// Guide a rolling upgrade and enable the new features.
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
-    /// What buckets hold, and their quotas.
+    /// Manage buckets, their quotas and their lifecycle rules.
     #[command(subcommand)]
     Bucket(bucket::Bucket),
-    /// Keys with which the store encrypts objects.
+    /// Manage encryption keys. For S3 access keys, see `ashlar user`.
     #[command(subcommand)]
     Key(key::Key),
-    /// Who changed users, policies, buckets and the cluster.
+    /// Verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Identities that may sign requests.
+    /// Manage users and their S3 access keys.
     #[command(subcommand)]
     User(user::User),
-    /// What users may do.
+    /// Manage the access policies of users.
+    ///
+    /// A user without policies has full access to their own buckets and objects, and to nothing else.
+    /// Attached policies replace that default.
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// Empty a node, or give up one that is gone.
+    /// List, drain and remove nodes.
     #[command(subcommand)]
     Node(retire::Node),
-    /// Empty a drive, give up one that is gone, or look into its directory.
+    /// List, add, replace, drain, remove, scrub and inspect drives.
     #[command(subcommand)]
     Drive(drive::Drive),
-    /// Show the build of this program and the highest feature level that it understands.
+    /// Show the version and the highest supported feature level.
     Version(version::Version),
-    /// A script for your shell that completes commands and flags.
+    /// Print a shell completion script.
     Completions(shell::Completions),
-    /// Manual pages, for packages.
+    /// Write the manual pages, for packaging.
     #[command(hide = true)]
     Man(shell::Man),
 }
 
-/// Runs the command that the process was called with.
+/// Runs the command given in the process's arguments.
 pub fn main() -> ExitCode {
     let cli = Cli::parse_from(connection::flags_behind(std::env::args_os()));
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -202,11 +211,11 @@ async fn run(command: Command) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A drive keeps files open for its segments: as many as a process has by default serve small drives only.
+/// A drive keeps its segment files open, and the default limit is only enough for small drives.
 fn raise_open_file_limit() {
     match RealDisk::raise_open_file_limit() {
-        Ok(files) => tracing::debug!(files, "files may be open"),
-        Err(error) => tracing::warn!(%error, "the limit of open files stays as it is"),
+        Ok(files) => tracing::debug!(files, "raised the open file limit"),
+        Err(error) => tracing::warn!(%error, "cannot raise the open file limit; keeping the current one"),
     }
 }
 
@@ -214,11 +223,11 @@ fn raise_open_file_limit() {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hangup {
     Reload,
-    /// The terminal went away.
+    /// The terminal was closed.
     Stop,
 }
 
-/// Signals are taken from when this is made, so before anybody is told that the process is ready.
+/// Handles signals from its creation on. Create it before announcing that the process is ready.
 struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -251,12 +260,12 @@ impl Signals {
     }
 }
 
-/// A change was made, and there is nothing to tell of it: a program that asked for JSON gets an empty object.
+/// Reports a change that has no result: with `--json`, as an empty object.
 fn print_changed(admin: &Admin) -> anyhow::Result<()> {
     if admin.json { print_json(&ashlar_proto::admin::Changed {}) } else { Ok(()) }
 }
 
-/// The same for a removal. With `if_exists` it is no error that there was nothing to remove.
+/// Reports a removal. With `if_exists`, it is not an error that there was nothing to remove.
 fn print_removed<T>(admin: &Admin, result: anyhow::Result<T>, if_exists: bool) -> anyhow::Result<()> {
     match result {
         Err(error) if if_exists && connection::is_not_found(&error) => eprintln!("nothing changed: {error}"),
@@ -277,17 +286,17 @@ fn print_json<T: serde::Serialize>(value: &T) -> anyhow::Result<()> {
 
 fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
     match io::Write::write_all(&mut io::stdout(), bytes) {
-        // `| head` has seen enough.
+        // The reader, such as `head`, closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => Ok(written?),
     }
 }
 
-/// A full disk is no reason to go on: what was to be printed would be lost without a word.
+/// Exits if the write fails, for example on a full disk: the output would otherwise be lost silently.
 fn print_line(format: &str, line: fmt::Arguments<'_>) {
     let line = escape::formatted(format, &line.to_string());
     if let Err(error) = print_bytes(format!("{line}\n").as_bytes()) {
-        eprintln!("ashlar: cannot print: {error}");
+        eprintln!("ashlar: cannot write to standard output: {error}");
         std::process::exit(1);
     }
 }
@@ -300,6 +309,33 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
+    }
+
+    /// Collects the commands and arguments under `command` that lack a description.
+    fn undescribed(command: &clap::Command, path: &str, found: &mut Vec<String>) {
+        if command.get_about().is_none() {
+            found.push(path.to_owned());
+        }
+        let arguments = command.get_arguments().filter(|argument| argument.get_help().is_none());
+        found.extend(arguments.map(|argument| format!("{path} <{}>", argument.get_id())));
+        for child in command.get_subcommands() {
+            undescribed(child, &format!("{path} {}", child.get_name()), found);
+        }
+    }
+
+    #[test]
+    fn every_command_and_argument_has_a_description() {
+        let mut found = Vec::new();
+        undescribed(&Cli::command(), "ashlar", &mut found);
+        assert!(found.is_empty(), "{found:#?}");
+    }
+
+    #[test]
+    fn help_wraps_at_the_terminal_width() {
+        let error =
+            Cli::command().term_width(60).try_get_matches_from(["ashlar", "status", "--help"]).unwrap_err();
+        let help = error.to_string();
+        assert!(help.contains("--watch") && help.lines().all(|line| line.chars().count() <= 60), "{help}");
     }
 
     #[test]
