@@ -1,7 +1,7 @@
-# What a person has to act on. Each alert has a section in docs/operations/alerts.md, to which `runbook_url` points.
+# Alert rules for Ashlar. Each `runbook_url` points to a section of docs/operations/alerts.md.
 #
-# critical: clients are refused, or the next loss may make objects unreadable. Act now.
-# warning: nothing is in danger yet. Act within days.
+# critical: requests fail, or the next failure may make objects unreadable. Act now.
+# warning: nothing is at risk yet. Act within days.
 groups:
   - name: ashlar
     interval: 1m
@@ -11,8 +11,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: Node {{ $labels.instance }} does not answer
-          description: Its drives and its metadata replicas are away. The others serve without it, but survive one loss less.
+          summary: Node {{ $labels.instance }} is down
+          description: Its drives and metadata replicas are unavailable. The other nodes keep serving, but tolerate one failure fewer.
           runbook_url: docs/operations/alerts.md#ashlarnodedown
 
       - alert: AshlarDataInDanger
@@ -21,7 +21,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Data or writes are in danger
-          description: "Something cannot be read or written, or the next loss would bring that about: `ashlar status` says what, and what to do."
+          description: "Some data cannot be read or written, or one more failure would cause that. Run `ashlar status` for the cause and the fix."
           runbook_url: docs/operations/alerts.md#ashlardataindanger
 
       - alert: AshlarDriveFailed
@@ -29,8 +29,8 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: A drive of node {{ $labels.instance }} is failed or away
-          description: Drive {{ $labels.drive }} takes no shards. Objects that have some on it survive one loss less until they are made again elsewhere.
+          summary: A drive of node {{ $labels.instance }} has failed or is missing
+          description: Drive {{ $labels.drive }} accepts no writes. Objects with shards on it tolerate one failure fewer until those are rebuilt.
           runbook_url: docs/operations/alerts.md#ashlardrivefailed
 
       - alert: AshlarGroupWithoutLeader
@@ -39,7 +39,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Metadata group {{ $labels.group }} has no leader
-          description: Its buckets answer neither reads nor writes.
+          description: Its buckets cannot be read or written.
           runbook_url: docs/operations/alerts.md#ashlargroupwithoutleader
 
       - alert: AshlarObjectsUnreadable
@@ -47,10 +47,10 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Objects cannot be read
-          description: In ten minutes {{ $value | printf "%.0f" }} stripes had too few readable shards. Their readers got errors.
+          description: In the last ten minutes, {{ $value | printf "%.0f" }} stripes had too few readable shards. Those reads failed.
           runbook_url: docs/operations/alerts.md#ashlarobjectsunreadable
 
-      # 501 is the answer to what Ashlar does not do: a client's mistake, not a failure.
+      # 501 means that a client used an unsupported feature, which is not a failure of the store.
       - alert: AshlarClientsRefused
         expr: |
           sum(rate(ashlar_s3_requests_total{status=~"5..",status!="501"}[5m]))
@@ -58,18 +58,18 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests of clients fail"
-          description: The store answered them with 5xx. Up to 1 % is left to the clients, which try again.
+          summary: "{{ $value | humanizePercentage }} of S3 requests are failing"
+          description: They get 5xx responses. Client retries normally absorb up to 1 %.
           runbook_url: docs/operations/alerts.md#ashlarclientsrefused
 
-      # A write needs several drives: the space of the emptiest alone is of no use.
+      # The median, because a write needs space on several drives.
       - alert: AshlarSpaceLow
         expr: quantile(0.5, ashlar_drive_free_bytes / (ashlar_drive_free_bytes + ashlar_drive_used_bytes)) < 0.15
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Half of the drives have less than {{ $value | humanizePercentage }} of their space left
-          description: When too few drives have space for a write, uploads get 507. New nodes take time to buy.
+          summary: Half of the drives have less than {{ $value | humanizePercentage }} free space
+          description: Uploads get 507 once too few drives have space. Delete data, or add drives or nodes.
           runbook_url: docs/operations/alerts.md#ashlarspacelow
 
       - alert: AshlarMetadataSpaceLow
@@ -77,8 +77,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The data directory of node {{ $labels.instance }} has {{ $value | humanize1024 }}B left
-          description: Without space its metadata replicas stop, and the groups survive one loss less.
+          summary: The data directory of node {{ $labels.instance }} has {{ $value | humanize1024 }}B free
+          description: When it fills up, its metadata replicas stop and their groups tolerate one failure fewer.
           runbook_url: docs/operations/alerts.md#ashlarmetadataspacelow
 
       - alert: AshlarShardsLacking
@@ -88,16 +88,16 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} shards are {{ $labels.reason }}, and they do not become fewer"
-          description: Their objects survive fewer losses than planned.
+          summary: "{{ $value }} shards are {{ $labels.reason }}, and the repair backlog is not shrinking"
+          description: Their objects tolerate fewer failures than their profile allows.
           runbook_url: docs/operations/alerts.md#ashlarshardslacking
 
       - alert: AshlarDriveDamaged
         expr: increase(ashlar_drive_corrupt_units_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: A drive of node {{ $labels.instance }} returned other bytes than were written
-          description: "Drive {{ $labels.drive }}: {{ $value | printf \"%.0f\" }} units in an hour. Readers got the right bytes from other drives."
+          summary: A drive of node {{ $labels.instance }} returned corrupt data (bit rot)
+          description: "Drive {{ $labels.drive }}: {{ $value | printf \"%.0f\" }} units failed their checksum in the last hour. Readers got correct data from other drives."
           runbook_url: docs/operations/alerts.md#ashlardrivedamaged
 
       - alert: AshlarReplicaUnsound
@@ -105,19 +105,19 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.instance }} takes no part in metadata group {{ $labels.group }}
-          description: Its replica is damaged or has stopped. The group goes on while most of its replicas are sound.
+          summary: Node {{ $labels.instance }} has an unhealthy replica of metadata group {{ $labels.group }}
+          description: The replica is damaged or stopped. The group keeps working while a majority of its replicas is healthy.
           runbook_url: docs/operations/alerts.md#ashlarreplicaunsound
 
       - alert: AshlarReplicasDiffer
         expr: increase(ashlar_metadata_digest_mismatches_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.instance }} had other metadata than the rest of group {{ $labels.group }}
-          description: It is mended by itself. Memory or metadata drive of the node may be failing.
+          summary: Node {{ $labels.instance }} diverged from the other replicas of metadata group {{ $labels.group }}
+          description: The replica is repaired automatically. The node's memory or metadata disk may be failing.
           runbook_url: docs/operations/alerts.md#ashlarreplicasdiffer
 
-      # A node whose clock is 5 s off leads no group. Only leaders measure, and what they measured last stays.
+      # A node whose clock is 5 s off leads no group. Only leaders measure skew; former leaders keep stale values.
       - alert: AshlarClockOff
         expr: |
           max by (voter) (
@@ -127,7 +127,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The clock of node {{ $labels.voter }} is {{ $value | printf "%.1f" }} s off
-          description: From 5 s on the node leads no metadata group; at 15 minutes its clients' signatures fail.
+          description: At 5 s the node stops leading metadata groups. At 15 minutes it rejects its clients' signatures.
           runbook_url: docs/operations/alerts.md#ashlarclockoff
 
       - alert: AshlarNodeCertificateOverdue
@@ -137,13 +137,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The certificate of node {{ $labels.node }} was not renewed
-          description: In {{ $value | printf "%.0f" }} days the other nodes refuse it.
+          description: In {{ $value | printf "%.0f" }} days it expires, and the other nodes will refuse this node.
           runbook_url: docs/operations/alerts.md#ashlarnodecertificateoverdue
 
       - alert: AshlarClientCertificateExpires
         expr: (ashlar_s3_certificate_expiry_timestamp_seconds - time()) / 86400 < 14
         labels: { severity: warning }
         annotations:
-          summary: The certificate that {{ $labels.node }} shows to clients expires in {{ $value | printf "%.0f" }} days
-          description: Clients refuse to connect from then on.
+          summary: The S3 certificate of {{ $labels.node }} expires in {{ $value | printf "%.0f" }} days
+          description: Clients will refuse to connect after that.
           runbook_url: docs/operations/alerts.md#ashlarclientcertificateexpires

@@ -17,8 +17,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: ashlar, instance: "n1:9200" }
             exp_annotations:
-              summary: Node n1:9200 does not answer
-              description: Its drives and its metadata replicas are away. The others serve without it, but survive one loss less.
+              summary: Node n1:9200 is down
+              description: Its drives and metadata replicas are unavailable. The other nodes keep serving, but tolerate one failure fewer.
               runbook_url: docs/operations/alerts.md#ashlarnodedown
 
   - name: one node sees danger for two minutes; it had been over before
@@ -34,7 +34,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: Data or writes are in danger
-              description: "Something cannot be read or written, or the next loss would bring that about: `ashlar status` says what, and what to do."
+              description: "Some data cannot be read or written, or one more failure would cause that. Run `ashlar status` for the cause and the fix."
               runbook_url: docs/operations/alerts.md#ashlardataindanger
 
   - name: a drive fails; another one is back within five minutes
@@ -49,8 +49,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: "n1:9200", node: "1", drive: d1 }
             exp_annotations:
-              summary: A drive of node n1:9200 is failed or away
-              description: Drive d1 takes no shards. Objects that have some on it survive one loss less until they are made again elsewhere.
+              summary: A drive of node n1:9200 has failed or is missing
+              description: Drive d1 accepts no writes. Objects with shards on it tolerate one failure fewer until those are rebuilt.
               runbook_url: docs/operations/alerts.md#ashlardrivefailed
 
   - name: a data directory has little space
@@ -65,8 +65,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "n1:9200", node: "1" }
             exp_annotations:
-              summary: The data directory of node n1:9200 has 4GiB left
-              description: Without space its metadata replicas stop, and the groups survive one loss less.
+              summary: The data directory of node n1:9200 has 4GiB free
+              description: When it fills up, its metadata replicas stop and their groups tolerate one failure fewer.
               runbook_url: docs/operations/alerts.md#ashlarmetadataspacelow
 
   - name: a group has no leader for a minute; another one elects the next within it
@@ -84,7 +84,7 @@ tests:
           - exp_labels: { severity: critical, group: "3" }
             exp_annotations:
               summary: Metadata group 3 has no leader
-              description: Its buckets answer neither reads nor writes.
+              description: Its buckets cannot be read or written.
               runbook_url: docs/operations/alerts.md#ashlargroupwithoutleader
 
   - name: stripes could not be read, on two nodes
@@ -100,7 +100,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: Objects cannot be read
-              description: In ten minutes 3 stripes had too few readable shards. Their readers got errors.
+              description: In the last ten minutes, 3 stripes had too few readable shards. Those reads failed.
               runbook_url: docs/operations/alerts.md#ashlarobjectsunreadable
       - { alertname: AshlarObjectsUnreadable, eval_time: 35m }
 
@@ -117,8 +117,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: 2% of the requests of clients fail
-              description: The store answered them with 5xx. Up to 1 % is left to the clients, which try again.
+              summary: 2% of S3 requests are failing
+              description: They get 5xx responses. Client retries normally absorb up to 1 %.
               runbook_url: docs/operations/alerts.md#ashlarclientsrefused
 
   - name: one of three drives is nearly full, then two
@@ -137,8 +137,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: Half of the drives have less than 12% of their space left
-              description: When too few drives have space for a write, uploads get 507. New nodes take time to buy.
+              summary: Half of the drives have less than 12% free space
+              description: Uploads get 507 once too few drives have space. Delete data, or add drives or nodes.
               runbook_url: docs/operations/alerts.md#ashlarspacelow
 
   - name: missing shards stay as many; crowded ones become fewer
@@ -154,8 +154,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, reason: missing }
             exp_annotations:
-              summary: 42 shards are missing, and they do not become fewer
-              description: Their objects survive fewer losses than planned.
+              summary: 42 shards are missing, and the repair backlog is not shrinking
+              description: Their objects tolerate fewer failures than their profile allows.
               runbook_url: docs/operations/alerts.md#ashlarshardslacking
 
   - name: a drive returned other bytes; another one did so long ago
@@ -169,8 +169,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "n1:9200", drive: d1 }
             exp_annotations:
-              summary: A drive of node n1:9200 returned other bytes than were written
-              description: "Drive d1: 2 units in an hour. Readers got the right bytes from other drives."
+              summary: A drive of node n1:9200 returned corrupt data (bit rot)
+              description: "Drive d1: 2 units failed their checksum in the last hour. Readers got correct data from other drives."
               runbook_url: docs/operations/alerts.md#ashlardrivedamaged
 
   - name: a replica stopped; another one was replaced within minutes
@@ -185,8 +185,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "n1:9200", node: "1", group: "3" }
             exp_annotations:
-              summary: Node n1:9200 takes no part in metadata group 3
-              description: Its replica is damaged or has stopped. The group goes on while most of its replicas are sound.
+              summary: Node n1:9200 has an unhealthy replica of metadata group 3
+              description: The replica is damaged or stopped. The group keeps working while a majority of its replicas is healthy.
               runbook_url: docs/operations/alerts.md#ashlarreplicaunsound
 
   - name: a replica differed
@@ -200,8 +200,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "n1:9200", node: "1", group: "3" }
             exp_annotations:
-              summary: Node n1:9200 had other metadata than the rest of group 3
-              description: It is mended by itself. Memory or metadata drive of the node may be failing.
+              summary: Node n1:9200 diverged from the other replicas of metadata group 3
+              description: The replica is repaired automatically. The node's memory or metadata disk may be failing.
               runbook_url: docs/operations/alerts.md#ashlarreplicasdiffer
       - { alertname: AshlarReplicasDiffer, eval_time: 80m }
 
@@ -221,7 +221,7 @@ tests:
           - exp_labels: { severity: warning, voter: "2" }
             exp_annotations:
               summary: The clock of node 2 is 1.5 s off
-              description: From 5 s on the node leads no metadata group; at 15 minutes its clients' signatures fail.
+              description: At 5 s the node stops leading metadata groups. At 15 minutes it rejects its clients' signatures.
               runbook_url: docs/operations/alerts.md#ashlarclockoff
 
   - name: certificates, 28 days before the one of the nodes ends and 14 before that for clients
@@ -240,7 +240,7 @@ tests:
           - exp_labels: { severity: warning, instance: "n1:9200", node: "1" }
             exp_annotations:
               summary: The certificate of node 1 was not renewed
-              description: In 28 days the other nodes refuse it.
+              description: In 28 days it expires, and the other nodes will refuse this node.
               runbook_url: docs/operations/alerts.md#ashlarnodecertificateoverdue
       - { alertname: AshlarClientCertificateExpires, eval_time: 23h }
       - alertname: AshlarClientCertificateExpires
@@ -248,6 +248,6 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: "n1:9000" }
             exp_annotations:
-              summary: The certificate that n1:9000 shows to clients expires in 14 days
-              description: Clients refuse to connect from then on.
+              summary: The S3 certificate of n1:9000 expires in 14 days
+              description: Clients will refuse to connect after that.
               runbook_url: docs/operations/alerts.md#ashlarclientcertificateexpires

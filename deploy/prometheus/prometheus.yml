@@ -1,4 +1,4 @@
-# Scrapes an Ashlar cluster and watches it by alerts.yml. See docs/operations/alerts.md.
+# Scrapes an Ashlar cluster and evaluates alerts.yml. See docs/operations/alerts.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -6,7 +6,7 @@ global:
 rule_files: [alerts.yml]
 
 scrape_configs:
-  # The alerts and the board look for this name.
+  # The alerts and the dashboard expect this job name.
   - job_name: ashlar
     static_configs:
       # `metrics_listen` of every node.
