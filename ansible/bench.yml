@@ -34,7 +34,7 @@
       run_once: true
       changed_when: false
 
-    - name: Make one on each client
+    - name: Make a folder for the program on each client
       ansible.builtin.tempfile:
         state: directory
       register: ashlar_there
@@ -67,7 +67,7 @@
           register: ashlar_run
           changed_when: false
 
-        - name: Bring the runs together
+        - name: Collect the results
           ansible.builtin.copy:
             content: "{{ hostvars[item].ashlar_run.stdout }}"
             dest: "{{ ashlar_there.path }}/{{ item }}.json"
@@ -76,7 +76,7 @@
           run_once: true
           changed_when: false
 
-        - name: Add them up
+        - name: Merge the results
           ansible.builtin.command:
             argv: "{{ [ashlar_there.path ~ '/ashlar', 'bench', 'merge'] + files }}"
           vars:
@@ -85,7 +85,7 @@
           run_once: true
           changed_when: false
 
-        - name: Say what they found
+        - name: Print the results
           ansible.builtin.debug:
             var: ashlar_sum.stdout_lines
           run_once: true
@@ -96,7 +96,7 @@
             state: absent
           changed_when: false
 
-        - name: Remove it here
+        - name: Remove the local copy of the program
           ansible.builtin.file:
             path: "{{ ashlar_here.path }}"
             state: absent

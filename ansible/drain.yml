@@ -1,6 +1,6 @@
 ---
 # What a node has moves to the others; then it can be removed: `--limit HOST`.
-- name: Empty a node
+- name: Drain a node
   hosts: ashlar
   become: true
   gather_facts: false
@@ -9,10 +9,10 @@
     - name: Require one host
       ansible.builtin.assert:
         that: ansible_play_hosts_all | length == 1
-        fail_msg: "Name the host that is to be emptied: --limit HOST"
+        fail_msg: "Name the host to drain: --limit HOST"
         quiet: true
 
-    - name: Empty the node
+    - name: Drain the node
       ansible.builtin.include_role:
         name: ashlar
         tasks_from: drain

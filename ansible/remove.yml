@@ -1,6 +1,6 @@
 ---
 # A node that is empty, or gone for good, is given up: `-e ashlar_gone=HOST`. Take it out of the inventory afterwards.
-- name: Stop the node, if it is there
+- name: Stop the node, if it is reachable
   hosts: "{{ ashlar_gone | default('localhost:!localhost') }}"
   become: true
   gather_facts: false
@@ -11,7 +11,7 @@
         name: ashlar
         tasks_from: retire
 
-- name: Give it up
+- name: Remove the node from the cluster
   hosts: ashlar:!{{ ashlar_gone | default("localhost") }}
   become: true
   gather_facts: false
@@ -19,10 +19,10 @@
     - name: Require the name of a host
       ansible.builtin.assert:
         that: ashlar_gone is defined
-        fail_msg: "Name the host that is to be given up: -e ashlar_gone=HOST"
+        fail_msg: "Name the host to remove: -e ashlar_gone=HOST"
         quiet: true
 
-    - name: Give up the node
+    - name: Remove the node
       ansible.builtin.include_role:
         name: ashlar
         tasks_from: remove

@@ -8,14 +8,14 @@
     mode: "0644"
   loop: [ashlar-backup.service, ashlar-backup.timer]
 
-- name: Start it each night
+- name: Enable the nightly timer
   ansible.builtin.systemd_service:
     name: ashlar-backup.timer
     state: started
     enabled: true
     daemon_reload: true
 
-- name: Give the folder, and what root has copied there, to the user of the job
+- name: Make the service user the owner of the backup directory
   ansible.builtin.file:
     path: "{{ ashlar_backup_dir }}"
     state: directory
@@ -35,7 +35,7 @@
   when: ashlar_backup_to | length > 0 and inventory_hostname == groups["ashlar"][0]
   block:
     # What is packed is for its owner alone, as the files in it are.
-    - name: Make the file
+    - name: Create a temporary file
       ansible.builtin.file:
         path: "{{ ashlar_backup_dir }}.tar.gz"
         state: touch
@@ -43,18 +43,18 @@
         group: root
         mode: "0600"
 
-    - name: Pack it
+    - name: Archive the backup
       ansible.builtin.command:
         argv: [tar, --create, --gzip, --file, "{{ ashlar_backup_dir }}.tar.gz", --directory, "{{ ashlar_backup_dir }}", .]
       changed_when: true
 
-    - name: Take it along
+    - name: Download the archive
       ansible.builtin.fetch:
         src: "{{ ashlar_backup_dir }}.tar.gz"
         dest: "{{ ashlar_backup_to }}/ashlar-metadata.tar.gz"
         flat: true
 
-    - name: Keep it to its owner
+    - name: Make the archive readable only by its owner
       ansible.builtin.file:
         path: "{{ ashlar_backup_to }}/ashlar-metadata.tar.gz"
         mode: "0600"

@@ -1,15 +1,15 @@
 ---
-- name: Settle profile and voters
+- name: Bootstrap the cluster
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'cluster', 'bootstrap'] + (['--profile', ashlar_profile] if ashlar_profile else []) + ashlar_admin }}"
   changed_when: true
 
-- name: Let the cluster use all of this build
+- name: Raise the feature level
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'upgrade', 'finalize'] + ashlar_admin }}"
   changed_when: true
 
-- name: Wait until the cluster knows that all is well
+- name: Wait until the cluster is healthy
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'status'] + ashlar_admin }}"
   register: ashlar_settled

@@ -20,13 +20,13 @@
 - name: Refuse nodes of different clusters
   ansible.builtin.assert:
     that: clusters | length <= 1
-    fail_msg: "The nodes belong to {{ clusters | length }} clusters already: {{ clusters | join(', ') }}. Divide the inventory."
+    fail_msg: "The nodes belong to {{ clusters | length }} clusters already: {{ clusters | join(', ') }}. Use one inventory per cluster."
     quiet: true
   vars:
     clusters: "{{ ansible_play_hosts | map('extract', hostvars, 'ashlar_cluster') | select | unique }}"
   run_once: true
 
-- name: Choose the node that lets the others in
+- name: Choose the node that issues join tokens
   ansible.builtin.set_fact:
     ashlar_member: "{{ (members + ansible_play_hosts) | first }}"
   vars:
@@ -45,7 +45,7 @@
     - ashlar_phase == "unformed"
     - inventory_hostname != ashlar_member
 
-- name: Settle the cluster
+- name: Bootstrap and finalize the cluster
   ansible.builtin.include_tasks: bootstrap.yml
   when:
     - hostvars[ashlar_member].ashlar_phase != "ready"

@@ -6,13 +6,13 @@
   changed_when: false
   check_mode: false
 
-- name: Have its data move
+- name: Start the drain
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'node', 'drain', (ashlar_status.stdout | from_json).node | string, '--yes'] + ashlar_admin }}"
   register: ashlar_drained
   changed_when: (ashlar_drained.stdout | from_json).slots | default(0) > 0
 
-- name: Wait until the others have it
+- name: Wait until the node is empty
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'status'] + ashlar_admin }}"
   register: ashlar_status

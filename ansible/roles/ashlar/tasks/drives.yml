@@ -18,7 +18,7 @@
   loop_control:
     label: "{{ item.key }}"
 
-- name: Have them mounted at each boot
+- name: Add the file systems to /etc/fstab
   ansible.builtin.lineinfile:
     path: /etc/fstab
     regexp: ^UUID=\S+\s+{{ directory | regex_escape }}\s
@@ -49,7 +49,7 @@
   when: directory not in ansible_facts.mounts | map(attribute="mount")
   loop: "{{ ashlar_found | list }}"
 
-- name: Give the directories to the node
+- name: Make the service user the owner of the drive directories
   ansible.builtin.file:
     path: "{{ item }}"
     state: directory

@@ -1,7 +1,7 @@
 ---
 # Whether the cluster can do without this node now: `ashlar upgrade check` decides it, and says why. A node that is back passes
 # again once the cluster is whole.
-- name: Wait until the cluster can do without this node
+- name: Wait until this node can stop safely
   when: not ashlar_accept_outage | bool
   block:
     - name: Find the number of the node
@@ -12,7 +12,7 @@
       check_mode: false
 
     # The first host of a play has the newest program, whose answer counts.
-    - name: Ask whether reads and writes go on without it
+    - name: Check that reads and writes continue without it
       ansible.builtin.command:
         argv: >-
           {{ ['ashlar', 'upgrade', 'check', '--node', (ashlar_status.stdout | from_json).node | string,
@@ -22,11 +22,11 @@
       changed_when: false
       check_mode: false
   rescue:
-    - name: Say why it may not stop
+    - name: Report why the node cannot stop
       ansible.builtin.fail:
         msg: >-
-          The cluster cannot do without {{ inventory_hostname }}: {{ answer | trim | default('its node does not answer', true) }}.
-          No further node was stopped. Mend what `ashlar status` or `journalctl --unit ashlar` names and run this again, or accept that
-          the store is away for a moment with `-e ashlar_accept_outage=true`.
+          {{ inventory_hostname }} cannot be stopped safely: {{ answer | trim | default('its node does not answer', true) }}.
+          No further node was stopped. Fix what `ashlar status` or `journalctl --unit ashlar` reports and run this again, or accept
+          a short outage with `-e ashlar_accept_outage=true`.
       vars:
         answer: "{{ ashlar_check.stdout | default('', true) }}"

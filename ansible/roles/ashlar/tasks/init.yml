@@ -7,12 +7,12 @@
   failed_when: false
   no_log: true
 
-- name: Say why there is no cluster
+- name: Report why the cluster was not created
   ansible.builtin.fail:
     msg: "`ashlar cluster init` on {{ inventory_hostname }}: {{ ashlar_made.stderr }}"
   when: ashlar_made.rc | default(0) != 0
 
-- name: Keep the first user's keys
+- name: Save the root user's keys
   ansible.builtin.command:
     argv: ["{{ ansible_playbook_python }}", -m, ansible, vault, encrypt, --output, "{{ ashlar_keys_file }}"]
     stdin: "{{ {'access_key': keys.access_key, 'secret_key': keys.secret_key} | to_nice_yaml }}"
@@ -28,7 +28,7 @@
   delegate_to: localhost
   become: false
 
-- name: Say that the keys are lost
+- name: Report that the keys were not saved
   ansible.builtin.fail:
     msg: >-
       The cluster is there, but its first keys could not be written to {{ ashlar_keys_file }}: {{ ashlar_kept.stderr }}. `ashlar user create --id root

@@ -1,6 +1,6 @@
 ---
 # A new cluster tells the first user's keys once: here it is made sure that they can be kept.
-- name: Refuse to make a cluster with a part of the hosts
+- name: Refuse to create a cluster from only some of the hosts
   ansible.builtin.assert:
     that: ansible_limit is not defined
     fail_msg: "None of these hosts is in a cluster. If the others are, include one of them in --limit; else run without it."
@@ -13,7 +13,7 @@
   delegate_to: localhost
   become: false
 
-- name: Try the vault
+- name: Check that ansible-vault can encrypt
   ansible.builtin.command:
     argv: ["{{ ansible_playbook_python }}", -m, ansible, vault, encrypt, --output, "-"]
     stdin: nothing
@@ -26,7 +26,7 @@
   delegate_to: localhost
   become: false
 
-- name: Require a place for the keys
+- name: Require that the keys can be saved
   ansible.builtin.assert:
     that:
       - ashlar_vault.rc == 0

@@ -1,5 +1,5 @@
 ---
-- name: Look at the host
+- name: Check the host
   ansible.builtin.import_tasks: preflight.yml
 
 - name: Read the package
@@ -36,5 +36,5 @@
 - name: Form the cluster
   ansible.builtin.import_tasks: cluster.yml
 
-- name: Look whether the node has to restart
+- name: Check whether the node needs a restart
   ansible.builtin.import_tasks: outdated.yml

@@ -1,6 +1,6 @@
 ---
 # A node makes its admin socket when it starts: configuration or program that are newer have not been read yet.
-- name: See whether the node runs with older files
+- name: Check whether the node runs with outdated files
   ansible.builtin.command:
     argv: [find, /usr/bin/ashlar, "{{ ashlar_config }}", -cnewer, "{{ ashlar_data_dir }}/admin.sock"]
   register: ashlar_newer

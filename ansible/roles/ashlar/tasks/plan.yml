@@ -1,6 +1,6 @@
 ---
 # Everything that an upgrade can refuse before a host is changed.
-- name: Look for the program
+- name: Check whether Ashlar is installed
   ansible.builtin.stat:
     path: /usr/bin/ashlar
     get_checksum: false

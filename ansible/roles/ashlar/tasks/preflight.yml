@@ -5,13 +5,13 @@
     that:
       - ansible_facts.os_family == "Debian"
       - ansible_facts.service_mgr == "systemd"
-    fail_msg: "{{ inventory_hostname }} is no Debian or Ubuntu with systemd."
+    fail_msg: "{{ inventory_hostname }} is not Debian or Ubuntu with systemd."
     quiet: true
 
 - name: Require drives
   ansible.builtin.assert:
     that: ashlar_drives | length > 0
-    fail_msg: "{{ inventory_hostname }} has no `ashlar_drives`: name the devices that it shall use."
+    fail_msg: "{{ inventory_hostname }} has no `ashlar_drives`: list the devices that it should use."
     quiet: true
 
 - name: Require that each drive is a device or a directory
@@ -24,7 +24,7 @@
     quiet: true
   loop: "{{ ashlar_drives }}"
 
-- name: Look for the program
+- name: Check whether Ashlar is installed
   ansible.builtin.stat:
     path: /usr/bin/ashlar
     get_checksum: false
@@ -36,7 +36,7 @@
     fail_msg: "Ashlar is not installed on {{ inventory_hostname }}: set `ashlar_package` to the path or the URL of its package."
     quiet: true
 
-- name: Look at the prepared directories
+- name: Check the prepared directories
   ansible.builtin.stat:
     path: "{{ item.path }}"
   loop: "{{ ashlar_drives | selectattr('path', 'defined') }}"
@@ -51,7 +51,7 @@
   loop_control:
     label: "{{ item.item.path }}"
 
-- name: Look at the devices
+- name: Probe the devices
   ansible.builtin.command:
     argv: [wipefs, --no-act, --json, "{{ item.device }}"]
   loop: "{{ ashlar_drives | selectattr('device', 'defined') }}"
@@ -59,7 +59,7 @@
   changed_when: false
   check_mode: false
 
-- name: Note what they hold
+- name: Record the signatures on the devices
   ansible.builtin.set_fact:
     ashlar_found: "{{ dict(devices | zip(signatures)) }}"
   vars:
@@ -79,17 +79,17 @@
   loop_control:
     label: "{{ item.key }}"
 
-- name: Read the table of file systems
+- name: Read /etc/fstab
   ansible.builtin.slurp:
     src: /etc/fstab
   register: ashlar_fstab
 
-- name: Refuse devices in the place of others
+- name: Refuse devices that do not match /etc/fstab
   ansible.builtin.assert:
     that: known in ["", item.value | map(attribute="uuid") | join(" ")]
     fail_msg: >-
-      By /etc/fstab of {{ inventory_hostname }}, {{ directory }} is for the file system {{ known }}, and {{ item.key }} is not it. If the kernel
-      has given its names anew, name devices as in /dev/disk/by-id. replace-drive.yml puts a new device in the place of a drive.
+      According to /etc/fstab of {{ inventory_hostname }}, {{ directory }} is for the file system {{ known }}, and {{ item.key }} is not it. If the kernel
+      has renamed the devices, use their names in /dev/disk/by-id. To replace a drive with a new device, run replace-drive.yml.
     quiet: true
   vars:
     directory: "{{ ashlar_mounts_dir }}/{{ item.key | basename }}"
@@ -99,7 +99,7 @@
     label: "{{ item.key }}"
   when: not ashlar_replacing
 
-- name: Look whether the host is in a cluster
+- name: Check whether the host is in a cluster
   ansible.builtin.stat:
     path: "{{ ashlar_data_dir }}/node.json"
   register: ashlar_identity
@@ -117,7 +117,7 @@
   when: ashlar_identity.stat.exists
 
 # Drives that were added by command are listed there.
-- name: Read what the node has taken since
+- name: Read the drives that were added at run time
   ansible.builtin.command:
     argv: [cat, "{{ ashlar_data_dir }}/drives.json"]
   register: ashlar_added
@@ -129,7 +129,7 @@
 - name: Refuse further drives of a node that has joined
   ansible.builtin.assert:
     that: further | length == 0
-    fail_msg: "{{ inventory_hostname }} has joined. `ashlar drive add` gives it further drives while it runs, here {{ further | join(', ') }}."
+    fail_msg: "{{ inventory_hostname }} has already joined. Use `ashlar drive add` on the running node to add {{ further | join(', ') }}."
     quiet: true
   vars:
     further: "{{ ashlar_directories | difference(before) }}"

@@ -1,5 +1,5 @@
 ---
-- name: Look at the host
+- name: Check the host
   ansible.builtin.import_tasks: preflight.yml
   vars:
     ashlar_replacing: true
@@ -18,14 +18,14 @@
   when: ashlar_new_mount in ansible_facts.mounts | map(attribute="mount")
   changed_when: true
 
-- name: Look again at what is mounted
+- name: Refresh the list of mounts
   ansible.builtin.setup:
     gather_subset: ["!all", hardware]
 
 - name: Prepare the device
   ansible.builtin.import_tasks: drives.yml
 
-- name: Have the node take it
+- name: Replace the drive in the cluster
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'drive', 'replace', ashlar_drive | string, ashlar_new_mount ~ '/ashlar', '--yes'] + ashlar_admin }}"
   changed_when: true

@@ -24,7 +24,7 @@
         alike: "{{ others | selectattr('build', 'equalto', build) | selectattr('understands', 'number') | list }}"
       run_once: true # noqa: run-once[task]
 
-    - name: Require that the inventory has them
+    - name: Require that those nodes are in the inventory
       ansible.builtin.assert:
         that: ashlar_left | length == 0 or ansible_limit is defined
         fail_msg: >-

@@ -1,5 +1,5 @@
 ---
-- name: Look whether the node runs
+- name: Check whether the node is running
   ansible.builtin.systemd_service:
     name: ashlar
   register: ashlar_service
@@ -13,5 +13,5 @@
     name: ashlar
     state: restarted
 
-- name: Wait until the cluster is whole again
+- name: Wait until the cluster is healthy again
   ansible.builtin.include_tasks: gate.yml

@@ -1,5 +1,5 @@
 ---
-- name: Ask whether it is empty
+- name: Check whether the node is drained
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'status'] + ashlar_admin }}"
   register: ashlar_status
@@ -7,7 +7,7 @@
   failed_when: false
   check_mode: false
 
-- name: Require that it is empty
+- name: Require that the node is drained
   ansible.builtin.assert:
     that: left | length == 0
     fail_msg: "{{ inventory_hostname }} has data on drives {{ left | map(attribute='id') | join(', ') }}: run drain.yml for it first."
@@ -17,7 +17,7 @@
     left: "{{ asked.drives | selectattr('node', 'equalto', asked.node) | rejectattr('condition', 'equalto', 'out') | list }}"
   when: ashlar_status.rc | default(1) == 0
 
-- name: Stop the node for good
+- name: Stop and disable the node
   ansible.builtin.systemd_service:
     name: ashlar
     state: stopped

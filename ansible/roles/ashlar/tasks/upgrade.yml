@@ -4,7 +4,7 @@
   ansible.builtin.include_tasks: install.yml
   when: ashlar_package_differs
 
-- name: Look whether the node has to restart
+- name: Check whether the node needs a restart
   ansible.builtin.include_tasks: outdated.yml
   when: not ashlar_package_differs and ashlar_builds.running == ashlar_builds.package.sha256
 
