@@ -33,7 +33,7 @@ pub use store::ObjectStore;
 pub use upkeep::{
     crowding::WalkStep,
     displaced::Displaced,
-    garbage::{EARLY_GRACE, HoldsTaken},
+    garbage::{EARLY_GRACE, GarbagePass, HoldsTaken},
     give_way::Background,
     needed::Needed,
     reconcile::Compared,

@@ -355,6 +355,11 @@ impl MetadataNode {
         status
     }
 
+    /// The leader of one group, as this node's replica knows it. Unlike `status`, it reads no other group.
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.replica(group)?.status().leader
+    }
+
     /// What this node says of itself to others.
     pub fn report(&self) -> NodeReport {
         NodeReport {

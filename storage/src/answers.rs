@@ -24,6 +24,13 @@ pub struct DriveUsage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardCopy(pub(crate) u64);
 
+impl ShardCopy {
+    /// Equal numbers of one shard on one drive mean the same copy, also after a restart.
+    pub fn number(self) -> u64 {
+        self.0
+    }
+}
+
 /// Where the payload of a shard is; of one in several extents, the first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardLocation {

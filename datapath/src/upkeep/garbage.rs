@@ -38,12 +38,39 @@ const OLDEST_MAX: u32 = 10_000;
 /// Passes after which skipped rows are tried again, whatever they were waiting for.
 const PASSES_BETWEEN_ALL: u32 = 10;
 
+/// A pass over the garbage rows of a group, oldest first. Two passes over one group must not overlap: one could
+/// delete a shard again after its slot was filled on that drive.
+#[derive(Debug)]
+pub struct GarbagePass {
+    group: GroupId,
+    /// The youngest garbage that may go.
+    before: Timestamp,
+    left: LeftRows,
+    after: Option<GarbageId>,
+    checked: usize,
+    is_done: bool,
+}
+
+impl GarbagePass {
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+}
+
 impl ObjectStore {
-    /// One pass over all rows that have been garbage for longer than `grace`, a page at a time. Returns how
-    /// many rows were completed. Rows whose drives do not respond remain, and do not delay the others.
+    /// A whole pass of [`Self::garbage_pass`]. Returns how many rows were completed.
     pub async fn collect_garbage(&self, group: GroupId, grace: Duration) -> Result<usize, ObjectError> {
-        let Some(before) = earlier(self.group_clock(group).await?, grace) else { return Ok(0) };
-        self.collect_until(group, before).await
+        let Some(pass) = self.garbage_pass(group, grace).await? else { return Ok(0) };
+        self.collect_all(pass).await
+    }
+
+    /// Begins a pass over the rows that have been garbage for longer than `grace`; `None`: none can be so old.
+    pub async fn garbage_pass(
+        &self,
+        group: GroupId,
+        grace: Duration,
+    ) -> Result<Option<GarbagePass>, ObjectError> {
+        Ok(earlier(self.group_clock(group).await?, grace).map(|before| self.pass_until(group, before)))
     }
 
     async fn group_clock(&self, group: GroupId) -> Result<Timestamp, ObjectError> {
@@ -51,28 +78,41 @@ impl ObjectStore {
         Ok(state.clock)
     }
 
-    /// One pass over the rows that are not younger than `before`, oldest first.
-    async fn collect_until(&self, group: GroupId, before: Timestamp) -> Result<usize, ObjectError> {
-        let core = &self.0;
-        let mut left = self.left_rows(group);
+    fn pass_until(&self, group: GroupId, before: Timestamp) -> GarbagePass {
+        let left = self.left_rows(group);
         // An older release always answers from the oldest row, so skipped rows are passed over one by one.
-        let begin = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP { left.through } else { None };
-        let (mut done, mut checked, mut after) = (0, 0, begin);
+        let after = if self.0.map().feature_level >= FEATURE_LEVEL_UPKEEP { left.through } else { None };
+        GarbagePass { group, before, left, after, checked: 0, is_done: false }
+    }
+
+    async fn collect_all(&self, mut pass: GarbagePass) -> Result<usize, ObjectError> {
+        let mut done = 0;
+        while !pass.is_done {
+            done += self.collect_page(&mut pass).await?;
+        }
+        Ok(done)
+    }
+
+    /// The next page of a pass. Returns how many rows were completed. Rows whose drives do not respond remain,
+    /// and do not delay the others.
+    pub async fn collect_page(&self, pass: &mut GarbagePass) -> Result<usize, ObjectError> {
+        let (group, before, mut done) = (pass.group, pass.before, 0);
         // A pass with a shorter grace may have gone further than this one goes.
-        while after.is_none_or(|after| after.since <= before) {
-            let page = self.garbage_page(group, before, after, checked).await?;
-            checked += page.rows.len();
+        if pass.after.is_none_or(|after| after.since <= before) {
+            let page = self.garbage_page(group, before, pass.after, pass.checked).await?;
+            pass.checked += page.rows.len();
             if let Some(last) = page.rows.last() {
-                left.through = Some(last.id);
+                pass.left.through = Some(last.id);
             }
-            done += self.collect_rows(group, page.rows, &mut left.down).await?;
-            after = page.next;
-            if after.is_none() {
-                break;
+            done = self.collect_rows(group, page.rows, &mut pass.left.down).await?;
+            pass.after = page.next;
+            if pass.after.is_some() {
+                return Ok(done);
             }
         }
-        lock(&core.left_rows).insert(group, left);
-        if checked == 0 {
+        pass.is_done = true;
+        lock(&self.0.left_rows).insert(group, std::mem::take(&mut pass.left));
+        if pass.checked == 0 {
             self.tick_if_waiting(group).await?;
         }
         Ok(done)

@@ -15,14 +15,16 @@ use ashlar_catalog::{
     command::{CrowdedChunk, FEATURE_LEVEL_UPKEEP, PartitionCommand, Walk, WalkReverse, WrittenSlot},
     query::{ChunkAnswer, RepairReason, RepairRow},
 };
-use ashlar_placement::{ClusterMap, crowded_slots, displaced_slots};
-use ashlar_types::{Blob, ChunkId, DriveId, GroupId, Interval, MissingSlot, ObjectError, SlotIndex};
+use ashlar_placement::{ClusterMap, Slot, crowded_slots, displaced_slots};
+use ashlar_types::{Blob, DriveId, GroupId, Interval, MissingSlot, ObjectError, SlotIndex};
 use futures_util::{StreamExt, stream};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{ops::RangeBounds, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
 /// Rows of one page.
 const PAGE: u32 = 256;
+/// No further chunk of a page is begun after this time.
+const PAGE_TIME: Duration = Duration::from_secs(5);
 /// The most slots per page for which another drive is sought because their own accepts no shards. The search
 /// reads metadata and often finds nothing.
 const ELSEWHERE_MAX: usize = 16;
@@ -31,60 +33,103 @@ const TURNS: u8 = 16;
 const TURN_BYTES: u64 = 64 << 10;
 /// Slots recorded in metadata by one command.
 const FILLS_MAX: usize = 256;
+const NOT_REBUILT: ObjectError =
+    ObjectError::Unavailable("too few other shards are readable, or the target drive is busy");
 
 /// Result of processing one page of repair rows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct RepairPage {
     /// Slots that were repaired.
     pub repaired: usize,
-    /// The last row of the page, after which the next page begins; none: there are no more rows.
+    /// Slots whose drive accepts shards, but that could not be repaired, and the reason for one of them.
+    pub failed: usize,
+    pub failure: Option<ObjectError>,
+    /// The row after which the next page begins; none: there are no more rows.
     pub next: Option<MissingSlot>,
 }
 
 impl ObjectStore {
-    /// Processes one page of a group's repair rows, `at_once` large objects at a time. Only chunks that lack
-    /// at `least` this many shards are repaired, so that callers can put the most endangered first. Rows that
-    /// cannot be repaired now remain.
+    /// Processes one page of a group's repair rows, `at_once` large objects at a time. Only chunks that are
+    /// `lacking` so many shards are processed, so that callers can put the most endangered first; 0 selects those
+    /// whose shards only have to move. Rows that cannot be repaired now remain.
     pub async fn repair(
         &self,
         group: GroupId,
         after: Option<MissingSlot>,
         at_once: usize,
-        least: usize,
+        lacking: impl RangeBounds<usize> + Send,
     ) -> Result<RepairPage, ObjectError> {
         let core = &self.0;
-        let mut rows = page(core, group, after).await?;
-        let next = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == PAGE as usize);
-        if least > 1 {
-            // Rows of one chunk follow each other.
-            let mut missing: BTreeMap<ChunkId, usize> = BTreeMap::new();
-            for (_, row) in rows.iter().filter(|(reason, _)| *reason == RepairReason::Missing) {
-                *missing.entry(row.slot.chunk).or_default() += 1;
-            }
-            rows.retain(|(_, row)| missing.get(&row.slot.chunk).is_some_and(|count| *count >= least));
-        }
-        let mut elsewhere = 0;
-        let hopeful = rows.into_iter().filter(|(reason, row)| {
-            if own_drive(core, row.slot).is_some_and(|drive| core.shards.takes_shards(drive)) {
-                return true;
-            }
-            elsewhere += 1;
-            *reason == RepairReason::Missing && elsewhere <= ELSEWHERE_MAX
+        let rows = page(core, group, after).await?;
+        let last = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == PAGE as usize);
+        let mut hopeful = select(core, &rows, lacking).into_iter().peekable();
+        let (end, mut started) = (core.now() + PAGE_TIME, None);
+        // A page that takes long ends early, between two chunks, so that more urgent work need not wait for it.
+        let in_time = std::iter::from_fn(|| {
+            let goes_on = |(_, row): &(RepairReason, RepairRow)| {
+                started.is_none_or(|started: MissingSlot| started.chunk == row.slot.chunk || core.now() < end)
+            };
+            let (reason, row) = hopeful.next_if(goes_on)?;
+            started = Some(row.slot);
+            Some((reason, row))
         });
+        let mut result = RepairPage::default();
         let turns = Semaphore::new(at_once.max(1) * usize::from(TURNS));
-        let made = stream::iter(hopeful)
+        let made = stream::iter(in_time)
             .map(|(reason, row)| repair(core, &turns, group, reason, row))
             .buffer_unordered(at_once.max(1) * usize::from(TURNS))
-            .filter_map(std::future::ready);
-        let repaired = std::pin::pin!(made)
+            .filter_map(|made| {
+                std::future::ready(made.unwrap_or_else(|error| {
+                    (result.failed, result.failure) = (result.failed + 1, Some(error));
+                    None
+                }))
+            });
+        let repaired = made
             .ready_chunks(FILLS_MAX)
             .map(|made| record(core, group, made))
             // More shards are rebuilt in the meantime.
             .buffer_unordered(2)
             .fold(0, |sum, repaired| std::future::ready(sum + repaired))
             .await;
-        Ok(RepairPage { repaired, next })
+        Ok(RepairPage { repaired, next: if hopeful.peek().is_some() { started } else { last }, ..result })
     }
+}
+
+/// The rows of the chunks that lack so many shards, without those that no drive can take.
+fn select(
+    core: &Core,
+    rows: &[(RepairReason, RepairRow)],
+    lacking: impl RangeBounds<usize>,
+) -> Vec<(RepairReason, RepairRow)> {
+    let map = core.map();
+    // The rows of one chunk follow each other.
+    let chunks = rows.chunk_by(|(_, a), (_, b)| a.slot.chunk == b.slot.chunk);
+    let wanted =
+        chunks.filter(|rows| lacking.contains(&lacked(&map, rows, |drive| core.shards.answers(drive))));
+    let mut elsewhere = 0;
+    let is_hopeful = |(reason, row): &&(RepairReason, RepairRow)| {
+        if has_place(core, row.slot) {
+            return true;
+        }
+        elsewhere += 1;
+        *reason == RepairReason::Missing && elsewhere <= ELSEWHERE_MAX
+    };
+    wanted.flatten().filter(is_hopeful).cloned().collect()
+}
+
+/// How many shards of a chunk cannot be read, given its rows. A shard that has to leave a dead drive has a
+/// `Crowded` row like one that has to leave a sound drive, but it is as lost as one with a `Missing` row.
+fn lacked(map: &ClusterMap, rows: &[(RepairReason, RepairRow)], answers: impl Fn(DriveId) -> bool) -> usize {
+    let Some(pg) = rows.first().and_then(|(_, row)| map.pgs.get(&row.slot.pg)) else { return rows.len() };
+    let lacks = |(slot, index): &(&Slot, u8)| {
+        let is_dead = slot.current.is_some_and(|drive| !answers(drive));
+        match rows.iter().find(|(_, row)| row.slot.slot == SlotIndex(*index)) {
+            Some((reason, _)) => *reason == RepairReason::Missing || is_dead,
+            // Without a row, the shard of a slot that moves is on its next drive already.
+            None => slot.next.map_or(is_dead, |drive| !answers(drive)),
+        }
+    };
+    pg.slots.iter().zip(0_u8..).filter(lacks).count()
 }
 
 /// A slot whose shard is written but not yet recorded in metadata.
@@ -133,9 +178,9 @@ async fn page(
     Ok(rows.into_iter().map(|row| (RepairReason::Missing, row)).collect())
 }
 
-/// The drive that the placement group assigns to the slot.
-fn own_drive(core: &Core, slot: MissingSlot) -> Option<DriveId> {
-    placed(&core.map(), slot)
+/// Whether the drive that the placement group assigns to the slot accepts shards.
+fn has_place(core: &Core, slot: MissingSlot) -> bool {
+    placed(&core.map(), slot).is_some_and(|drive| core.shards.takes_shards(drive))
 }
 
 fn placed(map: &ClusterMap, slot: MissingSlot) -> Option<DriveId> {
@@ -149,34 +194,15 @@ pub(crate) fn may_stand(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> 
     !map.is_leaving(drive) || placed(map, slot) == Some(drive)
 }
 
-/// `None`: the slot cannot be repaired now.
+/// `None`: the slot has to wait for a drive or for another slot, or needs no repair any more.
 async fn repair(
     core: &Arc<Core>,
     turns: &Semaphore,
     group: GroupId,
     reason: RepairReason,
     row: RepairRow,
-) -> Option<Rebuilt> {
-    let made = try_to_repair(core, turns, group, reason, &row).await;
-    made.unwrap_or_else(|error| {
-        tracing::debug!(
-            chunk = %row.slot.chunk,
-            slot = %row.slot.slot,
-            %error,
-            "cannot repair a shard; retrying in the next pass"
-        );
-        None
-    })
-}
-
-async fn try_to_repair(
-    core: &Arc<Core>,
-    turns: &Semaphore,
-    group: GroupId,
-    reason: RepairReason,
-    row: &RepairRow,
 ) -> Result<Option<Rebuilt>, ObjectError> {
-    let RepairRow { slot, bucket, key, owner } = row;
+    let RepairRow { slot, bucket, key, owner } = &row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
     let query = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: slot.chunk };
@@ -237,7 +263,9 @@ async fn try_to_repair(
     let rebuilt = rebuild(core, &target, &blob, slot, source).await;
     // The permits are held while resting, so that fewer repairs run.
     core.rest(core.now().saturating_sub(began)).await;
-    let Rebuild::Written(drive) = rebuilt else { return Ok(None) };
+    let Rebuild::Written(drive) = rebuilt else {
+        return if has_place(core, slot) { Err(NOT_REBUILT) } else { Ok(None) };
+    };
     if !may_stand(&core.map(), slot, drive) {
         return Ok(None);
     }

@@ -64,7 +64,7 @@ async fn emptied(state: DriveState) {
         // Written while slots move.
         let key = format!("late-{rounds}");
         world.put(&key, &objects[0].1).await.unwrap();
-        world.store.repair(GROUP, None, 2, 1).await.unwrap();
+        world.store.repair(GROUP, None, 2, ..).await.unwrap();
         rounds += 1;
         assert!(rounds < 100, "{found:?}");
     }
@@ -137,7 +137,7 @@ async fn an_upload_that_began_before_a_drive_was_drained_does_not_count_on_it() 
     assert_eq!(forgotten(&world, "long"), []);
     // A shard in the place of another one goes after that.
     for _ in 0..4 {
-        world.store.repair(GROUP, None, 2, 1).await.unwrap();
+        world.store.repair(GROUP, None, 2, ..).await.unwrap();
         world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
     }
     world.drives.fault(LEFT, |faults| faults.down = true);
@@ -174,10 +174,30 @@ async fn a_drive_that_is_kept_after_all_leaves_no_rows() {
     });
     for _ in 0..20 {
         let found = look(&world).await;
-        world.store.repair(GROUP, None, 2, 1).await.unwrap();
+        world.store.repair(GROUP, None, 2, ..).await.unwrap();
         // A slot comes back to a drive once its old shard there is gone.
         world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
         go_on(&world, &found);
     }
     assert!(world.repairs().is_empty(), "{:?}", world.repairs());
+}
+
+#[tokio::test]
+async fn the_shards_of_a_dead_drive_count_as_lacking_and_those_of_a_draining_one_do_not() {
+    for (state, lacking) in [(DriveState::Out, 1), (DriveState::Draining, 0)] {
+        let world = World::new(Choice { drives: 10, ..Choice::of(profile(4, 2, 2, 2048)) });
+        world.metadata.raise_level();
+        for number in 0..20 {
+            world.put(&number.to_string(), &world.bytes(30_000)).await.unwrap();
+        }
+        world.metadata.set_map(|map| map.drives.get_mut(&LEFT).unwrap().state = state);
+        world.drives.fault(LEFT, |faults| faults.down = state == DriveState::Out);
+        go_on(&world, &Displaced::default());
+        assert!(look(&world).await.shards > 0);
+        let repaired = async |lacking: usize| {
+            world.store.repair(GROUP, None, 2, lacking..=lacking).await.unwrap().repaired
+        };
+        assert_eq!(repaired(1 - lacking).await, 0, "{state:?}");
+        assert!(repaired(lacking).await > 0, "{state:?}");
+    }
 }

@@ -23,7 +23,7 @@
 //! a gateway that is suspended or cut off for longer ends with an error. It never returns wrong bytes: blob ids are not used
 //! twice, and every unit is verified.
 
-use super::earlier;
+use super::{GarbagePass, earlier};
 use crate::store::ObjectStore;
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_types::{GroupId, ObjectError, Timestamp};
@@ -76,8 +76,13 @@ impl ObjectStore {
         Ok(Some(HoldsTaken { group, through: began, ended }.before(began)))
     }
 
-    /// One pass like [`Self::collect_garbage`], whatever the read grace. Two passes over one group must not overlap.
+    /// Begins a pass like [`Self::garbage_pass`], whatever the read grace.
+    pub fn early_garbage_pass(&self, taken: HoldsTaken) -> GarbagePass {
+        self.pass_until(taken.group, taken.through)
+    }
+
+    /// A whole pass of [`Self::early_garbage_pass`]. Returns how many rows were completed.
     pub async fn collect_garbage_early(&self, taken: HoldsTaken) -> Result<usize, ObjectError> {
-        self.collect_until(taken.group, taken.through).await
+        self.collect_all(self.early_garbage_pass(taken)).await
     }
 }
