@@ -73,6 +73,11 @@ impl Books {
     }
 
     async fn count(&self, running: &Running) {
+        // Once the faults have ended, every job has to recover by itself.
+        for job in running.runner.rows().into_iter().filter(|job| ["failing", "stuck"].contains(&&*job.state))
+        {
+            self.found().wrong.push(format!("job {} is {}: {}", job.name, job.state, job.last_error));
+        }
         for (drive, store) in running.drives.iter() {
             let (mut after, mut shards) = (None, BTreeSet::new());
             loop {
