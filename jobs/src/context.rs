@@ -1,26 +1,80 @@
-//! What background jobs work on, and the state that they publish for `ashlar status`.
+//! What background jobs work on, and the state that they share with each other and with `ashlar status`.
 
-use crate::{housekeeping::metadata_copy::DriveCopies, lifecycle::WaitingRules, progress::Progress};
+use crate::{copies::DriveCopies, progress::Progress, scrub_file::ScrubFile, waiting_rules::WaitingRules};
 use ashlar_gateway::gateway::Gateway;
 use ashlar_member::member::Member;
-use std::sync::Arc;
+use ashlar_runtime::sync::{Mutex, lock};
+use ashlar_s3api::S3Service;
+use ashlar_types::GroupId;
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 pub struct Context {
     pub member: Arc<Member>,
     pub gateway: Arc<Gateway>,
+    /// Stores logs as objects. Not set on a node without an S3 port, as in the simulation.
+    pub s3: OnceLock<Weak<S3Service>>,
     pub waiting_rules: WaitingRules,
     pub copies: DriveCopies,
     pub progress: Progress,
+    pub(crate) conditions: Mutex<Conditions>,
+    pub(crate) scrub_file: ScrubFile,
+}
+
+/// Facts about all drives of the cluster. The monitor computes them once a second, so that not every group does.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Conditions {
+    /// When a drive was last found short of space, by the monotonic clock.
+    pub(crate) short_of_space: Option<Duration>,
+    /// The most slots that one placement group has on drives that do not respond.
+    pub(crate) dead_slots: usize,
+    /// A slot moves off such a drive, so its shards have to be rebuilt.
+    pub(crate) is_rebuilding: bool,
+    /// How often drives have come back since this node started.
+    pub(crate) returns: u64,
 }
 
 impl Context {
     pub fn new(gateway: Arc<Gateway>) -> Self {
+        let member = Arc::clone(&gateway.member);
         Self {
-            member: Arc::clone(&gateway.member),
+            scrub_file: ScrubFile::load(Arc::clone(&member.env.disk), &member.data_dir),
+            member,
             gateway,
+            s3: OnceLock::new(),
             waiting_rules: WaitingRules::default(),
             copies: DriveCopies::default(),
             progress: Progress::default(),
+            conditions: Mutex::default(),
         }
+    }
+
+    pub(crate) fn conditions(&self) -> Conditions {
+        *lock(&self.conditions)
+    }
+
+    pub(crate) fn level(&self) -> u32 {
+        self.member.map.borrow().feature_level
+    }
+
+    /// By the monotonic clock.
+    pub(crate) fn now(&self) -> Duration {
+        self.member.env.clock.monotonic()
+    }
+
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        self.member.map.borrow().groups.keys().copied().collect()
+    }
+
+    /// Group 0 included.
+    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
+        self.groups().into_iter().filter(|group| self.member.leads(*group)).collect()
+    }
+
+    /// Large shards or objects that a node rewrites at a time.
+    pub(crate) fn at_once(&self) -> usize {
+        self.member.upkeep.pace().repairs(self.member.store.background_share() == 100)
     }
 }

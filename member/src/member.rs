@@ -127,8 +127,7 @@ impl Member {
 
     /// Whether this node's replica leads the group now.
     pub fn leads(&self, group: GroupId) -> bool {
-        let this = Some(self.identity.node);
-        self.metadata_node.status().iter().any(|status| status.group == group && status.leader == this)
+        self.metadata_node.leader(group) == Some(self.identity.node)
     }
 
     /// Stops serving, hands over leadership, then closes the drives, so that no acknowledged write is in

@@ -1,6 +1,7 @@
 //! Redaction: selects the commands that are audited and strips their secrets.
 
 use ashlar_catalog::command::{Command, PartitionCommand, SystemCommand};
+use ashlar_member::cluster::upkeep::JOB_RECORD;
 use ashlar_types::BucketId;
 use serde_json::{Value, json};
 
@@ -81,6 +82,9 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
             | SystemCommand::Form { .. }
     );
     if !is_audited {
+        return None;
+    }
+    if matches!(command, SystemCommand::PutSetting { name, .. } if name.starts_with(JOB_RECORD)) {
         return None;
     }
     if let SystemCommand::UpdateMap { map, .. } = command {

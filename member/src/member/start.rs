@@ -59,6 +59,8 @@ pub struct Parts {
     /// Version, commit and date of the program.
     pub build: &'static str,
     pub audit: Audit,
+    /// Services for other nodes that the layers above provide.
+    pub routes: Routes,
 }
 
 impl Member {
@@ -69,7 +71,7 @@ impl Member {
         budgets: &Budgets,
         parts: Parts,
     ) -> Result<Arc<Self>, StartError> {
-        let Parts { mut identity, secured, metadata, rpc, build, audit } = parts;
+        let Parts { mut identity, secured, metadata, rpc, build, audit, routes } = parts;
         let Secured { identity: rpc_identity, renewal, start, newest_map } = secured;
         let keyring = config.key_file.as_deref().map(store_keys::read).transpose()?.unwrap_or_default();
         let joined_with: Vec<DriveUuid> = identity.drives.iter().map(|drive| drive.uuid).collect();
@@ -120,7 +122,8 @@ impl Member {
             stop: watch::Sender::new(false),
             tasks: TaskSet::new(),
         });
-        let (routes, served, stopped) = (member.routes(budgets, start), env.clone(), member.stop.subscribe());
+        let (routes, served, stopped) =
+            (member.routes(budgets, start).merge(routes), env.clone(), member.stop.subscribe());
         member.begin("rpc", async move {
             ashlar_rpc::serve(&served, rpc, routes, rpc_identity, until(stopped)).await
         });

@@ -1,0 +1,23 @@
+//! Metrics of the job table. The label is `name`, because Prometheus sets `job` itself.
+
+use crate::runner::State;
+use ashlar_proto::admin as wire;
+use ashlar_types::{NodeId, Timestamp};
+use metrics::{counter, gauge};
+
+/// This node's part of each job; the cluster's is the sum or the maximum over all nodes.
+pub(crate) fn record(node: NodeId, rows: &[wire::Job], now: Timestamp) {
+    let age = |ms: Option<u64>| ms.map_or(0.0, |ms| now.0.saturating_sub(ms) as f64 / 1000.0);
+    let flag = |is_set: bool| f64::from(u8::from(is_set));
+    for row in rows {
+        let (labels, state) = ([("node", node.to_string()), ("name", row.name.clone())], State::of(row));
+        gauge!("job_backlog", &labels).set(row.backlog as f64);
+        gauge!("job_oldest_age_seconds", &labels).set(age(row.oldest_ms));
+        gauge!("job_last_pass_age_seconds", &labels).set(age(row.last_pass_ms));
+        counter!("job_done_total", &labels).absolute(row.done);
+        counter!("job_failures_total", &labels).absolute(row.failures);
+        gauge!("job_paused", &labels).set(flag(row.paused));
+        gauge!("job_stuck", &labels).set(flag(state == State::Stuck));
+        gauge!("job_overdue", &labels).set(flag(state == State::Overdue));
+    }
+}
