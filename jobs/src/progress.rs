@@ -1,4 +1,4 @@
-//! How quickly shards that are missing, or stand in the wrong place, get fewer: what `status` says of the end of a repair.
+//! The rate and the estimated end of repair and rebalance in the whole cluster, for `ashlar status`.
 
 use ashlar_runtime::sync::lock;
 use std::{collections::VecDeque, sync::Mutex, time::Duration};

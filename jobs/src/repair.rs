@@ -1,0 +1,170 @@
+//! Repair and rebalance: work off the repair rows of the groups that this node leads.
+//!
+//! `repair` takes the chunks that lack a shard, `rebalance` those whose good shards only have to move. The rows are
+//! not ordered by urgency, so repair keeps one scan for each number of lacking shards, and always continues the
+//! highest one that is due. A second loss thus overtakes the rebuild of the first.
+
+use crate::{
+    context::Context,
+    runner::{Backlog, Batch, Job, JobError, Pausing, Record, Scope, Spec, Step, Urgency},
+};
+use ashlar_member::{config::Times, text::counted};
+use ashlar_types::{GroupId, MissingSlot, ObjectError};
+use async_trait::async_trait;
+use std::{collections::BTreeMap, ops::RangeBounds, time::Duration};
+
+/// Before a scan that repaired something is repeated: more rows are probably being queued.
+const SOON: Duration = Duration::from_secs(1);
+/// A scan for worse losses that found none waits so many times its duration, so that it slows the others little.
+const RESCAN_FACTOR: u32 = 10;
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) fn spec(times: &Times) -> Spec<Context> {
+    let purpose = "rebuilds missing and damaged shards, those of the most endangered objects first";
+    Spec {
+        pausing: Pausing::Limited,
+        start_delay: times.repair,
+        retry_max: RETRY_MAX,
+        ..Spec::new("repair", purpose, "shards", Scope::LedGroup, |_, group, _| Repair::new(GroupId(group)))
+    }
+}
+
+pub(crate) fn rebalance_spec(times: &Times) -> Spec<Context> {
+    let purpose = "moves good shards to new drives, off draining drives, and out of crowded nodes";
+    let make = |_: &Context, group, _: &Record| Rebalance { group: GroupId(group), scan: Scan::default() };
+    Spec {
+        start_delay: times.repair,
+        retry_max: RETRY_MAX,
+        ..Spec::new("rebalance", purpose, "shards", Scope::LedGroup, make)
+    }
+}
+
+/// One scan over the rows of a group. Durations are of the monotonic clock.
+#[derive(Default)]
+struct Scan {
+    after: Option<MissingSlot>,
+    not_before: Duration,
+    took: Duration,
+    repaired: usize,
+    failed: usize,
+    failure: Option<ObjectError>,
+}
+
+impl Scan {
+    /// One page. Returns the scan as it was when it ended, and is then at its beginning again.
+    async fn step(
+        &mut self,
+        context: &Context,
+        group: GroupId,
+        lacking: impl RangeBounds<usize> + Send,
+        batch: &mut Batch,
+    ) -> Result<Option<Self>, ObjectError> {
+        let began = context.now();
+        let page = context.member.store.repair(group, self.after, context.at_once(), lacking).await?;
+        batch.done = page.repaired as u64;
+        self.took += context.now().saturating_sub(began);
+        (self.repaired, self.failed) = (self.repaired + page.repaired, self.failed + page.failed);
+        self.failure = page.failure.or(self.failure.take());
+        self.after = page.next;
+        Ok(page.next.is_none().then(|| std::mem::take(self)))
+    }
+
+    /// When to repeat a scan that has ended. One that could have done something and did nothing has failed.
+    fn again(self, context: &Context, verb: &str) -> Result<Duration, JobError> {
+        match self.failure {
+            _ if self.repaired > 0 => Ok(SOON),
+            Some(error) => {
+                Err(format!("cannot {verb} {} {}: {error}", self.failed, counted(self.failed, "shard"))
+                    .into())
+            }
+            None => Ok(context.member.times.repair),
+        }
+    }
+}
+
+/// Shards to rebuild and shards to move. The group counts the shards of a dead drive among those to move, so
+/// during a rebuild all are counted for repair.
+fn backlogs(context: &Context, group: GroupId) -> (Backlog, Backlog) {
+    let Some(work) = context.member.health.work(group) else { return Default::default() };
+    let backlog = if work.exact { Backlog::exactly } else { Backlog::at_least };
+    let lost = if context.conditions().is_rebuilding { work.crowded_slots } else { 0 };
+    (backlog(work.missing_slots + lost), backlog(work.crowded_slots - lost))
+}
+
+/// The repair of one group.
+pub struct Repair {
+    group: GroupId,
+    /// By the number of shards that its chunks lack at least.
+    scans: BTreeMap<usize, Scan>,
+}
+
+impl Repair {
+    pub fn new(group: GroupId) -> Self {
+        Self { group, scans: BTreeMap::new() }
+    }
+
+    /// Which scan the next step continues.
+    fn lacking(&self, context: &Context) -> usize {
+        let work = context.member.health.work(self.group).filter(|work| work.repair_chunks > 0);
+        let worst = work.map_or(0, |work| usize::from(work.worst_missing) + context.conditions().dead_slots);
+        let is_due =
+            |lacking: &usize| self.scans.get(lacking).is_none_or(|scan| context.now() >= scan.not_before);
+        (2..=worst).rev().find(is_due).unwrap_or(1)
+    }
+}
+
+#[async_trait]
+impl Job<Context> for Repair {
+    async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
+        let (group, lacking) = (self.group, self.lacking(context));
+        let scan = self.scans.entry(lacking).or_default();
+        let Some(ended) = scan.step(context, group, lacking.., batch).await? else { return Ok(Step::More) };
+        if ended.repaired > 0 {
+            tracing::info!(%group, shards = ended.repaired, lacking, "shards were rebuilt");
+        }
+        if lacking == 1 {
+            return Ok(Step::Passed { again: ended.again(context, "rebuild")? });
+        }
+        // What it could not repair is part of the last scan too, which reports it.
+        let again = if ended.repaired > 0 { SOON } else { (ended.took * RESCAN_FACTOR).max(SOON) };
+        scan.not_before = context.now() + again;
+        Ok(Step::More)
+    }
+
+    fn urgency(&self, context: &Context) -> Urgency {
+        if self.backlog(context).items == 0 {
+            Urgency::Routine
+        } else {
+            Urgency::Rebuild { lacking: self.lacking(context) }
+        }
+    }
+
+    fn backlog(&self, context: &Context) -> Backlog {
+        backlogs(context, self.group).0
+    }
+}
+
+struct Rebalance {
+    group: GroupId,
+    scan: Scan,
+}
+
+#[async_trait]
+impl Job<Context> for Rebalance {
+    async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
+        let group = self.group;
+        if context.member.health.work(group).is_some_and(|work| work.exact && work.crowded_slots == 0) {
+            self.scan = Scan::default();
+            return Ok(Step::Passed { again: SOON });
+        }
+        let Some(ended) = self.scan.step(context, group, 0..=0, batch).await? else { return Ok(Step::More) };
+        if ended.repaired > 0 {
+            tracing::info!(%group, shards = ended.repaired, "shards were moved");
+        }
+        Ok(Step::Passed { again: ended.again(context, "move")? })
+    }
+
+    fn backlog(&self, context: &Context) -> Backlog {
+        backlogs(context, self.group).1
+    }
+}
