@@ -1,4 +1,4 @@
-//! Reading a drive of this node again, and having made anew what does not verify.
+//! Verifies some shards of a drive of this node, and queues the damaged ones for repair.
 
 use crate::context::Context;
 use ashlar_datapath::ShardError;
@@ -6,10 +6,10 @@ use ashlar_storage::{ScrubLimits, StoreError};
 use ashlar_types::{DriveId, ShardId};
 use std::collections::BTreeSet;
 
-/// What a look at some shards found.
+/// The result for one page of shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Where to go on; `None`: that was all.
+    /// Where to continue; `None`: that was the last page.
     pub next: Option<ShardId>,
     pub shards: u64,
     pub bytes: u64,
@@ -19,7 +19,7 @@ pub struct Verified {
 
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    #[error("drive {0} is not open on this node: ask the node that has it")]
+    #[error("drive {0} is not open on this node; run the command on the node that has it")]
     NotHere(DriveId),
     #[error(transparent)]
     Drive(#[from] StoreError),
@@ -46,19 +46,21 @@ impl Context {
                 continue;
             };
             match self.member.store.report_damaged(drive, stat.meta).await {
-                Ok(true) => tracing::warn!(%drive, %shard, "a damaged shard was found, and is made anew"),
+                Ok(true) => tracing::warn!(%drive, %shard, "scrub found a damaged shard; repairing it"),
                 Ok(false) => {}
-                Err(error) => tracing::warn!(%drive, %shard, %error, "a damaged shard could not be reported"),
+                Err(error) => {
+                    tracing::warn!(%drive, %shard, %error, "cannot queue a damaged shard for repair; the next scrub or read will")
+                }
             }
         }
         if !undescribed.is_empty() {
             let shards = undescribed.len();
             match self.member.store.report_undescribed(drive, &undescribed).await {
                 Ok(found) => {
-                    tracing::warn!(%drive, shards, found, "damaged shards did not say whose they are, and were looked for");
+                    tracing::warn!(%drive, shards, found, "damaged shards have unreadable headers; their objects were looked up in the metadata");
                 }
                 Err(error) => {
-                    tracing::warn!(%drive, shards, %error, "damaged shards do not say whose they are: comparing the books finds them");
+                    tracing::warn!(%drive, shards, %error, "cannot look up damaged shards with unreadable headers; the reconcile job will find them");
                 }
             }
         }

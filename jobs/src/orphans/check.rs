@@ -1,0 +1,116 @@
+//! Checks the shards of a drive against the metadata, for the orphan sweep and for `ashlar check`.
+
+use crate::context::Context;
+use ashlar_datapath::{Floors, ShardError, Standing};
+use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
+use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat, Timestamp};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
+
+const PAGE: usize = 256;
+/// Shards looked up at a time.
+const QUESTIONS: usize = 16;
+
+/// The shards of a drive, by whether the metadata references them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub shards: BTreeMap<Standing, u64>,
+    /// Of their payload.
+    pub bytes: BTreeMap<Standing, u64>,
+}
+
+/// A page of shards that was checked.
+pub struct Page {
+    pub books: Tally,
+    /// Orphans, each with the clock of its group.
+    pub(crate) unnamed: Vec<(ShardId, ShardCopy, Timestamp)>,
+    before_restore: Vec<(ShardId, ShardCopy)>,
+    pub next: Option<ShardId>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error("drive {0} is not open on this node; run the command on the node that has it")]
+    NotHere(DriveId),
+    #[error(transparent)]
+    Metadata(#[from] ObjectError),
+    #[error(transparent)]
+    Drive(#[from] StoreError),
+}
+
+/// Which unreferenced shards an operator wants deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deleting {
+    pub unnamed: bool,
+    /// A newer backup than the one that was restored may still reference these.
+    pub before_restore: bool,
+}
+
+/// A page of a drive as an operator sees it.
+pub struct Checked {
+    pub books: Tally,
+    pub next: Option<ShardId>,
+    pub usage: DriveUsage,
+    pub deleted: u64,
+}
+
+impl Context {
+    /// One page of `ashlar check`.
+    pub async fn check_drive(
+        &self,
+        drive: DriveId,
+        after: Option<ShardId>,
+        deleting: Deleting,
+    ) -> Result<Checked, CheckError> {
+        let store = self.member.drives.get(drive).map_err(|_: ShardError| CheckError::NotHere(drive))?;
+        let floors = self.member.store.floors().await?;
+        let Page { books, unnamed, before_restore, next } =
+            self.judge_page(drive, &store, after, &floors).await?;
+        let unnamed = unnamed.into_iter().map(|(shard, copy, _)| (shard, copy));
+        let copies: Vec<(ShardId, ShardCopy)> = unnamed
+            .filter(|_| deleting.unnamed)
+            .chain(before_restore.into_iter().filter(|_| deleting.before_restore))
+            .collect();
+        let deleted = copies.len() as u64;
+        if deleted > 0 {
+            store.delete_copies(copies).await?;
+            tracing::info!(%drive, shards = deleted, "orphan shards were deleted by an operator");
+        }
+        if deleting.unnamed && next.is_none() {
+            self.member.drives.note(drive, None);
+        }
+        Ok(Checked { books, next, usage: store.usage(), deleted })
+    }
+
+    /// Checks the next page of shards against the metadata.
+    pub async fn judge_page(
+        &self,
+        drive: DriveId,
+        store: &DriveStore,
+        after: Option<ShardId>,
+        floors: &Floors,
+    ) -> Result<Page, CheckError> {
+        let copies = store.copies(after, PAGE).await?;
+        let next = copies.last().map(|(stat, _)| stat.meta.id).filter(|_| copies.len() == PAGE);
+        let judged = stream::iter(copies).map(async |(stat, copy): (ShardStat, ShardCopy)| {
+            let standing = self.member.store.standing(drive, &stat.meta, floors).await?;
+            Ok::<_, ObjectError>((stat, copy, standing))
+        });
+        let judged: Vec<_> = judged.buffered(QUESTIONS).try_collect().await?;
+        let mut page =
+            Page { books: Tally::default(), unnamed: Vec::new(), before_restore: Vec::new(), next };
+        for (stat, copy, standing) in judged {
+            *page.books.shards.entry(standing).or_default() += 1;
+            *page.books.bytes.entry(standing).or_default() += stat.len;
+            if standing == Standing::BeforeRestore {
+                page.before_restore.push((stat.meta.id, copy));
+            }
+            if standing == Standing::Unnamed
+                && let Some(clock) = floors.clock(stat.meta.group)
+            {
+                page.unnamed.push((stat.meta.id, copy, clock));
+            }
+        }
+        Ok(page)
+    }
+}
