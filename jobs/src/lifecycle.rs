@@ -1,21 +1,21 @@
-//! Lifecycle rules of buckets: carried out by the leaders of the buckets' groups, and shown before they are.
+//! Lifecycle rules of buckets: applied by the leaders of the buckets' groups, and previewed for operators.
 //!
-//! `ashlar_s3api::expiry` decides what a rule deletes. The metadata find it by age, so that nothing is read before it is due, and
-//! delete it only if it is still as it was seen. Time is that of the bucket's group.
+//! `ashlar_s3api::expiry` decides what a rule deletes. The metadata finds it by age, so that nothing is read before
+//! it is due, and deletes it only if it has not changed. Time is that of the bucket's group.
 
-mod carry_out;
+mod bucket;
 mod command;
+mod job;
 mod plan;
-mod waiting;
 
-pub use carry_out::keep;
+pub(crate) use job::spec;
 pub use plan::{PlanError, plan, start};
-pub use waiting::WaitingRules;
 
 use crate::context::Context;
 use ashlar_catalog::{
+    Ask, ask,
     command::{Command, Expired, Expiry, fingerprint},
-    query::{AgingVersion, Answer, KeyVersions, Query},
+    query::{AgingVersion, KeyVersions},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_s3api::expiry::{Aging, Before, Calendar, ExpiryRules};
@@ -30,7 +30,6 @@ const DOCUMENT: &str = "lifecycle";
 const DEADLINE: Duration = Duration::from_secs(30);
 /// `NewerNoncurrentVersions` is 100 at most on AWS; rules that were stored with more are checked up to this many.
 const KEPT_MAX: usize = 1000;
-const ANOTHER_ANSWER: ObjectError = ObjectError::Internal("a metadata group gave another answer than asked");
 
 /// A version whose time is over, or whose storage class is to change.
 struct Over {
@@ -50,25 +49,23 @@ impl Over {
     }
 }
 
-async fn query(context: &Context, info: &BucketInfo, query: Query) -> Result<Answer, ObjectError> {
-    context.member.metadata.query(info.group, query, DEADLINE).await.map_err(query_error)
+async fn query<Q: ask::Question>(
+    context: &Context,
+    info: &BucketInfo,
+    question: Q,
+) -> Result<Q::Answer, ObjectError> {
+    context.member.metadata.ask(info.group, question, DEADLINE).await.map_err(query_error)
 }
 
 /// The clock of the bucket's group, which stands still while nothing is written.
 async fn now(context: &Context, info: &BucketInfo, calendar: Calendar) -> Result<Timestamp, ObjectError> {
-    let ask = || async {
-        let Answer::GroupState(state) = query(context, info, Query::GroupState).await? else {
-            return Err(ANOTHER_ANSWER);
-        };
-        Ok(state.clock)
-    };
-    let clock = ask().await?;
+    let clock = query(context, info, ask::GroupState).await?.clock;
     if calendar.latest(clock) == calendar.latest(context.member.env.clock.wall()) {
         return Ok(clock);
     }
     let outcome = context.member.metadata.propose(info.group, None, Command::Nothing, DEADLINE).await;
     outcome.map_err(propose_error)?.map_err(object_error)?;
-    ask().await
+    Ok(query(context, info, ask::GroupState).await?.clock)
 }
 
 /// What the rules delete of these keys at that time.
@@ -116,7 +113,7 @@ async fn over(
             }
             let Some(last) = found.versions.last().filter(|_| found.more) else { break };
             let older = versions(context, info, vec![key.clone()], Some(last.sequence)).await?;
-            found = older.into_iter().next().ok_or(ANOTHER_ANSWER)?;
+            found = older.into_iter().next().unwrap_or_default();
         }
         let kept: Arc<[Sequence]> = kept.into();
         for over in &mut over[first..] {
@@ -135,9 +132,7 @@ async fn versions(
     if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let found = query(context, info, Query::KeyVersions { bucket: info.id, keys, before }).await?;
-    let Answer::KeyVersions(found) = found else { return Err(ANOTHER_ANSWER) };
-    Ok(found)
+    query(context, info, ask::KeyVersions { bucket: info.id, keys, before }).await
 }
 
 fn aging(version: &AgingVersion) -> Aging<'_> {

@@ -1,10 +1,11 @@
-//! What rules would delete, and rules of earlier builds that begin.
+//! Previews what lifecycle rules would delete, and starts the rules that an earlier build stored.
 
-use super::{ANOTHER_ANSWER, DOCUMENT, Over, now, over, query};
+use super::{DOCUMENT, Over, now, over, query};
 use crate::context::Context;
 use ashlar_catalog::{
+    ask,
     command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
-    query::{Ages, Answer, Query},
+    query::Ages,
 };
 use ashlar_datapath::object_error;
 use ashlar_gateway::position;
@@ -37,23 +38,22 @@ pub async fn plan(
     let info = context.gateway.buckets.get(name).await?;
     let rules = if document.is_empty() {
         let kept = kept(context, name).await?;
-        ExpiryRules::of(&kept).ok_or_else(|| PlanError::BadRules("put them again".into()))?
+        ExpiryRules::of(&kept)
+            .ok_or_else(|| PlanError::BadRules("they cannot be read; set them again".into()))?
     } else {
         ExpiryRules::of_client(document).map_err(PlanError::BadRules)?
     };
     let now = now(context, &info, context.member.times.calendar()).await?;
     let mut reply = wire::LifecyclePlanReply { in_force: rules.are_in_force(), ..Default::default() };
-    if let Answer::Ages(Some(state)) = query(context, &info, Query::Ages { bucket: info.id }).await?
+    if let Some(state) = query(context, &info, ask::Ages { bucket: info.id }).await?
         && let Ages::Growing { versions } = state.rows
     {
         reply.read_versions = Some(versions);
     }
     let began = context.member.env.clock.monotonic();
     loop {
-        let page =
-            query(context, &info, Query::Versions { bucket: info.id, query: position::page_at(&after) })
-                .await?;
-        let Answer::Versions(page) = page else { return Err(ANOTHER_ANSWER.into()) };
+        let page = query(context, &info, ask::Versions { bucket: info.id, query: position::page_at(&after) })
+            .await?;
         reply.looked_at += page.entries.len() as u64;
         let keys: BTreeSet<ObjectKey> = page
             .entries
@@ -92,7 +92,7 @@ pub async fn plan(
     }
 }
 
-/// Rules that an earlier build kept are carried out from here on.
+/// Applies the rules that an earlier build stored from now on.
 pub async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError> {
     let info = context.gateway.buckets.get(name).await?;
     let kept = kept(context, name).await?;

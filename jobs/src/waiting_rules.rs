@@ -1,11 +1,11 @@
-//! Buckets whose rules are not carried out, because an earlier build kept them.
+//! Buckets whose lifecycle rules are not applied, because an earlier build stored them without applying them.
 
 use ashlar_member::{size::show_size, text::counted, warning::Warning};
 use ashlar_runtime::sync::lock;
 use std::sync::Mutex;
 
 /// Buckets that a warning names.
-pub(super) const NAMED_MAX: usize = 3;
+pub(crate) const NAMED_MAX: usize = 3;
 
 /// As this node saw them last.
 #[derive(Debug, Default)]
@@ -13,12 +13,12 @@ pub struct WaitingRules(Mutex<Vec<Waiting>>);
 
 /// A bucket, and what its rules would delete as far as that is counted.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Waiting {
-    pub(super) bucket: String,
-    pub(super) versions: u64,
-    pub(super) bytes: u64,
-    /// The key after which the count goes on; `None`: it is whole.
-    pub(super) next: Option<String>,
+pub(crate) struct Waiting {
+    pub(crate) bucket: String,
+    pub(crate) versions: u64,
+    pub(crate) bytes: u64,
+    /// The position at which the count continues; `None`: it is complete.
+    pub(crate) next: Option<String>,
 }
 
 impl Waiting {
@@ -31,7 +31,7 @@ impl Waiting {
 }
 
 impl WaitingRules {
-    pub(super) fn set(&self, buckets: Vec<Waiting>) {
+    pub(crate) fn set(&self, buckets: Vec<Waiting>) {
         *lock(&self.0) = buckets;
     }
 
@@ -43,9 +43,9 @@ impl WaitingRules {
             named = format!("{named} and {more} more");
         }
         Some(Warning {
-            what: format!("lifecycle rules of an earlier build are not carried out, of {named}"),
+            what: format!("lifecycle rules of an earlier build are not applied to {named}"),
             to_do: format!(
-                "`ashlar bucket lifecycle plan {first}` shows what they would delete, `start` in place of `plan` begins"
+                "`ashlar bucket lifecycle plan {first}` shows what they would delete; `ashlar bucket lifecycle start {first}` applies them"
             ),
         })
     }
@@ -61,7 +61,7 @@ mod tests {
         assert_eq!(waiting.warning(), None);
         let bucket = |name: &str| Waiting { bucket: name.into(), versions: 7, bytes: 2048, next: None };
         waiting.set(vec![bucket("a"), Waiting { next: Some("k".into()), versions: 1, ..bucket("b") }]);
-        let named = "of a (would delete 7 versions, 2.0 KiB), b (would delete 1 version, 2.0 KiB so far, still counting)";
+        let named = "to a (would delete 7 versions, 2.0 KiB), b (would delete 1 version, 2.0 KiB so far, still counting)";
         assert!(waiting.warning().unwrap().what.ends_with(named));
         waiting.set(["a", "b", "c", "d", "e"].map(bucket).to_vec());
         assert!(waiting.warning().unwrap().what.ends_with("c (would delete 7 versions, 2.0 KiB) and 2 more"));
