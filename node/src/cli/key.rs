@@ -1,5 +1,7 @@
 //! `ashlar key`: the keys for server-side encryption.
 
+mod progress;
+mod rewrap;
 mod rotation;
 
 use super::{Admin, passphrase, print_changed, print_json};
@@ -8,7 +10,8 @@ use ashlar_member::store_keys::{self, Former, Saved, TransitKey};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{RealDisk, rng::RealRng};
 use clap::{Args, Subcommand};
-use rotation::{Erase, Promote, Rewrap};
+use rewrap::Rewrap;
+use rotation::{Erase, Promote};
 use serde::Serialize;
 use std::{
     ffi::OsString,
@@ -29,7 +32,7 @@ pub(super) enum Key {
     Unlock(Unlock),
     /// Re-encrypt all object keys with the current keys, so that older keys can be erased.
     ///
-    /// Object data is not rewritten.
+    /// Object data is not rewritten. The work continues in the background if the command is interrupted.
     Rewrap(Rewrap),
     /// Start encrypting with the key that `key new` added.
     ///

@@ -1,26 +1,21 @@
-//! The steps of a key rotation after `ashlar key new`: promote, rewrap, erase.
+//! The steps of a key rotation that change the key file: promote and erase.
 
-use super::warn_of;
+use super::{progress::Progress, warn_of};
 use crate::cli::{Admin, passphrase, print_json, retire};
 use anyhow::{Context, bail};
 use ashlar_member::store_keys::{Edit, Fingerprint, Plan};
 use ashlar_proto::admin as wire;
-use ashlar_runtime::{Clock, RealClock, RealDisk, rng::RealRng};
+use ashlar_runtime::{RealDisk, rng::RealRng};
 use clap::Args;
 use serde::Serialize;
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    time::Duration,
-};
-
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 struct Chosen {
+    /// The key file.
     #[arg(default_value = "/etc/ashlar/keys")]
     file: PathBuf,
-    /// The keys of this name. Default: those without one.
+    /// Use the keys with this name. Default: the keys without a name.
     #[arg(long)]
     name: Option<String>,
 }
@@ -35,16 +30,11 @@ pub(in crate::cli) struct Promote {
 }
 
 #[derive(Args)]
-pub(in crate::cli) struct Rewrap {
-    #[command(flatten)]
-    admin: Admin,
-}
-
-#[derive(Args)]
 pub(in crate::cli) struct Erase {
     #[command(flatten)]
     keys: Chosen,
-    /// The key that encrypts too, and with it all objects of the name. The cluster is not asked.
+    /// Also erase the current key, which makes all objects encrypted under this name unreadable. The cluster is not
+    /// checked.
     #[arg(long, requires = "name")]
     all: bool,
     /// Erase without the cluster's proof. Objects that still need one of the keys are lost.
@@ -105,72 +95,6 @@ impl Promote {
             );
         }
         Ok(())
-    }
-}
-
-impl Rewrap {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self { admin } = self;
-        let buckets = admin.ask(wire::ListBucketsRequest {}).await?.buckets;
-        let (mut all, mut progress) = (wire::RewrapKeysReply::default(), Progress::new());
-        let mut not_compared = BTreeSet::new();
-        for bucket in &buckets {
-            let mut after = String::new();
-            loop {
-                let page = admin.ask(wire::RewrapKeysRequest { bucket: bucket.name.clone(), after }).await?;
-                all.looked_at += page.looked_at;
-                all.rewrapped += page.rewrapped;
-                all.uploads += page.uploads;
-                all.skipped += page.skipped;
-                all.skipped_uploads += page.skipped_uploads;
-                if page.compared_nodes.is_empty() && page.not_compared.is_empty() {
-                    not_compared
-                        .insert("the node that was asked runs an older build, which compares none".into());
-                }
-                not_compared.extend(page.not_compared);
-                all.compared_nodes = page.compared_nodes;
-                progress.show(all.looked_at, &bucket.name);
-                after = page.next;
-                if after.is_empty() {
-                    break;
-                }
-            }
-        }
-        all.not_compared = not_compared.into_iter().collect();
-        for reason in &all.not_compared {
-            eprintln!("warning: not every node was compared with its key file: {reason}");
-        }
-        if admin.json {
-            return print_json(&all);
-        }
-        if buckets.is_empty() {
-            println!("Nothing was changed: the cluster has no buckets.");
-        } else {
-            print_rewrapped(&all);
-        }
-        Ok(())
-    }
-}
-
-fn print_rewrapped(all: &wire::RewrapKeysReply) {
-    let wire::RewrapKeysReply { looked_at, rewrapped, uploads, skipped, skipped_uploads, .. } = *all;
-    println!("{rewrapped} of {looked_at} versions had an older key");
-    if skipped + skipped_uploads > 0 {
-        println!(
-            "{skipped} versions and {skipped_uploads} open uploads were skipped: their key was erased, or is missing \
-             from the key file"
-        );
-    }
-    if uploads > 0 {
-        println!(
-            "{uploads} open uploads still need an older key: complete or abort them, and run this again"
-        );
-    } else if all.not_compared.is_empty() {
-        println!("`ashlar key erase` checks that nothing needs the older keys, and removes them.");
-    } else {
-        println!(
-            "Nodes that were not compared may still encrypt with an older key: run this again when they can be."
-        );
     }
 }
 
@@ -264,25 +188,4 @@ async fn prove_unused(admin: &Admin, keys: &[Fingerprint], successor: Fingerprin
 
 fn texts(keys: &[Fingerprint]) -> Vec<String> {
     keys.iter().map(ToString::to_string).collect()
-}
-
-/// A line on standard error every few seconds.
-struct Progress {
-    clock: RealClock,
-    shown: Duration,
-}
-
-impl Progress {
-    fn new() -> Self {
-        let clock = RealClock::new();
-        Self { shown: clock.monotonic(), clock }
-    }
-
-    fn show(&mut self, looked_at: u64, bucket: &str) {
-        let now = self.clock.monotonic();
-        if now >= self.shown + PROGRESS_INTERVAL {
-            self.shown = now;
-            eprintln!("{looked_at} versions were looked at, now in bucket {bucket}");
-        }
-    }
 }
