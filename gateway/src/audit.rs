@@ -17,7 +17,6 @@ mod unsent;
 mod verify;
 
 pub use api::Audited;
-pub use copy::keep as keep_copy;
 pub use log::AuditLog;
 pub use operator::{ByOperator, OPERATOR};
 pub use verify::Chain;

@@ -1,12 +1,13 @@
-//! Access logs of buckets, from the requests of this node to the buckets that their owners named.
+//! Bucket access logs: the requests of this node, on their way to the target buckets.
 //!
-//! Lines go to files below the data directory at once, each of one bucket. A file is closed after some minutes or megabytes,
-//! delivered as an object, and deleted then: what was written down is delivered at least once, over a restart too.
+//! Lines are written at once to one file for each bucket below the data directory. A file is closed after some
+//! minutes or megabytes, delivered as an object, and then deleted. Delivery is at least once, also across restarts.
 //!
 //! ```text
 //! BUCKET.ID.FIRST.UNIQUE.open -closed-> BUCKET.ID.FIRST.UNIQUE -delivered-> gone
 //! ```
 
+use anyhow::Context;
 use ashlar_runtime::{Clock, ClockExt, Disk, DiskFile, Env, OpenMode, RngExt};
 use ashlar_s3api::{
     S3Service,
@@ -18,7 +19,7 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -28,9 +29,9 @@ const OPEN: &str = ".open";
 /// From the first line of a file to its delivery.
 const CLOSED_AFTER: Duration = Duration::from_secs(5 * 60);
 const LEN_MAX: u64 = 8 << 20;
-/// Between two looks for files that are closed.
+/// Between two checks for files to close.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// What its target does not take for so long is given up: nobody may ever allow it.
+/// A file that its target refuses for so long is dropped: the permission may never come.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 const END_LIMIT: Duration = Duration::from_secs(5);
 
@@ -60,7 +61,7 @@ impl BucketLogWriter {
     pub async fn end(self, clock: &dyn Clock) {
         if clock.timeout(END_LIMIT, self.0).await.is_err() {
             tracing::warn!(
-                "the last lines of access logs of buckets are lost: the disk took them not in time"
+                "the last lines of bucket access logs are lost: the disk did not write them in time"
             );
         }
     }
@@ -90,7 +91,7 @@ impl Files {
                     if let Err(error) = &result
                         && !self.is_failing
                     {
-                        tracing::error!(%error, "access logs of buckets lose lines: check the file system of `data_dir`");
+                        tracing::error!(%error, "cannot write bucket access logs, so lines are lost; check the file system of `data_dir`");
                     }
                     self.is_failing = result.is_err();
                 }
@@ -124,46 +125,57 @@ impl Files {
 
 fn close(disk: &dyn Disk, dir: &Path, name: &str) {
     if let Err(error) = disk.rename(&dir.join(format!("{name}{OPEN}")), &dir.join(name)) {
-        tracing::warn!(%error, "an access log of a bucket is delivered after the next start");
+        tracing::warn!(%error, "cannot close a bucket access log; it will be delivered after the next start");
     }
 }
 
-/// Delivers what is closed, for as long as the front end is there.
-pub async fn deliver(env: Env, data_dir: PathBuf, service: Weak<S3Service>) {
-    let dir = data_dir.join(DIR);
-    loop {
-        let Some(service) = service.upgrade() else { return };
-        let names = env.disk.list_dir(&dir).unwrap_or_default();
-        for name in names.iter().filter(|name| !name.ends_with(OPEN)) {
-            let path = dir.join(name);
-            match one(&env, &path, name, &service).await {
-                Ok(()) => {
-                    if let Err(error) = env.disk.unlink(&path) {
-                        tracing::warn!(%error, "an access log of a bucket will be delivered again");
-                    }
-                }
-                Err(error) => tracing::debug!(%error, name, "an access log of a bucket is delivered later"),
+/// A closed log file that waits for delivery.
+pub struct ClosedLog {
+    path: PathBuf,
+    source: BucketName,
+    id: BucketId,
+    /// The time of its first line.
+    pub first: Timestamp,
+    unique: String,
+}
+
+impl ClosedLog {
+    /// All of this node, the oldest first.
+    pub fn list(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Self>> {
+        let dir = data_dir.join(DIR);
+        let names = disk.list_dir(&dir)?;
+        let closed = names.iter().filter(|name| !name.ends_with(OPEN)).filter_map(|name| {
+            let (source, id, first, unique) = parse(name)?;
+            Some(Self { path: dir.join(name), source, id, first, unique })
+        });
+        let mut logs: Vec<Self> = closed.collect();
+        logs.sort_by_key(|log| log.first);
+        Ok(logs)
+    }
+
+    /// Stores the file as an object in the target bucket, and deletes it.
+    pub async fn deliver(self, env: &Env, service: &Arc<S3Service>) -> anyhow::Result<()> {
+        let Self { path, source, id, first, unique } = self;
+        let unreadable = || format!("cannot read {}", path.display());
+        let file = env.disk.open(&path, OpenMode::Read).with_context(unreadable)?;
+        let mut lines = vec![0; usize::try_from(file.len().with_context(unreadable)?)?];
+        file.read_exact_at(&mut lines, 0).with_context(unreadable)?;
+        match service
+            .deliver(Delivery { source: source.clone(), id, lines: lines.into(), first, unique })
+            .await
+        {
+            Ok(()) | Err(Undelivered::Unwanted) => {}
+            Err(error) if env.clock.wall() > first.plus(KEPT) => {
+                tracing::warn!(%error, bucket = %source, "cannot deliver an access log for a day; dropping it");
+            }
+            Err(error) => {
+                return Err(error)
+                    .with_context(|| format!("cannot deliver an access log of bucket {source}"));
             }
         }
-        drop(service);
-        env.clock.sleep(INTERVAL).await;
-    }
-}
-
-/// `Ok`: the file has done its work.
-async fn one(env: &Env, path: &Path, name: &str, service: &Arc<S3Service>) -> anyhow::Result<()> {
-    let Some((source, id, first, unique)) = parse(name) else { return Ok(()) };
-    let file = env.disk.open(path, OpenMode::Read)?;
-    let mut lines = vec![0; usize::try_from(file.len()?)?];
-    file.read_exact_at(&mut lines, 0)?;
-    let delivery = Delivery { source, id, lines: lines.into(), first, unique };
-    match service.deliver(delivery).await {
-        Ok(()) | Err(Undelivered::Unwanted) => Ok(()),
-        Err(error) if env.clock.wall() > first.plus(KEPT) => {
-            tracing::warn!(%error, name, "an access log of a bucket is given up");
-            Ok(())
-        }
-        Err(error) => Err(error.into()),
+        env.disk
+            .unlink(&path)
+            .with_context(|| format!("cannot delete {}; it will be delivered again", path.display()))
     }
 }
 

@@ -1,46 +1,49 @@
-//! A copy of the audit log in a bucket: its new lines become an object each minute, at least once.
+//! Copies the audit log to a bucket: new lines become an object, at least once.
 
-use super::unsent::Unsent;
-use crate::gateway::Gateway;
-use ashlar_member::cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET};
-use ashlar_runtime::{Env, RngExt};
+use super::{AuditLog, unsent::Unsent};
+use anyhow::Context;
+use ashlar_member::{
+    cluster::upkeep::{AUDIT_BUCKET, NO_BUCKET},
+    member::Member,
+};
+use ashlar_runtime::RngExt;
 use ashlar_s3api::{S3Service, http_date};
 use ashlar_types::BucketName;
-use std::{
-    io,
-    sync::{Arc, OnceLock, Weak},
-    time::Duration,
-};
+use std::{io, sync::Arc};
 
-const INTERVAL: Duration = Duration::from_secs(60);
-/// Bytes of one object, but for its last line.
+/// Bytes of one object, plus its last line.
 const PIECE: usize = 8 << 20;
 /// Without a bucket, lines beyond this are dropped, the oldest first. A bucket that is named later gets the others.
 pub(super) const UNWANTED_MAX: u64 = 2 * PIECE as u64;
 
-/// For as long as the front end is there.
-pub async fn keep(env: Env, gateway: Arc<OnceLock<Arc<Gateway>>>, service: Weak<S3Service>) {
-    loop {
-        env.clock.sleep(INTERVAL).await;
-        let Some(service) = service.upgrade() else { return };
-        let Some(gateway) = gateway.get() else { continue };
-        let unsent = &gateway.audit.unsent;
-        let Some(bucket) = gateway.member.upkeep.get(AUDIT_BUCKET).and_then(|setting| target(&setting))
-        else {
-            if let Err(error) = trim(unsent) {
-                tracing::warn!(%error, "old lines for a copy of the audit log are dropped later");
-            }
-            continue;
+impl AuditLog {
+    /// Stores the oldest unsent lines as one object, if an audit bucket is set. Returns their bytes.
+    pub async fn copy_to_bucket(&self, member: &Member, service: &Arc<S3Service>) -> anyhow::Result<u64> {
+        let Some(bucket) = audit_bucket(member) else {
+            trim(&self.unsent).context("cannot drop old lines from `audit.unsent`")?;
+            return Ok(0);
         };
+        let mut copied = 0;
         let store = async |lines: Vec<u8>| {
-            let (node, time) = (gateway.member.identity.node.0, http_date::format_amz(env.clock.wall()));
-            let key = format!("audit/node-{node}/{time}-{:016X}.jsonl", env.rng.u64());
+            let (node, time) = (member.identity.node.0, http_date::format_amz(member.env.clock.wall()));
+            let key = format!("audit/node-{node}/{time}-{:016X}.jsonl", member.env.rng.u64());
+            copied = lines.len() as u64;
             Ok(service.store(&bucket, &key, lines.into()).await?)
         };
-        if let Err(error) = send(unsent, store).await {
-            tracing::warn!(%error, %bucket, "the audit log is copied later");
-        }
+        send(&self.unsent, store)
+            .await
+            .with_context(|| format!("cannot copy the audit log to bucket {bucket}"))?;
+        Ok(copied)
     }
+
+    /// Bytes that wait to be copied; 0 without an audit bucket.
+    pub fn unsent_bytes(&self, member: &Member) -> u64 {
+        audit_bucket(member).and_then(|_| self.unsent.len().ok()).unwrap_or(0)
+    }
+}
+
+fn audit_bucket(member: &Member) -> Option<BucketName> {
+    target(&member.upkeep.get(AUDIT_BUCKET)?)
 }
 
 fn target(setting: &str) -> Option<BucketName> {

@@ -1,0 +1,83 @@
+//! Unlocks the store's keys through Vault, and records their first use.
+
+use crate::{
+    context::Context,
+    runner::{Batch, Job, JobError, Pausing, Record, Scope, Spec, Step, Urgency},
+};
+use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
+use ashlar_member::{
+    config::VaultConfig,
+    key_state::{USED, unlock},
+    member::Member,
+    store_keys::{self, KeyFileError},
+    text::with_causes,
+};
+use async_trait::async_trait;
+use std::{path::Path, time::Duration};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After a power cut Vault may come up, or be unsealed, long after the nodes.
+const RETRY_MAX: Duration = Duration::from_secs(3);
+
+pub(crate) fn spec(vault: &VaultConfig) -> Spec<Context> {
+    let (purpose, vault) =
+        ("unlocks the encryption keys through Vault, and records their first use", vault.clone());
+    let make = move |_: &Context, _, _: &Record| Keys { vault: Some(vault.clone()) };
+    Spec {
+        pausing: Pausing::Never,
+        retry_max: RETRY_MAX,
+        ..Spec::new("keys", purpose, "changes", Scope::Node, make)
+    }
+}
+
+struct Keys {
+    /// `None` once the key file has turned out to need a passphrase instead.
+    vault: Option<VaultConfig>,
+}
+
+impl Keys {
+    async fn unlock(&mut self, member: &Member, path: &Path) -> Result<(), KeyFileError> {
+        let Some(vault) = &self.vault else { return Ok(()) };
+        if let Some(passphrase) = store_keys::ask_vault(path, vault).await? {
+            return unlock(member, passphrase).await;
+        }
+        tracing::warn!(
+            "the store's keys are locked; encrypted objects are unavailable until `ashlar key unlock`"
+        );
+        self.vault = None;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Job<Context> for Keys {
+    async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
+        let (member, keyring) = (&context.member, context.member.store.keyring());
+        let Some(path) = &member.key_file else { return Ok(Step::Passed { again: INTERVAL }) };
+        if keyring.is_locked()
+            && let Err(error) = self.unlock(member, path).await
+        {
+            let error = with_causes(&error);
+            if member.vault_trouble.send_replace(Some(error.clone())).as_ref() != Some(&error) {
+                tracing::error!(
+                    error,
+                    "the store's keys are locked; encrypted objects are unavailable until Vault unlocks them"
+                );
+            }
+            return Err(error.into());
+        }
+        // So that every node warns of a missing key backup, also after a restart.
+        if keyring.is_needed()
+            && member.upkeep.get(USED).is_none()
+            && context.level() >= FEATURE_LEVEL_SETTINGS
+        {
+            member.put_setting(USED.to_owned(), Some("yes".to_owned())).await?;
+            batch.done = 1;
+        }
+        Ok(Step::Passed { again: INTERVAL })
+    }
+
+    fn urgency(&self, _: &Context) -> Urgency {
+        Urgency::Prompt
+    }
+}
