@@ -17,6 +17,7 @@ mod stories {
     pub(crate) mod given_up;
     pub(crate) mod grown;
     pub(crate) mod idle_clients;
+    pub(crate) mod jobs;
     pub(crate) mod key_rotation;
     pub(crate) mod killed_leaders;
     pub(crate) mod long_names;
@@ -53,6 +54,7 @@ mod stories {
 }
 
 ashlar_cluster_tests::stories! {
+    jobs_are_shown_paused_and_started_through_any_node: jobs,
     a_key_is_erased_only_when_nothing_needs_it: key_rotation,
     an_aborted_process_dumps_no_core: core_dumps,
     a_rule_spares_what_changed_at_the_last_moment: expiry_race,

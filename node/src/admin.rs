@@ -8,10 +8,10 @@ mod cluster;
 mod drives;
 pub mod explain;
 pub(crate) mod groups;
+mod jobs;
 pub(crate) mod json;
 mod key_use;
 mod limits;
-mod rewrap;
 mod settings;
 pub mod status;
 mod upgrade;
@@ -23,8 +23,9 @@ use crate::{
 };
 use ashlar_datapath::Standing;
 use ashlar_jobs::{
-    housekeeping::{Deleting, backup_grace::note_backup},
+    backup_grace::note_backup,
     lifecycle::{self, PlanError},
+    orphans::Deleting,
 };
 use ashlar_member::{
     backup::{Kept, private_tmp},
@@ -195,12 +196,13 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::VerifyDriveReply>, Status> {
         let wire::VerifyDriveRequest { drive, after } = checked(request)?;
         let running = self.running()?;
-        let from = match after.as_str() {
-            "" => None,
-            position => {
-                Some(shard_at(position).ok_or_else(|| Status::invalid_argument("`after` is no position"))?)
-            }
-        };
+        let from =
+            match after.as_str() {
+                "" => None,
+                position => Some(shard_at(position).ok_or_else(|| {
+                    Status::invalid_argument("`after` is not the `next` of the previous page")
+                })?),
+            };
         let drive = DriveId(drive);
         let limits = ScrubLimits { bytes_per_second: 0, bytes: VERIFIED_AT_ONCE };
         let verified = running.jobs.verify(drive, from, limits).await;
@@ -221,12 +223,13 @@ impl AdminServiceTrait for AdminService {
         let wire::CheckDriveRequest { drive, after, delete_unnamed: unnamed, delete_before_restore } =
             checked(request)?;
         let deleting = Deleting { unnamed, before_restore: delete_before_restore };
-        let from = match after.as_str() {
-            "" => None,
-            position => {
-                Some(shard_at(position).ok_or_else(|| Status::invalid_argument("`after` is no position"))?)
-            }
-        };
+        let from =
+            match after.as_str() {
+                "" => None,
+                position => Some(shard_at(position).ok_or_else(|| {
+                    Status::invalid_argument("`after` is not the `next` of the previous page")
+                })?),
+            };
         let checked = self.running()?.jobs.check_drive(DriveId(drive), from, deleting).await;
         let checked = checked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         let held = |standing: Standing| {
@@ -262,7 +265,7 @@ impl AdminServiceTrait for AdminService {
     ) -> Result<Response<wire::BackupMetadataReply>, Status> {
         let dir = PathBuf::from(checked(request)?.dir);
         if !dir.is_absolute() {
-            return Err(Status::invalid_argument("`dir` is an absolute path on the node that is asked"));
+            return Err(Status::invalid_argument("`dir` must be an absolute path on the node"));
         }
         check_lasting(&dir)?;
         let made = self.running()?.back_up(&dir, Kept::Verified).await;
@@ -372,36 +375,39 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::RewrapKeysRequest>,
     ) -> Result<Response<wire::RewrapKeysReply>, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = checked(request)?;
-        rewrap::rewrap(self.running()?, &bucket(&name)?, after).await.map(Response::new)
+        jobs::rewrap_page(self.running()?, &bucket(&name)?, after).await.map(Response::new)
     }
 
     async fn rewrap_all(
         &self,
-        _: Request<wire::RewrapAllRequest>,
+        request: Request<wire::RewrapAllRequest>,
     ) -> Result<Response<wire::RewrapAllReply>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+        jobs::rewrap_all(self.running()?, checked(request)?.start).await.map(Response::new)
     }
 
     async fn jobs(&self, _: Request<wire::JobsRequest>) -> Result<Response<wire::JobsReply>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+        Ok(Response::new(jobs::list(self.running()?).await))
     }
 
     async fn pause_job(
         &self,
-        _: Request<wire::PauseJobRequest>,
+        request: Request<wire::PauseJobRequest>,
     ) -> Result<Response<wire::JobChanged>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+        jobs::pause(self.running()?, checked(request)?).await.map(Response::new)
     }
 
     async fn resume_job(
         &self,
-        _: Request<wire::ResumeJobRequest>,
+        request: Request<wire::ResumeJobRequest>,
     ) -> Result<Response<wire::JobChanged>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+        jobs::resume(self.running()?, &checked(request)?.name).await.map(Response::new)
     }
 
-    async fn run_job(&self, _: Request<wire::RunJobRequest>) -> Result<Response<wire::JobChanged>, Status> {
-        Err(Status::unimplemented("this build does not have the method"))
+    async fn run_job(
+        &self,
+        request: Request<wire::RunJobRequest>,
+    ) -> Result<Response<wire::JobChanged>, Status> {
+        jobs::run(self.running()?, &checked(request)?.name).await.map(Response::new)
     }
 
     async fn key_use(

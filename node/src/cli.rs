@@ -39,6 +39,7 @@ mod drive;
 mod escape;
 mod group;
 mod inventory;
+mod jobs;
 mod key;
 mod lifecycle;
 mod logging;
@@ -93,6 +94,8 @@ enum Command {
     Explain(object::Explain),
     /// Check drives for orphan shards and show what uses their space.
     Check(check::Check),
+    /// Show background jobs (repair, scrub, garbage collection), and pause, resume or start one.
+    Jobs(jobs::Jobs),
     /// Announce planned downtime, so that it does not start a rebuild.
     #[command(subcommand)]
     Maintenance(maintenance::Maintenance),
@@ -182,6 +185,7 @@ async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Upgrade(upgrade) => return upgrade.run().await,
         Command::Explain(explain) => explain.run().await,
         Command::Check(check) => return check.run().await,
+        Command::Jobs(jobs) => jobs.run().await,
         Command::Maintenance(maintenance) => maintenance.run().await,
         Command::Group(group) => group.run().await,
         Command::Bench(bench) => {

@@ -1,11 +1,21 @@
 //! `ashlar bucket`: listing, creation, exact counters, quotas and the ETag policy.
 
-use ashlar_catalog::{Ask, ask, command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand}, query::{BucketPhase, BucketStats, Counters}};
+use crate::{
+    admin::{AdminService, bucket, refused},
+    compose::running::Running,
+};
+use ashlar_catalog::{
+    Ask, ask,
+    command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
+    query::{BucketPhase, BucketStats, Counters},
+};
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_member::cluster::{credentials::root_user, error::ChangeError, upkeep::NewBuckets};
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, ETagPolicy, ObjectError, service::{BucketInfo, CreateBucket, Quota}};
-use crate::{admin::{AdminService, bucket, refused}, compose::running::Running};
+use ashlar_types::{
+    BucketName, ETagPolicy, ObjectError,
+    service::{BucketInfo, CreateBucket, Quota},
+};
 use std::time::Duration;
 use tonic::Status;
 

@@ -1,0 +1,94 @@
+//! The table that `ashlar jobs` prints.
+
+use crate::cli::escape;
+use ashlar_member::tls::Outlook;
+use ashlar_proto::admin as wire;
+
+const HEADINGS: [&str; 8] =
+    ["JOB", "STATE", "BACKLOG", "OLDEST", "RATE", "ENDS IN", "LAST PASS", "LAST ERROR"];
+const NONE: &str = "-";
+
+/// The table, then pauses, the text of errors, and the nodes that are not included.
+pub(super) fn show(reply: &wire::JobsReply) -> String {
+    let ago = |ms: u64| time(reply.now_ms.saturating_sub(ms) / 1000);
+    let mut rows = vec![HEADINGS.map(str::to_owned)];
+    rows.extend(reply.jobs.iter().map(|job| row(job, ago)));
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..HEADINGS.len()).map(width).collect();
+    let mut lines: Vec<String> = Vec::new();
+    for row in &rows {
+        let cells: Vec<String> =
+            row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        lines.push(cells.join("  ").trim_end().to_owned());
+    }
+    let pauses = reply.jobs.iter().filter(|job| job.paused).map(|job| match job.paused_until_ms {
+        Some(until) => format!("{} is paused until {}", job.name, Outlook::minute(until)),
+        None => format!("{0} is paused until `ashlar jobs resume {0}`", job.name),
+    });
+    let errors = reply.jobs.iter().filter_map(|job| {
+        Some(format!("last error of {}, {} ago: {}", job.name, ago(job.last_error_ms?), job.last_error))
+    });
+    let missing = reply.missing_nodes.iter().map(|reason| format!("not included: {reason}"));
+    let notes: Vec<String> = pauses.chain(errors).chain(missing).collect();
+    if !notes.is_empty() {
+        lines.push(String::new());
+    }
+    lines.extend(notes);
+    lines.iter().map(|line| format!("{}\n", escape::line(line))).collect()
+}
+
+fn row(job: &wire::Job, ago: impl Fn(u64) -> String) -> [String; 8] {
+    let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
+    let more = if job.backlog_is_partial { "+" } else { "" };
+    let decimals = usize::from(job.per_second < 10.0);
+    [
+        job.name.clone(),
+        job.state.clone(),
+        or_none((job.backlog > 0).then(|| format!("{}{more} {}", job.backlog, job.unit))),
+        or_none(job.oldest_ms.map(&ago)),
+        or_none((job.per_second > 0.0).then(|| format!("{:.decimals$}/s", job.per_second))),
+        or_none(job.ends_in_seconds.map(time)),
+        or_none(job.last_pass_ms.map(|ms| ago(ms) + " ago")),
+        or_none(job.last_error_ms.map(|ms| ago(ms) + " ago")),
+    ]
+}
+
+/// Rounded down, in a unit of which there are at least two.
+fn time(seconds: u64) -> String {
+    let units = [(24 * 3600, "d"), (3600, "h"), (60, "min")];
+    let (unit, name) = units.into_iter().find(|(unit, _)| seconds >= 2 * unit).unwrap_or((1, "s"));
+    format!("{}{name}", seconds / unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_shows_its_progress_and_an_error_with_an_object_key_stays_on_one_line() {
+        let job = wire::Job {
+            name: "repair".into(),
+            state: "running".into(),
+            unit: "shards".into(),
+            backlog: 9000,
+            oldest_ms: Some(400_000),
+            per_second: 12.4,
+            ends_in_seconds: Some(725),
+            last_error: "key a\nb".into(),
+            last_error_ms: Some(995_000),
+            ..wire::Job::default()
+        };
+        let text = show(&wire::JobsReply {
+            jobs: vec![job],
+            missing_nodes: vec!["node 3 is down".into()],
+            now_ms: 1_000_000,
+        });
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines[1], "repair  running  9000 shards  10min   12/s  12min    -          5s ago");
+        assert!(
+            lines[3].starts_with("last error of repair, 5s ago: key a") && lines[3].ends_with('b'),
+            "{text}"
+        );
+        assert_eq!(lines[4..], ["not included: node 3 is down"]);
+    }
+}
