@@ -1,8 +1,38 @@
 //! Background work of a node: repair, scrub, garbage collection, lifecycle rules and the rest.
+//!
+//! [`runner`] is the one engine, and [`all`] lists the jobs that it runs. To add one, implement [`runner::Job`] in
+//! a file of its own, give it a [`runner::Spec`], and add that to the list and to `docs/operations/background.md`.
 
+pub mod all;
+pub mod backup_grace;
+mod bucket_cleanup;
+pub mod cluster;
 pub mod context;
-pub mod housekeeping;
+pub mod copies;
+mod garbage;
+mod host;
+mod keys;
+mod levels;
 pub mod lifecycle;
+mod log_delivery;
+mod metadata_copy;
+mod metrics;
+mod monitor;
+mod older_maps;
+pub mod orphans;
+mod packed;
+pub mod pauses;
+mod placement;
+mod policies;
 mod progress;
+mod reconcile;
+mod records;
+pub mod repair;
+pub mod rewrap;
+pub mod runner;
+mod scrub;
+mod scrub_file;
+mod transfers;
 mod verify;
+pub mod waiting_rules;
 mod work;

@@ -69,6 +69,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
             "runtime",
             "placement",
             "proto",
+            "rpc",
             "storage",
             "catalog",
             "datapath",

@@ -11,7 +11,10 @@ use anyhow::{Context, Result, ensure};
 use ashlar_datapath::{ShardIo, Unit};
 use ashlar_erasure::{Codec, Geometry, SlotSet};
 use ashlar_hashing::crc64nvme;
-use ashlar_jobs::housekeeping;
+use ashlar_jobs::{
+    repair::Repair,
+    runner::{Batch, Job, Step},
+};
 use ashlar_member::{
     budgets::Budgets,
     config::{Config, DriveConfig, Times, default_memory_limit},
@@ -20,7 +23,7 @@ use ashlar_node::compose::{node::Node, running::Running};
 use ashlar_placement::Labels;
 use ashlar_runtime::Env;
 use ashlar_storage::ScrubLimits;
-use ashlar_types::{DriveId, ShardId, ShardMeta, SlotIndex, UnitSum};
+use ashlar_types::{DriveId, GroupId, ShardId, ShardMeta, SlotIndex, UnitSum};
 use bytes::Bytes;
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -153,6 +156,18 @@ async fn queue(running: &Running, lost: &[ShardMeta]) -> Result<usize> {
 }
 
 /// Rates of the store against those of the loop, and its CPU for a byte restored against that for one read by clients.
+/// One pass of the repair job over all groups, without the runner's waits.
+async fn repair(running: &Running) -> Result<()> {
+    let groups: Vec<GroupId> = running.map.borrow().groups.keys().copied().collect();
+    for group in groups.into_iter().filter(|group| *group != GroupId::SYSTEM) {
+        let mut job = Repair::new(group);
+        while job.step(&running.jobs, &mut Batch::default()).await.map_err(anyhow::Error::from_boxed)?
+            == Step::More
+        {}
+    }
+    Ok(())
+}
+
 async fn compare(env: &Env, running: &Arc<Running>, get: f64) -> Result<(Vec<f64>, Vec<f64>)> {
     let mut places = BTreeMap::new();
     for (drive, store) in running.drives.iter() {
@@ -177,7 +192,7 @@ async fn compare(env: &Env, running: &Arc<Running>, get: f64) -> Result<(Vec<f64
         ensure!(again.len() == lost.len(), "the loop did not make all shards");
         ensure!(queue(running, &lost).await? == lost.len(), "a lost shard was not taken for lost");
         let (cpu, began) = (cpu_time()?, env.clock.monotonic());
-        housekeeping::repair(&running.jobs).await;
+        repair(running).await?;
         let store = bytes / (env.clock.monotonic() - began).as_secs_f64();
         let cost = (cpu_time()? - cpu).as_secs_f64() / bytes;
         ensure!(
@@ -247,7 +262,9 @@ async fn felt(env: &Env, node: &Node, running: &Arc<Running>) -> Result<()> {
         // What clients have written over needs no repair.
         let queued = queue(running, &lost).await?;
         let (repairing, done) = (Arc::clone(running), env.clock.monotonic());
-        let rebuild = env.tasks.spawn("rebuild", async move { housekeeping::repair(&repairing.jobs).await });
+        let rebuild = env
+            .tasks
+            .spawn("rebuild", async move { repair(&repairing).await.expect("the drives are in memory") });
         let beside = load(env, to, &PUT_AND_GET).await?;
         let is_done = rebuild.is_finished();
         while !rebuild.is_finished() {

@@ -14,10 +14,7 @@ use crate::{
     metrics_server,
 };
 use ashlar_gateway::{
-    access_log::AccessLogWriter,
-    audit::{self, ByOperator},
-    backend::NodeBackend,
-    bucket_logs::{self, BucketLogWriter},
+    access_log::AccessLogWriter, audit::ByOperator, backend::NodeBackend, bucket_logs::BucketLogWriter,
     certificate::ServedCertificate,
 };
 use ashlar_member::{
@@ -37,7 +34,13 @@ use ashlar_s3api::{
     bucket_log::BucketLog,
 };
 use ashlar_storage::DriveStore;
-use std::{fmt::Debug, io, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{
+    fmt::Debug,
+    io,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 use tokio::sync::{Mutex, watch};
 
 /// The memory that [`Budgets::connections`] counts per connection.
@@ -84,6 +87,7 @@ impl Node {
             rpc_identity,
             running: Arc::default(),
             gateway: Arc::default(),
+            s3: OnceLock::new(),
             addresses,
             rpc: Mutex::new(Some(rpc)),
             superseded: watch::channel(None).0,
@@ -168,27 +172,7 @@ impl Node {
         let Self { shared, tasks, .. } = self;
         let (env, stopped) = (&shared.env, self.stop.subscribe());
         let service = Arc::new(S3Service::new(backend, env.clone(), s3_config));
-        let delivering =
-            bucket_logs::deliver(env.clone(), shared.config.data_dir.clone(), Arc::downgrade(&service));
-        tasks.push(env.tasks.spawn("bucket-log-delivery", {
-            let stopped = until(stopped.clone());
-            async move {
-                tokio::select! {
-                    () = delivering => {}
-                    () = stopped => {}
-                }
-            }
-        }));
-        let copying = audit::keep_copy(env.clone(), Arc::clone(&shared.gateway), Arc::downgrade(&service));
-        tasks.push(env.tasks.spawn("audit-copy", {
-            let stopped = until(stopped.clone());
-            async move {
-                tokio::select! {
-                    () = copying => {}
-                    () = stopped => {}
-                }
-            }
-        }));
+        shared.s3.get_or_init(|| Arc::downgrade(&service));
         tasks.push(env.tasks.spawn("s3", {
             let stopped = until(stopped.clone());
             async move { service.serve(s3, stopped).await }

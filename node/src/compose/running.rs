@@ -1,17 +1,16 @@
 //! A node that belongs to a cluster: its member, its gateway and its background jobs.
 
 use ashlar_gateway::gateway::Gateway;
-use ashlar_jobs::context::Context;
+use ashlar_jobs::{context::Context, runner::Runner};
 use ashlar_member::{backup::send::Sessions, member::Member};
-use ashlar_runtime::TaskSet;
 use std::{ops::Deref, sync::Arc};
 
 pub struct Running {
     pub member: Arc<Member>,
     pub gateway: Arc<Gateway>,
     pub jobs: Arc<Context>,
+    pub runner: Arc<Runner<Context>>,
     pub(crate) sent_backups: Sessions,
-    pub(super) tasks: TaskSet,
 }
 
 /// Administration and status mostly read the member.
@@ -26,7 +25,7 @@ impl Deref for Running {
 impl Running {
     /// Stops the jobs, then the member.
     pub async fn shutdown(&self) {
-        self.tasks.abort_all();
+        self.runner.stop();
         self.member.shutdown().await;
     }
 }

@@ -21,11 +21,12 @@ use ashlar_metadata::{MetadataConfig, node::newest_map};
 use ashlar_placement::ClusterMap;
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Env, Listener};
+use ashlar_s3api::S3Service;
 use std::{
     fmt::Debug,
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 use tokio::sync::{Mutex, watch};
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
     /// The gateway of `running`, for the S3 port.
     pub(crate) gateway: Arc<OnceLock<Arc<Gateway>>>,
+    /// The S3 port, through which jobs store logs.
+    pub(crate) s3: OnceLock<Weak<S3Service>>,
     pub(crate) addresses: Addresses,
     /// Taken by whoever forms the node; held so that two never do.
     pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
@@ -131,6 +134,9 @@ impl Shared {
         running.begin("removed", removed::stop_when_removed(map, node, self.superseded.clone()));
         if !self.config.rpc_peers.is_empty() {
             running.begin("seek", seek(Arc::downgrade(&running.member), self.config.rpc_peers.clone()));
+        }
+        if let Some(service) = self.s3.get() {
+            running.jobs.s3.get_or_init(|| Weak::clone(service));
         }
         self.gateway.get_or_init(|| Arc::clone(&running.gateway));
         Ok(Arc::clone(self.running.get_or_init(|| running)))

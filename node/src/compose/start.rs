@@ -6,7 +6,7 @@ use ashlar_gateway::{
     audit::{AuditLog, Audited},
     gateway::Gateway,
 };
-use ashlar_jobs::{context::Context, housekeeping};
+use ashlar_jobs::{all, cluster::JobService, context::Context};
 use ashlar_member::{
     backup::send::Sessions,
     budgets::Budgets,
@@ -19,11 +19,8 @@ use ashlar_member::{
     start::StartError,
 };
 use ashlar_metadata::MetadataConfig;
-use ashlar_runtime::{Env, Listener, TaskSet};
-use std::{sync::Arc, time::Duration};
-
-/// Between two looks at what Prometheus is told of the cluster: it asks about as often.
-const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
+use ashlar_runtime::{Env, Listener};
+use std::sync::{Arc, Weak};
 
 impl Running {
     /// Opens everything and begins to serve its peers on `rpc`. `metadata`: how its replicas are hosted.
@@ -42,7 +39,16 @@ impl Running {
             Arc::new(log.map_err(|source| StartError::DataDir { path: config.data_dir.clone(), source })?);
         let written = Arc::clone(&log);
         let audit: Audit = Box::new(|client| Audited::new(client, written));
-        let parts = Parts { identity, secured, metadata, rpc, build: env!("ASHLAR_VERSION"), audit };
+        let job_service = JobService::default();
+        let parts = Parts {
+            identity,
+            secured,
+            metadata,
+            rpc,
+            build: env!("ASHLAR_VERSION"),
+            audit,
+            routes: job_service.routes(),
+        };
         let member = Member::start(config, env, budgets, parts).await?;
         let drives = member.identity.drives.iter();
         let drives = drives.filter_map(|drive| Some((drive.uuid.to_string(), drive.path.clone()?)));
@@ -50,28 +56,12 @@ impl Running {
 
         let gateway = Arc::new(Gateway::new(Arc::clone(&member), log));
         let jobs = Arc::new(Context::new(Arc::clone(&gateway)));
-        let running = &Arc::new(Self {
-            member,
-            gateway,
-            jobs,
-            sent_backups: Sessions::default(),
-            tasks: TaskSet::new(),
+        let running = Arc::new_cyclic(|running| {
+            let runner =
+                all::start(Arc::clone(&jobs), &config.vault, metrics::job::spec(Weak::clone(running)));
+            Self { member, gateway, jobs, runner: Arc::new(runner), sent_backups: Sessions::default() }
         });
-        let tasks = &running.tasks;
-        housekeeping::start(&running.jobs, &config.vault, tasks);
-        let node = Arc::downgrade(running);
-        let clock = Arc::clone(&env.clock);
-        tasks.push(env.tasks.spawn("condition", async move {
-            while let Some(running) = node.upgrade() {
-                metrics::condition(&running);
-                if let Ok(usage) = running.env.disk.usage(&running.data_dir) {
-                    metrics::metadata_space(running.identity.node, usage.available_bytes);
-                }
-                drop(running);
-                clock.sleep(CONDITION_INTERVAL).await;
-            }
-        }));
-
-        Ok(Arc::clone(running))
+        job_service.serve(&running.runner);
+        Ok(running)
     }
 }

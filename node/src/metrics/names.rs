@@ -10,7 +10,15 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 85] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 93] = [
+    ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
+    ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
+    ("job_last_pass_age_seconds", Gauge, "Time since the job's last complete pass began; 0 before the first"),
+    ("job_done_total", Counter, "Items that the job has completed"),
+    ("job_failures_total", Counter, "Steps of the job that failed or panicked"),
+    ("job_paused", Gauge, "1 while an operator has paused the job"),
+    ("job_stuck", Gauge, "1 if the job has only failed for 30 minutes, or a step hangs"),
+    ("job_overdue", Gauge, "1 if the last complete pass of a weekly job began over 17.5 days ago"),
     ("s3_requests_total", Counter, "S3 requests answered"),
     ("s3_request_seconds", Histogram, "Time from the head of an S3 request to the end of its response"),
     ("s3_request_bytes_total", Counter, "Bytes of S3 request bodies, as received on the wire"),

@@ -3,7 +3,7 @@
 use super::Warning;
 use crate::compose::running::Running;
 use ashlar_catalog::query::Work;
-use ashlar_jobs::housekeeping::backup_grace::BackupGrace;
+use ashlar_jobs::backup_grace::BackupGrace;
 use ashlar_member::{
     key_state,
     shards::{
@@ -171,6 +171,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         .chain(of_drives)
         .chain(running.earlier_policies.warning())
         .chain(running.jobs.waiting_rules.warning())
+        .chain(ashlar_jobs::cluster::warnings(&running.runner))
         .chain(key_state::troubles(running))
         .chain(key_state::warning(running))
         .chain(copies)

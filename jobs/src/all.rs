@@ -1,0 +1,46 @@
+//! The list of all jobs, in the order in which `ashlar jobs` shows them.
+
+use crate::{
+    bucket_cleanup,
+    context::Context,
+    garbage, keys, levels, lifecycle, log_delivery, metadata_copy, monitor, orphans, placement, policies,
+    reconcile, repair, rewrap,
+    runner::{Runner, Spec},
+    scrub, transfers, work,
+};
+use ashlar_catalog::command::TransferKind;
+use ashlar_member::config::VaultConfig;
+use std::{sync::Arc, time::Duration};
+
+/// How soon the runner notices a change of leadership, a pause or a trigger.
+const TICK: Duration = Duration::from_secs(1);
+
+/// Starts all jobs of a node, and `more` of the layer above.
+pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) -> Runner<Context> {
+    let times = context.member.times;
+    let specs = vec![
+        repair::spec(&times),
+        repair::rebalance_spec(&times),
+        placement::spec(),
+        scrub::spec(&times),
+        reconcile::spec(&times),
+        orphans::spec(&times),
+        garbage::spec(),
+        lifecycle::spec(&times),
+        transfers::spec(TransferKind::Transition),
+        transfers::spec(TransferKind::Restore),
+        transfers::spec(TransferKind::Release),
+        rewrap::spec(),
+        log_delivery::access_logs_spec(),
+        log_delivery::audit_copy_spec(),
+        metadata_copy::spec(),
+        bucket_cleanup::spec(&times),
+        levels::spec(),
+        policies::spec(),
+        keys::spec(vault),
+        work::spec(),
+        monitor::spec(),
+        more,
+    ];
+    Runner::start(context, specs, TICK)
+}
