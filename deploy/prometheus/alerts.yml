@@ -147,3 +147,12 @@ groups:
           summary: The S3 certificate of {{ $labels.node }} expires in {{ $value | printf "%.0f" }} days
           description: Clients will refuse to connect after that.
           runbook_url: docs/operations/alerts.md#ashlarclientcertificateexpires
+
+      - alert: AshlarJobStuck
+        expr: ashlar_job_stuck + ashlar_job_overdue > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Background job {{ $labels.name }} is stuck or overdue on node {{ $labels.node }}
+          description: Run `ashlar jobs` to see its last error.
+          runbook_url: docs/operations/alerts.md#ashlarjobstuck

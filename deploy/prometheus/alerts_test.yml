@@ -251,3 +251,28 @@ tests:
               summary: The S3 certificate of n1:9000 expires in 14 days
               description: Clients will refuse to connect after that.
               runbook_url: docs/operations/alerts.md#ashlarclientcertificateexpires
+
+  - name: a job that is stuck, one that is overdue, and one that is well
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_job_stuck{instance="n1:9200",node="1",name="repair"}', values: 1x10 }
+      - { series: 'ashlar_job_overdue{instance="n1:9200",node="1",name="repair"}', values: 0x10 }
+      - { series: 'ashlar_job_stuck{instance="n1:9200",node="1",name="scrub"}', values: 0x10 }
+      - { series: 'ashlar_job_overdue{instance="n1:9200",node="1",name="scrub"}', values: 1x10 }
+      - { series: 'ashlar_job_stuck{instance="n1:9200",node="1",name="orphans"}', values: 0x10 }
+      - { series: 'ashlar_job_overdue{instance="n1:9200",node="1",name="orphans"}', values: 0x10 }
+    alert_rule_test:
+      - { alertname: AshlarJobStuck, eval_time: 4m }
+      - alertname: AshlarJobStuck
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: "n1:9200", node: "1", name: repair }
+            exp_annotations:
+              summary: Background job repair is stuck or overdue on node 1
+              description: Run `ashlar jobs` to see its last error.
+              runbook_url: docs/operations/alerts.md#ashlarjobstuck
+          - exp_labels: { severity: warning, instance: "n1:9200", node: "1", name: scrub }
+            exp_annotations:
+              summary: Background job scrub is stuck or overdue on node 1
+              description: Run `ashlar jobs` to see its last error.
+              runbook_url: docs/operations/alerts.md#ashlarjobstuck
