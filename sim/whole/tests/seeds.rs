@@ -1,0 +1,32 @@
+//! Seeds of whole nodes that together meet every kind of fault: the third tier.
+
+#![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
+
+use ashlar_sim_whole::soak::soak;
+use std::path::Path;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
+
+#[test]
+fn clusters_survive_every_kind_of_fault() {
+    let sums = soak(Path::new(PROGRAM), 8..=15, 2, 2, None).unwrap();
+    assert!(sums.bad.is_empty(), "repeat with: cargo run -p ashlar-sim-whole -- SEED 2\n{:#?}", sums.bad);
+    assert!(sums.simulated_hours > 0.25 && sums.histories > 300, "{sums:?}");
+    assert!(sums.undecided * 50 < sums.histories, "{sums:?}");
+    for what in [
+        "power_cut_all",
+        "kill",
+        "clock_jump",
+        "cut_off",
+        "long_outage",
+        "drive_dies",
+        "drive_full",
+        "drive_slow",
+        "rot",
+        "drain",
+        "add",
+        "transition",
+    ] {
+        assert!(sums.trials.contains_key(what), "no run met {what}: {sums:?}");
+    }
+}
