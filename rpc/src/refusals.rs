@@ -20,7 +20,7 @@ pub(crate) struct Refusals {
 #[derive(Debug)]
 struct Known {
     told: Duration,
-    untold: u64,
+    suppressed: u64,
 }
 
 impl Refusals {
@@ -30,22 +30,22 @@ impl Refusals {
 
     /// This node refused a caller.
     pub(crate) fn told_to(&self, peer: &str, reason: &str) {
-        if let Some(untold) = self.is_due(format!("from {peer}"), reason) {
-            tracing::warn!(peer, reason, untold, "refused a caller");
+        if let Some(suppressed) = self.is_due(format!("from {peer}"), reason) {
+            tracing::warn!(peer, reason, suppressed, "refused a caller");
         }
     }
 
     /// A peer refused this node.
     pub(crate) fn told_by(&self, peer: &str, reason: &str) {
-        if let Some(untold) = self.is_due(format!("to {peer}"), reason) {
-            tracing::warn!(peer, reason, untold, "refused by a peer");
+        if let Some(suppressed) = self.is_due(format!("to {peer}"), reason) {
+            tracing::warn!(peer, reason, suppressed, "refused by a peer");
         }
     }
 
     /// This node did not take what answered at a peer's address.
     pub(crate) fn refused_peer(&self, peer: &str, reason: &str) {
-        if let Some(untold) = self.is_due(format!("to {peer}"), reason) {
-            tracing::warn!(peer, reason, untold, "refused a peer");
+        if let Some(suppressed) = self.is_due(format!("to {peer}"), reason) {
+            tracing::warn!(peer, reason, suppressed, "refused a peer");
         }
     }
 
@@ -59,16 +59,16 @@ impl Refusals {
         let key = (who, reason.to_owned());
         if let Some(known) = known.get_mut(&key) {
             if now.saturating_sub(known.told) < EVERY {
-                known.untold += 1;
+                known.suppressed += 1;
                 return None;
             }
             known.told = now;
-            return Some(std::mem::take(&mut known.untold));
+            return Some(std::mem::take(&mut known.suppressed));
         }
         if known.len() >= KNOWN_MAX {
             return None;
         }
-        known.insert(key, Known { told: now, untold: 0 });
+        known.insert(key, Known { told: now, suppressed: 0 });
         Some(0)
     }
 }

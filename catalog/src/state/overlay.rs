@@ -36,7 +36,7 @@ impl<'a> Overlay<'a> {
 
     pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: impl Into<Bytes>) {
         if table == Table::Versions {
-            lock(&self.gaps).fill(&key);
+            lock(self.gaps).fill(&key);
         }
         self.changes.entry(table).or_default().insert(key.into(), Some(value.into()));
     }
@@ -132,7 +132,7 @@ type CountingVisit<'a> = dyn FnMut(&[u8], &[u8], u32) -> ControlFlow<()> + 'a;
 impl Overlay<'_> {
     /// Scans forward, seeks past ranges that are known to be empty, and records new ones.
     fn scan_versions(&self, range: &KeyRange, visit: &mut Visit<'_>) -> Result<(), KvError> {
-        let gaps = || lock(&self.gaps);
+        let gaps = || lock(self.gaps);
         // No row lies between `empty_from` and the position; `removed` rows did.
         let (mut empty_from, mut removed) = (range.from.clone(), 0u32);
         let mut rest = range.clone();
