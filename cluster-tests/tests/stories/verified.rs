@@ -17,7 +17,7 @@ const LEN: u64 = 1 << 20;
 const OBJECTS: u64 = 30;
 const MEMORY_MIB: u64 = 1024;
 const DRIVE: usize = 2;
-const MADE_ANEW_WITHIN: Duration = Duration::from_secs(40);
+const REPAIRED_WITHIN: Duration = Duration::from_secs(40);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
@@ -41,7 +41,12 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     }
     let found = verify(&cluster).await?;
     ensure!(found["damaged"] == OBJECTS, "not all damage was found: {found}");
-    until("damaged shards to be made anew", MADE_ANEW_WITHIN, async || {
+    until("damaged shards to be repaired", REPAIRED_WITHIN, async || {
+        // The count of `status` is up to two seconds old, so its 0 alone may be from before the damage was found.
+        let repair = cli::admin(&cluster.node(1).admin(), &["jobs"]).await?["jobs"][0].clone();
+        if repair["name"] != "repair" || repair["done"] != OBJECTS {
+            return Ok(Probe::NotYet(repair.to_string()));
+        }
         let status = cli::admin(&cluster.node(1).admin(), &["status"]).await?;
         let work = &status["verdict"]["work"];
         Ok(if work["missing_shards"] == 0 { Probe::Done(()) } else { Probe::NotYet(work.to_string()) })
