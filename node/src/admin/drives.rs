@@ -65,7 +65,9 @@ pub(super) async fn add(
         None => PathBuf::from(path),
     };
     check_lasting(&path)?;
-    let drive = DriveConfig { path, capacity: None };
+    // After a restart the configured capacity applies, so the drive must be formatted for it.
+    let configured = admin.shared.config.drives.iter().find(|drive| drive.path == path);
+    let drive = DriveConfig { capacity: configured.and_then(|drive| drive.capacity), path };
     let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
     let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
     let added = running.add_drive(drive, same_device, label.as_deref()).await;
