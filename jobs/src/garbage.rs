@@ -42,7 +42,7 @@ pub(crate) fn spec() -> Spec<Context> {
     Spec {
         pacing: Pacing::Share,
         retry_max: Duration::from_secs(5),
-        ..Spec::new("garbage-collection", purpose, "objects", Scope::LedGroup, make)
+        ..Spec::new("garbage-collection", purpose, "entries", Scope::LedGroup, make)
     }
 }
 

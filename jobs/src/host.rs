@@ -82,6 +82,6 @@ impl Host for Context {
         let node = self.member.identity.node;
         let troubled = rows.iter().filter(|row| State::of(row) >= State::Overdue);
         self.member.health.set_troubled_jobs(node, troubled.map(|row| row.name.clone()).collect());
-        metrics::record(node, rows, self.member.env.clock.wall());
+        metrics::record(node, rows, self.member.env.clock.wall(), self.now());
     }
 }

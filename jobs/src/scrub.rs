@@ -59,7 +59,9 @@ impl Scrub {
 impl Job<Context> for Scrub {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         if !std::mem::replace(&mut self.is_in_pass, true) {
+            // So that the table shows the backlog during the first page.
             self.position = Position::default();
+            return Ok(Step::More);
         }
         let (drive, member) = (self.drive, &context.member);
         let rate =

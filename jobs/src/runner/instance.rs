@@ -146,6 +146,7 @@ impl<H: Host> Instance<H> {
         let result = work.job.step(self.host(), &mut batch).await;
         work.last_step = self.now().saturating_sub(began);
         self.table().jobs[self.id.job].done += batch.done;
+        self.entry(|entry| entry.has_progressed = batch.done > 0);
         let has_more = matches!(result, Ok(Step::More));
         let is_idle = matches!(result, Ok(Step::Idle { .. }));
         let delay = match result {

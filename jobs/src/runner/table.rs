@@ -66,6 +66,8 @@ pub(super) struct Entry {
     pub(super) stepping_since: Option<Duration>,
     /// Its last step left more to do.
     pub(super) is_working: bool,
+    /// Its last step completed something.
+    pub(super) has_progressed: bool,
     pub(super) backlog: Backlog,
     pub(super) last_pass: Option<Timestamp>,
     pub(super) is_overdue: bool,
@@ -86,6 +88,10 @@ impl Entry {
         self.backlog = Backlog { oldest: (backlog.items > 0).then_some(oldest), ..backlog };
     }
 
+    fn is_busy(&self) -> bool {
+        self.is_working || (self.has_progressed && self.backlog.items > 0)
+    }
+
     fn state(&self, step_max: Duration, now: Duration) -> State {
         let is_older = |since: Option<Duration>, age: Duration| since.is_some_and(|since| now >= since + age);
         if self.failing.is_some_and(|failing| failing.last >= failing.first + STUCK_AFTER)
@@ -96,7 +102,7 @@ impl Entry {
             State::Overdue
         } else if self.failing.is_some() {
             State::Failing
-        } else if self.is_working || is_older(self.stepping_since, RUNNING_AFTER) {
+        } else if self.is_busy() || is_older(self.stepping_since, RUNNING_AFTER) {
             State::Running
         } else if self.backlog.items > 0 {
             State::Waiting
@@ -171,7 +177,7 @@ impl Table {
 
     pub(super) fn request(&mut self, job: usize) {
         for entry in self.jobs[job].instances.values_mut() {
-            entry.is_requested = true;
+            (entry.is_requested, entry.is_working) = (true, true);
             entry.wake.notify_one();
         }
     }

@@ -13,7 +13,11 @@ pub(crate) enum Kind {
 pub(crate) const METRICS: [(&str, Kind, &str); 93] = [
     ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
     ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
-    ("job_last_pass_age_seconds", Gauge, "Time since the job's last complete pass began; 0 before the first"),
+    (
+        "job_last_pass_age_seconds",
+        Gauge,
+        "Time since the job's last complete pass began; the node's uptime if it knows of none",
+    ),
     ("job_done_total", Counter, "Items that the job has completed"),
     ("job_failures_total", Counter, "Steps of the job that failed or panicked"),
     ("job_paused", Gauge, "1 while an operator has paused the job"),
