@@ -55,8 +55,8 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     admin(&cluster, 3, &["jobs", "run", "scrub"]).await?;
     let scrub = job_when(&cluster, "scrub", |job| job["last_pass_ms"].is_u64()).await?;
     ensure!(
-        scrub["instances"] == 6 && scrub["done"] == 12,
-        "the shards of both objects are still there: {scrub}"
+        scrub["instances"] == 6 && scrub["done"] == 8,
+        "the 2+2 shards of both objects are still there: {scrub}"
     );
     admin(&cluster, 3, &["jobs", "resume", GARBAGE]).await?;
     job_when(&cluster, GARBAGE, |job| job["done"] == 1 && job["backlog"] == 0).await?;
