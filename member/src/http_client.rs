@@ -57,12 +57,19 @@ impl Endpoint {
         let connection = self.connect().await?;
         let Some(tls) = &self.tls else { return exchange(connection, request).await };
         let name = ServerName::try_from(self.host.host().trim_matches(['[', ']']).to_owned())?;
-        let secured = tls.connect(name, connection).await.map_err(|error| {
-            let is_certificate = error.to_string().contains("certificate");
-            let hint = format!("; set {} to a file of CA certificates to trust", self.bundle_name);
-            anyhow!("{error}{}", if is_certificate { &hint } else { "" })
-        })?;
+        let secured = tls.connect(name, connection).await.map_err(|error| self.explain_handshake(&error))?;
         exchange(secured, request).await
+    }
+
+    fn explain_handshake(&self, error: &io::Error) -> anyhow::Error {
+        if let Some(rustls::Error::InvalidMessage(_)) = error.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            return anyhow!("the port does not speak TLS ({error}); check whether the URL needs http://");
+        }
+        if error.to_string().contains("certificate") {
+            return anyhow!("{error}; set {} to a file of CA certificates to trust", self.bundle_name);
+        }
+        anyhow!("{error}")
     }
 
     async fn connect(&self) -> anyhow::Result<Box<dyn Connection>> {
