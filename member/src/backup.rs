@@ -70,7 +70,7 @@ pub enum BackupError {
     Group { group: GroupId, source: io::Error },
     #[error("{} is not a metadata backup: `{MANIFEST}` is missing", path.display())]
     None { path: PathBuf },
-    #[error("{} is damaged: {problem}; use another backup", path.display())]
+    #[error("{} is damaged: {problem}; restore from another backup, or write a new one to an empty directory", path.display())]
     Damaged { path: PathBuf, problem: String },
     #[error("{} was written by a newer version (format {found}); use that version", path.display())]
     Newer { path: PathBuf, found: u32 },

@@ -136,7 +136,11 @@ impl Bucket {
             Self::Create(create) => create.run().await,
             Self::Info(info) => info.run().await,
             Self::Delete(Delete { bucket: name, if_exists, admin }) => {
-                print_removed(&admin, admin.change(wire::DeleteBucketRequest { name }).await, if_exists)
+                let deleted = admin.change(wire::DeleteBucketRequest { name: name.clone() }).await;
+                if deleted.is_ok() && !admin.json {
+                    println!("deleted bucket {name}");
+                }
+                print_removed(&admin, deleted, if_exists)
             }
             Self::Stats(stats) => stats.run().await,
             Self::Quota(quota) => quota.run().await,

@@ -147,7 +147,7 @@ impl Bootstrap {
         }
         println!("profile           {} over {}s", reply.profile, reply.domain);
         println!("placement groups  {}", reply.placement_groups);
-        println!("metadata groups   {}, {} voters each", reply.groups, reply.voters);
+        println!("metadata groups   {}, voters in each: {}", reply.groups, reply.voters);
         for warning in &reply.warnings {
             println!("warning: {warning}");
         }

@@ -42,6 +42,7 @@ pub(super) enum Drive {
     #[command(visible_alias = "rm")]
     Remove(Retire),
     /// Scrub a drive now and repair damaged shards.
+    #[command(visible_alias = "scrub")]
     Verify(Verify),
     /// Cancel the draining of a drive.
     Keep(Retire),

@@ -3,7 +3,7 @@
 mod table;
 
 use super::{Admin, escape, parse_duration, print_bytes, print_json, print_text};
-use ashlar_member::tls::Outlook;
+use ashlar_member::{cluster::settings::duration::show_duration, tls::Outlook};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use clap::{Args, Subcommand};
@@ -28,7 +28,7 @@ pub(super) struct Jobs {
 #[derive(Subcommand)]
 enum Command {
     /// Show all jobs; the same as without a command.
-    #[command(visible_alias = "ls")]
+    #[command(visible_alias = "ls", aliases = ["status", "show"])]
     List(List),
     /// Pause a job on all nodes. Steps in progress end first.
     Pause(Pause),
@@ -78,7 +78,11 @@ impl Jobs {
                 let for_ms = time.map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
                 let reply = admin.change(wire::PauseJobRequest { name, for_ms }).await?;
                 print_change(&admin, &reply, |job| match job.paused_until_ms {
-                    Some(until) => format!("job {} is paused until {}", job.name, Outlook::minute(until)),
+                    Some(until) => {
+                        let time =
+                            time.map(|time| format!(" for {},", show_duration(time))).unwrap_or_default();
+                        format!("job {} is paused{time} until {}", job.name, Outlook::minute(until))
+                    }
                     None => format!("job {0} is paused until `ashlar jobs resume {0}`", job.name),
                 })
             }
@@ -105,7 +109,7 @@ fn print_change(
     line: impl Fn(&wire::Job) -> String,
 ) -> anyhow::Result<()> {
     for reason in &reply.missing_nodes {
-        eprintln!("warning: not every node was reached: {reason}");
+        eprintln!("warning: {reason}; it will follow pauses when it is back, but not `jobs run`");
     }
     if admin.json {
         return print_json(reply);

@@ -28,7 +28,9 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
     let errors = reply.jobs.iter().filter_map(|job| {
         Some(format!("last error of {}, {} ago: {}", job.name, ago(job.last_error_ms?), job.last_error))
     });
-    let missing = reply.missing_nodes.iter().map(|reason| format!("not included: {reason}"));
+    let missing = reply.missing_nodes.iter().map(|reason| {
+        format!("warning: {reason}; its jobs and groups are not included. See `ashlar status`")
+    });
     let notes: Vec<String> = pauses.chain(errors).chain(missing).collect();
     if !notes.is_empty() {
         lines.push(String::new());
@@ -40,17 +42,22 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
 fn row(job: &wire::Job, ago: impl Fn(u64) -> String) -> [String; 8] {
     let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
     let more = if job.backlog_is_partial { "+" } else { "" };
+    let unit = if job.backlog == 1 && more.is_empty() { singular(&job.unit) } else { job.unit.clone() };
     let decimals = usize::from(job.per_second < 10.0);
     [
         job.name.clone(),
         job.state.clone(),
-        or_none((job.backlog > 0).then(|| format!("{}{more} {}", job.backlog, job.unit))),
+        or_none((job.backlog > 0).then(|| format!("{}{more} {unit}", job.backlog))),
         or_none(job.oldest_ms.map(&ago)),
         or_none((job.per_second > 0.0).then(|| format!("{:.decimals$}/s", job.per_second))),
         or_none(job.ends_in_seconds.map(time)),
         or_none(job.last_pass_ms.map(|ms| ago(ms) + " ago")),
         or_none(job.last_error_ms.map(|ms| ago(ms) + " ago")),
     ]
+}
+
+fn singular(unit: &str) -> String {
+    unit.strip_suffix("ies").map_or_else(|| unit.trim_end_matches('s').to_owned(), |stem| format!("{stem}y"))
 }
 
 /// Rounded down, in a unit of which there are at least two.
@@ -89,6 +96,9 @@ mod tests {
             lines[3].starts_with("last error of repair, 5s ago: key a") && lines[3].ends_with('b'),
             "{text}"
         );
-        assert_eq!(lines[4..], ["not included: node 3 is down"]);
+        assert_eq!(
+            lines[4..],
+            ["warning: node 3 is down; its jobs and groups are not included. See `ashlar status`"]
+        );
     }
 }

@@ -30,7 +30,7 @@ impl Rewrap {
             Err(error) => return Err(error),
         };
         for reason in &totals.not_compared {
-            eprintln!("warning: not every node was compared with its key file: {reason}");
+            eprintln!("warning: cannot check which keys a node uses: {reason}");
         }
         if admin.json {
             return print_json(&totals);
@@ -90,7 +90,7 @@ async fn page_through(admin: &Admin) -> anyhow::Result<(wire::RewrapKeysReply, u
 
 fn print_totals(all: &wire::RewrapKeysReply) {
     let wire::RewrapKeysReply { looked_at, rewrapped, uploads, skipped, skipped_uploads, .. } = *all;
-    println!("{rewrapped} of {looked_at} versions had an older key");
+    println!("rewrapped {rewrapped} of {looked_at} versions; they had an older key");
     if skipped + skipped_uploads > 0 {
         println!(
             "{skipped} versions and {skipped_uploads} open uploads were skipped: their key was erased, or is missing \
@@ -105,7 +105,7 @@ fn print_totals(all: &wire::RewrapKeysReply) {
         println!("`ashlar key erase` checks that nothing needs the older keys, and removes them.");
     } else {
         println!(
-            "Nodes that were not compared may still encrypt with an older key: run this again when they can be."
+            "The nodes in the warnings may still encrypt with an older key. Run this again when they are up, unlocked and upgraded."
         );
     }
 }
