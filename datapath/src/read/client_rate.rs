@@ -14,17 +14,11 @@ const TIME_MAX: Duration = Duration::from_secs(2);
 /// A read is so far ahead of its client. All reads together then hold what the gateway sends in this time.
 const LEAD: Duration = Duration::from_millis(50);
 
-/// A longer time between two pieces ends a burst.
-const BURST_GAP: Duration = Duration::from_millis(100);
-
 /// A new client counts as fast.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ClientRate {
     /// For the recent bytes.
     time: Duration,
-    /// Bytes taken since the last gap, and between the two gaps before.
-    burst: u64,
-    last_burst: u64,
 }
 
 impl ClientRate {
@@ -32,16 +26,6 @@ impl ClientRate {
     pub(super) fn record(&mut self, len: usize, time: Duration) {
         let older = RECENT_BYTES.saturating_sub(u32::try_from(len).unwrap_or(u32::MAX));
         self.time = (self.time * older / RECENT_BYTES).saturating_add(time).min(TIME_MAX);
-        self.burst += len as u64;
-        if time > BURST_GAP {
-            self.last_burst = std::mem::take(&mut self.burst);
-        }
-    }
-
-    /// Bytes that a slow client is likely to take at once now. The kernel asks for a third of a socket's buffer at
-    /// a time, so bursts of one connection are about equally long.
-    pub(super) fn burst_left(self) -> u64 {
-        self.last_burst.saturating_sub(self.burst)
     }
 
     /// Bytes to request ahead of the client; `None` if it is slow.
@@ -67,16 +51,6 @@ mod tests {
         // 62.5 MiB/s.
         take(&mut rate, 64, Duration::from_millis(1));
         assert_eq!(rate.lead_bytes().map(|bytes| bytes / 100_000), Some(32));
-    }
-
-    #[test]
-    fn a_burst_is_expected_to_be_as_long_as_the_one_before() {
-        let mut rate = ClientRate::default();
-        take(&mut rate, 2, Duration::ZERO);
-        assert_eq!(rate.burst_left(), 0);
-        rate.record(0, Duration::from_secs(1));
-        take(&mut rate, 1, Duration::ZERO);
-        assert_eq!(rate.burst_left(), 1 << 20);
     }
 
     #[test]

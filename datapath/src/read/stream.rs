@@ -231,12 +231,11 @@ impl Reading {
         let mut chunk =
             placed.chunks(&coding, blob, *offset, self.position.offset)?.next().ok_or(PAST_THE_END)?;
         let row_len = coding.profile.row_len();
-        let rows = self.slow_rows(row_len);
-        let slow_reads = &self.core.settings.memory.slow_reads;
-        let memory = (rows > 0).then(|| slow_reads.try_reserve(rows * row_len).ok()).flatten().map(Arc::new);
+        let memory =
+            self.core.settings.memory.slow_reads.try_reserve(SLOW_RUN_ROWS * row_len).ok().map(Arc::new);
         let ByteRange { start, end } = chunk.range;
         chunk.range.end = match memory {
-            Some(_) => end.min((start / row_len + rows) * row_len),
+            Some(_) => end.min((start / row_len + SLOW_RUN_ROWS) * row_len),
             None => {
                 let first = coding.geometry.locate(chunk.chunk_len, start, end).next().ok_or(PAST_THE_END)?;
                 start + u64::from(first.len)
@@ -253,17 +252,6 @@ impl Reading {
             self.push(&placed, pieces, memory.clone().map_or(Held::Uncounted, Held::SlowReads))?;
         }
         Ok(())
-    }
-
-    /// Rows that a client leaves keep their memory until its next burst. They may fill half of the memory for slow
-    /// clients. The other half is for rows that are taken at once, so it serves any number of clients in turn, with a
-    /// quarter of the requests that single units need.
-    fn slow_rows(&self, row_len: u64) -> u64 {
-        let memory = &self.core.settings.memory.slow_reads;
-        if memory.available() > memory.limit() / 2 {
-            return SLOW_RUN_ROWS;
-        }
-        SLOW_RUN_ROWS.min(self.outbox.rate().burst_left() / row_len)
     }
 
     async fn read_row(
