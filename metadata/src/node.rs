@@ -55,6 +55,7 @@ use ashlar_runtime::{
     sync::{Mutex, lock},
 };
 use ashlar_types::{ClusterId, GroupId, MapEpoch, NodeId, ReplicaId};
+use futures_util::future::BoxFuture;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -230,7 +231,16 @@ impl std::fmt::Debug for MetadataNode {
 
 impl MetadataNode {
     /// Opens the replicas found on disk and begins to follow the map.
-    pub async fn start(config: MetadataConfig, env: Env, peers: Peers) -> Result<Arc<Self>, StartError> {
+    /// Boxed, so that its tasks are compiled here and not in the caller's crate.
+    pub fn start(
+        config: MetadataConfig,
+        env: Env,
+        peers: Peers,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::open_all(config, env, peers))
+    }
+
+    async fn open_all(config: MetadataConfig, env: Env, peers: Peers) -> Result<Arc<Self>, StartError> {
         let dir = config.dir.clone();
         let failed = |source: io::Error| {
             if source.kind() == io::ErrorKind::WouldBlock {

@@ -21,14 +21,13 @@ use crate::{
     service::S3Service,
 };
 use ashlar_runtime::{ClockExt, Connection, Listener, TaskSet};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use opening::{Opened, Version};
 use places::{ConnectionPermit, ConnectionPermits};
 use std::{
     future::Future,
     net::SocketAddr,
     panic::AssertUnwindSafe,
-    pin::pin,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -69,6 +68,19 @@ impl S3Service {
         listener: Box<dyn Listener>,
         shutdown: impl Future<Output = ()> + Send,
     ) {
+        self.serve_boxed(listener, Box::pin(shutdown)).await;
+    }
+
+    /// Neither generic nor `async`, so that the operations are compiled here and not in the caller's crate.
+    fn serve_boxed(
+        self: Arc<Self>,
+        listener: Box<dyn Listener>,
+        shutdown: BoxFuture<'_, ()>,
+    ) -> BoxFuture<'_, ()> {
+        Box::pin(self.accept_until(listener, shutdown))
+    }
+
+    async fn accept_until(self: Arc<Self>, listener: Box<dyn Listener>, mut shutdown: BoxFuture<'_, ()>) {
         let limits = &self.shared.config.connections;
         let places = ConnectionPermits::new(
             limits,
@@ -77,7 +89,6 @@ impl S3Service {
         );
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
-        let mut shutdown = pin!(shutdown);
         info!(address = ?listener.local_addr().ok(), "serving S3");
         let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: ConnectionPermit| {
             let (service, stopping) = (Arc::clone(&self), stopping.clone());

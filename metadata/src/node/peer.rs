@@ -19,7 +19,7 @@ use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Weak},
@@ -140,7 +140,12 @@ impl CallHandler for Asked {
     }
 }
 
-async fn answer(node: &Arc<MetadataNode>, question: Question) -> Answer {
+/// Boxed, so that reinstalling a replica is not compiled into every crate that asks a peer.
+fn answer(node: &Arc<MetadataNode>, question: Question) -> BoxFuture<'_, Answer> {
+    Box::pin(answer_to(node, question))
+}
+
+async fn answer_to(node: &Arc<MetadataNode>, question: Question) -> Answer {
     match question {
         Question::View => Answer::View(node.report()),
         Question::Map { known } => {

@@ -37,6 +37,7 @@ use ashlar_runtime::{
     sync::{Mutex, lock},
 };
 use ashlar_types::{GroupId, ReplicaId};
+use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
@@ -162,7 +163,17 @@ struct Seen {
 
 impl Replica {
     /// Opens what is in `dir`, which exists, or begins with nothing.
-    pub(crate) async fn open(
+    /// Boxed, or every crate that can reach this call compiles Raft again.
+    pub(crate) fn open(
+        shared: Shared,
+        group: GroupId,
+        id: ReplicaId,
+        dir: PathBuf,
+    ) -> BoxFuture<'static, Result<Self, ReplicaError>> {
+        Box::pin(Self::start(shared, group, id, dir))
+    }
+
+    async fn start(
         shared: Shared,
         group: GroupId,
         id: ReplicaId,
