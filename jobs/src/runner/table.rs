@@ -287,6 +287,7 @@ mod tests {
             Some(4),
             "a node that leads no group"
         );
+        assert_eq!(merge(all.clone(), row(State::Idle, 0, None, "newer", 3)).last_error, "newer");
         assert_eq!(merge(all, row(State::Idle, 0, None, "", 0)).last_pass_ms, None);
     }
 }
