@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::sync::{Notify, oneshot};
 
-/// How long a stopping node waits for the last lines; standard output may be a pipe that nobody reads.
+/// The time limit for writing the last lines at shutdown; standard output may be a pipe that nobody reads.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
 /// The thread that writes the log of one node.

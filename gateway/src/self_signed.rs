@@ -20,8 +20,8 @@ fn files(dir: &Path) -> CertificateFiles {
     CertificateFiles { chain: dir.join("s3-cert.pem"), key: dir.join("s3-key.pem") }
 }
 
-/// Returns the pair in this directory, whoever created it, or creates one if it is unusable or about to
-/// expire.
+/// Returns the certificate and key in this directory, even an operator's own, or creates new ones if they are
+/// unusable or about to expire.
 pub fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     let files = files(dir);
     match super::certificate::expiry(&files, env) {

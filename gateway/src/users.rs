@@ -1,6 +1,6 @@
 //! Changes to users, access keys and policies.
 //!
-//! From feature level 5 on, each change is one command that checks its preconditions when applied. Below that
+//! Each change is one command that checks its preconditions when applied, from feature level 5 on. Below that
 //! level the same checks run before the older commands are proposed, one change at a time on each node.
 
 pub mod syntax;
@@ -14,7 +14,7 @@ use ashlar_catalog::{
 use ashlar_member::cluster::{credentials::access_key, error::ChangeError};
 use ashlar_types::service::{AccessKey, User};
 
-/// What to do when a new user has the id of a deleted one.
+/// The handling of a new user that has the id of a deleted one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deleted {
     /// Another id has to be chosen.

@@ -12,7 +12,7 @@ use ashlar_catalog::command::TransferKind;
 use ashlar_member::config::VaultConfig;
 use std::{sync::Arc, time::Duration};
 
-/// How soon the runner notices a change of leadership, a pause or a trigger.
+/// The interval at which the runner checks for a change of leadership, a pause or a trigger.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Starts all jobs of a node, and `more` of the layer above.

@@ -54,7 +54,7 @@ pub enum Table {
     Tokens = 22,
     /// Drives that slots were moved away from, by placement group.
     Fences = 23,
-    /// Buckets that are gone and must not be made again.
+    /// Deleted buckets, which must not be created again.
     Purged = 24,
     /// Blobs that are being read, and until when they are kept.
     Holds = 25,

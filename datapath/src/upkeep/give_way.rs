@@ -113,7 +113,7 @@ impl GiveWay {
         self.with(|state| own.min(state.others.max(state.limits.floor.clamp(1, WHOLE))))
     }
 
-    /// How long to rest after a step of this duration.
+    /// The pause after a step of this duration.
     pub(crate) fn rest(&self, took: Duration, now: Duration) -> Duration {
         let share = self.share(now);
         (took * (WHOLE - share) / share).min(REST_MAX)

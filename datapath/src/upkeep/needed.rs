@@ -21,7 +21,7 @@ pub struct Needed {
     pub objects: Vec<(BucketId, ObjectKey)>,
     /// Chunks checked.
     pub chunks: usize,
-    /// Where the next step starts.
+    /// The position at which the next step starts.
     pub next: Walk,
 }
 

@@ -117,7 +117,7 @@ fn select(
     wanted.flatten().filter(is_hopeful).cloned().collect()
 }
 
-/// How many shards of a chunk cannot be read, given its rows. A shard that has to leave a dead drive has a
+/// The number of unreadable shards of a chunk, from its rows. A shard that has to leave a dead drive has a
 /// `Crowded` row like one that has to leave a sound drive, but it is as lost as one with a `Missing` row.
 fn lacked(map: &ClusterMap, rows: &[(RepairReason, RepairRow)], answers: impl Fn(DriveId) -> bool) -> usize {
     let Some(pg) = rows.first().and_then(|(_, row)| map.pgs.get(&row.slot.pg)) else { return rows.len() };
@@ -272,7 +272,7 @@ async fn repair(
     Ok(made(drive, if stands == Some(drive) { Destination::SameDrive } else { Destination::New }))
 }
 
-/// What to do with a good shard that has a repair row because it was crowded or had to leave its drive.
+/// The action for a good shard that has a repair row because it was crowded or had to leave its drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Course {
     /// Move it to the drive that its placement group assigns.

@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     /// The S3 port, through which jobs store logs.
     pub(crate) s3: OnceLock<Weak<S3Service>>,
     pub(crate) addresses: Addresses,
-    /// Taken by whoever forms the node; held so that two never do.
+    /// The RPC listener. The task that forms the node takes it and holds the lock, so that only one task does.
     pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
     /// Set to the reason when the node must stop.
     pub(crate) superseded: watch::Sender<Option<String>>,
