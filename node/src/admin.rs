@@ -34,8 +34,7 @@ use ashlar_member::{
     text::with_causes,
 };
 use ashlar_proto::{
-    admin as wire,
-    admin::admin_service_server::{AdminService as AdminServiceTrait, AdminServiceServer},
+    admin as wire, admin::admin_service_server::AdminService as AdminServiceTrait, admin_server::AdminServer,
 };
 use ashlar_storage::ScrubLimits;
 use ashlar_types::{BucketName, DriveId, NodeId, ObjectError, ShardId, Timestamp};
@@ -50,8 +49,8 @@ pub(crate) struct AdminService {
     pub(crate) shared: Arc<Shared>,
 }
 
-pub(crate) fn service(shared: Arc<Shared>) -> AdminServiceServer<impl AdminServiceTrait> {
-    AdminServiceServer::new(AdminService { shared })
+pub(crate) fn service(shared: Arc<Shared>) -> AdminServer {
+    AdminServer::new(Box::new(AdminService { shared }))
 }
 
 impl AdminService {

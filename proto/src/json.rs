@@ -2,7 +2,11 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use std::pin::Pin;
 use tonic::{Request, Response, Status};
+
+/// The answer to a method in JSON; `None`: there is no such method.
+pub type Answering<'a> = Pin<Box<dyn Future<Output = Option<Result<Vec<u8>, Status>>> + Send + 'a>>;
 
 /// Reads the request, has it answered, and writes the answer. Fields that the request does not have are refused: a
 /// misspelt one would be dropped, and something else done than what was asked for.

@@ -2,7 +2,10 @@
 //!
 //! Generated code lives in one module a package; conversions to the words of `types` beside it.
 
-mod json;
+#[macro_use]
+mod admin_call;
+pub mod admin_server;
+pub mod json;
 
 #[allow(
     clippy::all,
@@ -65,11 +68,5 @@ pub mod admin {
     tonic::include_proto!("ashlar.admin.v1");
     include!(concat!(env!("OUT_DIR"), "/admin_calls.rs"));
 
-    /// A method of administration, by its request.
-    pub trait Call: prost::Message + serde::Serialize + Default + 'static {
-        type Reply: prost::Message + serde::de::DeserializeOwned + Default + 'static;
-        const METHOD: &'static str;
-        /// Of gRPC.
-        const PATH: &'static str;
-    }
+    pub use crate::admin_call::Call;
 }

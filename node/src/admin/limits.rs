@@ -1,7 +1,7 @@
 //! Length limits of every field of every administration request.
 
 use ashlar_catalog::command::{NAME_LEN_MAX, TEXT_LEN_MAX};
-use serde::Serialize;
+use ashlar_proto::admin::Call;
 use serde_json::Value;
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
@@ -11,9 +11,9 @@ const OTHER_LEN_MAX: usize = 4096;
 const LIST_LEN_MAX: usize = 10_000;
 
 /// The message of a request, if none of its fields is too long.
-pub(super) fn checked<T: Serialize>(request: Request<T>) -> Result<T, Status> {
+pub(super) fn checked<T: Call>(request: Request<T>) -> Result<T, Status> {
     let request = request.into_inner();
-    let fields = serde_json::to_value(&request).map_err(|error| Status::internal(error.to_string()))?;
+    let fields = request.to_json().map_err(|error| Status::internal(error.to_string()))?;
     check("", &fields).map_err(Status::invalid_argument)?;
     Ok(request)
 }

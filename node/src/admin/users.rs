@@ -15,8 +15,8 @@ use ashlar_gateway::{
 };
 use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError};
 use ashlar_proto::{
-    admin as wire,
-    admin::identity_service_server::{IdentityService as IdentityServiceTrait, IdentityServiceServer},
+    admin as wire, admin::identity_service_server::IdentityService as IdentityServiceTrait,
+    admin_server::IdentityServer,
 };
 use ashlar_s3api::{
     admin_action::{METHODS, SINCE_LEVEL_5},
@@ -33,8 +33,8 @@ pub(crate) struct IdentityService {
 }
 
 /// For the admin socket.
-pub(crate) fn service(shared: Arc<Shared>) -> IdentityServiceServer<impl IdentityServiceTrait> {
-    IdentityServiceServer::new(IdentityService { shared, caller: Caller::Root })
+pub(crate) fn service(shared: Arc<Shared>) -> IdentityServer {
+    IdentityServer::new(Box::new(IdentityService { shared, caller: Caller::Root }))
 }
 
 impl IdentityService {

@@ -3,6 +3,7 @@
 //! The node is chosen once, by the first of: a flag, the environment, `./ashlar-data`, `/etc/ashlar`. If that
 //! node does not respond, the command fails. Falling back to the next could change the wrong cluster.
 
+mod encoded;
 mod keys;
 mod remote;
 mod url;
@@ -12,7 +13,10 @@ use anyhow::{Context, anyhow, bail};
 use ashlar_member::text_file;
 use ashlar_proto::admin::{Call, StatusRequest};
 use ashlar_runtime::{Connection, Net, RealNet};
+use bytes::Bytes;
 use clap::Args;
+use encoded::Encoded;
+use futures_util::future::LocalBoxFuture;
 use hyper_util::rt::TokioIo;
 pub(super) use keys::find as keys;
 use remote::Remote;
@@ -35,7 +39,6 @@ use tonic::{
     },
     transport::{Channel, Endpoint},
 };
-use tonic_prost::ProstCodec;
 pub(super) use url::{Scheme, Url};
 
 const SOCKET_VARIABLE: &str = "ASHLAR_ADMIN";
@@ -204,21 +207,32 @@ impl Client {
     pub(super) async fn call<C: Call>(&mut self, request: C) -> anyhow::Result<C::Reply> {
         match self {
             Self::Socket { channel, path } => {
-                let mut client = Grpc::new(channel.clone());
-                client.ready().await.map_err(|_| connection_lost(path))?;
-                let codec: ProstCodec<C, C::Reply> = ProstCodec::default();
-                let reply =
-                    client.unary(Request::new(request), PathAndQuery::from_static(C::PATH), codec).await;
-                match reply {
-                    Ok(reply) => Ok(reply.into_inner()),
-                    // Only a status that the transport made has a source.
-                    Err(status) if std::error::Error::source(&status).is_some() => Err(connection_lost(path)),
-                    Err(status) => Err(Refused::of(C::METHOD, &status).into()),
-                }
+                let reply = call_socket(channel, path, (C::METHOD, C::PATH), request.to_protobuf()).await?;
+                C::reply_from_protobuf(reply).context("the node's reply is malformed")
             }
-            Self::Remote(remote) => remote.call(request).await,
+            Self::Remote(remote) => C::reply_from_json(&remote.call(C::METHOD, &request.to_json()?).await?)
+                .context("the response is not from an Ashlar node; check the endpoint"),
         }
     }
+}
+
+/// Takes and returns encoded messages, so that one copy of the gRPC client serves all methods.
+fn call_socket<'a>(
+    channel: &Channel,
+    socket: &'a Path,
+    (method, route): (&'static str, &'static str),
+    request: Bytes,
+) -> LocalBoxFuture<'a, anyhow::Result<Bytes>> {
+    let mut client = Grpc::new(channel.clone());
+    Box::pin(async move {
+        client.ready().await.map_err(|_| connection_lost(socket))?;
+        match client.unary(Request::new(request), PathAndQuery::from_static(route), Encoded).await {
+            Ok(reply) => Ok(reply.into_inner()),
+            // Only a status that the transport made has a source.
+            Err(status) if std::error::Error::source(&status).is_some() => Err(connection_lost(socket)),
+            Err(status) => Err(Refused::of(method, &status).into()),
+        }
+    })
 }
 
 fn not_connected(socket: &Path, error: &io::Error) -> anyhow::Error {

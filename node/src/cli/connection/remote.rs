@@ -1,16 +1,17 @@
 //! Administration from any machine: signed requests to `/-/admin/METHOD` at the S3 address of a node.
 
 use super::{Refused, Scheme, Url, keys, not_running};
-use anyhow::{Context, anyhow, bail};
+use anyhow::{anyhow, bail};
 use ashlar_member::http_client::{self, Endpoint};
-use ashlar_proto::admin::Call;
 use ashlar_runtime::{Clock, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use http_body_util::Full;
 use rustls::ClientConfig;
 use serde::Deserialize;
+use serde_json::Value;
 use std::{ffi::OsString, fmt, io, path::Path, time::Duration};
 
 /// Ashlar accepts any region; this is the usual default of clients.
@@ -47,17 +48,24 @@ impl Remote {
         Ok(Self { url, endpoint, signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION) })
     }
 
-    pub(super) async fn call<C: Call>(&self, request: C) -> anyhow::Result<C::Reply> {
-        let document = Bytes::from(serde_json::to_vec(&request)?);
+    /// Returns the reply in JSON.
+    pub(super) fn call<'a>(
+        &'a self,
+        method: &'a str,
+        request: &'a Value,
+    ) -> LocalBoxFuture<'a, anyhow::Result<Bytes>> {
+        Box::pin(self.post(method, request))
+    }
+
+    async fn post(&self, method: &str, request: &Value) -> anyhow::Result<Bytes> {
+        let document = Bytes::from(serde_json::to_vec(request)?);
         let payload = SignedPayload::of(&document);
-        let mut request =
-            self.endpoint.post_json(&format!("/-/admin/{}", C::METHOD)).body(Full::new(document))?;
+        let mut request = self.endpoint.post_json(&format!("/-/admin/{method}")).body(Full::new(document))?;
         self.signer.sign(&mut request, RealClock::new().wall(), &payload)?;
         let response = self.endpoint.ask(request, ANSWER_LIMIT).await;
         let (head, body) = response.map_err(|error| self.unreachable(&error))?.into_parts();
         if head.status == StatusCode::OK {
-            return serde_json::from_slice(&body)
-                .context("the response is not from an Ashlar node; check the endpoint");
+            return Ok(body);
         }
         match serde_json::from_slice(&body) {
             Ok(Refusal { code, message }) => Err(Refused { code, message }.into()),
