@@ -63,8 +63,9 @@ use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_runtime::RealDisk;
 use clap::{Parser, Subcommand};
 use connection::Admin;
+use futures_util::{TryFutureExt, future::LocalBoxFuture};
 use logging::log;
-use std::{fmt, io, process::ExitCode};
+use std::{fmt, future::ready, io, process::ExitCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Run and administer Ashlar, an S3-compatible object store for your own machines.
@@ -156,7 +157,7 @@ pub fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(run(cli.command)) {
+    match runtime.block_on(async { run(cli.command).await }) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("ashlar: {error:#}");
@@ -165,54 +166,62 @@ pub fn main() -> ExitCode {
     }
 }
 
-async fn run(command: Command) -> anyhow::Result<ExitCode> {
+/// Each command is boxed. One future for all would be recompiled whole when any of them changes.
+fn run(command: Command) -> Running {
     match command {
         Command::Dev(dev) => {
             log(tracing::Level::WARN);
             metrics_server::install();
             raise_open_file_limit();
-            dev.run().await
+            succeeding(dev.run())
         }
         Command::Server(server) => {
             log(tracing::Level::INFO);
             metrics_server::install();
             raise_open_file_limit();
-            server.run().await
+            succeeding(server.run())
         }
-        Command::Preflight(preflight) => return preflight.run().await,
-        Command::Cluster(cluster) => cluster.run().await,
-        Command::Status(status) => return status.run().await,
-        Command::Upgrade(upgrade) => return upgrade.run().await,
-        Command::Explain(explain) => explain.run().await,
-        Command::Check(check) => return check.run().await,
-        Command::Jobs(jobs) => jobs.run().await,
-        Command::Maintenance(maintenance) => maintenance.run().await,
-        Command::Group(group) => group.run().await,
+        Command::Preflight(preflight) => Box::pin(preflight.run()),
+        Command::Cluster(cluster) => succeeding(cluster.run()),
+        Command::Status(status) => Box::pin(status.run()),
+        Command::Upgrade(upgrade) => Box::pin(upgrade.run()),
+        Command::Explain(explain) => succeeding(explain.run()),
+        Command::Check(check) => Box::pin(check.run()),
+        Command::Jobs(jobs) => succeeding(jobs.run()),
+        Command::Maintenance(maintenance) => succeeding(maintenance.run()),
+        Command::Group(group) => succeeding(group.run()),
         Command::Bench(bench) => {
             raise_open_file_limit();
-            Box::pin(bench.run()).await
+            succeeding(bench.run())
         }
-        Command::Backup(backup) => backup.run().await,
+        Command::Backup(backup) => succeeding(backup.run()),
         Command::Restore(restore) => {
             log(tracing::Level::WARN);
-            restore.run().await
+            succeeding(restore.run())
         }
-        Command::Node(node) => node.run().await,
-        Command::Bucket(bucket) => bucket.run().await,
-        Command::Key(key) => key.run().await,
-        Command::Audit(audit) => audit.run(),
-        Command::User(user) => user.run().await,
-        Command::Policy(policy) => policy.run().await,
-        Command::Version(version) => version.run(),
-        Command::Completions(completions) => completions.run(),
-        Command::Man(man) => man.run(),
+        Command::Node(node) => succeeding(node.run()),
+        Command::Bucket(bucket) => succeeding(bucket.run()),
+        Command::Key(key) => succeeding(key.run()),
+        Command::Audit(audit) => succeeding(ready(audit.run())),
+        Command::User(user) => succeeding(user.run()),
+        Command::Policy(policy) => succeeding(policy.run()),
+        Command::Version(version) => succeeding(ready(version.run())),
+        Command::Completions(completions) => succeeding(ready(completions.run())),
+        Command::Man(man) => succeeding(ready(man.run())),
         Command::Drive(drive) => {
             log(tracing::Level::WARN);
             raise_open_file_limit();
-            return drive.run().await;
+            Box::pin(drive.run())
         }
-    }?;
-    Ok(ExitCode::SUCCESS)
+    }
+}
+
+type Running = LocalBoxFuture<'static, anyhow::Result<ExitCode>>;
+
+/// For a command that exits with 0 unless it fails.
+fn succeeding(command: impl Future<Output = anyhow::Result<()>> + 'static) -> Running {
+    let command: LocalBoxFuture<'static, _> = Box::pin(command);
+    Box::pin(command.map_ok(|()| ExitCode::SUCCESS))
 }
 
 /// A drive keeps its segment files open, and the default limit is only enough for small drives.

@@ -33,6 +33,7 @@ use ashlar_proto::node::node_service_server::NodeServiceServer;
 use ashlar_rpc::{MapEpochs, Peers, Routes, RpcIdentity};
 use ashlar_runtime::{Env, Listener, TaskSet};
 use ashlar_types::{DriveUuid, MapEpoch};
+use futures_util::future::BoxFuture;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::{Mutex, watch};
 
@@ -64,8 +65,17 @@ pub struct Parts {
 }
 
 impl Member {
-    /// Opens everything and begins to serve its peers.
-    pub async fn start(
+    /// Opens everything and begins to serve its peers. Boxed, so that its services are compiled in this crate.
+    pub fn start<'a>(
+        config: &'a Config,
+        env: &'a Env,
+        budgets: &'a Budgets,
+        parts: Parts,
+    ) -> BoxFuture<'a, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::open(config, env, budgets, parts))
+    }
+
+    async fn open(
         config: &Config,
         env: &Env,
         budgets: &Budgets,
