@@ -78,10 +78,10 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
     else {
         return;
     };
-    let mut available = u64::MAX;
+    let (mut available, mut ballast_fails) = (u64::MAX, false);
     loop {
         let Some(node) = node.upgrade() else { return };
-        if look(&node, &mut available).await {
+        if look(&node, &mut available, &mut ballast_fails).await {
             node.reopen_starved().await;
         }
         drop(node);
@@ -92,24 +92,29 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
     }
 }
 
-/// Whether there is room to open what stopped. `seen`: the free bytes at the last look.
-async fn look(node: &MetadataNode, seen: &mut u64) -> bool {
+/// Whether there is room to open what stopped. `seen`: the free bytes at the last look. `ballast_fails`: that was
+/// logged already.
+async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> bool {
     let (disk, dir): (_, PathBuf) = (Arc::clone(&node.shared.env.disk), node.config.dir.clone());
     let (has_ballast, before) = (node.config.ballast, *seen);
     let looking = node.shared.apply_pool.run(move || {
         let DiskUsage { total_bytes, available_bytes, device: _ } = disk.usage(&dir)?;
         let marks = Marks::of(total_bytes);
-        if has_ballast && let Err(error) = trim(&*disk, &dir, marks, [before, available_bytes]) {
-            tracing::debug!(%error, "cannot shrink the ballast file");
-        }
+        let trimmed = if has_ballast { trim(&*disk, &dir, marks, [before, available_bytes]) } else { Ok(()) };
         let may_have_grown = marks.is_cramped(available_bytes);
         Ok::<_, io::Error>((
             marks,
             if may_have_grown { disk.usage(&dir)?.available_bytes } else { available_bytes },
+            trimmed,
         ))
     });
     // A device that cannot be asked says nothing of its space.
-    let Ok(Ok((marks, available))) = looking.await else { return false };
+    let Ok(Ok((marks, available, trimmed))) = looking.await else { return false };
+    if !std::mem::replace(ballast_fails, trimmed.is_err())
+        && let Err(error) = trimmed
+    {
+        tracing::warn!(%error, "cannot create or release `metadata/ballast`, the reserve for a full disk; retrying");
+    }
     let room = &node.shared.room;
     room.set(marks.is_short(room.is_short(), available), node.shared.env.clock.monotonic());
     *seen = available;
