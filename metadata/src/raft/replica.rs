@@ -3,22 +3,26 @@
 //! Lifecycle: open -> (initialize, once per group) -> propose, query, answer messages -> shut down. A replica whose log or
 //! engine failed stays in place, answers nothing and says so in its status.
 
+mod open;
+
+pub(super) use open::open_parts;
+
 use super::{
     catch_up::{CatchUp, Progress},
     clock::{GroupClock, WallClocks},
     contact::Contact,
     machine::{Machine, OnChange, SnapshotData},
-    network::{AddressBook, Network, SnapshotHead},
+    network::{AddressBook, SnapshotHead},
     propose::Admission,
     proposer::Proposer,
-    read::{self, Reads, Seat},
+    read::Reads,
     runtime::{Runtime, Ticks},
     sending::Sending,
     settings::RaftSettings,
     spool::{Spool, Way},
     status::{Condition, GroupStatus, LastEntry, Role},
     types::{RaftTypes, replica},
-    watch::{RaftWatch, Watched},
+    watch::RaftWatch,
 };
 use crate::{
     calls::{self, Refused},
@@ -37,12 +41,11 @@ use ashlar_runtime::{
     sync::{Mutex, lock},
 };
 use ashlar_types::{GroupId, ReplicaId};
-use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
     errors::{ForwardToLeader, InitializeError, RaftError},
-    storage::{RaftLogReader as _, RaftLogStorage as _},
+    storage::RaftLogStorage as _,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -162,91 +165,6 @@ struct Seen {
 }
 
 impl Replica {
-    /// Opens what is in `dir`, which exists, or begins with nothing.
-    /// Boxed, or every crate that can reach this call compiles Raft again.
-    pub(crate) fn open(
-        shared: Shared,
-        group: GroupId,
-        id: ReplicaId,
-        dir: PathBuf,
-    ) -> BoxFuture<'static, Result<Self, ReplicaError>> {
-        Box::pin(Self::start(shared, group, id, dir))
-    }
-
-    async fn start(
-        shared: Shared,
-        group: GroupId,
-        id: ReplicaId,
-        dir: PathBuf,
-    ) -> Result<Self, ReplicaError> {
-        let config = shared.settings.config().ok_or(ReplicaError::Settings)?;
-        let (state, machine, log) = {
-            let (shared, dir) = (shared.clone(), dir.clone());
-            let pool = shared.apply_pool.clone();
-            pool.run(move || open_parts(&shared, group, id, &dir)).await.map_err(io::Error::other)??
-        };
-        let held = log.clone().get_log_state().await?;
-        let watched = Watched::new(group, id, shared.watch.as_ref());
-        watched.opened(log.clone().read_vote().await?, held.last_log_id);
-        log.watched_by(watched.clone());
-        let purged = held.last_purged_log_id.map(|id| id.index);
-        if machine.applied_index() < purged {
-            return Err(ReplicaError::TablesBehind);
-        }
-        let (opened, starved) = (entries(machine.applied_index()), machine.starved());
-        let RaftSettings { kept_entries, pinned_entries, .. } = shared.settings;
-        let catch_up = Arc::new(CatchUp::new(kept_entries, pinned_entries));
-        let machine = machine.waits_for(Arc::clone(&catch_up)).watched_by(watched);
-        let network = Network {
-            group,
-            raft_id: id.raft_id(),
-            peers: shared.peers.clone(),
-            book: shared.book.clone(),
-            pool: shared.query_pool.clone(),
-            dir: dir.clone(),
-            acknowledged: Arc::default(),
-        };
-        let starting = Raft::new(id.raft_id(), config, network, log.clone(), machine);
-        let raft = Runtime::scope_with(shared.ticks, shared.env.rng.u64(), Box::pin(starting))
-            .await
-            .map_err(|error| ReplicaError::Raft(error.to_string()))?;
-        let (clock, admission, contact) = (Mutex::default(), Admission::new(), Mutex::default());
-        let quiet_until = read::quiet(&shared, &raft);
-        let seat = Seat {
-            group,
-            id,
-            raft: raft.clone(),
-            env: shared.env.clone(),
-            peers: shared.peers.clone(),
-            book: shared.book.clone(),
-            ack_age: shared.settings.lease().unwrap_or_default(),
-        };
-        let reads = Reads::start(&shared.env, seat);
-        let proposer = Proposer::start(&shared.env, raft.clone());
-        Ok(Self {
-            group,
-            id,
-            raft,
-            state,
-            log,
-            shared,
-            reads,
-            dir,
-            clock,
-            admission,
-            proposer,
-            contact,
-            quiet_until,
-            frozen: AtomicBool::new(false),
-            suspect: AtomicBool::new(false),
-            ahead: AtomicBool::new(false),
-            starved,
-            seen: Mutex::new(Seen { opened, ..Seen::default() }),
-            catch_up,
-            metrics: GroupMetrics::new(id.node, group),
-        })
-    }
-
     /// From now on nothing is answered from here; the Raft member goes on, so that nothing is lost either.
     pub(crate) fn freeze(&self) {
         if !self.frozen.swap(true, Ordering::Relaxed) {
@@ -607,25 +525,4 @@ const RELEASE_POLL: Duration = Duration::from_millis(5);
 
 pub(super) fn forward(to: &ForwardToLeader<RaftTypes>) -> Refused {
     Refused::NotLeader(to.leader_id.map(|leader| replica(leader).node))
-}
-
-/// Opens tables, position and log. Blocks.
-pub(super) fn open_parts(
-    shared: &Shared,
-    group: GroupId,
-    id: ReplicaId,
-    dir: &Path,
-) -> Result<(Arc<StateMachine>, Machine, LogStore), ReplicaError> {
-    Spool::remove_remains(&*shared.env.disk, dir)?;
-    let kv = (shared.open_kv)(&dir.join("kv"))?;
-    let state = Arc::new(StateMachine::open(group, kv)?);
-    let machine = Machine::new(Arc::clone(&state), shared.apply_pool.clone(), Arc::clone(&shared.on_change))?;
-    // Weak: the log must not keep the tables open.
-    let purged = Arc::downgrade(&state);
-    let before_purge = Arc::new(move || match purged.upgrade() {
-        Some(state) => state.persist().map_err(io::Error::other),
-        None => Err(io::Error::other("the tables are closed")),
-    });
-    let log = shared.log.get().replica(group, id.raft_id(), shared.apply_pool.clone(), before_purge)?;
-    Ok((state, machine, log))
 }
