@@ -39,11 +39,13 @@ pub enum Present {
     SetAside,
 }
 
+/// `hosting`: how the replicas are stored; its directory is ignored.
 pub async fn restore(
     env: &Env,
     data_dir: &Path,
     from: &Path,
     present: Present,
+    hosting: MetadataConfig,
 ) -> Result<Restored, BackupError> {
     let disk = &*env.disk;
     let unusable = |source| BackupError::Io { path: data_dir.to_owned(), source };
@@ -88,7 +90,8 @@ pub async fn restore(
         let pieces = copying::pieces(disk, &path).map_err(|source| BackupError::Io { path, source })?;
         copies.push((GroupId(group.group), pieces));
     }
-    let map = anew::restore(MetadataConfig::new(new.clone()), env, identity.node, copies).await?;
+    let map =
+        anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies).await?;
     AuditLog::open(Arc::clone(&env.disk), Arc::clone(&env.clock), data_dir, identity.node)
         .map_err(unusable)?
         .write(OPERATOR, json!({ "RestoreMetadata": { "made_ms": manifest.made_ms } }));

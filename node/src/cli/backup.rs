@@ -15,6 +15,7 @@ use ashlar_member::{
     },
     config::Config,
 };
+use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, Env, RealClock, RealDisk};
 use ashlar_types::Timestamp;
@@ -155,7 +156,8 @@ impl Restore {
             None => Config::load(&config)?.data_dir,
         };
         let present = if replace { Present::SetAside } else { Present::Refuse };
-        let restored = restore(&Env::real(), &data_dir, &dir, present).await?;
+        let restored =
+            restore(&Env::real(), &data_dir, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
         let Restored { cluster, node, groups, made, aside } = restored;
         if json {
             return print_json(&json!({

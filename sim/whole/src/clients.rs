@@ -111,6 +111,11 @@ impl Clients {
         }
     }
 
+    /// The bucket without versions.
+    pub fn plain(&self) -> Option<Arc<BucketInfo>> {
+        self.0.plan().buckets.first().cloned()
+    }
+
     /// Lets clients begin, or makes them pause.
     pub fn set_open(&self, open: bool) {
         self.0.is_open.store(open, Ordering::SeqCst);

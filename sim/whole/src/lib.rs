@@ -15,6 +15,7 @@ pub mod content;
 pub mod losses;
 pub mod machine;
 pub mod mounts;
+pub mod operations;
 pub mod run;
 pub mod soak;
 pub mod trials;

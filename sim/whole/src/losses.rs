@@ -1,7 +1,10 @@
 //! What does not pass by itself: drives that die, rot, are taken out or come, and machines that are away for long. One at a time,
 //! and only while everything is whole: more than that no store promises to bear.
 
-use crate::cluster::Cluster;
+use crate::{
+    cluster::Cluster,
+    machine::{CALLS, ail},
+};
 use ashlar_member::{
     cluster::retiring::{Retired, Step},
     config::DriveConfig,
@@ -10,7 +13,7 @@ use ashlar_node::compose::running::Running;
 use ashlar_placement::DriveState;
 use ashlar_runtime::{
     Disk, OpenMode, SimDisk,
-    disk::sim::{Fault, FaultKind, FaultOn, Operation},
+    disk::sim::{FaultKind, Operation},
     sync::lock,
 };
 use ashlar_sim::world::{Seed, Trace};
@@ -54,22 +57,6 @@ const KINDS: [(Kind, &str); 8] = [
     (Kind::DriveSlow, "drive_slow"),
 ];
 
-/// Calls that a dead device answers with an error.
-const CALLS: [Operation; 13] = [
-    Operation::Open,
-    Operation::Read,
-    Operation::Write,
-    Operation::Truncate,
-    Operation::Allocate,
-    Operation::Punch,
-    Operation::SyncFile,
-    Operation::SyncDir,
-    Operation::Rename,
-    Operation::Unlink,
-    Operation::CreateDir,
-    Operation::ListDir,
-    Operation::Lock,
-];
 const SLOWED: [Operation; 3] = [Operation::Read, Operation::Write, Operation::SyncFile];
 const SLOW: Duration = Duration::from_millis(60);
 const FLIPS: usize = 40;
@@ -229,14 +216,6 @@ impl Loss {
                 .until(Duration::from_secs(60), |cluster| cluster.machines[self.machine].running().is_some());
             self.step(&mut Seed::new(0), cluster);
         }
-    }
-}
-
-/// From now on, for each of these calls.
-fn ail(disk: &SimDisk, calls: &[Operation], kind: &FaultKind) {
-    for operation in calls {
-        let on = FaultOn { operation: *operation, path_contains: String::new(), nth: 0 };
-        disk.faults().inject_lasting(Fault { on, kind: kind.clone() });
     }
 }
 

@@ -2,12 +2,18 @@
 //!
 //! Lifecycle: made -> boots -> (dies by power cut or kill, or ends in order) -> boots again.
 
+mod devices;
 pub mod operator;
 pub mod shared;
 
+pub(crate) use devices::{CALLS, ail};
+
 use crate::{
     buckets::DAY,
-    machine::{operator::Operator, shared::Shared},
+    machine::{
+        operator::Operator,
+        shared::{BACKUPS, Shared},
+    },
     mounts::Mounts,
 };
 use ashlar_member::{
@@ -17,10 +23,13 @@ use ashlar_member::{
     member::start::Secured,
     tls::Renewal,
 };
-use ashlar_metadata::MetadataConfig;
-use ashlar_node::compose::running::Running;
+use ashlar_metadata::{MetadataConfig, node::newest_map};
+use ashlar_node::{
+    compose::running::Running,
+    restore::{Present, restore},
+};
 use ashlar_placement::Labels;
-use ashlar_rpc::RpcIdentity;
+use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors, sync::lock};
 use ashlar_sim::world::{
     Seed,
@@ -45,6 +54,8 @@ use tokio::sync::Notify;
 pub const DATA: &str = "/data";
 /// Of each drive.
 pub const CAPACITY: u64 = 1 << 30;
+/// Of a machine that joins later, at most: each drive costs threads.
+const JOINER_DRIVES: usize = 3;
 const MEMORY: u64 = 512 << 20;
 const ORDERS_POLL: Duration = Duration::from_millis(50);
 
@@ -68,6 +79,10 @@ struct State {
     seed: Seed,
     data: SimDisk,
     drives: Vec<Disks>,
+    /// The paths in the node's configuration.
+    configured: Vec<PathBuf>,
+    /// The backup that is restored before the node starts next.
+    to_restore: Option<PathBuf>,
     life: Option<Arc<Life>>,
     ended: Option<String>,
 }
@@ -99,12 +114,18 @@ impl Machine {
     pub fn new(index: usize, address: SocketAddr, shared: Arc<Shared>, mut seed: Seed) -> Self {
         let skew = Skew::default();
         skew.set(i64::try_from(seed.below(200)).unwrap_or(0) - 100);
-        let drives = (0..shared.settings.drives).map(|number| {
+        let settings = &shared.settings;
+        let count =
+            if index < settings.founders { settings.drives } else { settings.drives.min(JOINER_DRIVES) };
+        let drives = (0..count).map(|number| {
             let path = PathBuf::from(format!("/d{number}"));
             Disks { disk: new_disk(&path, device(index, number)), path }
         });
+        let drives: Vec<Disks> = drives.collect();
         let state = State {
-            drives: drives.collect(),
+            configured: drives.iter().map(|drive| drive.path.clone()).collect(),
+            to_restore: None,
+            drives,
             data: new_disk(Path::new(DATA), device(index, 999)),
             seed,
             life: None,
@@ -148,6 +169,7 @@ impl Machine {
         self.state()
             .drives
             .push(Disks { disk: new_disk(&path, device(self.index, number)), path: path.clone() });
+        self.state().configured.push(path.clone());
         self.replace_device(number);
         path
     }
@@ -228,6 +250,8 @@ impl Machine {
         let mounts = Mounts::default();
         let State { seed, data, drives, .. } = &mut *state;
         mounts.mount(Path::new("/"), HostDisk::new(data.clone(), seed.fork()));
+        // Draws nothing from the seed: what a seed does must not depend on a disk that most runs never use.
+        mounts.mount(Path::new(BACKUPS), HostDisk::new(self.shared.backups.clone(), Seed::new(0)));
         for drive in drives {
             mounts.mount(&drive.path, HostDisk::new(drive.disk.clone(), seed.fork()));
         }
@@ -262,6 +286,10 @@ impl Machine {
 
     async fn live(self: Arc<Self>, env: Env, life: &Arc<Life>) -> Result<(), Failure> {
         let (config, data) = (self.config(), Path::new(DATA));
+        let to_restore = self.state().to_restore.take();
+        if let Some(backup) = to_restore {
+            restore(&env, data, &backup, Present::SetAside, self.metadata()).await?;
+        }
         let identity = match Identity::load(&*env.disk, data)? {
             Some(identity) => identity,
             None => self.shared.operator.enter(&self, &env, &config).await?,
@@ -269,9 +297,12 @@ impl Machine {
         let rpc = RpcIdentity::of(identity.cluster, identity.node);
         let listener = env.net.listen(self.address).await?;
         let renewal = Renewal::begin(&env, data, &rpc, identity.cluster, identity.node)?;
-        let newest_map = match Entry::load(&*env.disk, data)? {
-            Entry::Member(map) => Some(*map),
-            Entry::Form(_) | Entry::Joined(_) => None,
+        let newest_map = match Entry::load(&*env.disk, data)?.into_map() {
+            Some(map) => {
+                let peers = Peers::new(env.clone(), rpc.clone());
+                Some(newest_map(&peers, map, identity.node, Duration::from_secs(1)).await)
+            }
+            None => None,
         };
         let secured = Secured {
             identity: rpc,
@@ -309,11 +340,11 @@ impl Machine {
     }
 
     fn config(&self) -> Config {
-        let drives = self.drives().into_iter();
+        let drives = self.state().configured.clone().into_iter();
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         Config {
             data_dir: DATA.into(),
-            drives: drives.map(|drive| DriveConfig { path: drive.path, capacity: Some(CAPACITY) }).collect(),
+            drives: drives.map(|path| DriveConfig { path, capacity: Some(CAPACITY) }).collect(),
             s3_listen: nowhere,
             rpc_listen: self.address,
             rpc_advertise: None,

@@ -1,10 +1,16 @@
 //! ```text
+//! ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]       one seed with an operator
 //! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
-//! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--jobs J] [--ledger FILE]   many, each in a process of its own
+//! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]   many, a process each
 //! ```
 
 use ashlar_sim::world::trace::Echo;
-use ashlar_sim_whole::{Settings, run, soak::soak};
+use ashlar_sim_whole::{
+    Settings,
+    operations::{self, Plan},
+    run,
+    soak::soak,
+};
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Times of trouble in a run.
@@ -42,7 +48,8 @@ fn main() -> ExitCode {
     done.unwrap_or_else(|| {
         eprintln!(
             "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]\n\
-             ashlar-sim-whole soak FIRST LAST [ROUNDS] [--jobs J] [--ledger FILE]"
+             ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]\n\
+             ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
     })
@@ -61,7 +68,11 @@ fn one(args: &Args) -> Option<ExitCode> {
         plant(name)?;
         settings.whole_within = PLANTED_WHOLE_WITHIN;
     }
-    let report = run(seed, settings, echo);
+    let report = match args.of("--case") {
+        Some(name) => operations::run(seed, &Plan::case(name)?, echo),
+        None if args.has("--operator") => operations::run(seed, &Plan::random(seed), echo),
+        None => run(seed, settings, echo),
+    };
     println!("{}", serde_json::to_string(&report).expect("a report is plain data"));
     Some(if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -72,7 +83,8 @@ fn many(args: &Args) -> Option<ExitCode> {
     let jobs = args.of("--jobs").and_then(|jobs| jobs.parse().ok()).unwrap_or(JOBS);
     let ledger = args.of("--ledger").map(PathBuf::from);
     let program = std::env::current_exe().ok()?;
-    let sums = soak(&program, seeds, args.rounds(2), jobs, ledger.as_ref()).ok()?;
+    let kind = if args.has("--operator") { "--operator".to_owned() } else { args.rounds(2).to_string() };
+    let sums = soak(&program, seeds, &[&kind], jobs, ledger.as_ref()).ok()?;
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));
     Some(if sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -21,6 +21,10 @@ impl Mounts {
         mounted.push((at.to_owned(), disk));
     }
 
+    pub fn unmount(&self, at: &Path) {
+        sync::write(&self.0).retain(|(path, _)| path != at);
+    }
+
     /// Nothing of the process reaches any of them from here on.
     pub fn die(&self) {
         sync::read(&self.0).iter().for_each(|(_, disk)| disk.die());

@@ -2,23 +2,19 @@
 
 use crate::{
     books::{Books, Verdict},
-    clients::Clients,
     cluster::Cluster,
-    machine::{
-        operator::Operator,
-        shared::{Settings, Shared, WHOLE},
-    },
+    machine::shared::{Settings, Shared, WHOLE},
     trials::Trials,
 };
 use ashlar_sim::{
     check,
-    world::{Seed, Trace, clock::SimTime, cluster::Panicked, trace::Echo},
+    world::{Seed, cluster::Panicked, trace::Echo},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// What came of a seed; one line of the ledger.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub seed: u64,
     pub shape: String,
@@ -42,29 +38,10 @@ const TOLD_MAX: usize = 12;
 /// Runs a seed. Blocks; one run a process.
 pub fn run(seed: u64, settings: Settings, echo: Echo) -> Report {
     let mut random = Seed::new(seed);
-    let time = SimTime::default();
-    let shared = Arc::new(Shared {
-        trace: Trace::new(time.clone(), echo),
-        operator: Operator::default(),
-        clients: Clients::new(random.fork(), time.clone(), settings.clients_per_machine),
-        settings: settings.clone(),
-        time,
-    });
+    let shared = Arc::new(Shared::new(settings.clone(), random.fork(), echo));
     let mut cluster = Cluster::new(Arc::clone(&shared), &mut random);
-    let mut report = Report {
-        seed,
-        shape: format!("{}x{} {}", settings.machines, settings.drives, settings.profile),
-        simulated_seconds: 0.0,
-        trials: BTreeMap::new(),
-        calls: 0,
-        done: 0,
-        histories: 0,
-        undecided: 0,
-        chunks: 0,
-        whole_after: Vec::new(),
-        violations: Vec::new(),
-        trace: String::new(),
-    };
+    let shape = format!("{}x{} {}", settings.machines, settings.drives, settings.profile);
+    let mut report = Report { seed, shape, ..Report::default() };
     let mut trials = Trials::new(random.fork(), random.fork());
     if let Err(panicked) = steps(&mut cluster, &mut trials, &mut report) {
         report.violations.push(panicked.to_string());

@@ -28,11 +28,11 @@ pub struct Sums {
     pub bad: BTreeMap<u64, Vec<String>>,
 }
 
-/// Runs seeds with the program that runs one; lines go to the ledger as they come.
+/// Runs seeds with the program that runs one, with `args` after the seed; lines go to the ledger as they come.
 pub fn soak(
     program: &Path,
     seeds: RangeInclusive<u64>,
-    rounds: usize,
+    args: &[&str],
     jobs: usize,
     ledger: Option<&PathBuf>,
 ) -> io::Result<Sums> {
@@ -44,7 +44,7 @@ pub fn soak(
                 loop {
                     let seed = lock(&next).next();
                     let Some(seed) = seed else { return };
-                    let report = run(program, seed, rounds);
+                    let report = run(program, seed, args);
                     if let Some(ledger) = &mut *lock(&ledger)
                         && let Ok(report) = &report
                     {
@@ -60,9 +60,11 @@ pub fn soak(
 }
 
 /// One seed in a fresh process; else its last words.
-pub fn run(program: &Path, seed: u64, rounds: usize) -> Result<Report, String> {
+pub fn run(program: &Path, seed: u64, args: &[&str]) -> Result<Report, String> {
     let run = Command::new(program)
-        .args([&seed.to_string(), &rounds.to_string(), "--quiet"])
+        .arg(seed.to_string())
+        .args(args)
+        .arg("--quiet")
         .stdin(Stdio::null())
         .output()
         .map_err(|error| error.to_string())?;

@@ -9,7 +9,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
 
 #[test]
 fn clusters_survive_every_kind_of_fault() {
-    let sums = soak(Path::new(PROGRAM), 8..=15, 2, 2, None).unwrap();
+    let sums = soak(Path::new(PROGRAM), 8..=15, &["2"], 2, None).unwrap();
     assert!(sums.bad.is_empty(), "repeat with: cargo run -p ashlar-sim-whole -- SEED 2\n{:#?}", sums.bad);
     assert!(sums.simulated_hours > 0.25 && sums.histories > 300, "{sums:?}");
     assert!(sums.undecided * 50 < sums.histories, "{sums:?}");

@@ -9,13 +9,13 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
 
 #[test]
 fn clusters_are_whole_after_every_time_of_trouble_and_no_answer_was_wrong() {
-    let sums = soak(Path::new(PROGRAM), 8..=11, 2, 2, None).unwrap();
+    let sums = soak(Path::new(PROGRAM), 8..=11, &["2"], 2, None).unwrap();
     assert!(sums.bad.is_empty(), "repeat with: cargo run -p ashlar-sim-whole -- SEED 2\n{:#?}", sums.bad);
     assert!(sums.histories > 150 && sums.undecided * 50 < sums.histories, "{sums:?}");
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace_in_another_process() {
-    let trace = |seed| run(Path::new(PROGRAM), seed, 1).unwrap().trace;
+    let trace = |seed| run(Path::new(PROGRAM), seed, &["1"]).unwrap().trace;
     assert_eq!(trace(3), trace(3));
 }

@@ -104,19 +104,24 @@ impl Operator {
         operator.is_ready.store(true, Ordering::SeqCst);
     }
 
-    async fn try_to_complete(&self, shared: &Shared, running: &Running) -> Result<(), Failure> {
-        for index in 1..shared.settings.machines {
-            loop {
-                let join = self.joins().get(&index).cloned();
-                match join {
-                    None => running.env.clock.sleep(POLL).await,
-                    Some(Join::Joined { .. }) => break,
-                    Some(Join::Asks { rpc, drives }) => {
-                        let joined = admit(running, index, rpc, &drives).await?;
-                        self.joins().insert(index, joined);
-                    }
+    /// Lets a machine in as soon as it asks.
+    pub async fn join(&self, running: &Running, index: usize) -> Result<(), Failure> {
+        loop {
+            let join = self.joins().get(&index).cloned();
+            match join {
+                None => running.env.clock.sleep(POLL).await,
+                Some(Join::Joined { .. }) => return Ok(()),
+                Some(Join::Asks { rpc, drives }) => {
+                    let joined = admit(running, index, rpc, &drives).await?;
+                    self.joins().insert(index, joined);
                 }
             }
+        }
+    }
+
+    async fn try_to_complete(&self, shared: &Shared, running: &Running) -> Result<(), Failure> {
+        for index in 1..shared.settings.founders {
+            self.join(running, index).await?;
         }
         // Their replicas of group 0 have to be there before anything counts on them.
         running.env.clock.sleep(Duration::from_secs(3)).await;

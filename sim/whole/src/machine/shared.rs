@@ -1,8 +1,11 @@
 //! The settings of a run, and the state that all of its machines share.
 
 use crate::{clients::Clients, machine::operator::Operator};
-use ashlar_sim::world::{Seed, Trace, clock::SimTime};
+use ashlar_runtime::SimDisk;
+use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
 use std::time::Duration;
+
+pub const BACKUPS: &str = "/backups";
 
 /// Longer than all rules together take.
 pub(crate) const WHOLE: Duration = Duration::from_secs(600);
@@ -11,6 +14,8 @@ pub(crate) const WHOLE: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub machines: usize,
+    /// The first so many form the cluster. The others wait until an operator joins them.
+    pub founders: usize,
     /// Of each machine.
     pub drives: usize,
     pub profile: &'static str,
@@ -31,6 +36,7 @@ impl Settings {
             [(4, 2, "2+2"), (4, 3, "2+2"), (5, 2, "3+2"), (6, 2, "4+2"), (3, 3, "4+2")][seed.index(5)];
         Self {
             machines,
+            founders: machines,
             drives,
             profile,
             groups: 2,
@@ -50,4 +56,20 @@ pub struct Shared {
     pub trace: Trace,
     pub operator: Operator,
     pub clients: Clients,
+    /// Every machine has it mounted at [`BACKUPS`].
+    pub backups: SimDisk,
+}
+
+impl Shared {
+    pub fn new(settings: Settings, seed: Seed, echo: Echo) -> Self {
+        let time = SimTime::default();
+        Self {
+            trace: Trace::new(time.clone(), echo),
+            operator: Operator::default(),
+            clients: Clients::new(seed, time.clone(), settings.clients_per_machine),
+            backups: SimDisk::new(),
+            settings,
+            time,
+        }
+    }
 }

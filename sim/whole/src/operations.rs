@@ -1,0 +1,74 @@
+//! A run with an operator: a sequence of admin commands and accidents, with writes in between.
+//!
+//! Checked all the time: no node claims a margin above the true one (`truth`). Checked after each command: it lost
+//! nothing that it did not announce (`commands`). Checked when the operator rests: the cluster becomes whole and
+//! says so (`rest`).
+
+mod commands;
+mod disasters;
+mod objects;
+mod plan;
+mod rest;
+mod truth;
+mod world;
+
+pub use plan::{CASES, Plan};
+
+use crate::{Report, cluster::Cluster, machine::shared::Shared};
+use ashlar_sim::world::{Seed, trace::Echo};
+use plan::Step;
+use std::sync::Arc;
+use world::{Failed, World};
+
+/// Blocks; one run a process.
+pub fn run(seed: u64, plan: &Plan, echo: Echo) -> Report {
+    let mut random = Seed::new(seed);
+    let shared = Arc::new(Shared::new(plan.settings.clone(), random.fork(), echo));
+    let mut world = World::new(Cluster::new(Arc::clone(&shared), &mut random), random.fork());
+    let settings = &plan.settings;
+    let shape = format!("{}x{} {}", settings.founders, settings.drives, settings.profile);
+    let mut report = Report { seed, shape, ..Report::default() };
+    if let Err(Failed(violation)) = steps(&mut world, plan, &mut report) {
+        shared.trace.event(format_args!("VIOLATION {violation}"));
+        report.violations.push(violation);
+    }
+    report.simulated_seconds = world.cluster.millis() as f64 / 1000.0;
+    report.calls = world.objects.written;
+    report.trace = shared.trace.hash();
+    report
+}
+
+fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Failed> {
+    world.form()?;
+    for step in plan.steps.iter().chain([&Step::Rest]) {
+        world.write()?;
+        world.note(format_args!("== {step:?}, machine {}", world.focus));
+        let was_possible = match *step {
+            Step::Focus(machine) => world.set_focus(machine),
+            Step::Wait(seconds) => world.wait(seconds).map(|()| true)?,
+            Step::Rest => world.rest().map(|took| report.whole_after.push(took)).map(|()| true)?,
+            Step::Join => world.join()?,
+            Step::AddDrive => world.add_drive()?,
+            Step::DrainDrive => world.drain_drive()?,
+            Step::DrainNode => world.drain_node()?,
+            Step::Keep => world.keep()?,
+            Step::PullDrive => world.pull_drive()?,
+            Step::ReplaceDrive => world.replace_drive()?,
+            Step::RemoveDrive => world.remove_drive()?,
+            Step::LoseNode => world.lose_node()?,
+            Step::Outage(seconds) => world.outage(seconds)?,
+            Step::CheckedRestart => world.checked_restart()?,
+            Step::LoseDataDir => world.lose_data_dir()?,
+            Step::Backup => world.back_up()?,
+            Step::Restore(backup) => world.restore(backup)?,
+            Step::Recover => world.recover()?,
+        };
+        if was_possible {
+            let name = format!("{step:?}");
+            *report.trials.entry(name.split('(').next().unwrap_or_default().to_owned()).or_default() += 1;
+        } else if plan.is_case {
+            return Err(Failed(format!("step {step:?} of the case was not possible")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Backups, restores and `group recover`, as `docs/operations/disaster.md` describes them.
+
+use super::world::{Failed, World};
+use crate::machine::shared::BACKUPS;
+use ashlar_member::{backup::Kept, cluster::recovery::RecoveryError, text::with_causes};
+use ashlar_metadata::node::Condition;
+use ashlar_placement::{DriveState, NodeState};
+use ashlar_types::{GroupId, SlotIndex};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+fn directory(backup: usize) -> PathBuf {
+    Path::new(BACKUPS).join(backup.to_string())
+}
+
+impl World {
+    pub(super) fn back_up(&mut self) -> Result<bool, Failed> {
+        let (machine, dir, objects) = (self.any()?, directory(self.backups.len()), self.objects.expected());
+        let made = self.on(machine, move |running| async move {
+            running.back_up(&dir, Kept::Verified).await.map(drop).map_err(|error| with_causes(&error))
+        })?;
+        self.note(format_args!("backup {} on machine {machine}: {made:?}", self.backups.len()));
+        self.backups.extend(made.is_ok().then_some(objects));
+        Ok(made.is_ok())
+    }
+
+    /// Every object of the backup whose shards still exist must be readable afterwards, wherever they are.
+    pub(super) fn restore(&mut self, backup: usize) -> Result<bool, Failed> {
+        let Some(backup) = backup.checked_rem(self.backups.len()) else { return Ok(false) };
+        let sample = self.sample()?;
+        let Some(map) = sample.map else { return Ok(false) };
+        let k = map.default_profile.map_or(0, |profile| usize::from(map.profiles[&profile].k()));
+        let is_in_use = |drive| map.drives.get(drive).is_some_and(|drive| drive.state == DriveState::In);
+        let (chunks, expected) = (self.objects.chunks(), self.objects.expected());
+        let exists = |object: &u64| {
+            let held = sample
+                .held
+                .iter()
+                .filter(|(shard, drive)| Some(&shard.chunk) == chunks.get(object) && is_in_use(drive));
+            expected.contains(object)
+                || held.map(|(shard, _)| shard.slot).collect::<BTreeSet<SlotIndex>>().len() >= k
+        };
+        let kept = self.backups[backup].iter().copied().filter(exists).collect();
+        self.note(format_args!("backup {backup} is restored"));
+        let machines = self.up();
+        machines.iter().for_each(|machine| self.cluster.kill(*machine));
+        self.objects.expect_only(&kept);
+        self.oracle.frozen.clear();
+        self.cluster.machines[self.focus].restore_at_boot(directory(backup));
+        self.boot(self.focus)?;
+        self.wait(3)?;
+        for machine in machines {
+            if machine != self.focus {
+                self.boot(machine)?;
+            }
+        }
+        self.oracle.frozen = self.sample()?.held;
+        Ok(true)
+    }
+
+    pub(super) fn recover(&mut self) -> Result<bool, Failed> {
+        // So that the survivor has every entry, and nothing may be lost.
+        self.wait(3)?;
+        let (sample, node) = (self.sample()?, self.members[&self.focus]);
+        let Some(map) = sample.map.clone() else { return Ok(false) };
+        let is_current = |group: GroupId| {
+            let replicas = || sample.replicas.iter().filter(move |is| is.group == group);
+            let newest =
+                replicas().map(|is| is.last_log.map(|index| index.saturating_sub(2))).max().flatten();
+            replicas().all(|is| is.condition == Condition::Sound && !is.changing && is.last_log >= newest)
+        };
+        let is_member = map.nodes.get(&node).is_some_and(|node| node.state == NodeState::Member);
+        if self.members.len() < 2 || !is_member || !map.groups.keys().all(|group| is_current(*group)) {
+            return Ok(false);
+        }
+        let others: Vec<usize> = self.up().into_iter().filter(|machine| *machine != self.focus).collect();
+        others.iter().for_each(|machine| self.cluster.cut_power(*machine));
+        self.wait(6)?;
+        for group in map.groups.keys().copied() {
+            let recovered =
+                self.on(self.focus, move |running| async move { running.recover_group(group, || ()).await })?;
+            self.note(format_args!("group recover {group}: {recovered:?}"));
+            match recovered {
+                Ok(_) | Err(RecoveryError::HasLeader { .. }) => {}
+                Err(RecoveryError::NotHere(_)) if !sample.holders(group).contains(&node) => {}
+                Err(error) => {
+                    return Err(Failed(format!("group {group} is not recovered: {}", with_causes(&error))));
+                }
+            }
+        }
+        others.into_iter().try_for_each(|machine| self.boot(machine))?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,171 @@
+//! The objects of a run with an operator. Each key is written once, so that what it holds is known without a history.
+
+use super::world::{Failed, World};
+use crate::{buckets::OWNER, content::bytes_of};
+use ashlar_catalog::{
+    Ask, ask,
+    query::{ContentWanted, VersionAnswer},
+};
+use ashlar_node::compose::running::Running;
+use ashlar_runtime::ClockExt;
+use ashlar_sim::check::history::Value;
+use ashlar_types::{
+    BodyFrame, Bypass, ChunkId, ObjectError, ObjectKey, ObjectMetadata, ReadCondition, WriteCondition,
+    service::{BucketInfo, DeleteKey, GetObject, Payload, PutObject, Selection},
+};
+use futures_util::{StreamExt, future::join_all, stream};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+/// Too long to be stored with the metadata.
+const LEN: usize = 20_000;
+const AT_ONCE: usize = 3;
+const LIMIT: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Objects {
+    /// Writes that were tried. An object is named by its number among them.
+    pub(super) written: usize,
+    /// The only chunk of each object that was acknowledged, and that nobody has tried to delete.
+    chunks: BTreeMap<u64, ChunkId>,
+    /// Objects that may or may not exist: their write failed, or their loss was announced.
+    pub(super) doubtful: BTreeSet<u64>,
+}
+
+impl Objects {
+    pub(super) fn chunks(&self) -> BTreeMap<u64, ChunkId> {
+        self.chunks.clone()
+    }
+
+    /// The objects that must be readable.
+    pub(super) fn expected(&self) -> BTreeSet<u64> {
+        self.chunks.keys().copied().filter(|object| !self.doubtful.contains(object)).collect()
+    }
+
+    /// After a restore: all other objects are doubtful.
+    pub(super) fn expect_only(&mut self, kept: &BTreeSet<u64>) {
+        self.doubtful = (0..self.written as u64).filter(|object| !kept.contains(object)).collect();
+    }
+}
+
+pub(super) fn key(object: u64) -> ObjectKey {
+    ObjectKey::parse(&object.to_string()).expect("a number is a key")
+}
+
+impl World {
+    fn bucket(&self) -> Result<Arc<BucketInfo>, Failed> {
+        self.cluster.shared.clients.plain().ok_or_else(|| Failed("there is no bucket".into()))
+    }
+
+    /// Writes a few objects through any node, and sometimes deletes one. Failures are expected.
+    pub(super) fn write(&mut self) -> Result<(), Failed> {
+        let (machine, bucket) = (self.any()?, self.bucket()?);
+        let new: Vec<u64> = (self.objects.written as u64..).take(AT_ONCE).collect();
+        self.objects.written += AT_ONCE;
+        let written = self.on(machine, move |running| async move {
+            join_all(new.into_iter().map(async |object| (object, put(&running, &bucket, object).await))).await
+        })?;
+        for (object, chunk) in written {
+            match chunk {
+                Some(chunk) => drop(self.objects.chunks.insert(object, chunk)),
+                None => drop(self.objects.doubtful.insert(object)),
+            }
+        }
+        let expected: Vec<u64> = self.objects.expected().into_iter().collect();
+        if let Some(object) = self.seed.pick(&expected).copied().filter(|_| self.seed.chance(30)) {
+            self.delete(vec![object])?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, objects: Vec<u64>) -> Result<(), Failed> {
+        let (machine, bucket) = (self.any()?, self.bucket()?);
+        self.objects.chunks.retain(|object, _| !objects.contains(object));
+        self.objects.doubtful.extend(&objects);
+        let named = |object: &u64| DeleteKey {
+            key: key(*object),
+            version: None,
+            condition: WriteCondition::default(),
+        };
+        let keys = objects.iter().map(named).collect();
+        let is_deleted = self.on(machine, move |running| async move {
+            let deleting = running.store.delete_objects(&bucket, keys, OWNER, Bypass::Nothing);
+            matches!(running.env.clock.timeout(LIMIT, deleting).await, Ok(Ok(_)))
+        })?;
+        if is_deleted {
+            self.objects.doubtful.retain(|object| !objects.contains(object));
+        }
+        Ok(())
+    }
+
+    /// The objects among these that cannot be read, with the reasons. Wrong bytes are a violation.
+    pub(super) fn unreadable(
+        &mut self,
+        objects: BTreeSet<u64>,
+    ) -> Result<BTreeMap<u64, ObjectError>, Failed> {
+        let (machine, bucket) = (self.any()?, self.bucket()?);
+        let read = self.on(machine, move |running| async move {
+            join_all(objects.into_iter().map(async |object| (object, get(&running, &bucket, object).await)))
+                .await
+        })?;
+        let mut unreadable = BTreeMap::new();
+        for (object, read) in read {
+            match read {
+                Ok(bytes) if bytes == bytes_of(Value(object), LEN) => {}
+                Ok(_) => return Err(Failed(format!("object {object} has wrong bytes"))),
+                Err(error) => drop(unreadable.insert(object, error)),
+            }
+        }
+        Ok(unreadable)
+    }
+
+    pub(super) fn check_readable(&mut self, when: &str) -> Result<(), Failed> {
+        let expected = self.objects.expected();
+        let (count, unreadable) = (expected.len(), self.unreadable(expected)?);
+        let Some((object, error)) = unreadable.first_key_value() else { return Ok(()) };
+        Err(Failed(format!(
+            "{when}, {} of {count} objects are unreadable, such as {object}: {error}",
+            unreadable.len()
+        )))
+    }
+}
+
+async fn put(running: &Running, bucket: &Arc<BucketInfo>, object: u64) -> Option<ChunkId> {
+    let body = Box::pin(stream::iter([Ok(BodyFrame::Data(bytes_of(Value(object), LEN)))]));
+    let put = PutObject {
+        bucket: Arc::clone(bucket),
+        key: key(object),
+        metadata: ObjectMetadata { owner: OWNER.to_owned(), ..ObjectMetadata::default() },
+        condition: WriteCondition::default(),
+        append_at: None,
+        payload: Payload { body, len: Some(LEN as u64), content_md5: None, checksum: None },
+        seal: Default::default(),
+    };
+    running.env.clock.timeout(LIMIT, Box::pin(running.store.put_object(put))).await.ok()?.ok()?;
+    let question =
+        ask::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
+    let answer = running.metadata.ask(bucket.group, question, LIMIT).await.ok()?;
+    let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
+    content.manifest.blobs().next().map(|blob| ChunkId { blob: blob.id, index: 0 })
+}
+
+async fn get(running: &Running, bucket: &Arc<BucketInfo>, object: u64) -> Result<Vec<u8>, ObjectError> {
+    let get = GetObject {
+        bucket: Arc::clone(bucket),
+        key: key(object),
+        version: None,
+        selection: Selection::Whole,
+        condition: ReadCondition::default(),
+        head: false,
+        key_of_bytes: Default::default(),
+    };
+    let mut body = Box::pin(running.store.get_object(get)).await?.body.expect("no head was asked for");
+    let mut bytes = Vec::new();
+    while let Some(piece) = body.next().await {
+        bytes.extend_from_slice(&piece?);
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,156 @@
+//! What the operator does: a random sequence, or one of the fixed cases.
+
+use crate::machine::shared::Settings;
+use ashlar_sim::world::Seed;
+use std::time::Duration;
+
+/// A step that would lose data, or has nothing to work on, is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The following steps are about this machine, counted among the members.
+    Focus(usize),
+    Wait(u64),
+    /// Follows the advice of `status` until the cluster is whole.
+    Rest,
+    Join,
+    AddDrive,
+    /// The newest drive of the machine. It is pulled when it is `out`.
+    DrainDrive,
+    /// The node is removed when it is empty.
+    DrainNode,
+    /// Cancels all drains.
+    Keep,
+    PullDrive,
+    /// A drive that was pulled gets a successor at its path.
+    ReplaceDrive,
+    /// A drive that was pulled is removed without a successor.
+    RemoveDrive,
+    /// The machine never returns, and is removed.
+    LoseNode,
+    /// The machine is down for so many seconds, while clients write.
+    Outage(u64),
+    /// The node is restarted if `upgrade check` allows it.
+    CheckedRestart,
+    LoseDataDir,
+    Backup,
+    /// Counted among the backups so far.
+    Restore(usize),
+    /// All other machines are down, and the groups are recovered on this one. Then the others return.
+    Recover,
+}
+
+use Step::{
+    AddDrive, Backup, CheckedRestart, DrainDrive, DrainNode, Focus, Join, Keep, LoseDataDir, LoseNode,
+    Outage, PullDrive, Recover, RemoveDrive, ReplaceDrive, Rest, Restore, Wait,
+};
+
+/// Founding machines, drives of each, profile.
+type Shape = (usize, usize, &'static str);
+
+const SHAPES: [Shape; 5] = [(1, 4, "2+2"), (1, 6, "4+2"), (3, 2, "2+2"), (3, 3, "4+2"), (4, 2, "2+2")];
+const THREE: Shape = SHAPES[2];
+/// Longer than a run: old copies of moved shards stay.
+const LONG_GRACE: Duration = Duration::from_secs(3600);
+const SHORT_GRACE: Duration = Duration::from_secs(5);
+
+/// Sequences that once made `status` lie or a restore fail.
+pub const CASES: [&str; 10] = [
+    "outage-after-growth",
+    "added-drive-after-lost-data-dir",
+    "drain-after-replace",
+    "remove-one-of-three",
+    "restart-after-drive-left",
+    "cancelled-drain",
+    "two-restores",
+    "restore-after-recover",
+    "restore-after-replacements",
+    "restore-before-join",
+];
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub(super) settings: Settings,
+    pub(super) steps: Vec<Step>,
+    /// Every step has to be possible.
+    pub(super) is_case: bool,
+}
+
+impl Plan {
+    /// 5 to 15 commands and accidents.
+    pub fn random(seed: u64) -> Self {
+        let mut random = Seed::new(seed ^ 0x0be7_a702);
+        let shape = SHAPES[random.index(SHAPES.len())];
+        let grace = if random.chance(50) { LONG_GRACE } else { SHORT_GRACE };
+        let mut steps = Vec::new();
+        if shape.0 == 1 && random.chance(70) {
+            steps.extend([Join, Join]);
+        }
+        if random.chance(50) {
+            steps.push(Backup);
+        }
+        for _ in 0..5 + random.index(8) {
+            if random.chance(60) {
+                steps.push(Focus(random.index(5)));
+            }
+            match random.index(16) {
+                0 => steps.push(Join),
+                1 => steps.push(AddDrive),
+                2 => steps.push(DrainDrive),
+                3 => steps.push(DrainNode),
+                4 => steps.extend([DrainDrive, Wait(random.between(2, 15)), Keep]),
+                5 => steps.push(PullDrive),
+                6 => steps.extend([PullDrive, ReplaceDrive]),
+                7 => steps.extend([PullDrive, Wait(random.between(0, 10)), RemoveDrive]),
+                8 => steps.push(LoseNode),
+                9 => steps.push(Outage(random.between(3, 45))),
+                10 => steps.push(CheckedRestart),
+                11 => steps.push(LoseDataDir),
+                12 => steps.push(Backup),
+                13 | 14 => steps.push(Restore(random.index(4))),
+                _ => steps.push(Recover),
+            }
+            steps.push(if random.chance(15) { Rest } else { Wait(random.between(0, 15)) });
+        }
+        Self { settings: settings(shape, grace), steps, is_case: false }
+    }
+
+    /// One of [`CASES`].
+    pub fn case(name: &str) -> Option<Self> {
+        let replace = |machine| [Focus(machine), PullDrive, ReplaceDrive, Rest];
+        let (shape, steps) = match name {
+            "outage-after-growth" => {
+                (SHAPES[1], vec![Join, Join, Rest, Focus(2), Outage(8), Wait(10), Focus(1), CheckedRestart])
+            }
+            "added-drive-after-lost-data-dir" => (THREE, vec![AddDrive, Rest, LoseDataDir, Wait(15)]),
+            "drain-after-replace" => {
+                (SHAPES[4], [&replace(0)[..], &replace(1), &[Focus(2), DrainDrive]].concat())
+            }
+            "remove-one-of-three" => (THREE, vec![Focus(2), LoseNode, Rest, Focus(1), Recover]),
+            "restart-after-drive-left" => (THREE, vec![AddDrive, DrainDrive, Rest, Outage(3)]),
+            "cancelled-drain" => (THREE, vec![DrainDrive, Wait(12), Keep]),
+            "two-restores" => (THREE, vec![Backup, Backup, Restore(0), Wait(10), Restore(1), AddDrive]),
+            "restore-after-recover" => (THREE, vec![Backup, Recover, Rest, Restore(0)]),
+            "restore-after-replacements" => {
+                (THREE, [&[Backup][..], &replace(0), &replace(1), &replace(2), &[Restore(0)]].concat())
+            }
+            "restore-before-join" => (THREE, vec![Backup, Join, Rest, Restore(0)]),
+            _ => return None,
+        };
+        let grace = if name == "cancelled-drain" { LONG_GRACE } else { SHORT_GRACE };
+        Some(Self { settings: settings(shape, grace), steps, is_case: true })
+    }
+}
+
+fn settings((founders, drives, profile): Shape, read_grace: Duration) -> Settings {
+    Settings {
+        machines: founders + 2,
+        founders,
+        drives,
+        profile,
+        clients_per_machine: 0,
+        read_grace,
+        // Each epoch is a command in every group, and most of a run is waiting.
+        write_epoch: Duration::from_secs(1),
+        ..Settings::of(0, 1)
+    }
+}

@@ -1,0 +1,175 @@
+//! The operator rests: finishes what was begun, follows the advice of `status`, and waits until the cluster is whole.
+
+use super::{
+    truth::Sample,
+    world::{Failed, World},
+};
+use ashlar_member::cluster::retiring::{Retired, Step};
+use ashlar_node::verdict::{Level, Verdict};
+use ashlar_placement::{ClusterMap, DriveState, NodeState};
+use ashlar_types::DriveId;
+
+/// Longer than all rules together take.
+const WHOLE_WITHIN_MS: u64 = 400_000;
+/// A cluster counts as whole after so many looks in a row, because moves come in batches.
+const LOOKS: u32 = 3;
+const BETWEEN_LOOKS_SECONDS: u64 = 2;
+
+impl World {
+    /// Returns the simulated seconds that it took.
+    pub(super) fn rest(&mut self) -> Result<f64, Failed> {
+        let (began, mut looks, mut last) = (self.cluster.millis(), 0, String::new());
+        while looks < LOOKS {
+            self.wait(BETWEEN_LOOKS_SECONDS)?;
+            let sample = self.sample()?;
+            let map = sample.map.clone().ok_or_else(|| Failed("no node runs".into()))?;
+            let Some(problem) = self.problem(&sample, &map) else {
+                looks += 1;
+                continue;
+            };
+            if self.cluster.millis() > began + WHOLE_WITHIN_MS {
+                return Err(Failed(format!("the cluster does not get whole: {problem}")));
+            }
+            if problem != last {
+                self.note(format_args!("not whole: {problem}"));
+            }
+            (looks, last) = (0, problem);
+            self.finish_drains(&map)?;
+            self.remove_what_is_gone(&map)?;
+            self.follow_advice(&sample)?;
+        }
+        self.check_readable("when the cluster is whole")?;
+        Ok((self.cluster.millis() - began) as f64 / 1000.0)
+    }
+
+    fn problem(&self, sample: &Sample, map: &ClusterMap) -> Option<String> {
+        let is_alone = self.members.len() == 1;
+        // Data cannot survive the loss of a node unless there are three, each with a third of the shards.
+        let share = map.profiles.values().map(|profile| usize::from(profile.slots()).div_ceil(3)).max()?;
+        let drives = |machine: &usize| self.drives.values().filter(|(holder, _)| holder == machine).count();
+        let can_be_safe =
+            is_alone || self.members.keys().filter(|machine| drives(machine) >= share).count() >= 3;
+        let is_calm = |claim: &Verdict| {
+            let level = if can_be_safe {
+                claim.level == Level::Safe
+            } else {
+                matches!(claim.level, Level::Safe | Level::Look)
+            };
+            level && claim.warnings.is_empty()
+        };
+        if let Some((node, claim)) = sample.claims.iter().find(|(_, claim)| !is_calm(claim)) {
+            let warnings: Vec<&str> = claim.warnings.iter().map(|warning| warning.what.as_str()).collect();
+            return Some(format!("node {node} says `{}` {warnings:?}; {:?}", claim.line, sample.truth));
+        }
+        let is_in_use =
+            |drive: &DriveId| map.drives.get(drive).is_some_and(|drive| drive.state != DriveState::Out);
+        let is_moving = map.pgs.values().flat_map(|pg| &pg.slots).any(|slot| slot.next.is_some());
+        let problems = [
+            (!sample.truth.is_whole, "shards are missing"),
+            (is_moving, "slots are moving"),
+            (
+                !self.draining.is_empty() || !self.pulled.is_empty() || !self.lost_nodes.is_empty(),
+                "work is left",
+            ),
+            (!self.drives.keys().all(is_in_use), "the map lacks a drive"),
+            (!self.members.values().all(|node| map.nodes.contains_key(node)), "the map lacks a node"),
+            (
+                !is_alone && map.groups.keys().any(|group| sample.holders(*group).len() < 2),
+                "a group has one replica",
+            ),
+            (
+                self.members.len() >= 3 && sample.truth.groups < 1,
+                "a group does not survive the loss of a node",
+            ),
+        ];
+        problems.into_iter().find(|(is_so, _)| *is_so).map(|(_, problem)| problem.to_owned())
+    }
+
+    /// Pulls the drives that are `out`, and removes the nodes that are empty.
+    fn finish_drains(&mut self, map: &ClusterMap) -> Result<(), Failed> {
+        let is_out =
+            |drive: &DriveId| map.drives.get(drive).is_some_and(|drive| drive.state == DriveState::Out);
+        for drive in self.drives.keys().copied().filter(is_out).collect::<Vec<_>>() {
+            self.unplug(drive);
+        }
+        for what in self.draining.clone() {
+            let is_over = match what {
+                // A restore may have forgotten the drain.
+                Retired::Drive(id) => {
+                    map.drives.get(&id).is_some_and(|drive| drive.state != DriveState::Draining)
+                }
+                Retired::Node(id)
+                    if map.nodes.get(&id).is_some_and(|node| node.state == NodeState::Member) =>
+                {
+                    true
+                }
+                Retired::Node(id) => {
+                    let is_empty = map.drives.iter().all(|(drive, known)| known.node != id || is_out(drive));
+                    let is_removed = is_empty && self.retire(what, Step::Remove)?;
+                    let machine =
+                        self.members.iter().find(|(_, node)| **node == id).map(|(machine, _)| *machine);
+                    if let Some(machine) = machine.filter(|_| is_removed) {
+                        self.switch_off(machine)?;
+                    }
+                    is_removed
+                }
+            };
+            self.draining.retain(|other| !is_over || *other != what);
+        }
+        Ok(())
+    }
+
+    /// A removed node exits once no group needs its vote.
+    fn switch_off(&mut self, machine: usize) -> Result<(), Failed> {
+        let node = self.members[&machine];
+        for _ in 0..60 {
+            if self.on(machine, move |running| async move {
+                ashlar_member::cluster::removed::is_removed(&running.map.borrow(), node)
+            })? {
+                self.discard(machine);
+                return Ok(());
+            }
+            self.wait(1)?;
+        }
+        Err(Failed(format!("node {node} was removed, but keeps its votes")))
+    }
+
+    /// A removal that is refused for lack of drives succeeds once some were added.
+    fn remove_what_is_gone(&mut self, map: &ClusterMap) -> Result<(), Failed> {
+        let mut is_refused = !self.pulled.is_empty() && !self.replace_drive()?;
+        for node in self.lost_nodes.clone() {
+            if !map.nodes.contains_key(&node) || self.retire(Retired::Node(node), Step::Remove)? {
+                self.lost_nodes.retain(|lost| *lost != node);
+            } else {
+                is_refused = true;
+            }
+        }
+        let slots = map.profiles.values().map(|profile| usize::from(profile.slots())).max().unwrap_or(0);
+        let usable = self.drives.keys().filter(|drive| !map.is_leaving(**drive)).count();
+        if usable < slots && (is_refused || !self.draining.is_empty()) {
+            let machine = self.any()?;
+            self.add_new_drive(machine)?;
+        }
+        Ok(())
+    }
+
+    fn follow_advice(&mut self, sample: &Sample) -> Result<(), Failed> {
+        let Some(claim) = sample.claims.values().next() else { return Ok(()) };
+        for (drive, (machine, path)) in self.drives.clone() {
+            let about = format!("drive {drive} of node ");
+            let mut warnings = claim.warnings.iter();
+            if warnings
+                .any(|warning| warning.what.starts_with(&about) && warning.to_do.contains("drive add PATH"))
+            {
+                self.attach(machine, path)?;
+            }
+        }
+        let doubtful = self.objects.doubtful.clone();
+        if !doubtful.is_empty() && claim.writes && !claim.reads {
+            // Deleted after the backup that was restored: the manual says to delete them again.
+            let unreadable = self.unreadable(doubtful)?;
+            self.delete(unreadable.into_keys().collect())?;
+        }
+        Ok(())
+    }
+}

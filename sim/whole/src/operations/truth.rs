@@ -1,0 +1,242 @@
+//! The oracle: true margins, from what drives and replicas hold, against the margins that nodes claim.
+//!
+//! Margins are found by trying every set of losses; nothing is shared with the product's calculation. A node needs a
+//! few seconds to learn of a failure, so a claim may be as high as the best truth of the last `LAG_MS`.
+
+use super::objects::key;
+use ashlar_catalog::query::{Answer, ContentWanted, Query, VersionAnswer};
+use ashlar_metadata::node::{Condition, GroupStatus, Role};
+use ashlar_node::{
+    compose::running::Running,
+    verdict::{Level, Verdict, verdict},
+};
+use ashlar_placement::ClusterMap;
+use ashlar_types::{
+    Chunk, ChunkId, DriveId, FailureDomain, GroupId, NodeId, ReplicaId, ShardId, SlotIndex,
+    service::BucketInfo,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+/// A drive is probed every five seconds, counts are taken every two, and a ping may take three.
+const LAG_MS: u64 = 11_000;
+const SLOTS_MAX: u8 = 6;
+
+/// What the nodes that run hold and claim at one moment.
+#[derive(Default)]
+pub(super) struct Sample {
+    pub(super) claims: BTreeMap<NodeId, Verdict>,
+    /// The newest.
+    pub(super) map: Option<Arc<ClusterMap>>,
+    pub(super) replicas: Vec<GroupStatus>,
+    /// The shards of the objects on devices that work.
+    pub(super) held: BTreeSet<(ShardId, DriveId)>,
+    nodes: BTreeMap<DriveId, NodeId>,
+    /// From the newest leader of the bucket's group, with its incarnation and term.
+    manifests: Option<(Tenure, BTreeMap<u64, Manifest>)>,
+    pub(super) truth: Truth,
+}
+
+type Tenure = (u32, u64);
+
+#[derive(Clone)]
+struct Manifest {
+    id: ChunkId,
+    k: usize,
+    chunk: Chunk,
+}
+
+/// Losses that everything survives; -1: something is unavailable now.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Truth {
+    /// Of objects.
+    pub(super) drives: i32,
+    pub(super) nodes: i32,
+    /// Of metadata groups, in nodes.
+    pub(super) groups: i32,
+    /// Every object has all its shards.
+    pub(super) is_whole: bool,
+}
+
+impl Truth {
+    pub(super) fn margin(self, domain: FailureDomain) -> i32 {
+        if domain == FailureDomain::Drive { self.drives } else { self.nodes.min(self.groups) }
+    }
+}
+
+impl Sample {
+    pub(super) fn add(
+        &mut self,
+        running: &Running,
+        bucket: Option<&BucketInfo>,
+        objects: &BTreeMap<u64, ChunkId>,
+        plugged: &BTreeSet<DriveId>,
+    ) {
+        let (node, map) = (running.identity.node, running.map.borrow().clone());
+        running.report();
+        self.claims.insert(node, verdict(running));
+        let shards = |chunk: &ChunkId| {
+            let chunk = *chunk;
+            (0..SLOTS_MAX).map(move |slot| ShardId { chunk, slot: SlotIndex(slot) })
+        };
+        let shards: Vec<ShardId> = objects.values().flat_map(shards).collect();
+        for (drive, store) in running.drives.iter().filter(|(drive, _)| plugged.contains(drive)) {
+            let Ok(lacking) = store.lacking(&shards) else { continue };
+            let lacking: BTreeSet<ShardId> = lacking.into_iter().collect();
+            self.held
+                .extend(shards.iter().filter(|shard| !lacking.contains(shard)).map(|shard| (*shard, drive)));
+            self.nodes.insert(drive, node);
+        }
+        let replicas = running.metadata_node.status();
+        if let Some(bucket) = bucket
+            && let Some(leader) =
+                replicas.iter().find(|is| is.group == bucket.group && is.role == Role::Leader)
+            && let tenure = (newest_incarnation(leader), leader.term)
+            && self.manifests.as_ref().is_none_or(|(known, _)| *known < tenure)
+        {
+            let manifest = |object: &u64| Some((*object, manifest(running, &map, bucket, *object)?));
+            self.manifests = Some((tenure, objects.keys().filter_map(manifest).collect()));
+        }
+        self.replicas.extend(replicas);
+        if self.map.as_ref().is_none_or(|known| known.epoch < map.epoch) {
+            self.map = Some(map);
+        }
+    }
+
+    /// The nodes that have a working replica of the group.
+    pub(super) fn holders(&self, group: GroupId) -> BTreeSet<NodeId> {
+        let sound = self.replicas.iter().filter(|is| is.group == group && has_data(is));
+        sound.map(|is| is.replica.node).collect()
+    }
+
+    /// The drive of each slot that a reader finds.
+    fn found(&self, Manifest { id, chunk, .. }: &Manifest) -> Vec<DriveId> {
+        let slots = chunk.slots.iter().zip(0_u8..);
+        let has = |slot: u8, drive: &DriveId| {
+            self.held.contains(&(ShardId { chunk: *id, slot: SlotIndex(slot) }, *drive))
+        };
+        slots.filter_map(|(drive, slot)| drive.filter(|drive| has(slot, drive))).collect()
+    }
+
+    fn group_margin(&self, group: GroupId) -> i32 {
+        let replicas = || self.replicas.iter().filter(move |is| is.group == group && has_data(is));
+        let newest = replicas().max_by_key(|is| (newest_incarnation(is), is.term, is.last_log));
+        let Some(voters) = newest.map(|is| &is.voters) else { return -1 };
+        let works = |voter: &&ReplicaId| replicas().any(|is| is.replica == **voter);
+        let nodes: Vec<NodeId> = voters.iter().filter(works).map(|voter| voter.node).collect();
+        survived(&nodes, voters.len() / 2 + 1)
+    }
+}
+
+fn has_data(replica: &GroupStatus) -> bool {
+    replica.condition == Condition::Sound && replica.last_applied.is_some()
+}
+
+/// Higher after each restore or recovery, whereas terms are not.
+fn newest_incarnation(replica: &GroupStatus) -> u32 {
+    replica.voters.iter().map(|voter| voter.incarnation.0).max().unwrap_or_default()
+}
+
+fn manifest(running: &Running, map: &ClusterMap, bucket: &BucketInfo, object: u64) -> Option<Manifest> {
+    let query =
+        Query::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
+    let Answer::Version(answer) = running.metadata_node.tables(bucket.group)?.query(&query).ok()? else {
+        return None;
+    };
+    let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
+    let blob = content.manifest.blobs().next()?;
+    let k = usize::from(map.profiles.get(&blob.profile)?.k());
+    Some(Manifest { id: ChunkId { blob: blob.id, index: 0 }, k, chunk: blob.chunks.first()?.clone() })
+}
+
+/// How many of the places may be lost, whichever they are, so that `needed` of the items are left.
+fn survived<T: Ord>(places: &[T], needed: usize) -> i32 {
+    let distinct: Vec<&T> = places.iter().collect::<BTreeSet<_>>().into_iter().collect();
+    let is_fatal = |lost: &u32| {
+        let is_left =
+            |place: &&T| distinct.iter().zip(0..).all(|(other, bit)| other != place || lost >> bit & 1 == 0);
+        places.iter().filter(is_left).count() < needed
+    };
+    let fewest = (0_u32..1 << distinct.len()).filter(is_fatal).map(u32::count_ones).min();
+    fewest.map_or(-1, |fewest| fewest.cast_signed() - 1)
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    /// Kept while the group has no leader.
+    manifests: BTreeMap<u64, Manifest>,
+    recent: VecDeque<(u64, Truth)>,
+    /// Shards that must stay, because a restore is not confirmed yet.
+    pub(super) frozen: BTreeSet<(ShardId, DriveId)>,
+}
+
+impl Oracle {
+    /// Sets the truth of the sample, and fails if a claim is above it.
+    pub(super) fn judge(
+        &mut self,
+        now_ms: u64,
+        sample: &mut Sample,
+        expected: &BTreeSet<u64>,
+    ) -> Result<(), String> {
+        if let Some((_, manifests)) = sample.manifests.take() {
+            self.manifests = manifests;
+        }
+        let groups = sample.map.iter().flat_map(|map| map.groups.keys());
+        let groups = groups.map(|group| sample.group_margin(*group)).min().unwrap_or(-1);
+        let mut truth = Truth { drives: i32::MAX, nodes: i32::MAX, groups, is_whole: true };
+        for manifest in expected.iter().filter_map(|object| self.manifests.get(object)) {
+            let drives = sample.found(manifest);
+            let nodes: Vec<_> = drives.iter().map(|drive| sample.nodes.get(drive)).collect();
+            truth.drives = truth.drives.min(survived(&drives, manifest.k));
+            truth.nodes = truth.nodes.min(survived(&nodes, manifest.k));
+            truth.is_whole &= drives.len() == manifest.chunk.slots.len();
+        }
+        sample.truth = truth;
+        self.recent.retain(|(at, _)| at + LAG_MS >= now_ms);
+        self.recent.push_back((now_ms, truth));
+        let is_gone =
+            |place: &&(ShardId, DriveId)| sample.nodes.contains_key(&place.1) && !sample.held.contains(place);
+        let is_tracked =
+            |(shard, _): &&(ShardId, DriveId)| sample.held.iter().any(|(held, _)| held.chunk == shard.chunk);
+        if let Some((shard, drive)) = self.frozen.iter().filter(is_gone).find(is_tracked) {
+            return Err(format!("{shard} was deleted from drive {drive} before the restore was confirmed"));
+        }
+        let several = sample.claims.len() > 1;
+        sample.claims.iter().try_for_each(|(node, claim)| {
+            self.check(claim, several)
+                .map_err(|what| format!("node {node} says `{}`, but {what}: {truth:?}", claim.line))
+        })
+    }
+
+    fn check(&self, claim: &Verdict, several_nodes: bool) -> Result<(), &'static str> {
+        let lately = |holds: &dyn Fn(Truth) -> bool| self.recent.iter().any(|(_, truth)| holds(*truth));
+        let claimed = if claim.reads { i32::try_from(claim.margin).unwrap_or(i32::MAX) } else { -1 };
+        if !lately(&|truth| truth.margin(claim.domain) >= claimed) {
+            return Err("the margin is lower");
+        }
+        if claim.level == Level::Safe && !lately(&|truth| truth.is_whole) {
+            return Err("shards are missing");
+        }
+        // A machine that joins runs before the others have its map.
+        let is_settled = self.recent.len() > 5 && several_nodes && !lately(&|truth| truth.groups < 1);
+        if claim.level == Level::Safe && is_settled && !lately(&|truth| truth.nodes >= 1) {
+            return Err("data does not survive the loss of a node");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_margin_is_that_of_the_worst_losses() {
+        assert_eq!(survived(&[1, 2, 3, 4], 2), 2);
+        assert_eq!(survived(&[1, 1, 2, 3], 2), 1);
+        assert_eq!(survived(&[1, 1, 1, 2], 2), 0);
+        assert_eq!(survived(&[1], 2), -1);
+    }
+}
