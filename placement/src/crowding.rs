@@ -2,8 +2,8 @@
 //!
 //! Owns no state. Judges where shards are now by the map as it is now, whatever the placement group wants.
 
-use crate::map::{ClusterMap, Domain};
-use ashlar_types::{Chunk, DriveId, Profile, SlotIndex};
+use crate::map::{ClusterMap, Domain, PlacementGroup};
+use ashlar_types::{Chunk, DriveId, FailureDomain, Profile, SlotIndex};
 use std::collections::BTreeMap;
 
 /// The fewest slots that have to move so that no failure domain of the profile's level holds more shards of the chunk
@@ -32,6 +32,34 @@ pub fn crowded_slots(map: &ClusterMap, profile: &Profile, chunk: &Chunk) -> Vec<
     }
     crowded.sort_unstable();
     crowded
+}
+
+/// The slots of a chunk whose shards are on drives outside its placement group. A chunk without any survives
+/// whatever its placement group survives, also when drives are down.
+pub fn stray_slots<'a>(map: &'a ClusterMap, chunk: &'a Chunk) -> impl Iterator<Item = SlotIndex> + 'a {
+    let own = map.pgs.get(&chunk.pg).map_or(&[][..], |pg| &pg.slots);
+    let is_outside = move |drive: DriveId| own.iter().all(|slot| slot.next.or(slot.current) != Some(drive));
+    let slots = chunk.slots.iter().zip(0_u8..);
+    slots.filter(move |(drive, _)| drive.is_some_and(is_outside)).map(|(_, slot)| SlotIndex(slot))
+}
+
+/// Makes nodes the failure domain of each profile that began on one node, once all its placement groups survive
+/// the loss of any node and none of their slots moves.
+pub fn widen_domains(map: &mut ClusterMap) {
+    for (id, profile) in map.profiles.clone() {
+        let mut wider = profile;
+        wider.domain = FailureDomain::Node;
+        let is_spread = |pg: &PlacementGroup| {
+            let is_at_rest = pg.slots.iter().all(|slot| slot.current.is_some() && slot.next.is_none());
+            let drives = pg.slots.iter().filter_map(|slot| slot.current);
+            is_at_rest && fullest_domain(map, &wider, drives) <= usize::from(profile.m())
+        };
+        if profile.domain == FailureDomain::Drive
+            && map.pgs.values().filter(|pg| pg.profile == id).all(is_spread)
+        {
+            map.profiles.insert(id, wider);
+        }
+    }
 }
 
 fn fullest_domain(map: &ClusterMap, profile: &Profile, drives: impl Iterator<Item = DriveId>) -> usize {
@@ -74,10 +102,10 @@ pub fn margin(map: &ClusterMap, profile: &Profile, good: &[DriveId]) -> i32 {
 mod tests {
     use super::*;
     use crate::{
-        map::{PlacementGroup, Slot},
+        map::Slot,
         testing::{PROFILE, cluster_of},
     };
-    use ashlar_types::{FailureDomain, Interval, PgId};
+    use ashlar_types::{Interval, PgId};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
@@ -204,6 +232,28 @@ mod tests {
         let drives = [1, 3, 5, 7, 9, 2].map(DriveId);
         assert_eq!(margin(&map, &profile, &drives), 1);
         assert_eq!(crowded_slots(&map, &profile, &chunk(drives.map(Some).to_vec())), [SlotIndex(5)]);
+    }
+
+    #[test]
+    fn a_grown_cluster_counts_in_nodes_once_its_slots_have_moved() {
+        let mut map = cluster_of(&[4, 2, 2]);
+        map.profiles.insert(PROFILE, Profile::new(2, 2, FailureDomain::Drive).unwrap());
+        map.default_profile = Some(PROFILE);
+        assert_eq!(map.margin_domain(), FailureDomain::Node);
+        let slot =
+            |current, next: Option<u32>| Slot { current: Some(DriveId(current)), next: next.map(DriveId) };
+        for (last, domain) in [
+            (slot(3, None), FailureDomain::Drive),
+            (slot(3, Some(7)), FailureDomain::Drive),
+            (slot(7, None), FailureDomain::Node),
+        ] {
+            let slots = vec![slot(1, None), slot(2, None), slot(5, None), last];
+            map.pgs.insert(PgId(1), PlacementGroup { profile: PROFILE, interval: Interval(1), slots });
+            widen_domains(&mut map);
+            assert_eq!(map.profiles[&PROFILE].domain, domain, "{last:?}");
+        }
+        let written = chunk([2, 1, 5, 8].map(|drive| Some(DriveId(drive))).to_vec());
+        assert_eq!(stray_slots(&map, &written).collect::<Vec<_>>(), [SlotIndex(3)]);
     }
 
     #[test]

@@ -88,16 +88,16 @@ impl<'a> Load<'a> {
         self.order.iter().map(|(_, drive)| *drive)
     }
 
-    /// The least crowded drive outside `taken` for a slot beside `others`, and of those the emptiest.
+    /// The least crowded drive that `may_take` a slot beside `others`, and of those the emptiest.
     pub(crate) fn pick(
         &self,
         rule: SpreadRule,
         others: &[DriveIndex],
-        taken: &[DriveIndex],
+        may_take: impl Fn(DriveIndex) -> bool,
     ) -> Option<(Crowding, DriveIndex)> {
         let least = self.layout.least_crowding(rule, others);
         let mut best: Option<(Crowding, DriveIndex)> = None;
-        for drive in self.ascending().filter(|drive| !taken.contains(drive)) {
+        for drive in self.ascending().filter(|drive| may_take(*drive)) {
             let crowding = self.layout.crowding(rule, drive, others);
             if best.is_none_or(|(so_far, _)| crowding < so_far) {
                 best = Some((crowding, drive));

@@ -84,6 +84,13 @@ pub struct Drive {
     pub state: DriveState,
 }
 
+impl Drive {
+    /// It is out, and a complete scan has found no shard that depends on it. It counts for nothing any more.
+    pub fn is_emptied(&self) -> bool {
+        self.state == DriveState::Out && self.capacity_bytes == 0
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DriveState {
     In,
@@ -176,6 +183,23 @@ impl ClusterMap {
     /// Whether versions that get this class now have to be restored before they are read.
     pub fn is_archive(&self, class: StorageClass) -> bool {
         class.can_archive() && self.class_profile(class).is_some()
+    }
+
+    /// The failure domain in which margins are stated: nodes as soon as there are two, whatever the profile says.
+    pub fn margin_domain(&self) -> FailureDomain {
+        if self.nodes.values().filter(|node| node.state != NodeState::Out).count() < 2 {
+            return FailureDomain::Drive;
+        }
+        match self.default_profile.and_then(|id| self.profiles.get(&id)).map(|profile| profile.domain) {
+            None | Some(FailureDomain::Drive) => FailureDomain::Node,
+            Some(wider) => wider,
+        }
+    }
+
+    /// Whether the drive was removed, by itself or with its node, or is not in the map at all.
+    pub fn is_removed(&self, drive: DriveId) -> bool {
+        self.drives.get(&drive).is_none_or(|known| known.state == DriveState::Out)
+            || self.drive_node(drive).is_none_or(|(_, node)| node.state == NodeState::Out)
     }
 
     /// What a drive shares its fate with at a level; nodes that carry no label of that level stand alone.

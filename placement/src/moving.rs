@@ -6,7 +6,8 @@
 
 use crate::{
     map::{ClusterMap, Domain, DriveState, NodeState, PlacementGroup, Slot},
-    plan::{Move, plan_moves},
+    plan::{Move, plan_within},
+    space::Space,
 };
 use ashlar_types::{Chunk, DriveId, Interval, PgId, SlotIndex};
 use std::collections::BTreeSet;
@@ -23,7 +24,8 @@ impl ClusterMap {
         })
     }
 
-    fn is_lost(&self, drive: DriveId) -> bool {
+    /// Whether the drive was removed, or has been down for so long that its shards are rebuilt.
+    pub fn is_lost(&self, drive: DriveId) -> bool {
         !self.drives.get(&drive).is_some_and(|known| {
             let node = self.nodes.get(&known.node).map(|node| node.state);
             !matches!(known.state, DriveState::Out | DriveState::Lost)
@@ -59,18 +61,31 @@ pub fn stranded_slots<'a>(map: &'a ClusterMap, chunk: &'a Chunk) -> impl Iterato
     })
 }
 
+/// Which moves may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moves {
+    All,
+    /// Only those off drives that are lost.
+    Rebuilds,
+}
+
 /// The map with all moves begun that may begin now; `false`: it stays as it was.
 pub fn begin_moves(map: &mut ClusterMap) -> bool {
-    let mut changed = give_up(map);
+    begin_moves_within(map, &Space::default(), Moves::All)
+}
+
+/// The same, given how full the drives are.
+pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> bool {
+    let mut changed = give_up(map, space);
     let mut moving = map.pgs.values().flat_map(|pg| &pg.slots).filter(|slot| slot.next.is_some()).count();
-    for Move { pg: id, slot, from, to } in plan_moves(map) {
+    for Move { pg: id, slot, from, to } in plan_within(map, space).moves {
         let Some(to) = to else { continue };
         let is_lost = from.is_none_or(|from| map.is_lost(from));
         let Some(pg) = map.pgs.get(&id) else { continue };
         // What is there moves one by one, and not while something of the group is missing.
         let is_busy =
             pg.slots.iter().any(|slot| slot.next.is_some() || slot.current.is_none_or(|at| map.is_lost(at)));
-        if !is_lost && (is_busy || moving >= MOVING_MAX) {
+        if !is_lost && (is_busy || moving >= MOVING_MAX || moves == Moves::Rebuilds) {
             continue;
         }
         change(map, id, |pg| {
@@ -88,21 +103,26 @@ pub fn begin_moves(map: &mut ClusterMap) -> bool {
     changed
 }
 
-/// Gives up moves to drives that are to be left themselves: the plan finds another one.
-fn give_up(map: &mut ClusterMap) -> bool {
-    let is_vain =
-        |pg: &PlacementGroup| pg.slots.iter().any(|slot| slot.next.is_some_and(|next| map.is_leaving(next)));
-    let vain: Vec<PgId> = map.pgs.iter().filter(|(_, pg)| is_vain(pg)).map(|(id, _)| *id).collect();
-    for id in &vain {
-        let mut slots = map.pgs.get(id).map(|pg| pg.slots.clone()).unwrap_or_default();
-        for slot in &mut slots {
-            if slot.next.is_some_and(|next| map.is_leaving(next)) {
-                slot.next = None;
-            }
+/// Gives up moves to drives that are leaving or full. Where the old drive can keep the slot, the move is reversed: the
+/// map then still shows that shards may be on either drive, until a scan has found none. Otherwise the plan finds
+/// another drive. Repair takes shards that cannot wait for a full drive elsewhere.
+fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
+    let takes = |drive: DriveId| !map.is_leaving(drive) && !space.full.contains(&drive);
+    let instead = |slot: &Slot| match slot.next {
+        Some(next) if !takes(next) && slot.current.is_some_and(takes) => {
+            Slot { current: slot.next, next: slot.current }
         }
-        change(map, *id, |pg| pg.slots = slots);
+        Some(next) if map.is_leaving(next) => Slot { current: slot.current, next: None },
+        Some(_) | None => *slot,
+    };
+    let vain = map.pgs.iter().filter(|(_, pg)| pg.slots.iter().any(|slot| instead(slot) != *slot));
+    let vain: Vec<(PgId, Vec<Slot>)> =
+        vain.map(|(id, pg)| (*id, pg.slots.iter().map(instead).collect())).collect();
+    let is_changed = !vain.is_empty();
+    for (id, slots) in vain {
+        change(map, id, |pg| pg.slots = slots);
     }
-    !vain.is_empty()
+    is_changed
 }
 
 /// Ends the moves of a placement group, if it is still as it was when nothing of it was found on the old drives.

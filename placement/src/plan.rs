@@ -6,6 +6,7 @@
 //! What is decided, in this order:
 //!  - a slot on a drive that is out, or on none, gets a drive; a slot on a draining drive leaves it;
 //!  - no domain holds more than m slots of a PG, if the cluster allows;
+//!  - no drive has more slots than it has space for, if that is known;
 //!  - as few slots of a PG as possible share a node, then a domain of the profile's level;
 //!  - drives carry slots by weight, within [`GAP_PERCENT`] or [`GAP_SLOTS`] of each other.
 //!
@@ -25,6 +26,7 @@ use crate::{
     layout::Layout,
     load::mix,
     map::{ClusterMap, PlacementGroup, Slot},
+    space::Space,
 };
 use ashlar_types::{DriveId, Interval, PgId, ProfileId, SlotIndex};
 use state::State;
@@ -89,10 +91,15 @@ pub fn plan_moves(map: &ClusterMap) -> Vec<Move> {
 
 /// The smallest list of moves that mends and balances the map, and what it cannot mend.
 pub fn plan(map: &ClusterMap) -> Plan {
+    plan_within(map, &Space::default())
+}
+
+/// The same, with no more slots on a drive than it has space for.
+pub(crate) fn plan_within(map: &ClusterMap, space: &Space) -> Plan {
     let (mut moves, mut warnings) = (Vec::new(), Vec::new());
     for profile in map.profiles.keys() {
         let layout = Layout::new(map, *profile);
-        let mut state = State::new(map, &layout, *profile);
+        let mut state = State::new(map, &layout, *profile).within(space, *profile);
         state.settle();
         moves.extend(state.moves());
         warnings.extend(state.warnings());

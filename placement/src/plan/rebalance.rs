@@ -1,7 +1,8 @@
-//! The three steps of a plan: mend what must move, spread what sits together, balance what is left.
+//! The steps of a plan: mend what must move, relieve drives that would fill up, spread what sits together, balance
+//! what is left.
 //!
 //! Each step lowers a measure of its own and never raises that of a step before it (slots without a proper
-//! drive; then slots over the limit, pairs on one node, pairs in one domain; then the unevenness of loads), so
+//! drive; then slots beyond the space of their drive; then slots over the limit, pairs on one node, pairs in one domain; then the unevenness of loads), so
 //! repeating them ends, and planning again after the moves finds nothing to do.
 
 use super::{
@@ -31,8 +32,8 @@ impl State<'_> {
     /// Repeats the steps until none finds anything to do: a move may open a place for another PG's slot.
     pub(super) fn settle(&mut self) {
         loop {
-            let steps = [self.mend(), self.spread(), self.balance()];
-            if steps == [Step::Nothing; 3] {
+            let steps = [self.mend(), self.relieve(), self.spread(), self.balance()];
+            if steps == [Step::Nothing; 4] {
                 return;
             }
         }
@@ -60,6 +61,25 @@ impl State<'_> {
         Step::of(mended)
     }
 
+    /// Moves slots off drives that are too small for them, even to a node that has a slot of the PG already, as long as
+    /// the PG survives the loss of that node.
+    fn relieve(&mut self) -> Step {
+        let Some(limits) = self.limits else { return Step::Nothing };
+        let mut relieved = 0;
+        for at in self.open_pgs().flat_map(|pg| self.slots_of(pg)).collect::<Vec<_>>() {
+            let is_overloaded = self.slot(at).place.is_some_and(|drive| self.load.fill(drive) > limits.keeps);
+            if is_overloaded
+                && self.may_leave(at)
+                && let Some((then, drive)) = self.pick_with_room(at, |limits| limits.takes)
+                && (self.is_safe(at, then) || self.crowding(at).is_some_and(|now| then <= now))
+            {
+                self.place(at, drive);
+                relieved += 1;
+            }
+        }
+        Step::of(relieved)
+    }
+
     /// Moves slots that share a node or a domain although another has room; of those that share, the ones on the
     /// fullest drives.
     fn spread(&mut self) -> Step {
@@ -69,7 +89,13 @@ impl State<'_> {
             slots.sort_by_key(|at| Reverse(self.slot(*at).place.map(|drive| self.load.fill(drive))));
             for at in slots {
                 let Some(now) = self.crowding(at).filter(|now| self.may_improve(at, *now)) else { continue };
-                if let Some((_, drive)) = self.pick(at).filter(|(then, _)| *then < now) {
+                let is_safe = self.is_safe(at, now);
+                let picked =
+                    self.pick_with_room(
+                        at,
+                        |limits| if is_safe { limits.takes } else { limits.takes_for_safety },
+                    );
+                if let Some((_, drive)) = picked.filter(|(then, _)| *then < now) {
                     self.place(at, drive);
                     spread += 1;
                 }
@@ -110,7 +136,8 @@ impl State<'_> {
             .load
             .ascending()
             .take_while(|taker| self.load.fill(*taker).0 + gap.0 < full.0)
-            .filter(|taker| self.load.fill_after_one_more(*taker) < full);
+            .filter(|taker| self.load.fill_after_one_more(*taker) < full)
+            .filter(|taker| self.has_room(*taker, |limits| limits.takes));
         for taker in takers {
             let fits = slots.iter().position(|at| {
                 self.crowding(*at).zip(self.crowding_on(*at, taker)).is_some_and(|(now, then)| then <= now)

@@ -7,11 +7,12 @@
 use super::{Move, Warning, warning};
 use crate::{
     layout::{Crowding, DriveIndex, Layout, SpreadRule, Standing},
-    load::Load,
+    load::{Fill, Load},
     map::ClusterMap,
+    space::{Limits, Space},
 };
 use ashlar_types::{DriveId, PgId, Profile, ProfileId, SlotIndex};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 pub(super) struct State<'a> {
     pub(super) map: &'a ClusterMap,
@@ -20,6 +21,9 @@ pub(super) struct State<'a> {
     pub(super) pgs: Vec<PgState>,
     /// PGs before this one count, but stay as they are.
     fixed: usize,
+    /// `None`: space is not considered.
+    pub(super) limits: Option<Limits>,
+    full: BTreeSet<DriveIndex>,
 }
 
 pub(super) struct PgState {
@@ -86,7 +90,25 @@ impl<'a> State<'a> {
             slots.iter().filter_map(|slot| slot.place).for_each(|drive| load.add(drive));
             pgs.push(PgState { id: *id, profile: pg.profile, rule: SpreadRule::of(profile), slots });
         }
-        Self { map, layout, load, pgs, fixed: 0 }
+        Self { map, layout, load, pgs, fixed: 0, limits: None, full: BTreeSet::new() }
+    }
+
+    pub(super) fn within(self, space: &Space, profile: ProfileId) -> Self {
+        let slots: usize = self.pgs.iter().map(|pg| pg.slots.len()).sum();
+        let mean = Fill::slots(slots as u64).0.checked_div(self.layout.placeable().count() as u128);
+        let full = space.full.iter().filter_map(|drive| self.layout.find(*drive)).collect();
+        Self { limits: space.limits(profile, Fill(mean.unwrap_or_default())), full, ..self }
+    }
+
+    /// Whether a drive stays within a limit with one more slot.
+    pub(super) fn has_room(&self, drive: DriveIndex, limit: impl Fn(Limits) -> Fill) -> bool {
+        !self.full.contains(&drive)
+            && self.limits.is_none_or(|limits| self.load.fill_after_one_more(drive) <= limit(limits))
+    }
+
+    /// Whether the PG of a slot that stands so survives the loss of the slot's node and domain.
+    pub(super) fn is_safe(&self, at: SlotAt, crowding: Crowding) -> bool {
+        !crowding.over_limit && crowding.same_node < self.pgs[at.pg].rule.limit
     }
 
     /// New PGs, whose slots have no drive yet; only they may be changed from now on.
@@ -151,9 +173,38 @@ impl<'a> State<'a> {
         (!taken).then(|| self.layout.crowding(self.pgs[at.pg].rule, drive, &self.others(at)))
     }
 
-    /// The best drive for a slot.
+    /// The best drive for a slot that has to move: one with room, unless only others are safe or there is none.
     pub(super) fn pick(&self, at: SlotAt) -> Option<(Crowding, DriveIndex)> {
-        self.load.pick(self.pgs[at.pg].rule, &self.others(at), &self.taken(at))
+        let any = || self.pick_among(at, |_| true);
+        if self.limits.is_none() {
+            return any();
+        }
+        let choices: [&dyn Fn() -> Option<(Crowding, DriveIndex)>; 4] = [
+            &|| self.pick_with_room(at, |limits| limits.takes),
+            &|| self.pick_with_room(at, |limits| limits.takes_for_safety),
+            &|| self.pick_among(at, |drive| !self.full.contains(&drive)),
+            &any,
+        ];
+        let picks = || choices.iter().filter_map(|choice| choice());
+        picks().find(|(crowding, _)| self.is_safe(at, *crowding)).or_else(|| picks().next())
+    }
+
+    pub(super) fn pick_with_room(
+        &self,
+        at: SlotAt,
+        limit: impl Fn(Limits) -> Fill,
+    ) -> Option<(Crowding, DriveIndex)> {
+        self.pick_among(at, |drive| self.has_room(drive, &limit))
+    }
+
+    fn pick_among(
+        &self,
+        at: SlotAt,
+        may_take: impl Fn(DriveIndex) -> bool,
+    ) -> Option<(Crowding, DriveIndex)> {
+        let taken = self.taken(at);
+        self.load
+            .pick(self.pgs[at.pg].rule, &self.others(at), |drive| !taken.contains(&drive) && may_take(drive))
     }
 
     /// Whether some drive may be less crowded for the slot than `crowding`; cheap, and never a false no.
