@@ -12,8 +12,9 @@ use crate::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
-    BucketId, BucketName, ChunkId, ListPage, ListQuery, MissingSlot, ObjectKey, PgId, Sequence, ShardOwner,
-    Timestamp, UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, service,
+    BucketId, BucketName, ChunkId, DriveId, ListPage, ListQuery, MissingSlot, ObjectKey, PgId, Sequence,
+    ShardId, ShardOwner, Timestamp, UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionPage,
+    VersionQuery, service,
 };
 use std::collections::BTreeMap;
 
@@ -111,6 +112,8 @@ questions! {
     GarbageAfter { before: Timestamp, after: Option<GarbageId>, limit: u32 }
         => GarbagePage(query::GarbagePage);
     GarbageSize => GarbageSize(Option<query::GarbageSize>);
+    Layouts => Layouts(Option<query::Layouts>);
+    LeftShards { shards: Vec<(ShardId, DriveId)> } => LeftShards(Vec<(ShardId, DriveId)>);
     Repairs { after: Option<MissingSlot>, limit: u32 } => Repairs(Vec<query::RepairRow>);
     RepairsByReason { after: Option<MissingSlot>, limit: u32 }
         => RepairsByReason(Vec<(query::RepairReason, query::RepairRow)>);

@@ -24,10 +24,10 @@ pub use upkeep::{
 use crate::event::{EventRecording, OutboxLimits};
 use ashlar_placement::{ClusterMap, Labels};
 use ashlar_types::{
-    BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content,
+    BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content, DriveId,
     DriveUuid, ETag, ETagPolicy, GroupId, MapEpoch, MissingSlot, ObjectChecksum, ObjectKey, ObjectMetadata,
-    PieceTag, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId, VersionId, VersionUid,
-    Versioning, WriteCondition, WriteEpoch,
+    PieceTag, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId, VersionId,
+    VersionUid, Versioning, WriteCondition, WriteEpoch,
     service::{BucketInfo, DeleteKey, ObjectChange, Quota, User},
 };
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,8 @@ pub const FEATURE_LEVEL_OWNERS: u32 = 3;
 /// expire; storage classes have profiles.
 pub const FEATURE_LEVEL_SETTINGS: u32 = 4;
 /// Commands carry what their proposer relied on, and apply checks it. Readers hold their blobs early, so that a store that
-/// is short of space can collect garbage before the read grace ends.
+/// is short of space can collect garbage before the read grace ends. Every shard outside its placement group has a repair
+/// row, and the layouts of chunks with such rows are counted.
 pub const FEATURE_LEVEL_GUARDS: u32 = 5;
 /// The highest level that this release understands.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_GUARDS;
@@ -100,11 +101,14 @@ impl Command {
                 | SystemCommand::RemovePolicy { .. }
                 | SystemCommand::AttachPolicy { .. }
                 | SystemCommand::DetachPolicy { .. }
-                | SystemCommand::ReplaceBucketDocument { .. },
+                | SystemCommand::ReplaceBucketDocument { .. }
+                | SystemCommand::ListRecovered { .. },
             )
             | Self::Partition(
                 PartitionCommand::Age { step: AgeStep::ExpireSeen { .. }, .. }
-                | PartitionCommand::ChangeQuota { .. },
+                | PartitionCommand::ChangeQuota { .. }
+                | PartitionCommand::FillMisplaced(_)
+                | PartitionCommand::KeepShards(_),
             ) => FEATURE_LEVEL_GUARDS,
             Self::System(SystemCommand::PutSetting { .. })
             | Self::Partition(
@@ -313,6 +317,12 @@ pub enum SystemCommand {
         expected: String,
         document: String,
     },
+    /// Lists the replica as the only member of a group that was recovered from it. `UpdateMap` refuses that if the
+    /// group had fewer than three voters.
+    ListRecovered {
+        group: GroupId,
+        replica: ReplicaId,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -459,6 +469,11 @@ pub enum PartitionCommand {
         bytes: Option<Option<u64>>,
         objects: Option<Option<u64>>,
     },
+    /// `FillSlots` for shards that are not on their slot's own drive: each is also queued to be moved there.
+    FillMisplaced(Vec<WrittenSlot>),
+    /// These old copies are no longer garbage, so that their slots can return to these drives. No garbage collection
+    /// of the group may be running meanwhile.
+    KeepShards(Vec<(ShardId, DriveId)>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

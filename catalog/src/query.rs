@@ -12,10 +12,10 @@ use crate::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
-    Blob, BucketId, BucketName, Chunk, ChunkId, Content, Interval, ListPage, ListQuery, ManifestEntry,
-    MissingSlot, ObjectKey, PartInfo, PgId, ProfileId, Sequence, ShardOwner, SlotIndex, StorageClass,
-    Timestamp, UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionInfo, VersionPage,
-    VersionQuery, Versioning, WriteEpoch,
+    Blob, BucketId, BucketName, Chunk, ChunkId, Content, DriveId, Interval, ListPage, ListQuery,
+    ManifestEntry, MissingSlot, ObjectKey, PartInfo, PgId, ProfileId, Sequence, ShardId, ShardOwner,
+    SlotIndex, StorageClass, Timestamp, UploadId, UploadInfo, UploadPage, UploadQuery, VersionId,
+    VersionInfo, VersionPage, VersionQuery, Versioning, WriteEpoch,
     service::{AccessKey, BucketInfo, BucketSettings, PolicyDocument, Quota, User},
 };
 use serde::{Deserialize, Serialize};
@@ -188,6 +188,12 @@ pub enum Query {
     /// Partition group: the size of its garbage. To be asked once the cluster map has reached
     /// [`FEATURE_LEVEL_GUARDS`](crate::command::FEATURE_LEVEL_GUARDS), like all below.
     GarbageSize,
+    /// Partition group: where the good shards of the chunks with repair rows are.
+    Layouts,
+    /// Partition group: which of these shards are old copies that await garbage collection on that drive.
+    LeftShards {
+        shards: Vec<(ShardId, DriveId)>,
+    },
 }
 
 impl Query {
@@ -227,6 +233,8 @@ impl Query {
             | Self::Due { .. }
             | Self::Outbox { .. }
             | Self::Work
+            | Self::Layouts
+            | Self::LeftShards { .. }
             | Self::GarbageAfter { .. }
             | Self::RepairsByReason { .. }
             | Self::Aged { .. }
@@ -289,7 +297,13 @@ pub enum Answer {
     Transferred(Transferred),
     /// `None` while there are garbage rows from before the group began to count their size.
     GarbageSize(Option<GarbageSize>),
+    /// `None` while some chunks are not counted, or if the layouts are too many.
+    Layouts(Option<Layouts>),
+    LeftShards(Vec<(ShardId, DriveId)>),
 }
+
+/// Layouts, each with the number of chunks that have it.
+pub type Layouts = Vec<(ashlar_placement::ChunkLayout, u64)>;
 
 /// The blobs of all garbage rows by profile: the length of each times its number of shards. A shard is a k-th of
 /// its blob, so divided by the profile's k this is the space on drives.

@@ -63,10 +63,12 @@ pub use self::{
 };
 pub use crate::tables::record::FLOOR_DISTANCE;
 
+pub use self::anew::Restart;
 use self::{
     apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, query::Reader, recent::Recent,
     remembered::Remembered,
 };
+
 use crate::{
     command::{Entry, FEATURE_LEVEL, Outcome},
     encoding::{self, DecodeError, Row},

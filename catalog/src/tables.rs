@@ -26,6 +26,10 @@ pub const DIGESTS: &[u8] = b"digests";
 pub const MARK: &[u8] = b"mark";
 /// What waits to be done, counted; from feature level 2 on.
 pub const WORK: &[u8] = b"work";
+/// Followed by a chunk: its layout, while it has rows in `Repair`. From feature level 5 on.
+pub const CHUNK_LAYOUTS: &[u8] = b"chunk/";
+/// Followed by a layout: how many chunks have it.
+pub const LAYOUT_COUNTS: &[u8] = b"layout/";
 /// The only row of [`Table::Map`](ashlar_kv::Table::Map).
 pub const MAP: &[u8] = b"map";
 
@@ -144,6 +148,18 @@ pub fn repair(chunk: ChunkId, slot: SlotIndex) -> Vec<u8> {
 /// What the rows of `Repair` of a chunk begin with.
 pub fn repairs(row: &[u8]) -> &[u8] {
     row.get(..REPAIR_CHUNK_LEN).unwrap_or(row)
+}
+
+/// `Meta`: the layout of a chunk.
+pub fn chunk_layout(chunk: ChunkId) -> Vec<u8> {
+    [CHUNK_LAYOUTS, repairs(&repair(chunk, SlotIndex(0)))].concat()
+}
+
+/// `Meta`: the count of a layout. Drive 0 stands for a missing shard.
+pub fn layout_count(layout: &ashlar_placement::ChunkLayout) -> Vec<u8> {
+    let mut row = [LAYOUT_COUNTS, &pg(layout.pg)].concat();
+    row.extend(layout.drives.iter().flat_map(|drive| drive.map_or(0, |drive| drive.0).to_be_bytes()));
+    row
 }
 
 /// `Left`.

@@ -4,9 +4,13 @@
 //! counter goes on further than it can have come, and requests of before have expired. A mark tells later sweeps that shards which nobody names
 //! may belong to what was lost.
 
-use super::{StateError, StateMachine, apply::Apply, overlay::Overlay};
+use super::{
+    StateError, StateMachine,
+    apply::{Apply, Halt},
+    overlay::Overlay,
+};
 use crate::{
-    command::FEATURE_LEVEL_OWNERS,
+    command::{FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_SETTINGS},
     planted::{Plant, planted},
     tables::{self, record::CounterRecord},
 };
@@ -20,15 +24,39 @@ const JUMP: u64 = 1 << 30;
 const NODES: u32 = 100;
 const DRIVES: u32 = 1_000;
 
+/// How a group continues.
+#[derive(Clone, Debug)]
+pub struct Restart {
+    /// Of group 0: what its map becomes.
+    pub map: Option<ClusterMap>,
+    /// Of group 0: settings that it gets at once, if its feature level has settings.
+    pub settings: Vec<(String, String)>,
+    /// Added to every counter. Two restores of one backup need different ones.
+    pub jump: u64,
+}
+
+impl Default for Restart {
+    fn default() -> Self {
+        Self { map: None, settings: Vec::new(), jump: JUMP }
+    }
+}
+
 impl StateMachine {
-    /// Goes on at `position`, durably. Of group 0 the map becomes `map`.
-    pub fn begin_anew(&self, position: &[u8], map: Option<ClusterMap>) -> Result<(), StateError> {
+    /// Goes on at `position`, durably.
+    pub fn begin_anew(&self, position: &[u8], restart: Restart) -> Result<(), StateError> {
         self.change(|cached, recent| {
             let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             if !planted(Plant::NumbersComeBack) {
-                apply.begin_anew(cached.map.as_deref())?;
+                apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
-            apply.map = map;
+            for (name, value) in
+                restart.settings.iter().filter(|_| cached.group.feature_level >= FEATURE_LEVEL_SETTINGS)
+            {
+                if let Err(Halt::Failed(error)) = apply.put_setting(name, Some(value)) {
+                    return Err(error);
+                }
+            }
+            apply.map = restart.map;
             self.kv.write(apply.finish(position, cached)?)?;
             Ok(())
         })?;
@@ -37,12 +65,12 @@ impl StateMachine {
 }
 
 impl Apply<'_> {
-    fn begin_anew(&mut self, map: Option<&ClusterMap>) -> Result<(), StateError> {
-        self.group.write_epoch.0 += JUMP;
-        self.group.next_garbage += JUMP;
-        self.group.revision.0 += JUMP;
+    fn begin_anew(&mut self, map: Option<&ClusterMap>, jump: u64) -> Result<(), StateError> {
+        self.group.write_epoch.0 += jump;
+        self.group.next_garbage += jump;
+        self.group.revision.0 += jump;
         if self.id == GroupId::SYSTEM {
-            self.group.next_bucket += JUMP;
+            self.group.next_bucket += jump;
         }
         // Rows that only newer releases know come with their level.
         if self.group.feature_level >= FEATURE_LEVEL_OWNERS {
@@ -55,7 +83,7 @@ impl Apply<'_> {
             let bucket = BucketId(u64::from_be_bytes(bucket));
             debug_assert_eq!(row, tables::bucket(bucket));
             let counters = self.counters(bucket)?;
-            let next_sequence = Sequence(counters.next_sequence.0 + JUMP);
+            let next_sequence = Sequence(counters.next_sequence.0 + jump);
             self.put_counters(bucket, &CounterRecord { next_sequence, ..counters });
         }
         Ok(())

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     command::{
-        Command, Done, Entry, FEATURE_LEVEL, FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_UPKEEP, Outcome,
-        PartitionCommand, Refusal, SystemCommand,
+        Command, Done, Entry, FEATURE_LEVEL, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_OWNERS,
+        FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal, SystemCommand,
     },
     encoding::{Row, encode_row},
     planted::{Plant, planted},
@@ -202,6 +202,9 @@ impl<'a> Apply<'a> {
                 Err(StateError::FeatureLevel { level: *level }.into())
             }
             Command::SetFeatureLevel { level } => {
+                if (self.group.feature_level + 1..=*level).contains(&FEATURE_LEVEL_GUARDS) {
+                    self.repeat_walk()?;
+                }
                 self.group.feature_level = self.group.feature_level.max(*level);
                 if *level >= FEATURE_LEVEL_UPKEEP && self.work.is_none() && self.id != GroupId::SYSTEM {
                     self.begin_work()?;
@@ -215,6 +218,7 @@ impl<'a> Apply<'a> {
         match command {
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
+            SystemCommand::ListRecovered { group, replica } => self.list_recovered(*group, *replica),
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),
             SystemCommand::ReserveBucket { name, owner, location, group, documents } => {
@@ -279,6 +283,8 @@ impl<'a> Apply<'a> {
             PartitionCommand::AbortUpload { bucket, key, upload } => self.abort_upload(*bucket, key, *upload),
             PartitionCommand::FillSlot(fill) => self.fill_slot(fill),
             PartitionCommand::FillSlots(slots) => self.fill_slots(slots),
+            PartitionCommand::FillMisplaced(slots) => self.fill_misplaced(slots),
+            PartitionCommand::KeepShards(shards) => self.keep_shards(shards),
             PartitionCommand::ReportSlots { bucket, key, owner, slots } => {
                 self.report_slots(*bucket, key, *owner, slots)
             }

@@ -11,7 +11,7 @@ use super::{
     work::COUNTED_AT_ONCE,
 };
 use crate::{
-    command::{ContentWrite, CrowdedChunk, CrowdedWrite, Done, Walk, WalkReverse},
+    command::{ContentWrite, CrowdedChunk, CrowdedWrite, Done, FillSlot, Walk, WalkReverse, WrittenSlot},
     encoding::Extensions,
     planted::{Plant, planted},
     query::RepairReason,
@@ -97,7 +97,17 @@ impl Apply<'_> {
                 self.queue_crowded(&Crowded { bucket, key, owner, id, chunk, slot, drive })?;
             }
         }
-        Ok(())
+        self.count_layout(*id, chunk)
+    }
+
+    /// Fills slots, and queues each to be moved to its own drive in the same apply.
+    pub(super) fn fill_misplaced(&mut self, slots: &[WrittenSlot]) -> Applied {
+        let done = self.fill_slots(slots)?;
+        for WrittenSlot { fill, .. } in slots {
+            let FillSlot { bucket, key, owner, chunk, slot, drive, interval: _ } = fill.clone();
+            self.report_crowded(&CrowdedChunk { bucket, key, owner, chunk, slots: vec![(slot, drive)] })?;
+        }
+        Ok(done)
     }
 
     fn queue_crowded(&mut self, crowded: &Crowded<'_>) -> Result<(), StateError> {
@@ -116,7 +126,7 @@ impl Apply<'_> {
             kept: Extensions::default(),
         };
         repair.set_reason(RepairReason::Crowded);
-        self.set_repair(id, slot, Some(&repair))
+        self.set_repair((id, chunk), slot, Some(&repair))
     }
 }
 

@@ -4,7 +4,8 @@
 //!
 //! A slot that has moved leaves its old shard behind. That goes into a row as well, as a blob in which nothing but this
 //! shard is named, and of which no placement group says where else it may be. Until it is deleted `Left` remembers it: the
-//! slot must not come back to that drive before, because a shard is deleted by its id.
+//! slot must not come back to that drive before, because a shard is deleted by its id. `KeepShards` removes the row of `Left`
+//! for a slot that has to come back, and garbage without such a row is not handed out.
 
 use super::{
     StateError,
@@ -52,7 +53,7 @@ impl Apply<'_> {
             let id = ChunkId { blob: blob.id, index };
             self.remove(Table::Reverse, tables::reverse(chunk.pg, owner, id));
             for (_, slot) in chunk.slots.iter().zip(slot_numbers()) {
-                self.set_repair(id, SlotIndex(slot), None)?;
+                self.set_repair((id, chunk), SlotIndex(slot), None)?;
             }
         }
         self.garbage.push(blob);
@@ -70,6 +71,13 @@ impl Apply<'_> {
     /// Whether a shard that the slot has left on this drive still waits to be deleted.
     pub(super) fn has_left(&self, shard: ShardId, drive: DriveId) -> Result<bool, StateError> {
         Ok(self.work.is_some() && self.tables.get(Table::Left, &tables::left(shard, drive))?.is_some())
+    }
+
+    pub(super) fn keep_shards(&mut self, shards: &[(ShardId, DriveId)]) -> Applied {
+        for (shard, drive) in shards {
+            self.remove(Table::Left, tables::left(*shard, *drive));
+        }
+        Ok(Done::Nothing)
     }
 
     pub(super) fn flush_garbage(&mut self) {

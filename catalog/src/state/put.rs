@@ -385,7 +385,11 @@ impl Apply<'_> {
                     bad_drive: None,
                     kept: Extensions::default(),
                 };
-                self.set_repair(missing.chunk, missing.slot, Some(&repair))?;
+                let chunk =
+                    usize::try_from(missing.chunk.index).ok().and_then(|index| blob.chunks.get(index));
+                if let Some(chunk) = chunk {
+                    self.set_repair((missing.chunk, chunk), missing.slot, Some(&repair))?;
+                }
             }
         }
         Ok(())

@@ -106,6 +106,8 @@ impl<'a> Reader<'a> {
                 let work: Option<WorkRecord> = self.record(Table::Meta, tables::WORK)?;
                 Answer::GarbageSize(work.and_then(|work| work.garbage_size()))
             }
+            Query::Layouts => Answer::Layouts(self.layouts()?),
+            Query::LeftShards { shards } => Answer::LeftShards(self.left_shards(shards)?),
             Query::GarbageAfter { before, after, limit } => {
                 Answer::GarbagePage(self.garbage_page(*before, *after, *limit)?)
             }

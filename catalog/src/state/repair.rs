@@ -87,7 +87,7 @@ impl Apply<'_> {
                     // A repetition: the shard stands as it stood. Unless its placement group has changed since the row was made: then
                     // it has its place there again.
                     if stays || repair.interval < fill.interval {
-                        self.set_repair(fill.chunk, fill.slot, None)?;
+                        self.set_repair((fill.chunk, &*chunk), fill.slot, None)?;
                     }
                     return Ok(Done::Nothing);
                 }
@@ -95,6 +95,7 @@ impl Apply<'_> {
             }
             Some(_) | None => return Err(unwanted()),
         }
+        let filled = chunk.clone();
         let shard = ShardId { chunk: fill.chunk, slot: fill.slot };
         if self.has_left(shard, fill.drive)? {
             // What the slot left there is to be deleted by its id, and would take the new shard with it.
@@ -106,7 +107,7 @@ impl Apply<'_> {
             self.discard_shard(blob, shard, left);
         }
         named.write(&mut self.tables);
-        self.set_repair(fill.chunk, fill.slot, None)?;
+        self.set_repair((fill.chunk, &filled), fill.slot, None)?;
         Ok(Done::Nothing)
     }
 
@@ -137,11 +138,10 @@ impl Apply<'_> {
         let mut named =
             named(&self.tables, bucket, key, owner)?.ok_or(Halt::Refused(Refusal::NoSuchVersion))?;
         for missing in slots {
-            let drive = named
-                .chunk(missing.chunk)
-                .filter(|chunk| chunk.pg == missing.pg)
-                .and_then(|chunk| chunk.slots.get(usize::from(missing.slot.0)).copied());
-            let Some(bad_drive) = drive else { continue };
+            let Some(chunk) = named.chunk(missing.chunk).filter(|chunk| chunk.pg == missing.pg) else {
+                continue;
+            };
+            let Some(bad_drive) = chunk.slots.get(usize::from(missing.slot.0)).copied() else { continue };
             let row = tables::repair(missing.chunk, missing.slot);
             let known = self.record::<RepairRecord>(Table::Repair, &row)?;
             let (interval, kept) = known.map(|known| (known.interval, known.kept)).unwrap_or_default();
@@ -155,7 +155,7 @@ impl Apply<'_> {
                 kept,
             };
             repair.set_reason(RepairReason::Missing);
-            self.set_repair(missing.chunk, missing.slot, Some(&repair))?;
+            self.set_repair((missing.chunk, &*chunk), missing.slot, Some(&repair))?;
         }
         Ok(Done::Nothing)
     }

@@ -7,7 +7,7 @@ use crate::{
 };
 use ashlar_kv::Table;
 use ashlar_placement::{ClusterMap, Group};
-use ashlar_types::{MapEpoch, ReplicaId, Revision};
+use ashlar_types::{GroupId, MapEpoch, ReplicaId, Revision};
 
 impl Apply<'_> {
     /// Again with the map of the same cluster, it answers the epoch of now.
@@ -32,6 +32,28 @@ impl Apply<'_> {
             }
         }
         self.put_map(map.clone())
+    }
+
+    /// Refused unless the replica is newer than every one that the map lists on its node.
+    pub(super) fn list_recovered(&mut self, group: GroupId, replica: ReplicaId) -> Applied {
+        let mut map = self.current_map()?.ok_or(Refusal::NotUnderstood)?;
+        let (epoch, alone) = (map.epoch, Group { voters: vec![replica], learners: Vec::new() });
+        let known =
+            map.groups.get_mut(&group).filter(|_| group != GroupId::SYSTEM).ok_or(Refusal::NotUnderstood)?;
+        if *known == alone {
+            return Ok(Done::Map(epoch));
+        }
+        if known
+            .voters
+            .iter()
+            .chain(&known.learners)
+            .any(|other| other.node == replica.node && *other >= replica)
+        {
+            return Err(Refusal::MapChanged { epoch }.into());
+        }
+        *known = alone;
+        map.epoch = MapEpoch(epoch.0.saturating_add(1));
+        self.put_map(map)
     }
 
     /// As of the entries applied so far.

@@ -2,6 +2,7 @@
 
 use super::{
     StateError, decode, for_each,
+    garbage::left_shards,
     hold::Holds,
     query::{Reader, rows_max},
 };
@@ -14,7 +15,7 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, Table};
-use ashlar_types::{MissingSlot, Timestamp};
+use ashlar_types::{Blob, DriveId, MissingSlot, ShardId, Timestamp};
 use std::ops::ControlFlow;
 
 /// Blobs of one page of garbage, but for those of its last row.
@@ -65,7 +66,7 @@ impl Reader<'_> {
                 return Ok(ControlFlow::Break(()));
             }
             let id = tables::parse_garbage(row).ok_or(StateError::Key { table: Table::Gc })?;
-            let garbage = GarbageRow { id, blobs: decode(Table::Gc, value)? };
+            let garbage = GarbageRow { id, blobs: self.without_kept(decode(Table::Gc, value)?)? };
             (looked, last) = (looked + 1, Some(id));
             blobs += garbage.blobs.len();
             let mut held = false;
@@ -78,6 +79,29 @@ impl Reader<'_> {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(page)
+    }
+
+    /// Leaves out the old copies that `KeepShards` has taken back.
+    fn without_kept(&self, blobs: Vec<Blob>) -> Result<Vec<Blob>, StateError> {
+        let mut garbage = Vec::with_capacity(blobs.len());
+        for blob in blobs {
+            let left: Vec<_> = left_shards(&blob).collect();
+            if self.left_shards(&left)?.len() == left.len() {
+                garbage.push(blob);
+            }
+        }
+        Ok(garbage)
+    }
+
+    pub(super) fn left_shards(
+        &self,
+        shards: &[(ShardId, DriveId)],
+    ) -> Result<Vec<(ShardId, DriveId)>, StateError> {
+        let mut left = Vec::new();
+        for (shard, drive) in shards {
+            left.extend(self.kv.get(Table::Left, &tables::left(*shard, *drive))?.map(|_| (*shard, *drive)));
+        }
+        Ok(left)
     }
 
     pub(super) fn repairs_by_reason(

@@ -7,6 +7,7 @@
 //! Invariant (`verify` checks it in tests): the numbers equal a recount of the rows before `repairs_uncounted` and
 //! `garbage_uncounted`.
 
+mod layouts;
 mod size;
 
 use super::{
@@ -23,7 +24,7 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
-use ashlar_types::{ChunkId, SlotIndex};
+use ashlar_types::{Chunk, ChunkId, SlotIndex};
 use std::ops::ControlFlow;
 
 /// Rows of each table counted when the level is raised (all, in a group that is new or small), and with each step of the
@@ -156,14 +157,23 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Puts the row of a slot, or removes it.
+    /// At feature level 5, a shard outside its placement group has a row. The walk finds those that have none yet.
+    pub(super) fn repeat_walk(&mut self) -> Result<(), StateError> {
+        let has_data = !self.keys(Table::Reverse, &KeyRange::all(), 1)?.is_empty();
+        if let Some(work) = self.work.as_mut().filter(|_| has_data) {
+            work.walk = Walk::Begin;
+        }
+        Ok(())
+    }
+
+    /// Puts the row of a slot, or removes it. `chunk`: as its manifest has it afterwards.
     pub(super) fn set_repair(
         &mut self,
-        chunk: ChunkId,
+        (id, chunk): (ChunkId, &Chunk),
         slot: SlotIndex,
         repair: Option<&RepairRecord>,
     ) -> Result<(), StateError> {
-        let row = tables::repair(chunk, slot);
+        let row = tables::repair(id, slot);
         // What is healthy has no row, and goes without a look at the chunk; where no chunk has one, without any look.
         let counts = match &self.work {
             None => false,
@@ -182,6 +192,7 @@ impl Apply<'_> {
         if counts && let Some(work) = &mut self.work {
             work.subtract(before);
             work.add(Slots::of_chunk(&self.tables, &row)?);
+            self.count_layout(id, chunk)?;
         }
         Ok(())
     }

@@ -268,6 +268,13 @@ pub struct WorkRecord {
     pub kept: Extensions,
 }
 
+/// `Meta`: the chunks with rows in `Repair` that have one layout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayoutRecord {
+    pub layout: ashlar_placement::ChunkLayout,
+    pub chunks: u64,
+}
+
 /// `Holds`: a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldRecord {
@@ -413,6 +420,8 @@ impl Row for PurgedRecord {}
 impl Row for DeletedUserRecord {}
 impl Row for SettingRecord {}
 impl Row for HoldRecord {}
+impl Row for LayoutRecord {}
+impl Row for ashlar_placement::ChunkLayout {}
 impl Row for AccessKeyRecord {}
 impl Row for PolicyDocument {}
 

@@ -202,7 +202,7 @@ impl Group {
 
     pub(super) fn begin_anew(&self) {
         let position = self.replica.state.position().unwrap().unwrap();
-        self.replica.state.begin_anew(&position, None).unwrap();
+        self.replica.state.begin_anew(&position, Default::default()).unwrap();
     }
 
     /// Raises the write epoch until requests of the present one are below the floor.
