@@ -18,10 +18,10 @@ use crate::{
         status::Condition,
     },
 };
-use ashlar_catalog::state::{InstallError, StateError, StateMachine};
+use ashlar_catalog::state::{InstallError, Restart, StateError, StateMachine};
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_rpc::{Peers, RpcIdentity};
-use ashlar_runtime::{Env, Pool, sync::lock};
+use ashlar_runtime::{Env, Pool, Rng, RngExt, sync::lock};
 use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use std::{io, path::Path, sync::Arc};
 use tokio::sync::watch;
@@ -29,9 +29,40 @@ use tokio::sync::watch;
 /// Map epochs of one history: more than a cluster has changes of its map.
 const EPOCHS: u64 = 1 << 20;
 
-/// The first epoch of the history after the one that an epoch belongs to.
-pub fn next_history(epoch: MapEpoch) -> MapEpoch {
-    MapEpoch((epoch.0 / EPOCHS + 1) * EPOCHS)
+/// A restored map may be older than the fences in its groups, which would refuse every shard below their intervals.
+const INTERVALS_SKIPPED: u64 = 1_000;
+
+/// The number of restores and recoveries of group 0 that led to a map.
+pub fn history_of(epoch: MapEpoch) -> u64 {
+    epoch.0 / EPOCHS
+}
+
+/// The cluster has been restored so often that no incarnations are left for another history.
+#[derive(Debug, thiserror::Error)]
+#[error("a cluster can be restored or recovered at most 4,095 times")]
+pub struct NoHistoryLeft;
+
+/// Moves a map into a new history, above that of `highest`, and returns how group 0 restarts with it: `alone` has
+/// those groups, with `node` as their only member. The first epoch is random, so that two restores that do not know of
+/// each other still number their replicas differently, and the higher one replaces the other.
+pub fn new_history(
+    mut map: ClusterMap,
+    highest: MapEpoch,
+    (node, alone): (NodeId, &[GroupId]),
+    rng: &dyn Rng,
+) -> Result<(ReplicaId, Restart), NoHistoryLeft> {
+    let (before, history) = (history_of(map.epoch), history_of(map.epoch.max(highest)) + 1);
+    let offset = rng.below(EPOCHS / 4);
+    if history * EPOCHS > u64::from(u32::MAX) {
+        return Err(NoHistoryLeft);
+    }
+    map.epoch = MapEpoch(history * EPOCHS + offset);
+    let id = ReplicaId { node, incarnation: incarnation_at(map.epoch) };
+    map.groups.extend(alone.iter().map(|group| (*group, Group { voters: vec![id], learners: Vec::new() })));
+    map.pgs.values_mut().for_each(|pg| pg.interval.0 += INTERVALS_SKIPPED);
+    // Far beyond the counters of every history in between, recoveries of single groups included.
+    let jump = ((history - before) << 40) + (offset << 20);
+    Ok((id, Restart { map: Some(map), settings: Vec::new(), jump }))
 }
 
 /// Replicas are numbered by the map that lists them first.
@@ -54,12 +85,12 @@ pub(super) fn is_of_older_history(map: &ClusterMap, group: GroupId, id: ReplicaI
 
 impl MetadataNode {
     /// Makes the replica here the only member of its group, under an incarnation that the map does not list yet. It stays
-    /// closed until `open_anew`. `map`: of group 0, what it becomes.
+    /// closed until `open_anew`.
     pub async fn begin_anew(
         &self,
         group: GroupId,
         incarnation: Incarnation,
-        map: Option<ClusterMap>,
+        restart: Restart,
     ) -> Result<ReplicaId, ReplicaError> {
         let _changing = self.changing.lock().await;
         let open = self.replicas().remove(&group).ok_or(ReplicaError::Lost)?;
@@ -68,7 +99,7 @@ impl MetadataNode {
         open.shut_down().await;
         drop(open);
         let dir = files::dir(&self.config.dir, group);
-        let begun = anew::from_replica(&self.shared, group, (old, new), &dir, map).await;
+        let begun = anew::from_replica(&self.shared, group, (old, new), &dir, restart).await;
         let begun = match begun {
             Ok(()) => {
                 let (disk, root) = (Arc::clone(&self.shared.env.disk), self.config.dir.clone());
@@ -136,6 +167,10 @@ pub enum RestoreError {
         #[source]
         source: InstallError<io::Error>,
     },
+    #[error("the backup has no tables of group {0}")]
+    Incomplete(GroupId),
+    #[error(transparent)]
+    History(#[from] NoHistoryLeft),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error("cannot use the tables of group {group}")]
@@ -153,6 +188,16 @@ pub enum RestoreError {
 /// Pieces of a group's tables, as [`StateMachine::snapshot`] gives them.
 pub type Pieces = Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>;
 
+/// What is known of the cluster besides the backup.
+pub struct Since<'a> {
+    /// The newest map epoch that was ever seen.
+    pub highest: MapEpoch,
+    /// Adds the nodes and drives that have come or gone.
+    pub complete: &'a (dyn Fn(&mut ClusterMap) + Sync),
+    /// For group 0, given the epoch of the restored map.
+    pub settings: &'a (dyn Fn(MapEpoch) -> Vec<(String, String)> + Sync),
+}
+
 /// Makes the metadata directory of a node, which must not be there, from copies of all groups of its cluster. The node is the
 /// only voter of all of them, in a new history. Answers its map.
 pub async fn restore(
@@ -160,6 +205,7 @@ pub async fn restore(
     env: &Env,
     node: NodeId,
     copies: Vec<(GroupId, Pieces)>,
+    since: Since<'_>,
 ) -> Result<ClusterMap, RestoreError> {
     let dir = config.dir.clone();
     env.disk.create_dir_all(&dir)?;
@@ -185,63 +231,64 @@ pub async fn restore(
     // Group 0 has the map that says how the others are numbered.
     let mut copies = copies;
     copies.sort_by_key(|(group, _)| *group);
-    let mut next: Option<ClusterMap> = None;
+    let groups: Vec<GroupId> = copies.iter().map(|(group, _)| *group).collect();
+    let mut restored: Option<(ReplicaId, Restart)> = None;
     for (group, pieces) in copies {
-        let opened = install(&shared, &dir, group, node, pieces, next.as_ref())?;
-        let Installed { id, state, map } = opened;
-        let last = anew::settle(&state, id, (group == GroupId::SYSTEM).then(|| map.clone()))?;
+        let scratch = dir.join(format!("restoring-{group}"));
+        let map = install(&shared, &scratch, group, pieces)?;
+        let (id, restart) = match &restored {
+            Some((id, first)) => (*id, Restart { jump: first.jump, ..Restart::default() }),
+            None => {
+                let mut map = map.ok_or(RestoreError::NoMap)?;
+                if let Some(missing) = map.groups.keys().find(|group| !groups.contains(group)) {
+                    return Err(RestoreError::Incomplete(*missing));
+                }
+                (since.complete)(&mut map);
+                let (id, mut restart) = new_history(map, since.highest, (node, &groups), &*env.rng)?;
+                restart.settings = (since.settings)(MapEpoch(id.incarnation.0.into()));
+                restored.insert((id, restart)).clone()
+            }
+        };
+        let state = adopt(&shared, &dir, &scratch, group, id)?;
+        let last = anew::settle(&state, id, restart)?;
         drop(state);
         anew::begin_log(&shared, group, id, last.map_or(0, |last| last.leader_id.term)).await?;
-        next = Some(map);
     }
-    let map = next.ok_or(RestoreError::NoMap)?;
+    let map = restored.and_then(|(_, restart)| restart.map).ok_or(RestoreError::NoMap)?;
     files::save_map(&*env.disk, &dir, &map)?;
     shared.log.get().close().await;
     Ok(map)
 }
 
-struct Installed {
-    id: ReplicaId,
-    state: StateMachine,
-    /// The map of the restored cluster.
-    map: ClusterMap,
-}
-
-/// Blocks: nothing else runs yet.
+/// Loads a copy into new tables, and returns their map if they have one. Blocks: nothing else runs yet.
 fn install(
     shared: &Shared,
-    dir: &Path,
+    tables: &Path,
     group: GroupId,
-    node: NodeId,
     mut pieces: Pieces,
-    map: Option<&ClusterMap>,
-) -> Result<Installed, RestoreError> {
-    let failed = |source| RestoreError::State { group, source };
-    let scratch = dir.join(format!("restoring-{group}"));
-    let kv = (shared.open_kv)(&scratch).map_err(|error| failed(error.into()))?;
-    let state = StateMachine::open(group, kv).map_err(failed)?;
+) -> Result<Option<ClusterMap>, RestoreError> {
+    let state = open_tables(shared, tables, group)?;
     state.install(&mut pieces).map_err(|source| RestoreError::Copy { group, source })?;
-    let map = match map {
-        Some(map) => map.clone(),
-        None => {
-            let map = state.map().ok_or(RestoreError::NoMap)?;
-            alone(&map, node)
-        }
-    };
-    let id = ReplicaId { node, incarnation: incarnation_at(map.epoch) };
-    drop(state);
-    files::create(&*shared.env.disk, dir, group, id)?;
-    let tables = files::dir(dir, group).join("kv");
-    shared.env.disk.rename(&scratch, &tables)?;
-    shared.env.disk.sync_dir(&files::dir(dir, group))?;
-    let kv = (shared.open_kv)(&tables).map_err(|error| failed(error.into()))?;
-    Ok(Installed { id, state: StateMachine::open(group, kv).map_err(failed)?, map })
+    Ok(state.map().map(|map| ClusterMap::clone(&map)))
 }
 
-/// The map of a new history in which one node alone has all groups.
-fn alone(map: &ClusterMap, node: NodeId) -> ClusterMap {
-    let epoch = next_history(map.epoch);
-    let id = ReplicaId { node, incarnation: incarnation_at(epoch) };
-    let groups = map.groups.keys().map(|group| (*group, Group { voters: vec![id], learners: Vec::new() }));
-    ClusterMap { epoch, groups: groups.collect(), ..map.clone() }
+/// Makes installed tables those of a replica.
+fn adopt(
+    shared: &Shared,
+    dir: &Path,
+    installed: &Path,
+    group: GroupId,
+    id: ReplicaId,
+) -> Result<StateMachine, RestoreError> {
+    files::create(&*shared.env.disk, dir, group, id)?;
+    let tables = files::dir(dir, group).join("kv");
+    shared.env.disk.rename(installed, &tables)?;
+    shared.env.disk.sync_dir(&files::dir(dir, group))?;
+    open_tables(shared, &tables, group)
+}
+
+fn open_tables(shared: &Shared, tables: &Path, group: GroupId) -> Result<StateMachine, RestoreError> {
+    let failed = |source| RestoreError::State { group, source };
+    let kv = (shared.open_kv)(tables).map_err(|error| failed(error.into()))?;
+    StateMachine::open(group, kv).map_err(failed)
 }

@@ -20,6 +20,8 @@ use std::{
 /// For the question whether the tables here hold all that was acknowledged.
 const RECENT_WITHIN: Duration = Duration::from_secs(10);
 const RECENT_PAUSE: Duration = Duration::from_millis(100);
+/// Only a restore or a recovery raises the write epoch beyond these bits.
+const LINEAGE_SHIFT: u32 = 20;
 /// No piece is longer; a file that says so is damaged.
 const PIECE_MAX: u32 = 512 << 20;
 
@@ -98,13 +100,14 @@ impl MetadataNode {
                 return Err(io::Error::other(format!("metadata group {group} has no leader")));
             }
             let state = replica.state_shared();
+            let lineage = state.group_state().write_epoch.0 >> LINEAGE_SHIFT;
             let pieces = std::iter::once_with(move || state.snapshot()).flat_map(|snapshot| -> Pieces {
                 match snapshot {
                     Ok(snapshot) => Box::new(pieces_of(snapshot)),
                     Err(error) => Box::new(std::iter::once(Err(io::Error::other(error)))),
                 }
             });
-            let name = name(group, replica.status().last_applied.unwrap_or(0));
+            let name = name(group, replica.status().last_applied.unwrap_or(0), lineage);
             return Ok(Export { name, pieces: Box::new(pieces) });
         }
         let voters =
@@ -114,7 +117,7 @@ impl MetadataNode {
             let nobody = ReplicaId { node: NodeId(0), ..voter };
             match reinstall::fetch(self, group, nobody, voter.node, spool).await {
                 Ok(spool) => {
-                    let name = name(group, self.shared.env.clock.wall().0);
+                    let name = name(group, self.shared.env.clock.wall().0, 0);
                     return Ok(Export { name, pieces: Box::new(spool.into_pieces()) });
                 }
                 Err(error) => problem = io::Error::other(error),
@@ -124,8 +127,10 @@ impl MetadataNode {
     }
 }
 
-fn name(group: GroupId, number: u64) -> String {
-    format!("group-{group}-{number}.tables")
+/// Log indexes repeat after a restore or a recovery, so a file of another lineage must not be taken as current.
+fn name(group: GroupId, number: u64, lineage: u64) -> String {
+    let lineage = if lineage > 0 { format!("-{lineage}") } else { String::new() };
+    format!("group-{group}-{number}{lineage}.tables")
 }
 
 fn pieces_of(mut snapshot: StateSnapshot) -> impl Iterator<Item = io::Result<Vec<u8>>> {

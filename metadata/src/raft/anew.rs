@@ -10,9 +10,8 @@ use super::{
 };
 use ashlar_catalog::{
     encoding::{decode, encode},
-    state::StateMachine,
+    state::{Restart, StateMachine},
 };
-use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, ReplicaId};
 use openraft::{
     EntryPayload, Membership,
@@ -30,7 +29,7 @@ pub(crate) async fn from_replica(
     group: GroupId,
     (old, new): (ReplicaId, ReplicaId),
     dir: &Path,
-    map: Option<ClusterMap>,
+    restart: Restart,
 ) -> Result<(), ReplicaError> {
     let (state, machine, mut log) = {
         let (shared, dir) = (shared.clone(), dir.to_owned());
@@ -51,7 +50,7 @@ pub(crate) async fn from_replica(
         for entries in rest.chunks(CHUNK) {
             apply(&state, entries)?;
         }
-        settle(&state, new, map)
+        settle(&state, new, restart)
     });
     let last = settled.await.map_err(io::Error::other)??;
     let voted = vote.map_or(0, |vote| vote.leader_id.term);
@@ -74,13 +73,13 @@ fn apply(state: &StateMachine, entries: &[RaftEntry]) -> Result<(), ReplicaError
 pub(crate) fn settle(
     state: &StateMachine,
     id: ReplicaId,
-    map: Option<ClusterMap>,
+    restart: Restart,
 ) -> Result<Option<LogId>, ReplicaError> {
     let position = state.position()?.map(|bytes| decode::<Position>(&bytes)).transpose();
     let last_applied = position.map_err(io::Error::other)?.and_then(|position| position.last_applied);
     let members = Membership::new_with_defaults(vec![BTreeSet::from([id.raft_id()])], []);
     let position = Position { last_applied, membership: StoredMembership::new(last_applied, members) };
-    state.begin_anew(&encode(&position), map)?;
+    state.begin_anew(&encode(&position), restart)?;
     Ok(last_applied)
 }
 

@@ -9,7 +9,9 @@
 //!    numbered by the map that lists it first, so none is ever given twice;
 //!  - voters move only when every node in service is heard of or was given up, so that a short silence moves nothing;
 //!  - a group whose members have not followed the map yet is left alone, unless what it waits for is dead;
-//!  - a voter that is dead stays until there is a node to take its vote.
+//!  - a voter that is dead stays until there is a node to take its vote;
+//!  - no good replica is discarded to reach an odd number of voters: it stays as a learner, from which the group can be
+//!    recovered. A group with a single voter gets such a learner as soon as there is a second node.
 //!
 //! The feature level is not raised here: from then on no node can go back to the release before, so an operator decides.
 
@@ -47,12 +49,12 @@ pub(crate) enum MapChange {
         group: GroupId,
         voters: Vec<ReplicaId>,
     },
-    /// Group 0 only: every node follows it.
+    /// Every node follows group 0. Other groups have at most one spare.
     AddLearner {
         group: GroupId,
         learner: ReplicaId,
     },
-    /// Of a node that the map does not know any more.
+    /// Of a node that was removed, or a spare that is not needed any more.
     RemoveLearner {
         group: GroupId,
         learner: ReplicaId,
@@ -66,6 +68,9 @@ pub(crate) fn plan(map: &ClusterMap, views: &Views, now: Duration, patience: Pat
     // Members first become sound, then move: one kind of change to a group at a time.
     if changes.is_empty() && map.phase == Phase::Ready {
         changes.extend(planner.voters());
+    }
+    if changes.is_empty() && map.phase == Phase::Ready {
+        changes.extend(planner.spares());
     }
     changes
 }
@@ -154,11 +159,53 @@ impl Planner<'_> {
             system.voters.iter().chain(&system.learners).map(|replica| replica.node).collect();
         let serving = self.map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out);
         let missing = serving.map(|(id, _)| *id).filter(|id| !listed.contains(id));
-        let gone = system.learners.iter().filter(|learner| !self.map.nodes.contains_key(&learner.node));
+        // A removed voter is a learner first, so that it can still change the members if it leads.
+        let gone = system.learners.iter().filter(|learner| match self.map.nodes.get(&learner.node) {
+            Some(node) => node.state == NodeState::Out && self.is_settled(group),
+            None => true,
+        });
         missing
             .map(|node| MapChange::AddLearner { group, learner: self.new_replica(node) })
             .chain(gone.map(|learner| MapChange::RemoveLearner { group, learner: *learner }))
             .collect()
+    }
+
+    /// The number of voters, and whether it was rounded down to an odd one. Counted with the nodes that are dead: losing
+    /// one must not make the group smaller.
+    fn wanted(&self) -> Option<(usize, bool)> {
+        let m = self.map.profiles.get(&self.map.default_profile?)?.m();
+        let domains = voter_domains(self.map);
+        let count = voter_count(m, domains);
+        Some((count, domains > count && (count == 1 || voter_count(m, domains + 1) > count)))
+    }
+
+    fn is_member(&self, node: NodeId) -> bool {
+        self.map.nodes.get(&node).is_some_and(|node| node.state == NodeState::Member)
+    }
+
+    /// The learners of the groups of buckets.
+    fn spares(&self) -> Vec<MapChange> {
+        let Some((count, has_spare)) = self.wanted() else { return Vec::new() };
+        let mut changes = Vec::new();
+        for (id, group) in
+            self.map.groups.iter().filter(|(id, _)| **id != GroupId::SYSTEM && self.is_settled(**id))
+        {
+            let is_useless = |learner: &&ReplicaId| {
+                let is_out =
+                    self.map.nodes.get(&learner.node).is_none_or(|node| node.state == NodeState::Out);
+                is_out || (!has_spare && group.voters.len() >= count)
+            };
+            let useless = group.learners.iter().filter(is_useless);
+            changes.extend(useless.map(|learner| MapChange::RemoveLearner { group: *id, learner: *learner }));
+            if let ([voter], [], true) = (&group.voters[..], &group.learners[..], has_spare) {
+                let mut others = self.map.nodes.keys().copied().filter(|node| *node != voter.node);
+                let other = others.find(|node| self.is_member(*node) && self.is_up(*node));
+                changes.extend(
+                    other.map(|node| MapChange::AddLearner { group: *id, learner: self.new_replica(node) }),
+                );
+            }
+        }
+        changes
     }
 
     fn voters(&self) -> Vec<MapChange> {
@@ -166,12 +213,7 @@ impl Planner<'_> {
         if !serving().all(|(id, _)| self.is_up(*id) || self.is_dead(*id)) {
             return Vec::new();
         }
-        let Some(m) = self.map.default_profile.and_then(|id| self.map.profiles.get(&id)).map(|p| p.m())
-        else {
-            return Vec::new();
-        };
-        // Counted with those that are dead: losing a node must not make the group smaller.
-        let count = voter_count(m, voter_domains(self.map));
+        let Some((count, has_spare)) = self.wanted() else { return Vec::new() };
         let mut living = self.map.clone();
         for (id, node) in &mut living.nodes {
             if node.state == NodeState::Member && self.is_dead(*id) {
@@ -204,6 +246,17 @@ impl Planner<'_> {
             let come = nodes.difference(&present).map(|node| self.place(group, *node));
             let voters = stay.chain(come).collect();
             changes.push(MapChange::SetVoters { group, voters });
+            let is_spare = |voter: &&ReplicaId| {
+                !nodes.contains(&voter.node) && self.is_member(voter.node) && !self.is_lost(voter.node)
+            };
+            if has_spare
+                && nodes.len() < present.len()
+                && group != GroupId::SYSTEM
+                && known.learners.is_empty()
+            {
+                let spare = known.voters.iter().find(is_spare);
+                changes.extend(spare.map(|spare| MapChange::AddLearner { group, learner: *spare }));
+            }
         }
         changes
     }

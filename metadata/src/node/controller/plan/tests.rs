@@ -261,6 +261,21 @@ fn a_draining_node_gives_its_votes_away_and_keeps_them_if_nobody_can_take_them()
 }
 
 #[test]
+fn both_survivors_of_three_keep_their_replicas() {
+    let mut world = World::new(3, 2);
+    world.settle();
+    let before = world.map.groups.clone();
+    world.kill(3);
+    world.set_state(3, NodeState::Out);
+    world.settle();
+    for (id, group) in &world.map.groups {
+        let listed: Vec<&ReplicaId> = group.voters.iter().chain(&group.learners).collect();
+        assert_eq!((group.voters.len(), listed.len()), (1, 2), "{group:?}");
+        assert!(listed.iter().all(|replica| before[id].voters.contains(replica)), "{group:?}");
+    }
+}
+
+#[test]
 fn a_damaged_replica_comes_back_under_an_incarnation_that_never_was() {
     let mut world = World::new(3, 1);
     world.settle();
