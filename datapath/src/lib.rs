@@ -31,11 +31,12 @@ pub use settings::{Memory, Settings, TagHashing};
 pub use shard_io::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
 pub use store::ObjectStore;
 pub use upkeep::{
+    census::{CensusAt, CountedChunk},
     crowding::WalkStep,
     displaced::Displaced,
+    found::Found,
     garbage::{EARLY_GRACE, GarbagePass, HoldsTaken},
     give_way::Background,
-    needed::Needed,
     reconcile::Compared,
     repair::RepairPage,
     standing::{Floors, Standing},

@@ -24,14 +24,17 @@ use ashlar_catalog::{
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{BufPool, ByteBudget, ClockExt, Env, Pool, Reservation};
+use ashlar_runtime::{BufPool, ByteBudget, ClockExt, Env, Pool, Reservation, sync::lock};
 use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// Writes that may wait for their slots to be completed; of further ones the repair rows take care. A few KiB each.
 const INCOMPLETE_MAX: usize = 4096;
@@ -61,6 +64,10 @@ pub(crate) struct Core {
     pub(crate) incomplete: Arc<Semaphore>,
     pub(crate) rebuilds: Semaphore,
     pub(crate) left_rows: Mutex<BTreeMap<GroupId, LeftRows>>,
+    /// By group: held while a page of garbage is read and deleted.
+    collecting: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
+    /// See [`ObjectStore::keep_all_shards`].
+    pub(crate) keeps_all_shards: AtomicBool,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -97,6 +104,8 @@ impl ObjectStore {
             incomplete,
             rebuilds,
             left_rows: Mutex::default(),
+            collecting: Mutex::default(),
+            keeps_all_shards: AtomicBool::new(false),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -107,6 +116,12 @@ impl ObjectStore {
     /// How background work gives way to clients; `others_share`: the smallest that another node has told.
     pub fn set_background(&self, background: Background, others_share: u32) {
         self.0.way.set(background, others_share);
+    }
+
+    /// While a restore is not confirmed, repair deletes no shard that the metadata refuses: it may have replaced the
+    /// copy that a newer backup references.
+    pub fn keep_all_shards(&self, keeps: bool) {
+        self.0.keeps_all_shards.store(keeps, Ordering::Relaxed);
     }
 
     /// Percent of its time that background work may take for the clients of this node: 100 while there are none.
@@ -128,6 +143,12 @@ impl ObjectStore {
 impl Core {
     pub(crate) fn map(&self) -> Arc<ClusterMap> {
         self.metadata.map()
+    }
+
+    /// Waits until this node deletes no garbage of the group, and keeps it from doing so.
+    pub(crate) async fn exclude_collection(&self, group: GroupId) -> OwnedMutexGuard<()> {
+        let turn = Arc::clone(lock(&self.collecting).entry(group).or_default());
+        turn.lock_owned().await
     }
 
     /// The profile of new blobs of a class.

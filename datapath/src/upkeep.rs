@@ -2,14 +2,16 @@
 //!
 //! Each module offers bounded steps or single passes. The node decides when they run and for which groups.
 
+mod beyond_repair;
+pub(crate) mod census;
 pub(crate) mod crowding;
 pub(crate) mod damaged;
 pub(crate) mod displaced;
 pub(crate) mod fills;
+pub(crate) mod found;
 pub(crate) mod garbage;
 pub(crate) mod give_way;
 pub(crate) mod left_rows;
-pub(crate) mod needed;
 pub(crate) mod reconcile;
 pub(crate) mod repair;
 pub(crate) mod standing;

@@ -8,10 +8,10 @@
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
-    command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
+    command::{CrowdedChunk, FEATURE_LEVEL_GUARDS, PartitionCommand, Walk, WalkReverse},
     query::{ChunkAnswer, ReversePosition, ReverseRow},
 };
-use ashlar_placement::{ClusterMap, crowded_slots, stranded_slots};
+use ashlar_placement::{ClusterMap, crowded_slots, stranded_slots, stray_slots};
 use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, Profile, SlotIndex};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
@@ -93,7 +93,7 @@ pub(crate) async fn next_chunks(
     Ok((rows, Walk::Ended))
 }
 
-/// `None`: the chunk is spread as well as its placement group, or no longer exists.
+/// `None`: the chunk is where its placement group wants it, or no longer exists.
 async fn judge(
     core: &Core,
     map: &ClusterMap,
@@ -102,9 +102,11 @@ async fn judge(
 ) -> Result<Option<CrowdedChunk>, ObjectError> {
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
     let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let found = core.ask(group, question).await?;
-    let slots = found.map(|found| crowded(map, &found)).unwrap_or_default();
-    Ok((!slots.is_empty()).then_some(CrowdedChunk { bucket, key, owner, chunk: id, slots }))
+    let Some(found) = core.ask(group, question).await? else { return Ok(None) };
+    let slots = crowded(map, &found);
+    // The group counts the layout of a chunk that the walk mentions.
+    let is_uncounted = map.feature_level >= FEATURE_LEVEL_GUARDS && !found.repairs.is_empty();
+    Ok((!slots.is_empty() || is_uncounted).then_some(CrowdedChunk { bucket, key, owner, chunk: id, slots }))
 }
 
 /// Slots that must move, each with its current drive.
@@ -115,8 +117,15 @@ pub(crate) fn crowded(map: &ClusterMap, found: &ChunkAnswer) -> Vec<(SlotIndex, 
     misplaced(map, profile, &found.chunk).into_iter().filter_map(drive).collect()
 }
 
-/// Slots whose shards share a failure domain with too many others of the chunk, or are on a drive that is
-/// being drained.
+/// Slots whose shards share a failure domain with too many others of the chunk, are on a drive that is being
+/// drained, or are [`strays`].
 pub(crate) fn misplaced(map: &ClusterMap, profile: &Profile, chunk: &Chunk) -> BTreeSet<SlotIndex> {
-    crowded_slots(map, profile, chunk).into_iter().chain(stranded_slots(map, chunk)).collect()
+    let crowded = crowded_slots(map, profile, chunk);
+    crowded.into_iter().chain(stranded_slots(map, chunk)).chain(strays(map, chunk)).collect()
+}
+
+/// Slots whose shards are outside their placement group. From feature level 5 on they are moved back, so that the map
+/// and the repair rows together say where every shard is.
+pub(crate) fn strays<'a>(map: &'a ClusterMap, chunk: &'a Chunk) -> impl Iterator<Item = SlotIndex> + 'a {
+    stray_slots(map, chunk).filter(|_| map.feature_level >= FEATURE_LEVEL_GUARDS)
 }

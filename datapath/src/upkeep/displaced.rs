@@ -4,7 +4,10 @@
 //! This module only creates repair rows; `repair` processes them like any others. A pass over a group that
 //! finds nothing therefore proves that nothing is left to move there.
 
-use super::crowding::{QUESTIONS, next_chunks};
+use super::{
+    beyond_repair::is_beyond_repair,
+    crowding::{QUESTIONS, next_chunks, strays},
+};
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
@@ -12,7 +15,7 @@ use ashlar_catalog::{
     query::{ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, displaced_slots};
-use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
+use ashlar_types::{DriveId, GroupId, ObjectError, PgId, ShardId, SlotIndex};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 
@@ -74,12 +77,31 @@ async fn judge(
     let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
     let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
     let Some(found) = core.ask(group, question).await? else { return Ok((Displaced::default(), None)) };
-    let mut slots = displaced_slots(map, &found.chunk);
+    let chunk = &found.chunk;
+    let drive_of = |slot: SlotIndex| Some((slot, chunk.slots.get(usize::from(slot.0)).copied().flatten()?));
+    let leaving = (0..=u8::MAX).map(SlotIndex).take(chunk.slots.len()).filter_map(drive_of);
+    let mut leaving: Vec<_> = leaving.filter(|(_, drive)| map.is_leaving(*drive)).collect();
+    let mut slots = displaced_slots(map, chunk);
+    let waiting: BTreeSet<_> = slots.iter().chain(&leaving).copied().collect();
+    let mut blocking = slots.len() as u64;
+    for (slot, drive) in waiting {
+        if is_beyond_repair(core, map, ShardId { chunk: id, slot }, &found).await {
+            blocking -= u64::from(slots.contains(&(slot, drive)));
+            leaving.retain(|(other, _)| *other != slot);
+            if !map.is_removed(drive) {
+                tracing::warn!(%drive, %key, chunk = %id, %slot, "a damaged shard of an unreadable object is left behind");
+            }
+        }
+    }
     let displaced = Displaced {
-        shards: slots.len() as u64,
-        pgs: slots.iter().map(|_| found.chunk.pg).collect(),
-        drives: found.chunk.slots.iter().flatten().copied().filter(|drive| map.is_leaving(*drive)).collect(),
+        shards: blocking,
+        pgs: (blocking > 0).then_some(chunk.pg).into_iter().collect(),
+        drives: leaving.into_iter().map(|(_, drive)| drive).collect(),
     };
+    // Strays do not delay the end of a move, but must have rows by then.
+    slots.extend(strays(map, chunk).filter_map(drive_of));
+    slots.sort_unstable();
+    slots.dedup();
     slots.retain(|(slot, _)| found.repairs.iter().all(|(queued, _)| queued != slot));
     let row = CrowdedChunk { bucket, key, owner, chunk: id, slots };
     Ok((displaced, Some(row).filter(|row| !row.slots.is_empty())))

@@ -4,11 +4,15 @@
 //! reference to it may be recorded after that.
 
 use crate::store::{Core, WRONG_OUTCOME};
-use ashlar_catalog::command::{Done, FEATURE_LEVEL_SETTINGS, PartitionCommand, WrittenSlot};
+use ashlar_catalog::{
+    ask,
+    command::{Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, PartitionCommand, WrittenSlot},
+};
+use ashlar_placement::ClusterMap;
 use ashlar_runtime::ClockExt;
-use ashlar_types::{DriveId, GroupId, ObjectError, ShardId};
+use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 /// Write epochs that may pass between writing a shard and recording it, in groups too old to check the
 /// shard's write epoch themselves: half the distance to the floor.
@@ -24,10 +28,51 @@ pub(crate) enum Filled {
     Unknown,
 }
 
+/// Where shards were written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Own,
+    /// Not on the slot's own drive: the shard is queued to be moved there.
+    Elsewhere,
+}
+
+impl Place {
+    pub(crate) fn of(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> Self {
+        let is_own = map.feature_level < FEATURE_LEVEL_GUARDS || placed(map, slot) == Some(drive);
+        if is_own { Self::Own } else { Self::Elsewhere }
+    }
+}
+
+/// The drive that the placement group assigns to the slot.
+pub(crate) fn placed(map: &ClusterMap, slot: MissingSlot) -> Option<DriveId> {
+    let placed = map.pgs.get(&slot.pg)?.slots.get(usize::from(slot.slot.0))?;
+    placed.next.or(placed.current)
+}
+
+/// Cancels the garbage collection of old copies of these shards on these drives. A slot cannot return to a drive
+/// while its old copy there awaits deletion.
+pub(crate) async fn allow_return(
+    core: &Core,
+    group: GroupId,
+    shards: Vec<(ShardId, DriveId)>,
+) -> Result<(), ObjectError> {
+    if shards.is_empty() || core.map().feature_level < FEATURE_LEVEL_GUARDS {
+        return Ok(());
+    }
+    let left = core.ask(group, ask::LeftShards { shards }).await?;
+    if !left.is_empty() {
+        let _alone = core.exclude_collection(group).await;
+        core.propose(group, None, PartitionCommand::KeepShards(left)).await?;
+    }
+    Ok(())
+}
+
 /// Records the drives of the slots in metadata.
-pub(crate) async fn fill(core: &Core, group: GroupId, slots: &[WrittenSlot]) -> Vec<Filled> {
-    let filled = if core.map().feature_level >= FEATURE_LEVEL_SETTINGS {
-        fill_together(core, group, slots).await
+pub(crate) async fn fill(core: &Core, group: GroupId, slots: &[WrittenSlot], place: Place) -> Vec<Filled> {
+    let filled = if slots.is_empty() {
+        Ok(Vec::new())
+    } else if core.map().feature_level >= FEATURE_LEVEL_SETTINGS {
+        fill_together(core, group, slots, place).await
     } else {
         Ok(join_all(slots.iter().map(|slot| fill_one(core, group, slot))).await)
     };
@@ -46,8 +91,12 @@ async fn fill_together(
     core: &Core,
     group: GroupId,
     slots: &[WrittenSlot],
+    place: Place,
 ) -> Result<Vec<Filled>, ObjectError> {
-    let command = PartitionCommand::FillSlots(slots.to_vec());
+    let command = match place {
+        Place::Own => PartitionCommand::FillSlots(slots.to_vec()),
+        Place::Elsewhere => PartitionCommand::FillMisplaced(slots.to_vec()),
+    };
     let Done::Filled(filled) = core.propose(group, None, command).await? else { return Err(WRONG_OUTCOME) };
     Ok(filled.into_iter().map(|filled| if filled { Filled::Yes } else { Filled::Unwanted }).collect())
 }
@@ -74,6 +123,9 @@ async fn fill_one(core: &Core, group: GroupId, slot: &WrittenSlot) -> Filled {
 
 /// Deletes shards that turned out not to be needed.
 pub(crate) async fn delete_unwanted(core: &Core, slots: impl Iterator<Item = &WrittenSlot>) {
+    if core.keeps_all_shards.load(Ordering::Relaxed) {
+        return;
+    }
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
     for WrittenSlot { fill, .. } in slots {
         by_drive.entry(fill.drive).or_default().push(ShardId { chunk: fill.chunk, slot: fill.slot });

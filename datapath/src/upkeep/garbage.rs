@@ -99,6 +99,7 @@ impl ObjectStore {
         let (group, before, mut done) = (pass.group, pass.before, 0);
         // A pass with a shorter grace may have gone further than this one goes.
         if pass.after.is_none_or(|after| after.since <= before) {
+            let _alone = self.0.exclude_collection(group).await;
             let page = self.garbage_page(group, before, pass.after, pass.checked).await?;
             pass.checked += page.rows.len();
             if let Some(last) = page.rows.last() {

@@ -2,10 +2,13 @@
 //!
 //! The gateway that wrote an object tries to complete it for some minutes. What it cannot complete, and what
 //! readers find damaged, is queued in the repair rows of the object's group; the group's leader processes
-//! them. A shard goes to the slot's own drive or, if the slot has no shard at all, to another one. Two
+//! them. A shard goes to the slot's own drive or, if it cannot wait for that one, to another. Two
 //! concurrent repairs of a slot are harmless: metadata records the first.
 
-use super::fills::{Filled, delete_unwanted, fill};
+use super::{
+    crowding::strays,
+    fills::{Filled, Place, allow_return, delete_unwanted, fill, placed},
+};
 use crate::{
     store::{Core, ObjectStore},
     write::{Rebuild, Source, Target, rebuild},
@@ -16,13 +19,13 @@ use ashlar_catalog::{
     query::{ChunkAnswer, RepairReason, RepairRow},
 };
 use ashlar_placement::{ClusterMap, Slot, crowded_slots, displaced_slots};
-use ashlar_types::{Blob, DriveId, GroupId, Interval, MissingSlot, ObjectError, SlotIndex};
+use ashlar_types::{Blob, DriveId, GroupId, Interval, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::{StreamExt, stream};
 use std::{ops::RangeBounds, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
 /// Rows of one page.
-const PAGE: u32 = 256;
+pub(super) const PAGE: u32 = 256;
 /// No further chunk of a page is begun after this time.
 const PAGE_TIME: Duration = Duration::from_secs(5);
 /// The most slots per page for which another drive is sought because their own accepts no shards. The search
@@ -44,6 +47,8 @@ pub struct RepairPage {
     /// Slots whose drive accepts shards, but that could not be repaired, and the reason for one of them.
     pub failed: usize,
     pub failure: Option<ObjectError>,
+    /// Rows of the page, whatever their chunks lack, whose good shards wait for space on their drive.
+    pub without_space: usize,
     /// The row after which the next page begins; none: there are no more rows.
     pub next: Option<MissingSlot>,
 }
@@ -62,7 +67,13 @@ impl ObjectStore {
         let core = &self.0;
         let rows = page(core, group, after).await?;
         let last = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == PAGE as usize);
-        let mut hopeful = select(core, &rows, lacking).into_iter().peekable();
+        let hopeful = select(core, &rows, lacking);
+        let map = core.map();
+        let home = |(_, row): &(RepairReason, RepairRow)| {
+            Some((ShardId { chunk: row.slot.chunk, slot: row.slot.slot }, placed(&map, row.slot)?))
+        };
+        allow_return(core, group, hopeful.iter().filter_map(home).collect()).await?;
+        let mut hopeful = hopeful.into_iter().peekable();
         let (end, mut started) = (core.now() + PAGE_TIME, None);
         // A page that takes long ends early, between two chunks, so that more urgent work need not wait for it.
         let in_time = std::iter::from_fn(|| {
@@ -73,7 +84,10 @@ impl ObjectStore {
             started = Some(row.slot);
             Some((reason, row))
         });
-        let mut result = RepairPage::default();
+        let waiting = rows
+            .iter()
+            .filter(|(reason, row)| *reason == RepairReason::Crowded && is_place_full(core, row.slot));
+        let mut result = RepairPage { without_space: waiting.count(), ..RepairPage::default() };
         let turns = Semaphore::new(at_once.max(1) * usize::from(TURNS));
         let made = stream::iter(in_time)
             .map(|(reason, row)| repair(core, &turns, group, reason, row))
@@ -107,12 +121,17 @@ fn select(
     let wanted =
         chunks.filter(|rows| lacking.contains(&lacked(&map, rows, |drive| core.shards.answers(drive))));
     let mut elsewhere = 0;
+    let is_any_leaving = map.drives.iter().any(|(id, drive)| map.is_leaving(*id) && !drive.is_emptied());
     let is_hopeful = |(reason, row): &&(RepairReason, RepairRow)| {
         if has_place(core, row.slot) {
             return true;
         }
+        if *reason == RepairReason::Crowded {
+            // The shard may be on a drive that cannot wait for space.
+            return is_any_leaving && is_place_full(core, row.slot);
+        }
         elsewhere += 1;
-        *reason == RepairReason::Missing && elsewhere <= ELSEWHERE_MAX
+        elsewhere <= ELSEWHERE_MAX
     };
     wanted.flatten().filter(is_hopeful).cloned().collect()
 }
@@ -136,6 +155,7 @@ fn lacked(map: &ClusterMap, rows: &[(RepairReason, RepairRow)], answers: impl Fn
 struct Rebuilt {
     slot: WrittenSlot,
     destination: Destination,
+    place: Place,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -150,8 +170,13 @@ enum Destination {
 
 /// Records the shards in metadata, and returns how many slots were repaired.
 async fn record(core: &Core, group: GroupId, made: Vec<Rebuilt>) -> usize {
+    let (own, elsewhere): (Vec<_>, Vec<_>) = made.into_iter().partition(|made| made.place == Place::Own);
+    record_at(core, group, own, Place::Own).await + record_at(core, group, elsewhere, Place::Elsewhere).await
+}
+
+async fn record_at(core: &Core, group: GroupId, made: Vec<Rebuilt>, place: Place) -> usize {
     let slots: Vec<WrittenSlot> = made.iter().map(|made| made.slot.clone()).collect();
-    let filled = fill(core, group, &slots).await;
+    let filled = fill(core, group, &slots, place).await;
     let unwanted = made
         .iter()
         .zip(&filled)
@@ -165,7 +190,7 @@ async fn record(core: &Core, group: GroupId, made: Vec<Rebuilt>) -> usize {
     repaired
 }
 
-async fn page(
+pub(super) async fn page(
     core: &Core,
     group: GroupId,
     after: Option<MissingSlot>,
@@ -183,9 +208,10 @@ fn has_place(core: &Core, slot: MissingSlot) -> bool {
     placed(&core.map(), slot).is_some_and(|drive| core.shards.takes_shards(drive))
 }
 
-fn placed(map: &ClusterMap, slot: MissingSlot) -> Option<DriveId> {
-    let placed = map.pgs.get(&slot.pg)?.slots.get(usize::from(slot.slot.0))?;
-    placed.next.or(placed.current)
+/// Whether that drive is in service, but has no space.
+fn is_place_full(core: &Core, slot: MissingSlot) -> bool {
+    placed(&core.map(), slot)
+        .is_some_and(|drive| core.shards.answers(drive) && !core.shards.takes_shards(drive))
 }
 
 /// Whether metadata may record this drive for the slot. A drive that is being drained may have been declared
@@ -223,12 +249,19 @@ async fn repair(
     };
     let made = |drive, destination| {
         let stays = destination == Destination::Unmoved;
+        let place = if stays { Place::Own } else { Place::of(&core.map(), slot, drive) };
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };
-        Some(Rebuilt { slot, destination })
+        Some(Rebuilt { slot, destination, place })
     };
     let source = match reason {
         RepairReason::Missing => Source::Others,
         RepairReason::Crowded => match course(&core.map(), &found, slot, row.slot.interval) {
+            // Only a shard that has to leave its drive goes to another one than its own.
+            Course::Go
+                if !has_place(core, slot) && stands.is_some_and(|drive| !core.map().is_leaving(drive)) =>
+            {
+                return Ok(None);
+            }
             Course::Go => Source::Itself,
             Course::Stay(drive) => return Ok(made(drive, Destination::Unmoved)),
             Course::Wait => return Ok(None),
@@ -298,7 +331,9 @@ fn course(map: &ClusterMap, found: &ChunkAnswer, slot: MissingSlot, earlier: Int
     let profile = map.profiles.get(&found.profile);
     let is_crowded = profile.is_none_or(|profile| crowded_slots(map, profile, chunk).contains(&slot.slot));
     let has_to_leave = displaced_slots(map, chunk).iter().any(|(displaced, _)| *displaced == slot.slot);
-    match stands.filter(|_| !is_crowded && !has_to_leave) {
+    // A stray may be waiting for this drive. Slots that have only swapped drives cannot move, and need not.
+    let is_in_the_way = other != slot.slot && strays(map, chunk).next().is_some();
+    match stands.filter(|_| !is_crowded && !has_to_leave && !is_in_the_way) {
         Some(stands) => Course::Stay(stands),
         None if found.repairs.iter().any(|(queued, _)| *queued == other) => Course::Wait,
         None => Course::After(other, own),

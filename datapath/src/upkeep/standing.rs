@@ -95,10 +95,11 @@ impl ObjectStore {
         if is_named {
             return Ok(Standing::Named);
         }
-        Ok(if *write_epoch >= state.floor {
-            Standing::Young
-        } else if state.write_epoch.0.saturating_sub(write_epoch.0) > EPOCHS_OF_ONE_HISTORY {
+        // After two restores, the history in between may have the higher epochs.
+        Ok(if state.write_epoch.0.abs_diff(write_epoch.0) > EPOCHS_OF_ONE_HISTORY {
             Standing::BeforeRestore
+        } else if *write_epoch >= state.floor {
+            Standing::Young
         } else {
             Standing::Unnamed
         })

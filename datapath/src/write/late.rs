@@ -13,7 +13,7 @@ use super::{
 use crate::{
     store::Core,
     upkeep::{
-        fills::{Filled, delete_unwanted, fill},
+        fills::{Filled, Place, delete_unwanted, fill},
         repair::may_stand,
     },
 };
@@ -114,7 +114,8 @@ async fn report(core: &Core, target: &Target, slot: MissingSlot, drive: DriveId)
     }
     let written =
         WrittenSlot { fill: target.fill(slot, drive), written: target.request.write_epoch, stays: false };
-    let filled = fill(core, target.group, std::slice::from_ref(&written)).await;
+    let filled =
+        fill(core, target.group, std::slice::from_ref(&written), Place::of(&core.map(), slot, drive)).await;
     let filled = filled.into_iter().next().unwrap_or(Filled::Unknown);
     if filled == Filled::Unwanted {
         delete_unwanted(core, std::iter::once(&written)).await;

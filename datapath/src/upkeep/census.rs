@@ -1,0 +1,116 @@
+//! Lists chunks with the drives that hold their good shards, for operators who ask which objects are affected.
+//!
+//! The chunks with repair rows come first, then the others of the placement groups that the caller is concerned about.
+
+use super::{
+    crowding::{QUESTIONS, next_chunks},
+    repair,
+};
+use crate::store::{Core, ObjectStore};
+use ashlar_catalog::{
+    ask,
+    command::Walk,
+    query::{ChunkAnswer, RepairReason, RepairRow},
+};
+use ashlar_types::{
+    BucketId, ChunkId, DriveId, GroupId, MissingSlot, ObjectError, ObjectKey, PgId, ShardOwner, SlotIndex,
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+
+/// Where a census of a group continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CensusAt {
+    Queued { after: Option<MissingSlot> },
+    Others(Walk),
+}
+
+impl CensusAt {
+    pub const BEGIN: Self = Self::Queued { after: None };
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CountedChunk {
+    pub bucket: BucketId,
+    pub key: ObjectKey,
+    pub owner: ShardOwner,
+    pub chunk: ChunkId,
+    /// Shards that a read needs, and that the chunk should have.
+    pub needed: usize,
+    pub slots: usize,
+    /// The drives of the shards that are not known to be missing or damaged.
+    pub drives: Vec<DriveId>,
+}
+
+/// A chunk to look up, with its slots that have a `Missing` row; `None` if it has no rows.
+struct Wanted {
+    bucket: BucketId,
+    key: ObjectKey,
+    owner: ShardOwner,
+    chunk: ChunkId,
+    missing: Option<Vec<SlotIndex>>,
+}
+
+impl ObjectStore {
+    /// Up to a few hundred chunks of a group, and where the next ones are; `None`: there are no more.
+    pub async fn census(
+        &self,
+        group: GroupId,
+        from: CensusAt,
+        is_concerned: &(dyn Fn(PgId) -> bool + Sync),
+    ) -> Result<(Vec<CountedChunk>, Option<CensusAt>), ObjectError> {
+        let core = &self.0;
+        let (wanted, next) = match from {
+            CensusAt::Queued { after } => queued(&repair::page(core, group, after).await?),
+            CensusAt::Others(walk) => {
+                let (rows, next) = next_chunks(core, &core.map(), group, walk, is_concerned).await?;
+                let wanted = rows.into_iter().map(|row| Wanted {
+                    bucket: row.bucket,
+                    key: row.key,
+                    owner: row.position.owner,
+                    chunk: row.position.chunk,
+                    missing: None,
+                });
+                (wanted.collect(), (next != Walk::Ended).then_some(CensusAt::Others(next)))
+            }
+        };
+        let counted = stream::iter(wanted).map(|wanted| count(core, group, wanted)).buffered(QUESTIONS);
+        let counted: Vec<Option<CountedChunk>> = counted.try_collect().await?;
+        Ok((counted.into_iter().flatten().collect(), next))
+    }
+}
+
+fn queued(rows: &[(RepairReason, RepairRow)]) -> (Vec<Wanted>, Option<CensusAt>) {
+    let mut chunks: Vec<_> = rows.chunk_by(|(_, a), (_, b)| a.slot.chunk == b.slot.chunk).collect();
+    let mut next = CensusAt::Others(Walk::Begin);
+    if rows.len() == repair::PAGE as usize {
+        // The last chunk may have more rows on the next page.
+        chunks.pop();
+        next =
+            CensusAt::Queued { after: chunks.last().and_then(|rows| rows.last()).map(|(_, row)| row.slot) };
+    }
+    let wanted = chunks.into_iter().filter_map(|rows| {
+        let RepairRow { slot, bucket, key, owner } = rows.first()?.1.clone();
+        let missing =
+            rows.iter().filter(|(reason, _)| *reason == RepairReason::Missing).map(|(_, row)| row.slot.slot);
+        Some(Wanted { bucket, key, owner, chunk: slot.chunk, missing: Some(missing.collect()) })
+    });
+    (wanted.collect(), Some(next))
+}
+
+/// `None`: the chunk no longer exists, or has rows and was counted with them.
+async fn count(core: &Core, group: GroupId, wanted: Wanted) -> Result<Option<CountedChunk>, ObjectError> {
+    let Wanted { bucket, key, owner, chunk, missing } = wanted;
+    let Some(found) = core.ask(group, ask::Chunk { bucket, key: key.clone(), owner, chunk }).await? else {
+        return Ok(None);
+    };
+    let ChunkAnswer { profile, chunk: placed, repairs, .. } = *found;
+    let Some(missing) = missing.or_else(|| repairs.is_empty().then(Vec::new)) else { return Ok(None) };
+    let is_bad =
+        |slot: SlotIndex| missing.contains(&slot) && repairs.iter().any(|(queued, _)| *queued == slot);
+    let slots = placed.slots.iter().zip(0_u8..);
+    let drives =
+        slots.filter(|(_, slot)| !is_bad(SlotIndex(*slot))).filter_map(|(drive, _)| *drive).collect();
+    let needed = core.map().profiles.get(&profile).map_or(usize::MAX, |profile| usize::from(profile.k()));
+    Ok(Some(CountedChunk { bucket, key, owner, chunk, needed, slots: placed.slots.len(), drives }))
+}
