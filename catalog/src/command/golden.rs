@@ -171,6 +171,13 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             },
             "030019 ac02 016e 0164 0165",
         ),
+        (
+            SystemCommand::ListRecovered {
+                group: GroupId(2),
+                replica: ReplicaId { node: NodeId(3), incarnation: ashlar_types::Incarnation(300) },
+            },
+            "03001a 02 03 ac02",
+        ),
     ]
 }
 
@@ -380,6 +387,18 @@ fn settings() -> Vec<(PartitionCommand, &'static str)> {
             "03011cac020301016b02ac02 030143 0004",
         ),
         (
+            PartitionCommand::FillMisplaced(vec![WrittenSlot {
+                fill: fill.clone(),
+                written: WriteEpoch(300),
+                stays: false,
+            }]),
+            "03012001ac02016b00018be20203020406ac0200",
+        ),
+        (
+            PartitionCommand::KeepShards(vec![(ShardId { chunk: fill.chunk, slot: fill.slot }, DriveId(6))]),
+            "030121 01 8be202 03 02 06",
+        ),
+        (
             PartitionCommand::FillSlots(vec![WrittenSlot { fill, written: WriteEpoch(300), stays: true }]),
             "03011a01ac02016b00018be20203020406ac0201",
         ),
@@ -523,7 +542,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 25), (1, 31)] {
+    for (kind, last) in [(0, 26), (1, 33)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

@@ -7,6 +7,7 @@ use ashlar_types::{BlobId, DriveId, VersionUid};
 const BUCKET: BucketId = BucketId(300);
 const UPLOAD: UploadId = UploadId { sequence: Sequence(5), salt: 6 };
 const CHUNK: ChunkId = ChunkId { blob: BlobId(7), index: 3 };
+const SHARD: ShardId = ShardId { chunk: CHUNK, slot: SlotIndex(2) };
 
 fn key() -> ObjectKey {
     ObjectKey::parse("k").unwrap()
@@ -102,6 +103,8 @@ fn questions() -> Vec<(Query, &'static str)> {
         ),
         (Query::Transferred(transfer()), "0325 000507016b02"),
         (Query::GarbageSize, "0326"),
+        (Query::Layouts, "0327"),
+        (Query::LeftShards { shards: vec![(SHARD, DriveId(6))] }, "0328 01 070302 06"),
     ]
 }
 
@@ -180,6 +183,14 @@ fn answers() -> Vec<(Answer, &'static str)> {
         (Answer::Transfers(vec![transfer()]), "032401 000507016b02"),
         (Answer::Transferred(Transferred { class: StorageClass::Glacier, entries: vec![] }), "03250600"),
         (Answer::GarbageSize(Some(BTreeMap::from([(ProfileId(2), 300)]))), "0326 01 01 02ac02"),
+        (
+            Answer::Layouts(Some(vec![(
+                ashlar_placement::ChunkLayout { pg: PgId(9), drives: vec![Some(DriveId(6)), None] },
+                300,
+            )])),
+            "0327 01 01 09 02 0106 00 ac02",
+        ),
+        (Answer::LeftShards(vec![(SHARD, DriveId(6))]), "0328 01 070302 06"),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),

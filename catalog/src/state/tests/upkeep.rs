@@ -260,3 +260,56 @@ fn a_slot_whose_place_is_where_it_stands_after_all_is_not_moved() {
     assert_eq!(group.run(PartitionCommand::FillSlot(stays)), Ok(Done::Nothing));
     assert_eq!((group.queued(), group.garbage()), (vec![], vec![]));
 }
+
+/// The fill of the first queued slot with a shard on this drive.
+fn first_to(group: &Group, drive: u32) -> Vec<WrittenSlot> {
+    let crate::query::RepairRow { slot, bucket, key, owner } = group.queued().remove(0).1;
+    let fill = FillSlot {
+        bucket,
+        key,
+        owner,
+        chunk: slot.chunk,
+        slot: slot.slot,
+        interval: slot.interval,
+        drive: DriveId(drive),
+    };
+    vec![WrittenSlot { fill, written: WriteEpoch(1), stays: false }]
+}
+
+#[test]
+fn layouts_follow_the_repair_rows() {
+    let layouts = |group: &Group| {
+        let Answer::Layouts(layouts) = group.query(Query::Layouts) else { panic!("no layouts") };
+        let drives = |drives: Vec<Option<DriveId>>| {
+            drives.into_iter().map(|drive| drive.map_or(0, |drive| drive.0)).collect::<Vec<_>>()
+        };
+        layouts.map(|layouts| {
+            layouts.into_iter().map(|(layout, chunks)| (drives(layout.drives), chunks)).collect::<Vec<_>>()
+        })
+    };
+    let mut group = Group::new(Versioning::Unversioned);
+    assert_eq!(layouts(&group), None, "below the level");
+    group.raise();
+    for (name, id) in [("a", 1), ("b", 2)] {
+        group.put_blob(name, &blob(id, 20_000, &[&[true, false, true]]));
+    }
+    assert_eq!(layouts(&group), Some(vec![(vec![1, 0, 3], 2)]));
+    group.run(PartitionCommand::FillMisplaced(first_to(&group, 40))).unwrap();
+    assert_eq!(layouts(&group), Some(vec![(vec![1, 0, 3], 1), (vec![1, 40, 3], 1)]));
+    group.run(PartitionCommand::FillSlots(first_to(&group, 2))).unwrap();
+    group.delete("b", None).unwrap();
+    assert_eq!(layouts(&group), Some(vec![]));
+}
+
+#[test]
+fn a_shard_returns_to_a_drive_once_its_old_copy_is_kept() {
+    let mut group = Group::new(Versioning::Unversioned);
+    group.raise();
+    put_crowded(&mut group, "a", 1, WriteCondition::default()).unwrap();
+    group.run(PartitionCommand::FillMisplaced(first_to(&group, 40))).unwrap();
+    let back = PartitionCommand::FillSlots(first_to(&group, 2));
+    assert_eq!((group.run(back.clone()), to_do(&group)), (Ok(Done::Filled(vec![false])), vec![1]));
+    group.run(PartitionCommand::KeepShards(vec![(shard(1, 1), DriveId(2))])).unwrap();
+    assert_eq!(to_do(&group), [0_u128; 0], "the copy would be deleted");
+    assert_eq!(group.run(back), Ok(Done::Filled(vec![true])));
+}

@@ -8,12 +8,13 @@ use crate::{
     tables::{
         self,
         record::{
-            BucketRecord, CounterRecord, GarbageRecord, HoldRecord, ManifestRecord, PartRecord, RepairRecord,
-            ReverseRecord, Stored, VersionBody, VersionRecord, WorkRecord,
+            BucketRecord, CounterRecord, GarbageRecord, HoldRecord, LayoutRecord, ManifestRecord, PartRecord,
+            RepairRecord, ReverseRecord, Stored, VersionBody, VersionRecord, WorkRecord,
         },
     },
 };
 use ashlar_kv::{KvRead, Table};
+use ashlar_placement::ChunkLayout;
 use ashlar_types::{
     Archived, Blob, BlobId, BucketId, ChunkId, ExtentSource, Manifest, ObjectKey, Sequence, ShardOwner,
     SlotIndex,
@@ -45,6 +46,10 @@ pub(super) fn verify(kv: &dyn KvRead) {
                 *derived.blobs.entry(blob.id).or_default() += 1;
             }
             for (shard, drive) in shards {
+                // `KeepShards` has taken it back.
+                if !dump.contains_key(&(Table::Left, tables::left(shard, drive))) {
+                    continue;
+                }
                 assert!(left.insert(tables::left(shard, drive)), "garbage twice");
                 let now = derived.slots.get(&tables::repair(shard.chunk, shard.slot));
                 assert!(now.is_none_or(|(now, _)| now.bad_drive != Some(drive)), "a named shard is garbage");
@@ -66,6 +71,7 @@ pub(super) fn verify(kv: &dyn KvRead) {
     let reverse: BTreeMap<_, _> = rows(&dump, Table::Reverse).collect();
     assert_eq!(reverse, derived.reverse, "reverse index");
     repairs(&dump, &derived);
+    layouts(&dump, &derived);
     for (row, record) in rows::<CounterRecord>(&dump, Table::Counters) {
         let bucket = bucket_of(&row);
         assert_eq!(record.counters, derived.counters.remove(&bucket).unwrap_or_default(), "counters");
@@ -135,6 +141,32 @@ fn work(dump: &Dump) {
     let garbage = keys(dump, Table::Gc).filter(|row| reached(row, &kept.garbage_uncounted));
     expected.garbage_rows = garbage.count() as u64;
     assert_eq!(kept, expected, "work");
+}
+
+/// A counted chunk has repair rows and the layout that they leave, and the counts equal a recount.
+fn layouts(dump: &Dump, derived: &Derived) {
+    let repairs: BTreeMap<_, RepairRecord> = rows(dump, Table::Repair).collect();
+    let meta = |prefix: &'static [u8]| {
+        dump.iter().filter(move |((table, row), _)| *table == Table::Meta && row.starts_with(prefix))
+    };
+    let mut expected: BTreeMap<ChunkLayout, u64> = BTreeMap::new();
+    for ((_, row), value) in meta(tables::CHUNK_LAYOUTS) {
+        let (chunk, layout): (_, ChunkLayout) = (&row[tables::CHUNK_LAYOUTS.len()..], decode(value).unwrap());
+        assert!(repairs.keys().any(|row| row.starts_with(chunk)), "a layout without repair rows");
+        let is_good = |row| repairs.get(row).is_none_or(|record| record.reason() != RepairReason::Missing);
+        let slots = derived.slots.iter().filter(|(row, _)| row.starts_with(chunk));
+        assert_eq!(
+            layout.drives,
+            slots.map(|(row, (slot, _))| slot.bad_drive.filter(|_| is_good(row))).collect::<Vec<_>>()
+        );
+        *expected.entry(layout).or_default() += 1;
+    }
+    let counts = meta(tables::LAYOUT_COUNTS).map(|(_, value)| decode::<LayoutRecord>(value).unwrap());
+    assert_eq!(
+        counts.map(|count| (count.layout, count.chunks)).collect::<BTreeMap<_, _>>(),
+        expected,
+        "layouts"
+    );
 }
 
 /// Where versions have rows by age, each has one, and there are no others.
