@@ -29,7 +29,7 @@ pub use map::{
 };
 pub use moving::{
     Moves, begin_moves, begin_moves_within, count_lost, displaced_slots, end_moves, is_placed_on,
-    stranded_slots,
+    later_moves, stranded_slots,
 };
 pub use plan::{GAP_PERCENT, GAP_SLOTS, Move, Plan, Warning, plan, plan_initial, plan_moves};
 pub use space::Space;

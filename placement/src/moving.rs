@@ -103,6 +103,15 @@ pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> 
     changed
 }
 
+/// The moves that are left when those in progress have ended.
+pub fn later_moves(map: &ClusterMap, space: &Space) -> usize {
+    let mut settled = map.clone();
+    for slot in settled.pgs.values_mut().flat_map(|pg| &mut pg.slots) {
+        *slot = Slot { current: slot.next.or(slot.current), next: None };
+    }
+    plan_within(&settled, space).moves.len()
+}
+
 /// Gives up moves to drives that are leaving or full. Where the old drive can keep the slot, the move is reversed: the
 /// map then still shows that shards may be on either drive, until a scan has found none. Otherwise the plan finds
 /// another drive. Repair takes shards that cannot wait for a full drive elsewhere.

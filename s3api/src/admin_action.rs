@@ -38,10 +38,12 @@ pub const METHODS: &[&str] = &[
     "UpgradeFinalize",
     "MayStop",
     "NeedsNode",
+    "DamagedObjects",
     "Survivors",
     "RecoverGroup",
     "BackupMetadata",
     "ReceiveBackup",
+    "ConfirmRestore",
     "Retire",
     "AddDrive",
     "LabelDrives",
@@ -80,6 +82,8 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "PauseJob",
     "ResumeJob",
     "RunJob",
+    "DamagedObjects",
+    "ConfirmRestore",
 ];
 
 /// No policy gives these: a backup holds every secret key.

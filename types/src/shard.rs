@@ -27,7 +27,7 @@ pub struct ShardMeta {
 }
 
 /// What the shard was written for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ShardOwner {
     Version(VersionUid),
     Part { upload: UploadId, part_number: u16 },
