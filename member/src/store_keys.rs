@@ -34,7 +34,8 @@ use zeroize::Zeroizing;
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
     #[error(
-        "cannot read {}; it must be a file that this user can read. `ashlar key new` creates one",
+        "cannot read {}; it must be a file that this user can read. If it was lost, copy it back from another \
+         node or a backup: a new key cannot decrypt existing objects. `ashlar key new` creates the first key of a store",
         path.display()
     )]
     Read { path: PathBuf, source: io::Error },

@@ -6,6 +6,7 @@ use crate::{
         device::Location,
         drives::{DriveReport, Drives},
         health::Health,
+        replicas::ReplicaReport,
         work,
     },
     store_keys::{KeyReport, NodeKeys},
@@ -13,7 +14,7 @@ use crate::{
 };
 use ashlar_catalog::command::FEATURE_LEVEL;
 use ashlar_datapath::Keyring;
-use ashlar_metadata::{MetadataNode, node::Condition};
+use ashlar_metadata::MetadataNode;
 use ashlar_placement::ClusterMap;
 use ashlar_proto::node::{
     Certificate, DriveHealth, GroupView, PingReply, PingRequest,
@@ -58,18 +59,14 @@ impl NodeServiceTrait for NodeService {
                 serial,
             }
         });
-        let groups = self.metadata.status().into_iter().map(|group| GroupView {
-            group: group.group.0,
-            leader: group.leader.map_or(0, |leader| leader.0),
-            term: group.term,
-            last_applied: group.last_applied.unwrap_or(0),
+        let groups = self.metadata.status().into_iter().map(|status| {
             // Only a group's leader reports its work; other nodes know it second-hand.
-            work: self
-                .health
-                .work(group.group)
-                .filter(|_| group.leader == Some(self.node))
-                .map(work::to_wire),
-            failed: group.condition == Condition::Failed,
+            let (group, leads) = (status.group, status.leader == Some(self.node));
+            GroupView {
+                work: self.health.work(group).filter(|_| leads).map(work::to_wire),
+                exposure: self.health.exposure(group).filter(|_| leads).as_ref().map(work::exposure_to_wire),
+                ..ReplicaReport::of(status).to_wire(group)
+            }
         });
         let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));
         let report = if request.get_ref().report_keys { KeyReport::of(&self.keyring) } else { None };
@@ -86,6 +83,7 @@ impl NodeServiceTrait for NodeService {
             start: self.start.number(),
             background_share: self.health.share(self.node),
             troubled_jobs: self.health.troubled_jobs(self.node),
+            wall_ms: self.metadata.env().clock.wall().0,
             keys_are_locked: keys.are_locked,
             keys_mark: keys.mark,
             lacks_a_key: keys.lack_one,

@@ -4,16 +4,21 @@
 //! answers again. Reads and writes consult it before they try a drive. It never decides what exists.
 
 use crate::{
-    shards::{device::Location, work},
+    cluster::removed::is_removed,
+    shards::{
+        device::Location,
+        replicas::{GroupView, ReplicaReport, Replicas},
+        work,
+    },
     store_keys::NodeKeys,
     tls::Outlook,
 };
 use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
-use ashlar_placement::{ClusterMap, DriveState};
+use ashlar_placement::{ClusterMap, Drive, DriveState, Exposure};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Peers, Target};
 use ashlar_runtime::{ClockExt, Env, sync};
-use ashlar_types::{DriveId, GroupId, NodeId, Timestamp};
+use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, RwLock},
@@ -43,11 +48,11 @@ struct State {
     drives: BTreeMap<DriveId, DriveHealth>,
     locations: BTreeMap<DriveId, Location>,
     problems: BTreeMap<DriveId, (String, String)>,
-    groups: BTreeMap<GroupId, GroupView>,
-    /// Leaders, with their term, that others still name but that deny leading.
-    denied: BTreeMap<GroupId, (NodeId, u64)>,
-    /// Replicas that stopped after an error.
-    failed_replicas: BTreeSet<(GroupId, NodeId)>,
+    /// Replaced whole by each report. A node without an entry has not answered since this one started.
+    replicas: BTreeMap<NodeId, BTreeMap<GroupId, ReplicaReport>>,
+    /// Milliseconds by which a peer's clock is ahead of this node's.
+    clocks: BTreeMap<NodeId, i64>,
+    exposures: BTreeMap<GroupId, Exposure>,
     certificates: BTreeMap<NodeId, Outlook>,
     work: BTreeMap<GroupId, Work>,
     feature_levels: BTreeMap<NodeId, u32>,
@@ -60,14 +65,6 @@ struct State {
     troubled_jobs: BTreeMap<NodeId, Vec<String>>,
     /// Percentage of time that background work may use, given each node's client load; 0 if not reported.
     shares: BTreeMap<NodeId, u32>,
-}
-
-/// Who leads a group, as its replica with the highest term says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupView {
-    pub leader: Option<NodeId>,
-    pub term: u64,
-    pub last_applied: u64,
 }
 
 /// Shared view; cheap to clone.
@@ -105,7 +102,9 @@ impl Health {
     /// A drive that has not been reported yet counts as sound: the first call finds out.
     fn is_in(&self, map: &ClusterMap, drive: DriveId, wanted: impl Fn(DriveCondition) -> bool) -> bool {
         let Some((node, _)) = map.drive_node(drive) else { return false };
-        self.is_up(node) && self.drive(drive).is_none_or(|health| wanted(health.condition))
+        self.is_up(node)
+            && !map.drives.get(&drive).is_some_and(Drive::is_emptied)
+            && self.drive(drive).is_none_or(|health| wanted(health.condition))
     }
 
     /// Records that a call could not reach the peer.
@@ -147,7 +146,7 @@ impl Health {
         }
     }
 
-    fn answered(&self, node: NodeId, reply: &PingReply) {
+    fn answered(&self, node: NodeId, reply: &PingReply, now: Timestamp) {
         for drive in &reply.drives {
             let health = DriveHealth {
                 condition: drive.condition(),
@@ -171,19 +170,17 @@ impl Health {
                 Outlook { expires: Timestamp(certificate.expires_ms), overdue: certificate.overdue };
             self.write(|state| state.certificates.insert(node, outlook));
         }
-        let leads = reply.groups.iter().filter(|view| view.leader == node.0);
-        self.set_leads(node, &leads.map(|view| GroupId(view.group)).collect());
-        for view in &reply.groups {
-            let leader = (view.leader != 0).then_some(NodeId(view.leader));
-            let reported = GroupView { leader, term: view.term, last_applied: view.last_applied };
-            self.set_group(GroupId(view.group), reported);
-            self.set_replica(GroupId(view.group), node, view.failed);
-            if let Some(work) = &view.work {
-                self.set_work(GroupId(view.group), work::from_wire(work));
-            }
+        let reports = reply.groups.iter().map(|view| (GroupId(view.group), ReplicaReport::from_wire(view)));
+        self.set_replicas(node, reports.collect());
+        for view in reply.groups.iter().filter(|view| view.leader == node.0) {
+            let exposure = view.exposure.as_ref().map(work::exposure_from_wire);
+            self.set_work(GroupId(view.group), view.work.as_ref().map(work::from_wire), exposure);
         }
         self.write(|state| {
             state.feature_levels.insert(node, reply.feature_level);
+            state
+                .clocks
+                .extend((reply.wall_ms > 0).then(|| (node, reply.wall_ms.wrapping_sub(now.0).cast_signed())));
             state.policies_are_checked |= reply.policies_are_checked;
             state.builds.insert(node, reply.build.clone());
             state.troubled_jobs.insert(node, reply.troubled_jobs.clone());
@@ -194,55 +191,37 @@ impl Health {
         self.set_up(node, true);
     }
 
-    /// Records the groups that a node claims to lead. A node that came back without its metadata leads none,
-    /// although its followers may name it until the next election.
-    pub fn set_leads(&self, node: NodeId, leads: &BTreeSet<GroupId>) {
-        self.write(|state| {
-            state.denied.retain(|group, (denying, _)| *denying != node || !leads.contains(group));
-            for (group, view) in &mut state.groups {
-                if view.leader == Some(node) && !leads.contains(group) {
-                    state.denied.insert(*group, (node, view.term));
-                    view.leader = None;
-                }
-            }
-        });
+    pub(crate) fn set_replicas(&self, node: NodeId, reports: BTreeMap<GroupId, ReplicaReport>) {
+        self.write(|state| state.replicas.insert(node, reports));
     }
 
-    /// Keeps the view with the newest term.
-    pub fn set_group(&self, group: GroupId, view: GroupView) {
-        self.write(|state| {
-            let denied = state.denied.get(&group).copied();
-            let leader = view.leader.filter(|leader| denied != Some((*leader, view.term)));
-            let view = GroupView { leader, ..view };
-            let known = state.groups.entry(group).or_insert(view);
-            if (view.term, view.leader.is_some()) >= (known.term, known.leader.is_some()) {
-                *known = view;
-            }
-        });
+    /// Whether the node is up, and has answered since this one started.
+    pub fn has_reported(&self, node: NodeId) -> bool {
+        self.is_up(node) && self.read(|state| state.replicas.contains_key(&node))
     }
 
-    /// The view of a group. A leader whose replica has failed is not reported as leader.
-    pub fn group(&self, group: GroupId) -> Option<GroupView> {
+    /// What the nodes that are up report about a group.
+    pub fn replicas(&self, group: GroupId) -> Replicas {
         self.read(|state| {
-            let view = state.groups.get(&group).copied()?;
-            let leader = view.leader.filter(|leader| !state.failed_replicas.contains(&(group, *leader)));
-            Some(GroupView { leader, ..view })
+            let up = state.replicas.iter().filter(|(node, _)| state.up.get(node).copied().unwrap_or(true));
+            Replicas(up.filter_map(|(node, reports)| Some((*node, reports.get(&group)?.clone()))).collect())
         })
     }
 
-    pub fn set_replica(&self, group: GroupId, node: NodeId, failed: bool) {
-        self.write(|state| {
-            if failed {
-                state.failed_replicas.insert((group, node))
-            } else {
-                state.failed_replicas.remove(&(group, node))
-            }
-        });
+    pub fn group(&self, group: GroupId) -> Option<GroupView> {
+        self.replicas(group).view(self.this)
     }
 
-    /// Whether the node answers and its replica of the group has not failed.
-    pub fn votes(&self, group: GroupId, node: NodeId) -> bool {
-        self.is_up(node) && self.read(|state| !state.failed_replicas.contains(&(group, node)))
+    /// For each node that is up, the milliseconds by which its clock is ahead of the median of all.
+    pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
+        let mut clocks = self.read(|state| state.clocks.clone());
+        clocks.retain(|node, _| self.is_up(*node));
+        clocks.insert(self.this, 0);
+        let mut sorted: Vec<i64> = clocks.values().copied().collect();
+        sorted.sort_unstable();
+        // Of two middle clocks, neither is known to be the wrong one.
+        let (low, high) = (sorted[(sorted.len() - 1) / 2], sorted[sorted.len() / 2]);
+        clocks.into_iter().map(|(node, clock)| (node, clock.saturating_sub(clock.clamp(low, high)))).collect()
     }
 
     pub fn set_short(&self, node: NodeId, short: bool) {
@@ -290,17 +269,35 @@ impl Health {
         })
     }
 
-    pub fn failed_replicas(&self) -> BTreeSet<(GroupId, NodeId)> {
-        self.read(|state| state.failed_replicas.clone())
-    }
-
     /// The group's pending work, as its leader last counted it; `None` if not reported.
     pub fn work(&self, group: GroupId) -> Option<Work> {
         self.read(|state| state.work.get(&group).copied())
     }
 
-    pub fn set_work(&self, group: GroupId, work: Work) {
-        self.write(|state| state.work.insert(group, work));
+    /// The margin of the chunks in that work.
+    pub fn exposure(&self, group: GroupId) -> Option<Exposure> {
+        self.read(|state| state.exposures.get(&group).cloned())
+    }
+
+    /// `None`: it is not known any more.
+    pub fn set_work(&self, group: GroupId, work: Option<Work>, exposure: Option<Exposure>) {
+        self.write(|state| {
+            state.work.remove(&group);
+            state.work.extend(work.map(|work| (group, work)));
+            state.exposures.remove(&group);
+            state.exposures.extend(exposure.map(|exposure| (group, exposure)));
+        });
+    }
+
+    /// Drives that count as absent in every claim: they were removed, are down, or have not been reported.
+    pub fn absent_drives(&self, map: &ClusterMap) -> BTreeSet<DriveId> {
+        let is_absent =
+            |id: DriveId| map.is_removed(id) || self.drive(id).is_none() || !self.answers(map, id);
+        map.drives
+            .iter()
+            .filter(|(id, drive)| !drive.is_emptied() && is_absent(**id))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The build that a peer runs; empty if not reported.
@@ -333,21 +330,34 @@ impl Health {
     }
 
     /// Pings all peers in the map until the task is aborted.
-    pub async fn watch(self, env: Env, peers: Peers, map: watch::Receiver<Arc<ClusterMap>>) {
+    pub async fn watch(self, env: Env, peers: Peers, mut map: watch::Receiver<Arc<ClusterMap>>) {
         loop {
-            let nodes: Vec<_> = map
-                .borrow()
-                .nodes
-                .iter()
-                .filter(|(id, _)| **id != self.this)
-                .map(|(id, node)| (*id, node.rpc.clone()))
-                .collect();
-            let ids: Vec<_> = nodes.iter().map(|(id, _)| *id).collect();
-            let pings = nodes.into_iter().map(|(id, address)| self.ping(&env, &peers, id, address));
+            let known = Arc::clone(&map.borrow_and_update());
+            let others = known.nodes.iter().filter(|(id, _)| **id != self.this);
+            // A removed node would delay every round by its timeout.
+            let (removed, nodes): (Vec<_>, Vec<_>) = others.partition(|(id, _)| is_removed(&known, **id));
+            self.write(|state| state.up.extend(removed.iter().map(|(id, _)| (**id, false))));
+            let pings = nodes.iter().map(|(id, node)| self.ping(&env, &peers, **id, node.rpc.clone()));
             futures_util::future::join_all(pings).await;
-            let all_up = ids.into_iter().all(|id| self.is_up(id));
-            env.clock.sleep(if all_up { PING_INTERVAL } else { PING_INTERVAL_DOWN }).await;
+            let is_complete = nodes.iter().all(|(id, _)| self.is_up(**id)) && self.has_all_voters(&known);
+            env.clock.sleep(PING_INTERVAL_DOWN).await;
+            // A new map may have drives or replicas that count as absent until they are reported.
+            if is_complete
+                && let Ok(Err(_)) = env.clock.timeout(PING_INTERVAL - PING_INTERVAL_DOWN, map.changed()).await
+            {
+                return;
+            }
         }
+    }
+
+    fn has_all_voters(&self, map: &ClusterMap) -> bool {
+        self.read(|state| {
+            let works = |group: &GroupId, voter: &ReplicaId| {
+                let report = state.replicas.get(&voter.node).and_then(|reports| reports.get(group));
+                report.is_some_and(|report| report.works_as(*voter))
+            };
+            map.groups.iter().all(|(id, group)| group.voters.iter().all(|voter| works(id, voter)))
+        })
     }
 
     async fn ping(&self, env: &Env, peers: &Peers, node: NodeId, address: String) {
@@ -360,7 +370,11 @@ impl Health {
             Ok(Ok(reply)) => {
                 let reply = reply.into_inner();
                 // Another process may have taken over the address.
-                if reply.node == node.0 { self.answered(node, &reply) } else { self.mark_down(node) }
+                if reply.node == node.0 {
+                    self.answered(node, &reply, env.clock.wall())
+                } else {
+                    self.mark_down(node)
+                }
             }
             Ok(Err(_)) | Err(_) => self.mark_down(node),
         }
@@ -372,35 +386,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_whose_replica_has_failed_leads_no_more() {
-        let (health, group, leader) = (Health::new(NodeId(1)), GroupId(3), NodeId(2));
-        let view = GroupView { leader: Some(leader), term: 5, last_applied: 9 };
-        health.set_group(group, view);
-        assert_eq!((health.group(group), health.votes(group, leader)), (Some(view), true));
-        health.set_replica(group, leader, true);
-        // Others keep naming it until one of them is elected.
-        health.set_group(group, view);
-        assert_eq!(health.group(group), Some(GroupView { leader: None, ..view }));
-        assert!(!health.votes(group, leader) && health.votes(GroupId(4), leader));
-        health.set_replica(group, leader, false);
-        assert_eq!(health.group(group), Some(view));
-    }
-
-    #[test]
-    fn a_node_that_says_that_it_does_not_lead_leads_no_more() {
-        let (health, group, leader) = (Health::new(NodeId(1)), GroupId(3), NodeId(2));
-        let view = GroupView { leader: Some(leader), term: 5, last_applied: 9 };
-        let led_by = |health: &Health| health.group(group).and_then(|view| view.leader);
-        health.set_group(group, view);
-        health.set_leads(leader, &BTreeSet::new());
-        assert_eq!(led_by(&health), None);
-        health.set_group(group, view);
-        assert_eq!(led_by(&health), None, "others go on naming it");
-        health.set_group(group, GroupView { term: 6, ..view });
-        assert_eq!(led_by(&health), Some(leader), "it was elected anew");
-        health.set_leads(leader, &BTreeSet::new());
-        health.set_leads(leader, &[group].into());
-        health.set_group(group, GroupView { term: 6, ..view });
-        assert_eq!(led_by(&health), Some(leader), "and says so");
+    fn a_clock_is_wrong_only_against_a_majority() {
+        let offsets = |peers: &[u64]| {
+            let health = Health::new(NodeId(1));
+            for (wall_ms, node) in peers.iter().copied().zip(2..) {
+                health.answered(
+                    NodeId(node),
+                    &PingReply { wall_ms, ..PingReply::default() },
+                    Timestamp(1000),
+                );
+            }
+            health.clock_offsets().into_values().collect::<Vec<_>>()
+        };
+        assert_eq!(offsets(&[100, 110]), [890, -10, 0]);
+        assert_eq!(offsets(&[1000, 9000]), [0, 0, 8000]);
+        assert_eq!(offsets(&[9000]), [0, 0]);
     }
 }

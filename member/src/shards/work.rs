@@ -1,8 +1,12 @@
 //! Counts of pending work in metadata groups: their sum, and their form in pings.
 
 use ashlar_catalog::query::Work;
-use ashlar_proto::node::GroupWork;
-use ashlar_types::Timestamp;
+use ashlar_placement::{Exposure, Margin};
+use ashlar_proto::node::{self as wire, GroupWork};
+use ashlar_types::{DriveId, FailureDomain, Timestamp};
+
+const DOMAINS: [FailureDomain; 4] =
+    [FailureDomain::Drive, FailureDomain::Node, FailureDomain::Rack, FailureDomain::Zone];
 
 /// The starting value of a sum.
 pub fn none() -> Work {
@@ -50,5 +54,33 @@ pub(crate) fn from_wire(work: &GroupWork) -> Work {
         oldest_garbage: work.oldest_garbage_ms.map(Timestamp),
         walked: work.walked,
         exact: work.exact,
+    }
+}
+
+pub(crate) fn exposure_to_wire(exposure: &Exposure) -> wire::Exposure {
+    wire::Exposure {
+        absent_drives: exposure.absent.iter().map(|drive| drive.0).collect(),
+        domain: DOMAINS
+            .iter()
+            .zip(0..)
+            .find(|(domain, _)| **domain == exposure.domain)
+            .map_or(0, |(_, number)| number),
+        domain_margin: u32::try_from(exposure.margin.domains).ok(),
+        drive_margin: u32::try_from(exposure.margin.drives).ok(),
+        critical_drives: exposure.critical.iter().map(|drive| drive.0).collect(),
+        unavailable_chunks: exposure.unavailable,
+        lost_chunks: exposure.lost,
+    }
+}
+
+pub(crate) fn exposure_from_wire(exposure: &wire::Exposure) -> Exposure {
+    let margin = |margin: Option<u32>| margin.map_or(usize::MAX, |margin| margin as usize);
+    Exposure {
+        absent: exposure.absent_drives.iter().copied().map(DriveId).collect(),
+        domain: DOMAINS.get(exposure.domain as usize).copied().unwrap_or(FailureDomain::Drive),
+        margin: Margin { domains: margin(exposure.domain_margin), drives: margin(exposure.drive_margin) },
+        critical: exposure.critical_drives.iter().copied().map(DriveId).collect(),
+        unavailable: exposure.unavailable_chunks,
+        lost: exposure.lost_chunks,
     }
 }
