@@ -5,19 +5,22 @@
 //! its tasks.
 
 use crate::{
-    cluster::{age, capacity, earlier_policies::EarlierPolicies, identity::Identity, upkeep::Upkeep},
+    cluster::{
+        age, capacity, earlier_policies::EarlierPolicies, identity::Identity, roster::Roster, upkeep::Upkeep,
+    },
     config::Times,
     shards::{
         client::ShardClient,
-        drives::Drives,
-        health::{GroupView, Health},
+        drives::{Absence, AbsentDrive, Drives},
+        health::Health,
+        replicas::ReplicaReport,
     },
     tls::{Outlook, Renewal},
 };
 use ashlar_catalog::{Ask, MetadataApi, ask, command::FEATURE_LEVEL};
-use ashlar_datapath::ObjectStore;
-use ashlar_metadata::{MetadataNode, node::Condition};
-use ashlar_placement::{ClusterMap, NodeState, Phase};
+use ashlar_datapath::{ObjectStore, ShardError};
+use ashlar_metadata::MetadataNode;
+use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_rpc::Peers;
 use ashlar_runtime::{Env, TaskSet};
 use ashlar_types::{DriveId, GroupId, NodeId};
@@ -61,7 +64,8 @@ pub struct Member {
     pub adding: Mutex<()>,
     /// For drives that this node formats.
     pub segment_bytes_max: u64,
-    ages: Arc<age::Recorder>,
+    /// Every node and drive that this node has seen in any history.
+    pub roster: watch::Sender<Arc<Roster>>,
     stop: watch::Sender<bool>,
     tasks: TaskSet,
 }
@@ -106,22 +110,27 @@ impl Member {
 
     /// Publishes the state of this node's drives and replicas, for peers and for `status`.
     pub fn report(&self) {
+        self.notice_unlisted_drives();
         self.drives.report(&self.health);
         let status = self.metadata_node.status();
         self.health.set_short(self.identity.node, self.metadata_node.is_short_of_space());
         self.health.set_share(self.identity.node, self.store.background_share());
         self.store.set_background(self.upkeep.pace().background(), self.health.others_share());
-        let this = Some(self.identity.node);
-        let leads = status.iter().filter(|group| group.leader == this).map(|group| group.group);
-        self.health.set_leads(self.identity.node, &leads.collect());
-        for group in status {
-            let view = GroupView {
-                leader: group.leader,
-                term: group.term,
-                last_applied: group.last_applied.unwrap_or(0),
-            };
-            self.health.set_group(group.group, view);
-            self.health.set_replica(group.group, self.identity.node, group.condition == Condition::Failed);
+        let reports = status.into_iter().map(|status| (status.group, ReplicaReport::of(status)));
+        self.health.set_replicas(self.identity.node, reports.collect());
+    }
+
+    /// Reports the drives as absent that the map assigns to this node, and that the node knows nothing about.
+    fn notice_unlisted_drives(&self) {
+        // A drive that is being added is in the map before it is open.
+        let Ok(_not_adding) = self.adding.try_lock() else { return };
+        let map = Arc::clone(&self.map.borrow());
+        let own = map
+            .drives
+            .iter()
+            .filter(|(_, drive)| drive.node == self.identity.node && drive.state != DriveState::Out);
+        for (id, _) in own.filter(|(id, _)| matches!(self.drives.get(**id), Err(ShardError::NotMine))) {
+            self.drives.lose(*id, AbsentDrive { path: None, why: Absence::Unlisted });
         }
     }
 
@@ -136,7 +145,8 @@ impl Member {
         let _ = self.stop.send(true);
         self.metadata_node.shutdown().await;
         self.tasks.abort_all();
-        self.ages.record(self.metadata_node.log_age()).await;
+        let paths = self.drives.iter().filter_map(|(id, _)| self.drive_path(id)).collect();
+        age::record_last(&self.env, paths, self.metadata_node.log_age()).await;
         self.drives.close().await;
     }
 

@@ -6,6 +6,8 @@ pub mod drives;
 pub mod endpoint;
 pub mod fill;
 pub mod health;
+pub(crate) mod probe;
+pub mod replicas;
 pub mod service;
 pub(crate) mod shares;
 pub mod wire;

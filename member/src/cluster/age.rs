@@ -15,13 +15,13 @@ use ashlar_metadata::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_rpc::Peers;
-use ashlar_runtime::{Clock, ClockExt, Disk, Env, OpenMode, Pool};
+use ashlar_runtime::{ClockExt, Disk, Env, OpenMode, Pool};
 use ashlar_types::NodeId;
 use serde::{Deserialize, Serialize};
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 
@@ -32,8 +32,6 @@ const FILE_LEN: usize = 512;
 const FORMAT_VERSION: u32 = 1;
 /// Number of earlier logs to remember. An old copy of a lost directory turns up soon or never.
 const FORMER_MAX: usize = 12;
-/// Interval between checks of the log's progress.
-const INTERVAL: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(5);
 const SET_ASIDE: &str = "metadata.old";
 
@@ -131,50 +129,22 @@ fn is_alone(map: &ClusterMap, node: NodeId) -> bool {
     map.groups.values().any(|group| group.voters.iter().all(|voter| voter.node == node))
 }
 
-/// Writes the mark to every drive.
-#[derive(Debug)]
-pub struct Recorder {
-    disk: Arc<dyn Disk>,
-    drives: Vec<PathBuf>,
-    pool: Pool,
-    clock: Arc<dyn Clock>,
+/// Writes the mark to a drive, durably. Blocks.
+pub(crate) fn record(disk: &dyn Disk, drive: &Path, age: LogAge) -> io::Result<()> {
+    Mark::after(Mark::read(disk, drive), age).write(disk, drive)
 }
 
-impl Recorder {
-    pub fn new(env: &Env, drives: Vec<PathBuf>) -> Self {
-        let pool = Pool::new(&env.tasks, "metadata-age", 1, 4);
-        Self { disk: Arc::clone(&env.disk), drives, pool, clock: Arc::clone(&env.clock) }
-    }
-
-    /// Waits at most `LIMIT` for a hanging drive. Failed drives are reported by the code that stores shards.
-    pub async fn record(&self, age: LogAge) {
-        let (disk, drives) = (Arc::clone(&self.disk), self.drives.clone());
-        let recording = self.pool.run(move || {
-            for drive in &drives {
-                let mark = Mark::after(Mark::read(&*disk, drive), age);
-                if let Err(error) = mark.write(&*disk, drive) {
-                    tracing::debug!(
-                        %error, drive = %drive.display(),
-                        "cannot record the metadata age on a drive; skipping it"
-                    );
-                }
+/// Writes the mark to every drive when the node stops. Waits at most `LIMIT` for a drive that hangs.
+pub(crate) async fn record_last(env: &Env, drives: Vec<PathBuf>, age: LogAge) {
+    let (pool, disk) = (Pool::new(&env.tasks, "metadata-age", 1, 1), Arc::clone(&env.disk));
+    let recording = pool.run(move || {
+        for drive in &drives {
+            if let Err(error) = record(&*disk, drive, age) {
+                tracing::debug!(%error, drive = %drive.display(), "cannot record the metadata age on a drive; skipping it");
             }
-        });
-        // An error means that the node is stopping or that a drive hangs.
-        let _ = self.clock.timeout(LIMIT, recording).await;
-    }
-}
-
-/// Records the log's progress until the node stops.
-pub async fn keep(clock: Arc<dyn Clock>, node: Weak<MetadataNode>, recorder: Arc<Recorder>) {
-    let mut recorded = None;
-    while let Some(age) = node.upgrade().map(|node| node.log_age()) {
-        if recorded != Some(age) {
-            recorder.record(age).await;
-            recorded = Some(age);
         }
-        clock.sleep(INTERVAL).await;
-    }
+    });
+    let _ = env.clock.timeout(LIMIT, recording).await;
 }
 
 #[cfg(test)]

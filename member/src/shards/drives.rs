@@ -22,7 +22,7 @@ use ashlar_runtime::{Env, sync};
 use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
 use ashlar_types::{DriveId, DriveUuid, ShardId};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     num::NonZeroUsize,
     path::{Path, PathBuf},
     sync::{Arc, RwLock, RwLockReadGuard},
@@ -46,6 +46,8 @@ struct Inner {
     /// Problem and remedy for drives that still work.
     notes: BTreeMap<DriveId, (String, String)>,
     read_through: BTreeMap<DriveId, ReadThrough>,
+    /// Open drives whose probe has not returned.
+    hanging: BTreeSet<DriveId>,
     /// Read when a drive is opened, and kept when it fails.
     locations: BTreeMap<DriveId, Location>,
 }
@@ -92,6 +94,7 @@ impl Drives {
             added: BTreeMap::new(),
             notes: BTreeMap::new(),
             read_through: BTreeMap::new(),
+            hanging: BTreeSet::new(),
         })))
     }
 
@@ -113,8 +116,23 @@ impl Drives {
         if let Some(store) = inner.stores.remove(&id) {
             store.give_up("the drive was replaced or has disappeared");
         }
-        inner.added.remove(&id);
         inner.absent.insert(id, absent);
+    }
+
+    /// Stops reporting a drive that is out. The caller closes it.
+    pub(super) fn forget(&self, id: DriveId) {
+        let mut inner = sync::write(&self.0);
+        inner.stores.remove(&id);
+        inner.absent.remove(&id);
+    }
+
+    pub(super) fn set_hanging(&self, id: DriveId, hangs: bool) {
+        let hanging = &mut sync::write(&self.0).hanging;
+        if hangs {
+            hanging.insert(id)
+        } else {
+            hanging.remove(&id)
+        };
     }
 
     /// Sets or clears the problem and remedy reported for a working drive.
@@ -225,6 +243,9 @@ impl Drives {
                 )),
             },
         });
+        let hanging = self.read().hanging.clone();
+        let open =
+            open.map(move |report| if hanging.contains(&report.id) { report.hanging() } else { report });
         let absent = self.read().absent.clone().into_iter().map(|(id, drive)| DriveReport {
             id,
             health: DriveHealth {
@@ -330,6 +351,19 @@ pub struct DriveReport {
     pub health: DriveHealth,
     /// Problem and remedy.
     pub problem: Option<(String, String)>,
+}
+
+impl DriveReport {
+    fn hanging(self) -> Self {
+        let problem =
+            format!("a write has been hanging for more than {} s", super::probe::ANSWER_LIMIT.as_secs());
+        let to_do = "check the kernel log, and whether its file system is frozen; it returns automatically when it responds";
+        Self {
+            health: DriveHealth { condition: DriveCondition::Failed, ..self.health },
+            problem: Some((problem, to_do.into())),
+            ..self
+        }
+    }
 }
 
 /// Converts a drive's error for the data path.

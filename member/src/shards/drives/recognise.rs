@@ -8,7 +8,7 @@ use crate::{
     config::{Config, DriveConfig},
     start::StartError,
 };
-use ashlar_placement::{ClusterMap, DriveState};
+use ashlar_placement::{ClusterMap, Drive, DriveState};
 use ashlar_runtime::Env;
 use ashlar_storage::{DriveIdentity, DriveStore, OpenError};
 use ashlar_types::{DriveId, DriveUuid};
@@ -44,6 +44,8 @@ pub struct AbsentDrive {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
     NotConfigured,
+    /// Only the cluster map has it: it was added with `drive add`, and the data directory was lost since.
+    Unlisted,
     /// The directory is empty or missing.
     Empty,
     /// Another drive is in its directory.
@@ -64,6 +66,11 @@ impl AbsentDrive {
             (Absence::NotConfigured, None) => (
                 "it is not in any directory listed in `drives`".into(),
                 "add its directory to `drives` and restart the node".into(),
+            ),
+            (Absence::Unlisted, _) => (
+                "its node does not know its directory".into(),
+                "run `ashlar drive add PATH` on that node with the drive's directory; its data is kept"
+                    .into(),
             ),
             (Absence::Empty, Some(path)) => (
                 format!("{path} is empty or missing"),
@@ -106,7 +113,7 @@ pub(super) fn can_do_without(error: &OpenError) -> bool {
     }
 }
 
-/// `map` is the newest that this node has seen. Removed drives are not reported as absent, and a drive whose
+/// `map` is the newest that this node has seen. Removed drives are neither opened nor reported as absent, and a drive whose
 /// addition was interrupted counts as new.
 pub fn recognise(
     config: &Config,
@@ -138,12 +145,16 @@ pub fn recognise(
         }
     }
     let is_there: BTreeSet<DriveUuid> = present.iter().map(|drive| drive.identity.drive).collect();
-    let mut absent = BTreeMap::new();
+    let (mut absent, mut vacated) = (BTreeMap::new(), Vec::new());
     // Without recorded paths, the configuration still lists the drives in the order in which they were
     // formatted.
     let in_order = config.drives.len() == identity.drives.len();
     for (position, drive) in identity.drives.iter().enumerate() {
-        if is_there.contains(&drive.uuid) || is_removed(map, drive.id) {
+        if is_removed(map, drive.id) {
+            vacated.extend(drive.path.as_ref());
+            continue;
+        }
+        if is_there.contains(&drive.uuid) {
             continue;
         }
         let found = without.iter().position(|(at, config, _)| match &drive.path {
@@ -152,6 +163,9 @@ pub fn recognise(
         });
         let missing = match found.map(|found| without.swap_remove(found)) {
             Some((_, config, why)) => AbsentDrive { path: Some(config.path.clone()), why },
+            None if present.iter().any(|other| Some(&other.config.path) == drive.path.as_ref()) => {
+                AbsentDrive { path: drive.path.clone(), why: Absence::Replaced }
+            }
             None => AbsentDrive { path: drive.path.clone(), why: Absence::NotConfigured },
         };
         absent.insert(drive.id, missing);
@@ -164,10 +178,14 @@ pub fn recognise(
         if why != Absence::Empty
             || shares_device(&*env.disk, &drive.path, &others, &config.data_dir).is_some()
         {
+            if vacated.contains(&&drive.path) {
+                continue;
+            }
             return Err(StartError::DriveMissing { path: drive.path.clone() });
         }
         new.push(drive.clone());
     }
+    present.retain(|drive| !map.and_then(|map| map.drives.get(&drive.id)).is_some_and(Drive::is_emptied));
     Ok(Recognised { present, absent, new })
 }
 
