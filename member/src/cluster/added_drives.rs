@@ -12,6 +12,7 @@ use crate::{
         classes::{self, ClassError},
         error::ChangeError,
         identity::{Identity, IdentityDrive, IdentityError, write_durably},
+        roster::Roster,
     },
     config::{Config, DriveConfig},
     member::Member,
@@ -21,6 +22,7 @@ use crate::{
     },
     text::with_causes,
 };
+use ashlar_metadata::node::anew::history_of;
 use ashlar_placement as placement;
 use ashlar_placement::{ClusterMap, Drive};
 use ashlar_runtime::{Disk, OpenMode, RngExt};
@@ -37,6 +39,8 @@ use std::{
 const FILE: &str = "drives.json";
 const FORMAT_VERSION: u32 = 1;
 const LEN_MAX: u64 = 1 << 20;
+/// Each restore continues the drive numbers at a new multiple of this.
+const IDS_PER_HISTORY: u64 = 10_000;
 /// Delay between two attempts.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -116,23 +120,40 @@ fn save(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<()
         .map_err(|source| IdentityError::Io { path, source })
 }
 
-/// Merges the added drives into the configuration and the identity, without duplicates.
+/// Merges the added drives into the configuration and the identity, without duplicates. The roster has them too,
+/// in case the data directory was lost. Returns the map with the removals that the roster knows.
 pub fn with_added(
     disk: &dyn Disk,
     config: &Config,
     identity: &mut Identity,
-) -> Result<Config, IdentityError> {
+    map: Option<&ClusterMap>,
+) -> Result<(Config, Roster, Option<ClusterMap>), IdentityError> {
+    let configured = config.drives.iter().map(|drive| drive.path.as_path());
+    let roster = Roster::gather(disk, identity.cluster, configured.chain([&*config.data_dir]));
+    let mut map = map.cloned();
+    map.iter_mut().for_each(|map| roster.complete(map));
+    let is_removed = |id: DriveId| {
+        map.as_ref()
+            .and_then(|map| map.drives.get(&id))
+            .is_some_and(|drive| drive.state == placement::DriveState::Out)
+    };
+    let mut added = load(disk, &config.data_dir)?;
+    let is_new =
+        |drive: &IdentityDrive| added.iter().chain(&identity.drives).all(|known| known.uuid != drive.uuid);
+    let recorded: Vec<_> =
+        roster.drives_of(identity.node).filter(|drive| drive.path.is_some() && is_new(drive)).collect();
+    added.extend(recorded);
     let mut config = config.clone();
-    for drive in load(disk, &config.data_dir)? {
+    for drive in added {
         let path = drive.path.clone().unwrap_or_default();
-        if config.drives.iter().all(|known| known.path != path) {
+        if !is_removed(drive.id) && config.drives.iter().all(|known| known.path != path) {
             config.drives.push(DriveConfig { path, capacity: None });
         }
         if identity.drives.iter().all(|known| known.uuid != drive.uuid) {
             identity.drives.push(drive);
         }
     }
-    Ok(config)
+    Ok((config, roster, map))
 }
 
 impl Member {
@@ -185,7 +206,8 @@ impl Member {
         let store = store.map_err(|error| unusable(with_causes(&error)))?;
         Drives::log_opened(id, &path, identity.drive, &store);
         self.drives.set_location(id, Location::read(&**disk, id, &path));
-        self.drives.insert(id, path, store);
+        self.drives.insert(id, path.clone(), store);
+        self.begin_probe(id, identity.drive, path);
         self.report();
         Ok(id)
     }
@@ -238,8 +260,9 @@ impl Member {
             }
             Some(_) => Ok(()),
             None => {
-                // Drives stay in the map forever, so no id is reused.
-                let id = DriveId(map.drives.last_key_value().map_or(1, |(last, _)| last.0 + 1));
+                // Drives stay in the map forever, but a restored map may lack some.
+                let first = u32::try_from(history_of(map.epoch) * IDS_PER_HISTORY).unwrap_or_default();
+                let id = DriveId(map.drives.last_key_value().map_or(0, |(last, _)| last.0).max(first) + 1);
                 let state = placement::DriveState::In;
                 map.drives.insert(id, Drive { uuid: identity.drive, node, capacity_bytes, state });
                 // Labelled in the same change, so that no slot of another profile starts moving to the drive.

@@ -7,9 +7,11 @@ use crate::{
         added_drives, age,
         earlier_policies::EarlierPolicies,
         entry::{self, Entry},
+        hold::Hold,
         identity::Identity,
         join,
         node_service::NodeService,
+        roster::{self, Roster},
         twin::Start,
         upkeep::Upkeep,
     },
@@ -85,11 +87,11 @@ impl Member {
         let Secured { identity: rpc_identity, renewal, start, newest_map } = secured;
         let keyring = config.key_file.as_deref().map(store_keys::read).transpose()?.unwrap_or_default();
         let joined_with: Vec<DriveUuid> = identity.drives.iter().map(|drive| drive.uuid).collect();
-        let OpenDrives { drives, paths, new } =
+        let OpenDrives { drives, paths, new, roster } =
             open_drives(config, env, &mut identity, newest_map.as_ref()).await?;
         let (node, peers) = (identity.node, Peers::new(env.clone(), rpc_identity.clone()));
         let metadata = MetadataConfig { newest_map, ..metadata };
-        let metadata_node = age::start(&config.data_dir, paths.clone(), metadata, env, &peers, node).await?;
+        let metadata_node = age::start(&config.data_dir, paths, metadata, env, &peers, node).await?;
         let (map, health) = (metadata_node.watch_map(), Health::new(node));
         drives.report(&health);
         let shards = ShardClient {
@@ -128,7 +130,7 @@ impl Member {
             upkeep: Upkeep::default(),
             adding: Mutex::new(()),
             segment_bytes_max: config.segment_bytes_max,
-            ages: Arc::new(age::Recorder::new(env, paths)),
+            roster: watch::Sender::new(Arc::new(roster)),
             stop: watch::Sender::new(false),
             tasks: TaskSet::new(),
         });
@@ -137,6 +139,8 @@ impl Member {
         member.begin("rpc", async move {
             ashlar_rpc::serve(&served, rpc, routes, rpc_identity, until(stopped)).await
         });
+        // Until the settings are read, a restore may be waiting for its confirmation.
+        member.store.keep_all_shards(member.restore_hold() != Hold::No);
         member.enter().await?;
         member.begin_tasks(new, &joined_with);
         Ok(member)
@@ -195,8 +199,11 @@ impl Member {
     }
 
     fn begin_tasks(self: &Arc<Self>, new_drives: Vec<DriveConfig>, joined_with: &[DriveUuid]) {
-        let (env, replicas) = (&self.env, Arc::downgrade(&self.metadata_node));
-        self.begin("metadata-age", age::keep(Arc::clone(&env.clock), replicas, Arc::clone(&self.ages)));
+        let env = &self.env;
+        for drive in self.identity.drives.iter().filter(|drive| self.drives.get(drive.id).is_ok()) {
+            self.begin_probe(drive.id, drive.uuid, drive.path.clone().unwrap_or_default());
+        }
+        self.begin("roster", roster::follow(Arc::downgrade(self)));
         self.begin("health", self.health.clone().watch(env.clone(), self.peers.clone(), self.map.clone()));
         self.begin("certificate", Arc::clone(&self.renewal).run());
         self.begin("new-drives", added_drives::take(Arc::downgrade(self), new_drives));
@@ -214,6 +221,7 @@ struct OpenDrives {
     paths: Vec<PathBuf>,
     /// Configured directories that are not drives yet.
     new: Vec<DriveConfig>,
+    roster: Roster,
 }
 
 /// Also records in `identity` where each drive was found.
@@ -223,8 +231,12 @@ async fn open_drives(
     identity: &mut Identity,
     map: Option<&ClusterMap>,
 ) -> Result<OpenDrives, StartError> {
-    let config = &added_drives::with_added(&*env.disk, config, identity)?;
-    let recognised = recognise(config, env, identity, map)?;
+    let (config, mut roster, map) = added_drives::with_added(&*env.disk, config, identity, map)?;
+    // This node's own last map may know more than a restored one.
+    if let Some(own) = Entry::load(&*env.disk, &config.data_dir).ok().and_then(Entry::into_map) {
+        roster.merge(Roster::of(&own, |_| None));
+    }
+    let recognised = recognise(&config, env, identity, map.as_ref())?;
     for found in &recognised.present {
         if let Some(drive) = identity.drives.iter_mut().find(|drive| drive.id == found.id) {
             drive.path = Some(found.config.path.clone());
@@ -232,5 +244,5 @@ async fn open_drives(
     }
     let paths = recognised.present.iter().map(|drive| drive.config.path.clone()).collect();
     let new = recognised.new.clone();
-    Ok(OpenDrives { drives: Drives::open(config, env, recognised).await?, paths, new })
+    Ok(OpenDrives { drives: Drives::open(&config, env, recognised).await?, paths, new, roster })
 }
