@@ -4,11 +4,13 @@
 
 pub mod backup;
 pub mod budgets;
+pub mod census;
 pub mod cluster;
 pub mod config;
 pub mod http_client;
 pub mod key_state;
 pub mod member;
+mod readiness;
 pub mod shards;
 pub mod size;
 pub mod start;

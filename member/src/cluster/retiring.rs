@@ -6,11 +6,16 @@
 //! ```
 //! Only the map changes here. Background jobs move the shards.
 
-use crate::{cluster::error::ChangeError, member::Member};
-use ashlar_placement::{Change, ClusterMap, DriveState, NodeState, Slot, plan_moves, what_if};
+use crate::{
+    cluster::{error::ChangeError, hold::UNTIL_CONFIRMED, risk::Risk},
+    member::Member,
+};
+use ashlar_placement::{ClusterMap, DriveState, NodeState, Slot, plan_moves};
+use ashlar_runtime::ClockExt;
 use ashlar_types::{DriveId, NodeId};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
+const MAP_WITHIN: Duration = Duration::from_secs(5);
 /// Drives take no new shards above this part of their capacity.
 const USABLE_PERCENT: u64 = 95;
 
@@ -31,6 +36,15 @@ pub enum Step {
     Keep,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consent {
+    /// Change nothing.
+    Preview,
+    Apply,
+    /// Also if objects become unreadable.
+    AcceptLoss,
+}
+
 /// The state of a drive that the map does not hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DriveUsage {
@@ -48,6 +62,7 @@ pub struct Cost {
     pub bytes: u64,
     /// Slots of placement groups that get another drive.
     pub slots: usize,
+    pub risk: Risk,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -62,10 +77,16 @@ pub enum RetireError {
     )]
     InUse(String),
     #[error(
-        "removing {what} would lose data: {groups} placement groups have too few shards without it. Bring \
-         it back online, or upload the affected objects again first"
+        "removing {what} would lose data: {objects} objects are unreadable without it. Bring it or the other absent \
+         drives back, or pass --accept-loss; `ashlar objects --unreadable` lists the objects"
     )]
-    Needed { what: String, groups: usize },
+    Needed { what: String, objects: u64 },
+    #[error(
+        "removing {what} might lose data, because {why}. Try again when `ashlar status` is better, or pass --accept-loss"
+    )]
+    Unchecked { what: String, why: String },
+    #[error("nothing can be drained {UNTIL_CONFIRMED}")]
+    Held,
     #[error(
         "the other drives cannot take the shards of {what}: {slots} of its slots have no eligible drive. \
          Add drives or nodes first"
@@ -128,8 +149,8 @@ pub fn retire(
     }
     let left: Vec<DriveId> =
         drives.into_iter().filter(|id| map.drives[id].state != DriveState::Out).collect();
-    if step == Step::Remove {
-        check_gone(map, what, &left, &known)?;
+    if step == Step::Remove && left.iter().any(|id| known(*id).answers) {
+        return Err(RetireError::InUse(what.name()));
     }
     let (drive_state, node_state) = match step {
         Step::Drain => (DriveState::Draining, NodeState::Draining),
@@ -161,7 +182,7 @@ pub fn retire(
     }
     check_room(map, what, &left, &known)?;
     let bytes = left.iter().map(|id| known(*id).used_bytes).sum();
-    Ok(Cost { drives: left, bytes, slots })
+    Ok(Cost { drives: left, bytes, slots, risk: Risk::default() })
 }
 
 /// Shards go to drives with the label of the drive that they leave.
@@ -188,28 +209,12 @@ fn check_room(
     Ok(())
 }
 
-/// Refuses a removal that would give up data which might still come back.
-fn check_gone(
-    map: &ClusterMap,
-    what: Retired,
-    left: &[DriveId],
-    known: &impl Fn(DriveId) -> DriveUsage,
-) -> Result<(), RetireError> {
-    if left.iter().any(|id| known(*id).answers) {
-        return Err(RetireError::InUse(what.name()));
-    }
-    let down: BTreeSet<DriveId> = map.drives.keys().copied().filter(|id| !known(*id).answers).collect();
-    let lost = match what {
-        Retired::Drive(id) => Change::LoseDrive(id),
-        Retired::Node(id) => Change::Lose(id),
-    };
-    let groups = what_if(map, lost, &down).unreadable.len();
-    if groups > 0 { Err(RetireError::Needed { what: what.name(), groups }) } else { Ok(()) }
-}
-
 impl Member {
-    /// Returns the cost of a step, and applies the step if `do_it` is set.
-    pub async fn retire(&self, what: Retired, step: Step, do_it: bool) -> Result<Cost, RetireError> {
+    /// Returns the cost of a step, and applies the step unless it is a preview.
+    pub async fn retire(&self, what: Retired, step: Step, consent: Consent) -> Result<Cost, RetireError> {
+        if step == Step::Drain && self.is_held().await {
+            return Err(RetireError::Held);
+        }
         let seen = self.map.borrow().clone();
         // A drive that does not answer is assumed to hold the mean of the others.
         let answering = seen.drives.keys().filter(|id| self.health.answers(&seen, **id));
@@ -226,13 +231,32 @@ impl Member {
                 used_bytes: used.unwrap_or(mean),
             }
         };
-        let cost = retire(&mut ClusterMap::clone(&seen), what, step, known)?;
-        if do_it {
-            self.change_map(|map| retire(map, what, step, known).map(|_| ())).await?;
+        let mut cost = retire(&mut ClusterMap::clone(&seen), what, step, known)?;
+        if step == Step::Remove && !cost.drives.is_empty() {
+            cost.risk = self.risk_of_removing(&cost.drives).await;
+        }
+        if consent == Consent::Apply {
+            if cost.risk.objects > 0 {
+                return Err(RetireError::Needed { what: what.name(), objects: cost.risk.objects });
+            }
+            if let Some(why) = cost.risk.unknown {
+                return Err(RetireError::Unchecked { what: what.name(), why });
+            }
+        }
+        if consent != Consent::Preview {
+            let changed = self.change_map(|map| retire(map, what, step, known).map(|_| ())).await?;
+            // So that a `status` right after the command sees the change.
+            let mut map = self.map.clone();
+            let _ = self
+                .env
+                .clock
+                .timeout(MAP_WITHIN, async { map.wait_for(|map| map.epoch >= changed.epoch).await.is_ok() })
+                .await;
             tracing::info!(
                 what = what.name(),
                 ?step,
                 bytes = cost.bytes,
+                objects_at_risk = cost.risk.objects,
                 "changed the state of a drive or node"
             );
         }
@@ -318,11 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_others_need_or_cannot_take_stays() {
-        // 4+2 with three of six nodes down: their shards are needed.
-        let away = |id: DriveId| DriveUsage { answers: id.0 > 6, ..there(id) };
-        let error = retire(&mut cluster(6, 2), Retired::Node(NodeId(1)), Step::Remove, away).unwrap_err();
-        assert!(matches!(error, RetireError::Needed { .. }), "{error}");
+    fn what_the_others_cannot_take_stays() {
         let error = retire(&mut cluster(1, 4), Retired::Drive(DriveId(1)), Step::Drain, there).unwrap_err();
         assert!(matches!(error, RetireError::NoPlace { .. }), "{error}");
         let full = |id: DriveId| DriveUsage { used_bytes: (1 << 40) / 100 * 95, ..there(id) };
