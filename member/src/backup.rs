@@ -4,6 +4,7 @@
 //! DIR/backup.json                     names the files that belong to it; replaced once they are durable
 //! DIR/group-<id>-<number>.tables      a group; see `ashlar_metadata::node::copying`
 //! DIR/node.json, tls.json, entry, drives.json   of the node that made it
+//! DIR/roster.json                     the nodes and drives of the cluster
 //! ```
 //! The next backup reuses the directory and copies only the groups that changed. A backup gives full access
 //! to the cluster, so only its owner may read its files.
@@ -11,9 +12,14 @@
 pub mod private_tmp;
 pub mod receive;
 pub mod send;
+pub mod verify;
 
 use crate::{
-    cluster::identity::{IdentityError, write_durably},
+    cluster::{
+        hold::UNTIL_CONFIRMED,
+        identity::{IdentityError, write_durably},
+        roster,
+    },
     member::Member,
 };
 use ashlar_metadata::node::copying::Copy;
@@ -31,14 +37,14 @@ const MANIFEST: &str = "backup.json";
 const FORMAT_VERSION: u32 = 1;
 const LOCK: &str = "lock";
 /// The identity files. Other nodes do not accept the node without them.
-pub const IDENTITY: [&str; 4] = ["node.json", "tls.json", "entry", "drives.json"];
+pub const IDENTITY: [&str; 5] = ["node.json", "tls.json", "entry", "drives.json", roster::FILE];
 const FILE_MAX: u64 = 256 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {
     format_version: u32,
     pub cluster: String,
-    node: u32,
+    pub node: u32,
     pub made_ms: u64,
     build: String,
     pub groups: Vec<GroupFile>,
@@ -48,7 +54,7 @@ pub struct Manifest {
 pub struct GroupFile {
     pub group: u32,
     pub file: String,
-    bytes: u64,
+    pub bytes: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +72,10 @@ pub enum BackupError {
     Busy { path: PathBuf },
     #[error("cannot store the backup in {}; any earlier backup there is unchanged", path.display())]
     Receive { path: PathBuf, source: io::Error },
+    #[error(
+        "an existing backup is not overwritten {UNTIL_CONFIRMED}. Back up into a new directory meanwhile"
+    )]
+    Held,
     #[error("cannot copy metadata group {group}")]
     Group { group: GroupId, source: io::Error },
     #[error("{} is not a metadata backup: `{MANIFEST}` is missing", path.display())]
@@ -83,6 +93,14 @@ pub enum BackupError {
     NodeRuns { path: PathBuf },
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Tls(#[from] crate::tls::TlsError),
+    #[error(
+        "none of the configured drives is in the backup or in a roster; check `drives`, and that they are mounted"
+    )]
+    UnknownDrives,
+    #[error("{} already has the identity of node {node}; there is nothing to restore", path.display())]
+    HasIdentity { path: PathBuf, node: u32 },
     #[error("cannot restore the metadata from the backup")]
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
@@ -110,6 +128,9 @@ impl Member {
         let disk = Arc::clone(&self.env.disk);
         let cluster = self.identity.cluster.to_string();
         let _lock = claim(&*disk, dir, &cluster)?;
+        if Manifest::load(&*disk, dir)?.is_some() && self.is_held().await {
+            return Err(BackupError::Held);
+        }
         let at = self.env.clock.wall();
         let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
         let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());
@@ -230,7 +251,7 @@ pub fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result
 }
 
 /// `None`: there is no such file.
-fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
     let failed = |source| BackupError::Io { path: path.to_owned(), source };
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -71,6 +71,12 @@ pub enum ChangeError {
          another id, or add --restore to give the new user the old one's access"
     )]
     UserWasDeleted,
+    #[error(
+        "the restore is still being checked: {drives} drives and {groups} metadata groups are left. Start all nodes, \
+         remove the drives and nodes that are lost, and wait until `ashlar status` reports the objects. With \
+         --force, objects whose shards are on the remaining drives may stay unreadable"
+    )]
+    RestoreUnchecked { drives: usize, groups: usize },
     #[error(transparent)]
     Metadata(#[from] ObjectError),
 }
@@ -112,6 +118,7 @@ impl From<ChangeError> for Status {
             | ChangeError::Identities(_)
             | ChangeError::OwnsBucket { .. }
             | ChangeError::UserWasDeleted
+            | ChangeError::RestoreUnchecked { .. }
             | ChangeError::Identity(_) => Status::failed_precondition(text),
         }
     }

@@ -1,12 +1,20 @@
-//! Recovery of a metadata group that has lost its quorum, from one surviving voter.
+//! Recovery of a metadata group that has lost its quorum, from one surviving replica.
 
-use crate::{cluster::error::ChangeError, member::Member};
+use crate::{
+    cluster::{error::ChangeError, hold},
+    member::Member,
+};
+use ashlar_catalog::{
+    command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, SystemCommand},
+    state::Restart,
+};
 use ashlar_metadata::node::{
     GroupStatus, LastEntry, Role,
-    anew::{incarnation_at, next_history},
+    anew::{NoHistoryLeft, incarnation_at, new_history},
 };
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]
@@ -21,33 +29,41 @@ pub enum RecoveryError {
     NotHere(GroupId),
     #[error("node {node} has a newer replica of metadata group {group}; recover the group there")]
     NotNewest { group: GroupId, node: NodeId },
+    #[error(
+        "recovering metadata group {0} from one of fewer than three voters needs feature level 5: remove the lost \
+         nodes, then run `ashlar upgrade finalize`"
+    )]
+    OldLevel(GroupId),
+    #[error(transparent)]
+    History(#[from] NoHistoryLeft),
     #[error("cannot recover the group from this node's replica")]
     Replica(#[from] ashlar_metadata::node::ReplicaError),
     #[error(transparent)]
     Map(#[from] ChangeError),
 }
 
-/// The remaining voters of a group.
+/// The remaining replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivors {
     pub leader: Option<NodeId>,
-    /// The last log entry of each voter; `None` if it does not answer or its replica is unreadable.
+    /// The last log entry of each voter and learner; `None` if it does not answer or its replica is unreadable.
     pub voters: BTreeMap<NodeId, Option<LastEntry>>,
 }
 
 impl Member {
     pub async fn survivors(&self, group: GroupId) -> Result<Survivors, RecoveryError> {
-        let listed = self.map.borrow().groups.get(&group).map(|group| group.voters.clone());
+        let listed =
+            self.map.borrow().groups.get(&group).map(|group| [&group.voters[..], &group.learners].concat());
         let listed = listed.ok_or(RecoveryError::NoGroup(group))?;
         let reports = self.metadata_node.survey().await;
         let statuses = reports.values().flatten().flat_map(|report| &report.groups);
         // Followers keep naming a dead leader. A leader that hears from no majority names none.
         let leads = |status: &&GroupStatus| status.group == group && status.role == Role::Leader;
         let leader = statuses.filter(leads).find_map(|status| status.leader);
-        let mut voters = BTreeMap::new();
-        for ReplicaId { node, .. } in listed {
-            voters.insert(node, self.metadata_node.last_entry(node, group).await);
-        }
+        let last = async |replica: ReplicaId| {
+            (replica.node, self.metadata_node.last_entry(replica.node, group).await)
+        };
+        let voters = join_all(listed.into_iter().map(last)).await.into_iter().collect();
         Ok(Survivors { leader, voters })
     }
 
@@ -71,19 +87,28 @@ impl Member {
         if let Some((node, _)) = voters.iter().find(|(_, entry)| **entry > Some(mine)) {
             return Err(RecoveryError::NotNewest { group, node: *node });
         }
+        let seen = self.map.borrow().clone();
+        let listed = seen.groups.get(&group).map_or(&[][..], |group| &group.voters);
+        let is_one_of_few = listed.len() < 3 && listed.iter().any(|voter| voter.node == self.identity.node);
+        if group != GroupId::SYSTEM && is_one_of_few && seen.feature_level < FEATURE_LEVEL_GUARDS {
+            return Err(RecoveryError::OldLevel(group));
+        }
         audit();
         let id = if group == GroupId::SYSTEM {
             // No one else can change the map, so it is written as part of the recovery.
-            let mut map = ClusterMap::clone(&self.map.borrow());
-            map.epoch = next_history(map.epoch);
-            let incarnation = incarnation_at(map.epoch);
-            let id = ReplicaId { node: self.identity.node, incarnation };
-            map.groups.insert(group, alone(id));
-            self.metadata_node.begin_anew(group, incarnation, Some(map)).await?
+            let (mut map, roster) = (ClusterMap::clone(&seen), self.roster.borrow().clone());
+            roster.complete(&mut map);
+            let (id, restart) =
+                new_history(map, roster.highest(), (self.identity.node, &[group]), &*self.env.rng)?;
+            let settings = vec![(hold::SETTING.into(), id.incarnation.0.to_string())];
+            self.metadata_node.begin_anew(group, id.incarnation, Restart { settings, ..restart }).await?
         } else {
             let known = self.change_map(|_| Ok::<_, ChangeError>(())).await?;
             let incarnation = incarnation_at(MapEpoch(known.epoch.0 + 1));
-            let id = self.metadata_node.begin_anew(group, incarnation, None).await?;
+            if known.feature_level >= FEATURE_LEVEL_SETTINGS {
+                self.put_setting(hold::SETTING.into(), Some(incarnation.0.to_string())).await?;
+            }
+            let id = self.metadata_node.begin_anew(group, incarnation, Restart::default()).await?;
             let listed = self.list_alone(group, id).await;
             // If the map was not updated, the next attempt resumes from here.
             self.metadata_node.open_anew(group, id).await?;
@@ -98,13 +123,17 @@ impl Member {
     fn leads_unlisted(&self, group: GroupId) -> Option<ReplicaId> {
         let status = self.metadata_node.status().into_iter().find(|status| status.group == group)?;
         let map = self.map.borrow();
-        let mut listed = map.groups.get(&group)?.voters.iter();
+        let known = map.groups.get(&group)?;
+        let mut listed = known.voters.iter().chain(&known.learners);
         let is_older = listed.any(|voter| voter.node == status.replica.node && *voter < status.replica);
         (status.role == Role::Leader && is_older && status.voters == [status.replica])
             .then_some(status.replica)
     }
 
     async fn list_alone(&self, group: GroupId, id: ReplicaId) -> Result<(), ChangeError> {
+        if group != GroupId::SYSTEM && self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS {
+            return self.system(SystemCommand::ListRecovered { group, replica: id }).await.map(drop);
+        }
         let change = |map: &mut ClusterMap| {
             map.groups.insert(group, alone(id));
             Ok::<_, ChangeError>(())

@@ -93,9 +93,9 @@ impl NewBuckets {
     }
 }
 
-/// This node's copy; `None` until it was read once. Cheap to clone.
+/// This node's copy and the history that it is from; `None` until it was read once. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Upkeep(Arc<RwLock<Option<BTreeMap<String, String>>>>);
+pub struct Upkeep(Arc<RwLock<Option<BTreeMap<String, String>>>>, Arc<RwLock<Option<u64>>>);
 
 /// A window of planned downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,8 +111,13 @@ impl Upkeep {
         sync::read(&self.0).as_ref()?.get(name).cloned()
     }
 
-    pub fn replace(&self, settings: BTreeMap<String, String>) {
+    pub fn replace(&self, settings: BTreeMap<String, String>, history: u64) {
         *sync::write(&self.0) = Some(settings);
+        *sync::write(&self.1) = Some(history);
+    }
+
+    pub(crate) fn history(&self) -> Option<u64> {
+        *sync::read(&self.1)
     }
 
     pub fn is_known(&self) -> bool {

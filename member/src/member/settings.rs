@@ -3,6 +3,7 @@
 use super::Member;
 use crate::cluster::{
     error::ChangeError,
+    hold::Hold,
     settings::duration::show_duration,
     upkeep::{MAINTENANCE, Maintenance},
 };
@@ -10,6 +11,7 @@ use ashlar_catalog::{
     Ask, ask,
     command::{FEATURE_LEVEL_SETTINGS, SystemCommand},
 };
+use ashlar_metadata::node::anew::history_of;
 use ashlar_runtime::ClockExt;
 use ashlar_types::{GroupId, NodeId};
 use std::{
@@ -46,12 +48,16 @@ impl Member {
 
     pub async fn refresh_upkeep(&self) {
         if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
+            self.store.keep_all_shards(false);
             return;
         }
-        // An old copy is better than none.
-        if let Ok(settings) = self.metadata.ask_local(ask::Settings, DEADLINE).await {
-            self.upkeep.replace(settings);
+        // An old copy is better than none. The map comes first: after a restore, the local replica may be an old one.
+        if let Ok(Some(map)) = self.metadata.ask_local(ask::Map, DEADLINE).await
+            && let Ok(settings) = self.metadata.ask_local(ask::Settings, DEADLINE).await
+        {
+            self.upkeep.replace(settings, history_of(map.epoch));
         }
+        self.store.keep_all_shards(self.restore_hold() != Hold::No);
     }
 
     /// Starts a maintenance window for one node or for all, or ends it if `time` is `None`. Returns the open
@@ -76,7 +82,7 @@ pub(super) async fn follow(node: Weak<Member>) {
         let mut map = member.map.clone();
         let level = map.borrow().feature_level;
         member.refresh_upkeep().await;
-        let is_missed = level >= FEATURE_LEVEL_SETTINGS && !member.upkeep.is_known();
+        let is_missed = member.restore_hold() == Hold::Unknown;
         let clock = Arc::clone(&member.env.clock);
         drop(member);
         let raised = async { map.wait_for(|map| map.feature_level != level).await.is_ok() };

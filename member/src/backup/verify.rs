@@ -1,0 +1,58 @@
+//! Checks a backup without a cluster: every file that a restore needs is there and intact.
+
+use super::{BackupError, Manifest};
+use crate::{
+    cluster::{entry::Entry, identity::Identity},
+    text::with_causes,
+    tls::Certificates,
+};
+use ashlar_metadata::node::copying::is_sound;
+use ashlar_runtime::Disk;
+use std::path::Path;
+
+/// Returns the manifest and what is wrong. Reads all files; `progress` gets the bytes read so far.
+pub fn verify(
+    disk: &dyn Disk,
+    dir: &Path,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<(Manifest, Vec<String>), BackupError> {
+    let manifest = Manifest::load(disk, dir)?.ok_or_else(|| BackupError::None { path: dir.to_owned() })?;
+    let (names, mut problems) = (disk.list_dir(dir).unwrap_or_default(), Vec::new());
+    let (mut done, total) = (0, manifest.groups.iter().map(|group| group.bytes).sum());
+    for group in &manifest.groups {
+        if !names.contains(&group.file) {
+            problems.push(format!("{} is missing", group.file));
+        } else if !is_sound(disk, &dir.join(&group.file)) {
+            problems.push(format!("{} is unreadable, truncated or does not match its digest", group.file));
+        }
+        done += group.bytes;
+        progress(done, total);
+    }
+    let mut report = |file: &str, error: &dyn std::error::Error| {
+        // The advice in these errors is for a data directory.
+        let cause = with_causes(error);
+        let cause = cause.split(';').next().unwrap_or_default();
+        problems.push(if names.iter().any(|name| name == file) {
+            cause.to_owned()
+        } else {
+            format!("{file} is missing")
+        });
+    };
+    match Identity::load(disk, dir) {
+        Ok(Some(identity)) => Certificates::load(disk, dir, identity.cluster)
+            .err()
+            .iter()
+            .for_each(|error| report("tls.json", error)),
+        Ok(None) => report("node.json", &std::io::Error::other("node.json is missing")),
+        Err(error) => report("node.json", &error),
+    }
+    match Entry::load(disk, dir) {
+        Ok(entry) => {
+            let groups = entry.into_map().into_iter().flat_map(|map| map.groups.into_keys());
+            let lacking = groups.filter(|id| manifest.groups.iter().all(|group| group.group != id.0));
+            problems.extend(lacking.map(|id| format!("backup.json lacks metadata group {id}")));
+        }
+        Err(error) => report("entry", &error),
+    }
+    Ok((manifest, problems))
+}

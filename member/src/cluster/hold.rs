@@ -1,0 +1,140 @@
+//! The hold after a restore or a recovery: nothing is deleted until an operator confirms the result.
+//!
+//! The hold is a setting of group 0, written with the restored tables. So are the results of the jobs that search the
+//! drives and check the groups, which carry the id of their hold. See `docs/formats/jobs.md`.
+
+use super::{error::ChangeError, upkeep::JOB_RECORD};
+use crate::member::Member;
+use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
+use ashlar_metadata::node::anew::history_of;
+use ashlar_placement::DriveState;
+use ashlar_proto::admin::RestoreReport;
+use ashlar_types::{DriveId, GroupId};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// Its value is the id of the hold.
+pub const SETTING: &str = "restore";
+/// Follows what was refused.
+pub const UNTIL_CONFIRMED: &str =
+    "until the restore is confirmed; see `ashlar status`, then run `ashlar restore confirm`";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    No,
+    /// This node has not read the settings of the present history yet.
+    Unknown,
+    Active {
+        id: u64,
+    },
+}
+
+/// The result of searching one drive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Searched {
+    pub hold: u64,
+    pub relocated: u64,
+    pub later_shards: u64,
+    pub later_bytes: u64,
+}
+
+/// The result of checking one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checked {
+    pub hold: u64,
+    /// Drives that had been searched when the check began. It is repeated when there are more.
+    pub drives: usize,
+    pub objects: u64,
+    pub unreadable: u64,
+}
+
+pub fn drive_setting(drive: DriveId) -> String {
+    format!("{JOB_RECORD}restore-search/result/{drive}")
+}
+
+pub fn group_setting(group: GroupId) -> String {
+    format!("{JOB_RECORD}restore-check/result/{group}")
+}
+
+impl Member {
+    pub fn restore_hold(&self) -> Hold {
+        let map = self.map.borrow();
+        if map.feature_level < FEATURE_LEVEL_SETTINGS {
+            return Hold::No;
+        }
+        if self.upkeep.history() != Some(history_of(map.epoch)) {
+            return Hold::Unknown;
+        }
+        self.upkeep.get(SETTING).map_or(Hold::No, |id| Hold::Active { id: id.parse().unwrap_or_default() })
+    }
+
+    /// Whether a command that deletes has to be refused, by the newest settings.
+    pub async fn is_held(&self) -> bool {
+        self.refresh_upkeep().await;
+        self.restore_hold() != Hold::No
+    }
+
+    fn result<T: DeserializeOwned>(&self, setting: &str) -> Option<T> {
+        serde_json::from_str(&self.upkeep.get(setting)?).ok()
+    }
+
+    pub fn searched(&self, hold: u64, drive: DriveId) -> Option<Searched> {
+        self.result(&drive_setting(drive)).filter(|result: &Searched| result.hold == hold)
+    }
+
+    pub fn checked(&self, hold: u64, group: GroupId) -> Option<Checked> {
+        self.result(&group_setting(group)).filter(|result: &Checked| result.hold == hold)
+    }
+
+    /// The results of the drives that were searched, and the drives in service that were not.
+    pub fn search_progress(&self, hold: u64) -> (Vec<Searched>, Vec<DriveId>) {
+        let map = self.map.borrow().clone();
+        let (mut done, mut left) = (Vec::new(), Vec::new());
+        for (id, drive) in &map.drives {
+            match self.searched(hold, *id) {
+                Some(result) => done.push(result),
+                None => left.extend((drive.state != DriveState::Out).then_some(*id)),
+            }
+        }
+        (done, left)
+    }
+
+    /// `None` unless a restore waits for its confirmation.
+    pub fn restore_report(&self) -> Option<RestoreReport> {
+        let Hold::Active { id } = self.restore_hold() else { return None };
+        let (searched, left) = self.search_progress(id);
+        let mut report = RestoreReport {
+            drives_left: left.into_iter().map(|drive| drive.0).collect(),
+            relocated_shards: searched.iter().map(|result| result.relocated).sum(),
+            later_shards: searched.iter().map(|result| result.later_shards).sum(),
+            later_bytes: searched.iter().map(|result| result.later_bytes).sum(),
+            ..RestoreReport::default()
+        };
+        let map = self.map.borrow().clone();
+        for group in map.groups.keys().filter(|group| **group != GroupId::SYSTEM) {
+            match self.checked(id, *group).filter(|result| result.drives >= searched.len()) {
+                Some(Checked { objects, unreadable, .. }) => {
+                    report.readable_objects += objects.saturating_sub(unreadable);
+                    report.unreadable_objects += unreadable;
+                }
+                None => report.groups_left.push(group.0),
+            }
+        }
+        Some(report)
+    }
+
+    /// Ends the hold. Without `force`, only when all drives and groups were checked.
+    pub async fn confirm_restore(&self, force: bool) -> Result<RestoreReport, ChangeError> {
+        self.refresh_upkeep().await;
+        let report =
+            self.restore_report().ok_or(ChangeError::NotFound("no restore is waiting for confirmation"))?;
+        if !force && !(report.drives_left.is_empty() && report.groups_left.is_empty()) {
+            return Err(ChangeError::RestoreUnchecked {
+                drives: report.drives_left.len(),
+                groups: report.groups_left.len(),
+            });
+        }
+        self.put_setting(SETTING.into(), None).await?;
+        tracing::info!(unreadable_objects = report.unreadable_objects, force, "the restore was confirmed");
+        Ok(report)
+    }
+}
