@@ -4,7 +4,7 @@ use crate::{
     bucket_cleanup,
     context::Context,
     garbage, keys, levels, lifecycle, log_delivery, metadata_copy, monitor, orphans, placement, policies,
-    reconcile, repair, rewrap,
+    reconcile, repair, restored, rewrap,
     runner::{Runner, Spec},
     scrub, transfers, work,
 };
@@ -35,6 +35,8 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         log_delivery::audit_copy_spec(),
         metadata_copy::spec(),
         bucket_cleanup::spec(&times),
+        restored::search::spec(),
+        restored::check::spec(),
         levels::spec(),
         policies::spec(),
         keys::spec(vault),

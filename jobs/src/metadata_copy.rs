@@ -7,7 +7,7 @@ use crate::{
     copies::State,
     runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step, Urgency},
 };
-use ashlar_member::{backup::Kept, member::Member, text::with_causes};
+use ashlar_member::{backup::Kept, cluster::hold::Hold, member::Member, text::with_causes};
 use ashlar_types::DriveId;
 use async_trait::async_trait;
 use std::{
@@ -46,6 +46,9 @@ struct MetadataCopy {
 impl Job<Context> for MetadataCopy {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let began = context.now();
+        if context.member.restore_hold() != Hold::No {
+            return Ok(Step::Idle { again: CHECK_INTERVAL });
+        }
         let is_asked = began >= self.if_asked && context.copies.take_request();
         if began < self.regular && !is_asked && !batch.is_requested {
             return Ok(Step::Idle { again: CHECK_INTERVAL });

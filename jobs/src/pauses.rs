@@ -5,12 +5,26 @@ use crate::{
     runner::{Pause, Pausing, Spec},
 };
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
-use ashlar_member::cluster::error::ChangeError;
+use ashlar_member::cluster::{
+    error::ChangeError,
+    hold::{Hold, UNTIL_CONFIRMED},
+};
 use ashlar_types::Timestamp;
 use std::time::Duration;
 
 /// Followed by the job's name. The value is the end in milliseconds since 1970, or 0 for none.
 const SETTING: &str = "job-pause/";
+/// The jobs that delete or replace what a newer backup may need. They wait for `ashlar restore confirm`.
+const HELD: [&str; 8] = [
+    "garbage-collection",
+    "orphans",
+    "lifecycle",
+    "transitions",
+    "releases",
+    "rebalance",
+    "bucket-cleanup",
+    "metadata-copy",
+];
 /// Of a job without which lost shards are not rebuilt.
 const LIMITED_DEFAULT: Duration = Duration::from_secs(3600);
 const LIMITED_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -21,6 +35,8 @@ pub enum PauseError {
     Essential(&'static str),
     #[error("{0} can be paused for at most 24h, because lost shards are not rebuilt meanwhile")]
     TooLong(&'static str),
+    #[error("job {0} is held {UNTIL_CONFIRMED}")]
+    Held(&'static str),
     #[error("job {0} is not paused")]
     NotPaused(&'static str),
     #[error("pausing jobs needs feature level 5: run `ashlar upgrade finalize` once all nodes are upgraded")]
@@ -31,6 +47,13 @@ pub enum PauseError {
 
 pub(crate) fn of(context: &Context, job: &Spec<Context>) -> Pause {
     let member = &context.member;
+    if HELD.contains(&job.name) {
+        match member.restore_hold() {
+            Hold::Active { .. } => return Pause::Held,
+            Hold::Unknown => return Pause::Unknown,
+            Hold::No => {}
+        }
+    }
     if job.pausing == Pausing::Never || context.level() < FEATURE_LEVEL_GUARDS {
         return Pause::No;
     }
@@ -71,10 +94,11 @@ pub async fn pause(context: &Context, job: &Spec<Context>, time: Option<Duration
 
 pub async fn resume(context: &Context, job: &Spec<Context>) -> Result<(), PauseError> {
     context.member.refresh_upkeep().await;
-    if of(context, job) == Pause::No {
-        return Err(PauseError::NotPaused(job.name));
+    match of(context, job) {
+        Pause::No => Err(PauseError::NotPaused(job.name)),
+        Pause::Held => Err(PauseError::Held(job.name)),
+        Pause::Unknown | Pause::Until(_) => put(context, job, None).await,
     }
-    put(context, job, None).await
 }
 
 async fn put(context: &Context, job: &Spec<Context>, value: Option<String>) -> Result<(), PauseError> {

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use ashlar_datapath::{Floors, ShardError, Standing};
+use ashlar_member::cluster::hold::UNTIL_CONFIRMED;
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
 use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat, Timestamp};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -32,6 +33,8 @@ pub struct Page {
 pub enum CheckError {
     #[error("drive {0} is not open on this node; run the command on the node that has it")]
     NotHere(DriveId),
+    #[error("no shards are deleted {UNTIL_CONFIRMED}")]
+    Held,
     #[error(transparent)]
     Metadata(#[from] ObjectError),
     #[error(transparent)]
@@ -63,6 +66,9 @@ impl Context {
         deleting: Deleting,
     ) -> Result<Checked, CheckError> {
         let store = self.member.drives.get(drive).map_err(|_: ShardError| CheckError::NotHere(drive))?;
+        if deleting != Deleting::default() && self.member.is_held().await {
+            return Err(CheckError::Held);
+        }
         let floors = self.member.store.floors().await?;
         let Page { books, unnamed, before_restore, next } =
             self.judge_page(drive, &store, after, &floors).await?;

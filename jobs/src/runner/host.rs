@@ -14,6 +14,8 @@ pub enum Pause {
     Unknown,
     /// `None`: until an operator resumes the job.
     Until(Option<Timestamp>),
+    /// Until an operator confirms a restore.
+    Held,
 }
 
 #[async_trait]

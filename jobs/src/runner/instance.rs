@@ -263,7 +263,7 @@ impl<H: Host> Instance<H> {
             Pause::No => false,
             // A paused lifecycle job must not delete after a restart. Repair must not depend on group 0.
             Pause::Unknown => self.spec().pausing == Pausing::Allowed,
-            Pause::Until(_) => true,
+            Pause::Until(_) | Pause::Held => true,
         }
     }
 

@@ -205,6 +205,7 @@ impl Table {
         let entries = || totals.instances.values();
         let (paused, until) = match pause {
             Pause::Until(until) => (true, until),
+            Pause::Held => (true, None),
             Pause::No | Pause::Unknown => (false, None),
         };
         let state = entries()
