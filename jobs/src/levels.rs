@@ -1,5 +1,6 @@
 //! Raises the groups that this node leads to the feature level of the cluster map. Then each is scanned once for
-//! crowded shards, which had no rows below level 2.
+//! crowded shards, which had no rows below level 2, and for shards outside their placement group, which had none
+//! below level 5.
 //!
 //! The scan begins when no gateway writes with a map of the old level any more: such a gateway makes no rows for
 //! crowded shards, and what it writes behind the scan would never be checked.
@@ -33,8 +34,8 @@ pub(crate) fn spec() -> Spec<Context> {
 struct Levels {
     raised: BTreeSet<(GroupId, u32)>,
     scanned: BTreeSet<GroupId>,
-    /// The first map seen with level 2 or higher.
-    first_map: Option<MapEpoch>,
+    /// The level, and the first map seen with it.
+    first_map: Option<(u32, MapEpoch)>,
     older_maps: OlderMaps,
     /// Groups that the last step left to scan.
     left: u64,
@@ -47,7 +48,8 @@ impl Job<Context> for Levels {
         let map = context.member.map.borrow().clone();
         let (level, led) = (map.feature_level, context.led_groups());
         self.raised.retain(|(group, raised)| led.contains(group) && *raised == level);
-        self.scanned.retain(|group| led.contains(group));
+        self.first_map = self.first_map.filter(|(seen, _)| *seen == level);
+        self.scanned.retain(|group| led.contains(group) && self.first_map.is_some());
         let (mut failure, mut has_more) = (None, false);
         for group in &led {
             if !self.raised.contains(&(*group, level)) {
@@ -59,7 +61,7 @@ impl Job<Context> for Levels {
         }
         self.left = 0;
         if level >= FEATURE_LEVEL_UPKEEP {
-            self.older_maps.since(*self.first_map.get_or_insert(map.epoch), context.now());
+            self.older_maps.since(self.first_map.get_or_insert((level, map.epoch)).1, context.now());
             for group in led.into_iter().filter(|group| *group != GroupId::SYSTEM) {
                 if self.raised.contains(&(group, level)) && !self.scanned.contains(&group) {
                     match self.scan(&context.member, group).await {

@@ -12,6 +12,7 @@ use crate::{
     context::Context,
     older_maps::OlderMaps,
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Scope, Spec, Step, Urgency},
+    space,
 };
 use ashlar_catalog::command::{
     Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
@@ -20,9 +21,14 @@ use ashlar_datapath::{
     Displaced,
     planted::{Plant, planted},
 };
-use ashlar_member::{cluster::error::ChangeError, member::Member};
-use ashlar_placement::{ClusterMap, Drive, DriveState, Phase, begin_moves, end_moves, is_placed_on};
-use ashlar_types::{DriveId, GroupId, Interval, MapEpoch, PgId, SlotIndex};
+use ashlar_member::{
+    cluster::{error::ChangeError, hold::Hold},
+    member::Member,
+};
+use ashlar_placement::{
+    ClusterMap, DriveState, Moves, Phase, Space, begin_moves_within, end_moves, is_placed_on, widen_domains,
+};
+use ashlar_types::{DriveId, FailureDomain, GroupId, Interval, MapEpoch, PgId, SlotIndex};
 use async_trait::async_trait;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -50,8 +56,8 @@ pub(crate) fn spec() -> Spec<Context> {
 /// What this node knows since it leads group 0.
 #[derive(Default)]
 struct Placement {
-    /// The map in which there is nothing to begin.
-    settled: Option<MapEpoch>,
+    /// The map in which there is nothing to begin, with what else the plan depended on.
+    settled: Option<(MapEpoch, Inputs)>,
     /// Since when drives do not respond.
     down: BTreeMap<DriveId, Duration>,
     /// Of these, those that are too many to count as lost.
@@ -64,6 +70,42 @@ struct Placement {
     scan: Option<Scan>,
     /// Shards that the last complete scan found.
     left: u64,
+}
+
+/// What the plan depends on besides the map.
+#[derive(Clone, PartialEq, Eq)]
+struct Inputs {
+    space: Space,
+    moves: Moves,
+    /// Every shard is on a drive of its placement group, or missing.
+    is_placed: bool,
+}
+
+impl Inputs {
+    fn of(member: &Member) -> Self {
+        let (map, health) = (member.map.borrow().clone(), &member.health);
+        let is_placed = |group: &GroupId| {
+            health.exposure(*group).is_some()
+                && health.work(*group).is_some_and(|work| work.walked && work.crowded_slots == 0)
+        };
+        let is_narrow = map.profiles.values().any(|profile| profile.domain == FailureDomain::Drive);
+        Self {
+            space: space::of(member, &map),
+            moves: if member.restore_hold() == Hold::No { Moves::All } else { Moves::Rebuilds },
+            is_placed: is_narrow
+                && map.groups.keys().filter(|group| **group != GroupId::SYSTEM).all(is_placed),
+        }
+    }
+
+    fn begin_moves(&self, map: &mut ClusterMap) {
+        // Groups of an older level have no rows for shards that move.
+        if map.phase == Phase::Ready && map.feature_level >= FEATURE_LEVEL_UPKEEP {
+            begin_moves_within(map, &self.space, self.moves);
+            if self.is_placed && map.margin_domain() != FailureDomain::Drive {
+                widen_domains(map);
+            }
+        }
+    }
 }
 
 /// One scan of all groups, with what was true when it began.
@@ -152,26 +194,22 @@ impl Placement {
     async fn begin(&mut self, context: &Context) -> Result<Option<Scan>, ChangeError> {
         let (member, began) = (&context.member, context.now());
         self.count_lost(context).await?;
-        let epoch = member.map.borrow().epoch;
-        if self.settled != Some(epoch) {
+        let (epoch, inputs) = (member.map.borrow().epoch, Inputs::of(member));
+        if self.settled.as_ref().is_none_or(|settled| (settled.0, &settled.1) != (epoch, &inputs)) {
             let begin = |map: &mut ClusterMap| {
-                // Groups of an older level have no rows for shards that move.
-                if map.phase == Phase::Ready && map.feature_level >= FEATURE_LEVEL_UPKEEP {
-                    begin_moves(map);
-                }
+                inputs.begin_moves(map);
                 Ok::<_, ChangeError>(())
             };
-            self.settled = Some(member.change_map(begin).await?.epoch);
+            self.settled = Some((member.change_map(begin).await?.epoch, inputs));
         }
         let map = Arc::clone(&member.map.borrow());
-        if Some(map.epoch) < self.settled {
+        if self.settled.as_ref().is_some_and(|(settled, _)| map.epoch < *settled) {
             // This node's copy of the map does not have the change yet.
             return Ok(None);
         }
         let moving = map.pgs.iter().filter(|(_, pg)| pg.slots.iter().any(|slot| slot.next.is_some()));
         let moving: BTreeMap<PgId, Interval> = moving.map(|(id, pg)| (*id, pg.interval)).collect();
-        let is_done = |drive: &Drive| drive.state == DriveState::Out && drive.capacity_bytes == 0;
-        let left = map.drives.iter().filter(|(id, drive)| map.is_leaving(**id) && !is_done(drive));
+        let left = map.drives.iter().filter(|(id, drive)| map.is_leaving(**id) && !drive.is_emptied());
         let leaving: BTreeSet<DriveId> = left.map(|(id, _)| *id).collect();
         if self.leaving != leaving {
             self.older_maps.since(map.epoch, context.now());
@@ -211,12 +249,17 @@ impl Placement {
         let moving = scan.moving.iter().map(|(pg, interval)| (*pg, *interval));
         let done: Vec<(PgId, Interval)> =
             moving.filter(|(pg, interval)| !found.pgs.contains(pg) && is_fenced(*pg, *interval)).collect();
-        let is_empty =
-            |drive: &DriveId| *no_older_maps && !found.drives.contains(drive) && !is_placed_on(map, *drive);
+        // A removed drive was down, so no write by an older map has put a shard on it.
+        let is_safe_from_writes =
+            |drive: DriveId| *no_older_maps || (map.is_removed(drive) && !member.health.answers(map, drive));
+        let is_empty = |drive: &DriveId| {
+            is_safe_from_writes(*drive) && !found.drives.contains(drive) && !is_placed_on(map, *drive)
+        };
         let emptied: Vec<DriveId> = scan.to_empty.iter().copied().filter(is_empty).collect();
         if done.is_empty() && emptied.is_empty() {
             return Ok(());
         }
+        let inputs = Inputs::of(member);
         let end = |map: &mut ClusterMap| {
             for (pg, interval) in &done {
                 end_moves(map, *pg, *interval);
@@ -232,6 +275,8 @@ impl Placement {
                     drive.capacity_bytes = 0;
                 }
             }
+            // In the same change, so that no map between two batches looks like the end of the rebalance.
+            inputs.begin_moves(map);
             Ok::<_, ChangeError>(())
         };
         member.change_map(end).await?;

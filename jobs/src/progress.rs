@@ -1,6 +1,9 @@
 //! The rate and the estimated end of repair and rebalance in the whole cluster, for `ashlar status`.
 
+use crate::space;
+use ashlar_member::member::Member;
 use ashlar_runtime::sync::lock;
+use ashlar_types::MapEpoch;
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 /// What lies further back says little of the rate now.
@@ -16,6 +19,9 @@ struct State {
     seen: VecDeque<(Duration, u64)>,
     /// Since when not all is whole, and the most that was left.
     since: Option<(Duration, u64)>,
+    /// Slots that begin to move in later batches, and the map for which they were counted.
+    planned: Option<(MapEpoch, u64)>,
+    waiting: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,6 +39,31 @@ pub struct Whole {
 }
 
 impl Progress {
+    /// Estimates the shards of the slots that have not begun to move. Plans once for each map with moves.
+    pub fn estimate_waiting(&self, member: &Member) -> u64 {
+        let map = member.map.borrow().clone();
+        let slots = || map.pgs.values().flat_map(|pg| &pg.slots);
+        let known = lock(&self.0).planned.filter(|(epoch, _)| *epoch == map.epoch);
+        let planned = match known {
+            Some((_, planned)) => planned,
+            None if slots().any(|slot| slot.next.is_some()) => {
+                ashlar_placement::later_moves(&map, &space::of(member, &map)) as u64
+            }
+            None => 0,
+        };
+        let in_use = map.drives.keys().filter(|drive| member.health.answers(&map, **drive));
+        let shards: u64 = in_use.filter_map(|drive| Some(member.health.drive(*drive)?.shards)).sum();
+        let waiting = shards.saturating_mul(planned).checked_div(slots().count() as u64).unwrap_or(0);
+        let mut state = lock(&self.0);
+        (state.planned, state.waiting) = (Some((map.epoch, planned)), waiting);
+        waiting
+    }
+
+    /// The last estimate.
+    pub fn waiting(&self) -> u64 {
+        lock(&self.0).waiting
+    }
+
     /// Takes note of what is left now.
     pub fn note(&self, now: Duration, left: u64) -> Option<Whole> {
         let mut state = lock(&self.0);
@@ -44,7 +75,7 @@ impl Progress {
         let (since, most) = state.since.unwrap_or((now, 0));
         state.since = Some((since, most.max(left)));
         // What is new since then would hide how quickly the rest goes.
-        if state.seen.back().is_some_and(|(_, before)| left > *before) {
+        if state.seen.front().is_some_and(|(_, oldest)| left > *oldest) {
             state.seen.clear();
         }
         state.seen.push_back((now, left));

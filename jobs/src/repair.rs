@@ -47,6 +47,7 @@ struct Scan {
     took: Duration,
     repaired: usize,
     failed: usize,
+    without_space: usize,
     failure: Option<ObjectError>,
 }
 
@@ -65,6 +66,7 @@ impl Scan {
         self.took += context.now().saturating_sub(began);
         (self.repaired, self.failed) = (self.repaired + page.repaired, self.failed + page.failed);
         self.failure = page.failure.or(self.failure.take());
+        self.without_space += page.without_space;
         self.after = page.next;
         Ok(page.next.is_none().then(|| std::mem::take(self)))
     }
@@ -160,6 +162,13 @@ impl Job<Context> for Rebalance {
         let Some(ended) = self.scan.step(context, group, 0..=0, batch).await? else { return Ok(Step::More) };
         if ended.repaired > 0 {
             tracing::info!(%group, shards = ended.repaired, "shards were moved");
+        }
+        if let (0, waiting @ 1..) = (ended.repaired, ended.without_space) {
+            return Err(format!(
+                "{waiting} {} wait for space on full drives; free space or add drives",
+                counted(waiting, "shard")
+            )
+            .into());
         }
         Ok(Step::Passed { again: ended.again(context, "move")? })
     }

@@ -13,6 +13,7 @@ use ashlar_member::{
     member::Member,
     shards::work::{none, sum},
 };
+use ashlar_placement::Exposure;
 use ashlar_types::{GroupId, NodeId};
 use async_trait::async_trait;
 use metrics::gauge;
@@ -47,12 +48,14 @@ impl Job<Context> for Counts {
             match member.metadata.ask(group, ask::Work, DEADLINE).await {
                 Ok(work) => {
                     let work = Work { garbage_bytes: garbage_bytes(member, group).await, ..work };
-                    member.health.set_work(group, work);
+                    member.health.set_work(group, Some(work), exposure(member, group).await);
                     led = sum(led, work);
                     batch.done += 1;
                 }
-                // The group's last count stays until the next one.
-                Err(error) => (led.walked, result) = (false, Err(error)),
+                Err(error) => {
+                    member.health.set_work(group, None, None);
+                    (led.walked, result) = (false, Err(error));
+                }
             }
         }
         record(member.identity.node, &led);
@@ -62,6 +65,16 @@ impl Job<Context> for Counts {
     fn urgency(&self, _: &Context) -> Urgency {
         Urgency::Prompt
     }
+}
+
+/// The margin of the group's chunks that have repair rows; `None`: not known.
+pub async fn exposure(member: &Member, group: GroupId) -> Option<Exposure> {
+    if member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        return None;
+    }
+    let layouts = member.metadata.ask(group, ask::Layouts, DEADLINE).await.ok()??;
+    let map = member.map.borrow().clone();
+    Some(Exposure::of(&map, &layouts, member.health.absent_drives(&map)))
 }
 
 /// Space on drives that the garbage of a group takes; `None`: not known.
