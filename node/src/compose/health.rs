@@ -107,11 +107,11 @@ fn ready(running: &Running) -> Check {
             Some(_) => {}
         }
     }
-    Check::well("this node is ready for requests")
+    running.unfit_for_clients().map_or_else(|| Check::well("this node is ready for requests"), Check::failing)
 }
 
 fn cluster(verdict: &Verdict) -> Check {
-    Check { is_well: verdict.reads && verdict.writes, reason: verdict.line.clone() }
+    Check { is_well: verdict.outage.is_none(), reason: verdict.line.clone() }
 }
 
 fn without_this_node(running: &Running) -> Check {

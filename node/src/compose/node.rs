@@ -335,8 +335,8 @@ pub(crate) fn check(config: &Config, env: &Env) -> Result<Option<Identity>, Star
     let identity = Identity::load(&*env.disk, &config.data_dir)?;
     match identity.clone() {
         Some(mut identity) => {
-            let config = with_added(&*env.disk, config, &mut identity)?;
             let map = Entry::load(&*env.disk, &config.data_dir).ok().and_then(Entry::into_map);
+            let (config, _, map) = with_added(&*env.disk, config, &mut identity, map.as_ref())?;
             recognise(&config, env, &identity, map.as_ref())?;
         }
         None => {

@@ -51,7 +51,7 @@ fn condition(running: &Running) {
     let urgency = match verdict.level {
         Level::Safe => 0.0,
         Level::Unknown => 1.0,
-        Level::Look => 2.0,
+        Level::Look | Level::Restored => 2.0,
         Level::Danger => 3.0,
     };
     gauge!("node_verdict", "node" => node.clone()).set(urgency);
@@ -59,7 +59,7 @@ fn condition(running: &Running) {
     let share = f64::from(running.store.background_share());
     gauge!("node_background_share", "node" => node.clone()).set(share);
     if let Some(work) = verdict.work.filter(|work| work.walked) {
-        let left = work.missing_slots + work.crowded_slots;
+        let left = work.missing_slots + work.crowded_slots + running.jobs.progress.estimate_waiting(running);
         if let Some(whole) = running.jobs.progress.note(running.env.clock.monotonic(), left)
             && running.leads(GroupId::SYSTEM)
         {
@@ -70,8 +70,8 @@ fn condition(running: &Running) {
     }
     let map = running.map.borrow().clone();
     for (id, drive) in map.drives.iter().filter(|(_, drive)| drive.node == running.identity.node) {
-        let is_failed =
-            running.health.drive(*id).is_none_or(|health| health.condition == DriveCondition::Failed);
+        let is_failed = !map.is_removed(*id)
+            && running.health.drive(*id).is_none_or(|health| health.condition == DriveCondition::Failed);
         gauge!("node_drive_failed", "node" => node.clone(), "drive" => drive.uuid.to_string())
             .set(f64::from(u8::from(is_failed)));
     }

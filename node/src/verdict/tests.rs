@@ -3,10 +3,12 @@
 use super::*;
 use ashlar_member::{
     cluster::forming::{Choices, settle},
-    shards::fill::DriveSeen,
+    shards::{fill::DriveSeen, replicas::Members},
 };
-use ashlar_placement::{Change, Drive, Labels, what_if};
-use ashlar_types::{ClusterId, DriveUuid, GroupId};
+use ashlar_placement::{
+    Change, ChunkLayout, ClusterMap, Drive, DriveState, Exposure, Labels, Node, NodeState, what_if,
+};
+use ashlar_types::{ClusterId, DriveId, DriveUuid, GroupId, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -41,14 +43,19 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         map.drives.insert(DriveId(id + 1), drive);
     }
     settle(&mut map, &Choices::default()).unwrap();
-    let groups =
-        map.groups.keys().map(|id| (*id, GroupSeen { is_led: true, has_room: true, work: Some(WALKED) }));
+    let groups = map.groups.keys().map(|id| {
+        (*id, GroupSeen { is_led: true, has_room: true, work: Some(WALKED), exposure: None, members: None })
+    });
     Seen {
         down: BTreeSet::new(),
         drives: BTreeMap::new(),
         problems: BTreeMap::new(),
         groups: groups.collect(),
         failed_replicas: BTreeSet::new(),
+        damaged_replicas: BTreeSet::new(),
+        absent_voters: BTreeSet::new(),
+        restore: None,
+        is_hold_unknown: false,
         short: BTreeSet::new(),
         understood: Some(map.feature_level),
         others: Vec::new(),
@@ -58,6 +65,14 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
 
 fn work(seen: &mut Seen, work: Option<Work>) {
     seen.groups.get_mut(&GroupId(1)).unwrap().work = work;
+}
+
+/// Gives group 1 a chunk with repair rows, whose good shards are on these drives.
+fn queue(seen: &mut Seen, drives: &[u32]) {
+    let pg = *seen.map.pgs.keys().next().unwrap();
+    let layout = ChunkLayout { pg, drives: drives.iter().map(|id| Some(DriveId(*id))).collect() };
+    seen.groups.get_mut(&GroupId(1)).unwrap().exposure =
+        Some(Exposure::of(&seen.map, &[(layout, 1)], BTreeSet::new()));
 }
 
 fn drives(seen: &mut Seen, ids: impl IntoIterator<Item = u32>, state: DriveSeen) {
@@ -293,7 +308,85 @@ fn each_condition_has_its_verdict() {
             |_| {},
             (Look, true, true, 0),
             "LOOK: data does not survive the loss of a node",
+            &["metadata groups with a single voter"],
+        ),
+        case(
+            "a replica is damaged",
+            (3, 2),
+            |seen| {
+                let voter = seen.map.groups[&GroupId(4)].voters[0];
+                seen.damaged_replicas.insert((GroupId(4), voter.node));
+                seen.absent_voters.insert((GroupId(4), voter));
+            },
+            (Danger, true, true, 0),
+            "DANGER: the loss of one more node",
+            &["node "],
+        ),
+        case(
+            "a group has fewer voters than the map gives it",
+            (3, 2),
+            |seen| {
+                let voters = seen.map.groups[&GroupId(4)].voters[..1].to_vec();
+                seen.groups.get_mut(&GroupId(4)).unwrap().members =
+                    Some(Members { voters, is_changing: false });
+            },
+            (Look, true, true, 0),
+            "LOOK: data does not survive the loss of a node",
+            &["metadata groups that are changing their voters: 4"],
+        ),
+        case(
+            "a drain has not begun to move",
+            SIX,
+            |seen| {
+                Arc::make_mut(&mut seen.map).drives.get_mut(&DriveId(3)).unwrap().state = DriveState::Draining
+            },
+            (Look, true, true, 2),
+            "LOOK",
+            &["drives that are being drained: 3"],
+        ),
+        case(
+            "removed and emptied drives count for nothing",
+            SIX,
+            |seen| {
+                let drive = Drive {
+                    state: DriveState::Out,
+                    capacity_bytes: 0,
+                    ..seen.map.drives[&DriveId(1)].clone()
+                };
+                Arc::make_mut(&mut seen.map).drives.extend((97..100).map(|id| (DriveId(id), drive.clone())));
+                drives(seen, 97..100, DriveSeen::Failed);
+                work(seen, Some(Work { crowded_slots: 3, ..WALKED }));
+            },
+            (Look, true, true, 1),
+            "LOOK: data survives the loss of 1 more node",
+            &["shards waiting to be rebalanced: 3"],
+        ),
+        case(
+            "three shards of a chunk share a node",
+            (6, 3),
+            |seen| queue(seen, &[1, 2, 3, 4, 7, 10]),
+            (Look, true, true, 0),
+            "LOOK: some data may not survive the loss of a node",
             &[],
+        ),
+        case(
+            "one object is lost",
+            SIX,
+            |seen| queue(seen, &[1, 3, 5]),
+            (Danger, false, true, 2),
+            "DANGER: 1 object is unreadable; other reads and writes work",
+            &["chunks of objects that have too few shards to be read: 1"],
+        ),
+        case(
+            "a restore is being checked",
+            SIX,
+            |seen| {
+                Arc::make_mut(&mut seen.map).feature_level = 5;
+                seen.restore = Some(RestoreReport { groups_left: vec![2], ..RestoreReport::default() });
+            },
+            (Level::Restored, true, true, 0),
+            "RESTORED",
+            &["metadata groups whose objects were not checked since the restore: 2"],
         ),
     ];
     for Case { what, seen, level, reads, writes, margin, line, warnings } in cases {

@@ -2,9 +2,9 @@
 
 use super::{Availability, Seen, Warning};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
-use ashlar_member::shards::fill::DriveSeen;
+use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::counted};
 use ashlar_placement::{DriveState, NodeState};
-use ashlar_types::NodeId;
+use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId};
 use std::collections::BTreeMap;
 
 fn warning(what: impl Into<String>, to_do: impl Into<String>) -> Warning {
@@ -14,16 +14,125 @@ fn warning(what: impl Into<String>, to_do: impl Into<String>) -> Warning {
 /// The most urgent first.
 pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
     let mut warnings = Vec::new();
+    restore(seen, &mut warnings);
+    lost(seen, &mut warnings);
     groups(seen, &mut warnings);
+    members(seen, &mut warnings);
     space(seen, &mut warnings);
     writes(seen, availability, &mut warnings);
     classes(seen, &mut warnings);
     nodes(seen, &mut warnings);
     drives(seen, availability, &mut warnings);
+    moves(seen, &mut warnings);
     work(seen, &mut warnings);
     level(seen, &mut warnings);
     warnings.extend(seen.others.iter().cloned());
     warnings
+}
+
+fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
+    let Some(report) = &seen.restore else { return };
+    if !report.drives_left.is_empty() {
+        warnings.push(warning(
+            format!("drives that were not searched for shards since the restore: {}", listed(&report.drives_left)),
+            "start all nodes and wait; remove the drives and nodes that are lost. `ashlar jobs` shows the progress",
+        ));
+    }
+    warnings.push(if report.groups_left.is_empty() {
+        warning(
+            format!(
+                "after the restore, {} objects are readable and {} are not; {} shards ({}) belong to later writes",
+                report.readable_objects, report.unreadable_objects, report.later_shards, show_size(report.later_bytes)
+            ),
+            "check your data, then run `ashlar restore confirm`, or restore another backup. Lifecycle rules, garbage \
+             collection and rebalancing wait until then",
+        )
+    } else {
+        warning(
+            format!("metadata groups whose objects were not checked since the restore: {}", listed(&report.groups_left)),
+            "wait for the result before you run `ashlar restore confirm`; nothing is deleted meanwhile",
+        )
+    });
+}
+
+/// The first few.
+fn listed(numbers: &[impl ToString]) -> String {
+    const SHOWN_MAX: usize = 20;
+    let shown = numbers.iter().take(SHOWN_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if numbers.len() > SHOWN_MAX { format!("{shown} and {} more", numbers.len() - SHOWN_MAX) } else { shown }
+}
+
+fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {
+    if let chunks @ 1.. = seen.lost_chunks() {
+        warnings.push(warning(
+            format!("chunks of objects that have too few shards to be read: {chunks}"),
+            "`ashlar objects --unreadable` lists the objects; upload them again, or delete them",
+        ));
+    }
+}
+
+fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
+    let mut damaged: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    for (group, node) in seen.damaged_replicas.iter().filter(|(_, node)| seen.is_up(*node)) {
+        damaged.entry(*node).or_default().push(*group);
+    }
+    for (node, groups) in damaged {
+        warnings.push(warning(
+            format!("node {node} has damaged replicas of these metadata groups: {}", listed(&groups)),
+            "they are replaced automatically while their group has a leader; see `ashlar group list`",
+        ));
+    }
+    let unsettled = seen.unsettled_groups();
+    if !unsettled.is_empty() {
+        warnings.push(warning(
+            format!("metadata groups that are changing their voters: {}", listed(&unsettled)),
+            "this ends automatically once the new voters have caught up; see `ashlar group list`",
+        ));
+    }
+    let alone = seen.map.groups.values().filter(|group| group.voters.len() == 1).count();
+    if alone > 0 && seen.map.margin_domain() != FailureDomain::Drive {
+        warnings.push(warning(
+            format!("metadata groups with a single voter, whose buckets are unavailable if that node fails: {alone}"),
+            "use at least three nodes; until then, `ashlar group recover` can continue from another node's replica",
+        ));
+    }
+}
+
+/// A drain, a removal or a rebalance is reported from its start to its end, also between two batches of moves.
+fn moves(seen: &Seen, warnings: &mut Vec<Warning>) {
+    let (map, before) = (&seen.map, warnings.len());
+    let slots = || map.pgs.values().flat_map(|pg| &pg.slots);
+    let leaving = map
+        .drives
+        .iter()
+        .filter(|(id, drive)| map.is_leaving(**id) && drive.state != DriveState::Lost && !drive.is_emptied());
+    let (removed, draining): (Vec<DriveId>, Vec<_>) =
+        leaving.map(|(id, _)| *id).partition(|id| map.is_removed(*id));
+    for (drives, what, to_do) in [
+        (
+            removed,
+            "removed drives whose shards are being rebuilt",
+            "wait for the rebuild before you remove or stop more",
+        ),
+        (draining, "drives that are being drained", "keep them connected until they are `out`"),
+    ] {
+        if !drives.is_empty() {
+            let left = slots()
+                .filter(|slot| slot.current.is_some_and(|drive| drives.binary_search(&drive).is_ok()))
+                .count();
+            warnings.push(warning(
+                format!("{what}: {} ({left} {} left)", listed(&drives), counted(left, "slot")),
+                to_do,
+            ));
+        }
+    }
+    let moving = slots().filter(|slot| slot.next.is_some()).count();
+    if moving > 0 && warnings.len() == before {
+        warnings.push(warning(
+            format!("slots of placement groups that are moving: {moving}"),
+            "the rebalance ends automatically",
+        ));
+    }
 }
 
 fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
