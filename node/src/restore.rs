@@ -3,17 +3,23 @@
 //! Writes acknowledged since the backup are lost, and their shards stay on the drives as orphans. Afterwards
 //! only this node has metadata: the others discard theirs and fetch it from this node.
 
+mod identity;
+
+use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_gateway::audit::{AuditLog, OPERATOR};
 use ashlar_member::{
-    backup::{BackupError, IDENTITY, Manifest, copy_file},
-    cluster::{age, entry::Entry, identity::Identity},
+    backup::{BackupError, Manifest},
+    cluster::{age, entry::Entry, hold, identity::Identity},
 };
 use ashlar_metadata::{
     MetadataConfig,
-    node::{anew, copying},
+    node::{
+        anew::{self, Since},
+        copying,
+    },
 };
-use ashlar_runtime::Env;
-use ashlar_types::{GroupId, NodeId, Timestamp};
+use ashlar_runtime::{Disk, Env};
+use ashlar_types::{GroupId, MapEpoch, NodeId, Timestamp};
 use serde_json::json;
 use std::{
     io,
@@ -31,6 +37,8 @@ pub struct Restored {
     pub made: Timestamp,
     /// Where the previous metadata was moved.
     pub aside: Option<PathBuf>,
+    /// Nothing is deleted until the restore is confirmed. Needs feature level 4.
+    pub is_held: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,25 +47,52 @@ pub enum Present {
     SetAside,
 }
 
+/// The directories of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Home<'a> {
+    pub data_dir: &'a Path,
+    /// As configured; empty if the configuration is not known.
+    pub drives: &'a [PathBuf],
+}
+
+/// Locks the data directory until the second result is dropped.
+fn open(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    from: &Path,
+) -> Result<(Manifest, Box<dyn Send + Sync>), BackupError> {
+    let unusable = |source| BackupError::Io { path: data_dir.to_owned(), source };
+    let manifest = Manifest::load(disk, from)?.ok_or_else(|| BackupError::None { path: from.to_owned() })?;
+    disk.create_dir_all(data_dir).map_err(unusable)?;
+    match disk.lock(&data_dir.join("lock")) {
+        Ok(lock) => Ok((manifest, Box::new(lock))),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(BackupError::NodeRuns { path: data_dir.to_owned() })
+        }
+        Err(error) => Err(unusable(error)),
+    }
+}
+
+/// Gives a node that has lost its data directory its identity back, so that it can rejoin with its drives.
+pub fn restore_node(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity, BackupError> {
+    let (_, _lock) = open(&*env.disk, home.data_dir, from)?;
+    if let Some(identity) = Identity::load(&*env.disk, home.data_dir)? {
+        return Err(BackupError::HasIdentity { path: home.data_dir.to_owned(), node: identity.node.0 });
+    }
+    identity::reissue(env, home, from)
+}
+
 /// `hosting`: how the replicas are stored; its directory is ignored.
 pub async fn restore(
     env: &Env,
-    data_dir: &Path,
+    home: Home<'_>,
     from: &Path,
     present: Present,
     hosting: MetadataConfig,
 ) -> Result<Restored, BackupError> {
-    let disk = &*env.disk;
+    let (disk, data_dir) = (&*env.disk, home.data_dir);
     let unusable = |source| BackupError::Io { path: data_dir.to_owned(), source };
-    let manifest = Manifest::load(disk, from)?.ok_or_else(|| BackupError::None { path: from.to_owned() })?;
-    disk.create_dir_all(data_dir).map_err(unusable)?;
-    let _lock = disk.lock(&data_dir.join("lock")).map_err(|error| {
-        if error.kind() == io::ErrorKind::WouldBlock {
-            BackupError::NodeRuns { path: data_dir.to_owned() }
-        } else {
-            unusable(error)
-        }
-    })?;
+    let (manifest, _lock) = open(disk, data_dir, from)?;
     let metadata = data_dir.join("metadata");
     let is_there = disk.list_dir(&metadata).is_ok_and(|names| !names.is_empty());
     if is_there && present == Present::Refuse {
@@ -65,16 +100,7 @@ pub async fn restore(
     }
     let identity = match Identity::load(disk, data_dir)? {
         Some(identity) => identity,
-        None => {
-            // `node.json` goes last, because it marks the identity as complete.
-            for name in IDENTITY.iter().rev() {
-                copy_file(disk, &from.join(name), data_dir, name)?;
-            }
-            Identity::load(disk, data_dir)?.ok_or_else(|| BackupError::Damaged {
-                path: from.to_owned(),
-                problem: "it contains no node identity".into(),
-            })?
-        }
+        None => identity::recover(env, home, from)?,
     };
     if identity.cluster.to_string() != manifest.cluster {
         return Err(BackupError::OtherCluster { path: from.to_owned(), found: manifest.cluster });
@@ -90,8 +116,13 @@ pub async fn restore(
         let pieces = copying::pieces(disk, &path).map_err(|source| BackupError::Io { path, source })?;
         copies.push((GroupId(group.group), pieces));
     }
+    let roster = identity::roster(disk, &identity, home, from);
+    let hold = |epoch: MapEpoch| vec![(hold::SETTING.to_owned(), epoch.0.to_string())];
+    let since = Since { highest: roster.highest(), complete: &|map| roster.complete(map), settings: &hold };
     let map =
-        anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies).await?;
+        anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies, since)
+            .await?;
+    let is_held = map.feature_level >= FEATURE_LEVEL_SETTINGS;
     AuditLog::open(Arc::clone(&env.disk), Arc::clone(&env.clock), data_dir, identity.node)
         .map_err(unusable)?
         .write(OPERATOR, json!({ "RestoreMetadata": { "made_ms": manifest.made_ms } }));
@@ -105,5 +136,6 @@ pub async fn restore(
         groups: manifest.groups.len(),
         made: Timestamp(manifest.made_ms),
         aside,
+        is_held,
     })
 }

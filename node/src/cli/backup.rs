@@ -1,4 +1,4 @@
-//! `ashlar backup metadata` and `ashlar restore metadata`.
+//! `ashlar backup`.
 
 use super::{
     Admin,
@@ -6,18 +6,18 @@ use super::{
     print_json,
     status::size,
 };
-use crate::restore::{Present, Restored, restore};
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use ashlar_member::{
     backup::{
-        Origin,
+        Manifest, Origin, copy_file,
         receive::{Receiver, kept_files},
+        verify::verify,
     },
-    config::Config,
+    store_keys,
+    tls::Outlook,
 };
-use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
-use ashlar_runtime::{Clock, Env, RealClock, RealDisk};
+use ashlar_runtime::{Clock, RealClock, RealDisk};
 use ashlar_types::Timestamp;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -30,6 +30,10 @@ use std::{
 pub(super) enum Backup {
     /// Back up the metadata of the running cluster to a local directory.
     Metadata(Metadata),
+    /// Check that a backup is complete and intact. Needs no cluster, and changes nothing.
+    ///
+    /// Exit code 0: it is intact. 1: it is damaged, or is no backup.
+    Verify(Verify),
 }
 
 #[derive(Args)]
@@ -40,47 +44,97 @@ pub(super) struct Metadata {
     /// Write the directory on the node's machine, as the node's user.
     #[arg(long)]
     on_node: bool,
+    /// Also copy this key file into the backup, as `store.keys`. The backup can then decrypt the objects.
+    #[arg(long, value_name = "FILE", conflicts_with = "on_node")]
+    with_keys: Option<PathBuf>,
     #[command(flatten)]
     admin: Admin,
 }
 
-#[derive(Subcommand)]
-pub(super) enum Restore {
-    /// Restore a stopped node's metadata from a backup.
-    ///
-    /// The directory `metadata-copy` on one of the node's drives can serve as the backup. The cluster
-    /// restarts from this node alone, and the other nodes get their metadata from it.
-    Metadata(Put),
-}
-
 #[derive(Args)]
-pub(super) struct Put {
+pub(super) struct Verify {
     /// Backup directory.
     dir: PathBuf,
-    /// Read the node's data directory from this configuration.
-    #[arg(long, value_name = "FILE", default_value = "/etc/ashlar/node.toml", conflicts_with = "data_dir")]
-    config: PathBuf,
-    /// Restore into this data directory, without reading a configuration.
-    #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// Move existing metadata aside instead of failing.
-    #[arg(long)]
-    replace: bool,
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
 }
 
+/// The name of the copy of the key file in a backup.
+const KEYS: &str = "store.keys";
 /// Interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 
 impl Backup {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Metadata(Metadata { dir, on_node, admin }) = self;
+        match self {
+            Self::Metadata(metadata) => metadata.run().await,
+            Self::Verify(verify) => verify.run(),
+        }
+    }
+}
+
+impl Verify {
+    fn run(self) -> anyhow::Result<()> {
+        let (clock, mut shown) = (RealClock::new(), Duration::ZERO);
+        let began = clock.monotonic();
+        let (manifest, problems) = verify(&RealDisk, &self.dir, |done, total| {
+            if clock.monotonic() >= began + shown + PROGRESS {
+                eprintln!("checked {} of {}", size(done), size(total));
+                shown = clock.monotonic().saturating_sub(began);
+            }
+        })?;
+        let (groups, bytes) =
+            (manifest.groups.len(), manifest.groups.iter().map(|group| group.bytes).sum::<u64>());
+        if self.json {
+            print_json(&json!({
+                "intact": problems.is_empty(), "problems": problems, "cluster": manifest.cluster, "node": manifest.node,
+                "made_ms": manifest.made_ms, "groups": groups, "bytes": bytes,
+            }))?;
+        }
+        if !problems.is_empty() {
+            bail!(
+                "{} is damaged and cannot be restored as it is:\n  {}",
+                self.dir.display(),
+                problems.join("\n  ")
+            );
+        }
+        if !self.json {
+            let made = show_time(Timestamp(manifest.made_ms));
+            println!(
+                "the backup is intact: {groups} metadata groups, {}, of cluster {}, as of {made}",
+                size(bytes),
+                manifest.cluster
+            );
+        }
+        Ok(())
+    }
+}
+
+/// To the second, since there may be several backups of a day.
+pub(super) fn show_time(at: Timestamp) -> String {
+    let seconds = at.0 / 1000;
+    format!(
+        "{} {:02}:{:02}:{:02} UTC",
+        Outlook::day(at.0),
+        seconds / 3600 % 24,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+impl Metadata {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { dir, on_node, with_keys, admin } = self;
+        with_keys.as_deref().map(store_keys::read).transpose()?;
         let dir =
             std::path::absolute(&dir).with_context(|| format!("{} is not a valid path", dir.display()))?;
         let mut client = admin.open_to_change().await?;
         let received = if on_node { None } else { receive(&mut client, &dir).await? };
+        if let Some(keys) = &with_keys {
+            ensure!(received.is_some(), "--with-keys needs a backup that is written on this machine");
+            copy_file(&RealDisk, keys, &dir, KEYS)?;
+        }
         let place = if received.is_some() { "" } else { " on the node" };
         let reply = match received {
             Some(reply) => reply,
@@ -105,7 +159,13 @@ impl Backup {
 
 /// `None` if the node does not send backups to this caller.
 async fn receive(client: &mut Client, dir: &Path) -> anyhow::Result<Option<wire::BackupMetadataReply>> {
-    let begin = wire::ReceiveBackupRequest { kept: kept_files(&RealDisk, dir)?, ..Default::default() };
+    let kept = kept_files(&RealDisk, dir)?;
+    for group in Manifest::load(&RealDisk, dir)?.iter().flat_map(|earlier| &earlier.groups) {
+        if !kept.contains(&group.file) {
+            eprintln!("warning: {} of the earlier backup is missing or damaged; replacing it", group.file);
+        }
+    }
+    let begin = wire::ReceiveBackupRequest { kept, ..Default::default() };
     let first = match client.call(begin).await {
         Err(error) if is_older(&error) || is_denied(&error) => {
             eprintln!(
@@ -146,32 +206,4 @@ async fn receive(client: &mut Client, dir: &Path) -> anyhow::Result<Option<wire:
         );
     }
     Ok(Some(made.into()))
-}
-
-impl Restore {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Metadata(Put { dir, config, data_dir, replace, json }) = self;
-        let data_dir = match data_dir {
-            Some(data_dir) => data_dir,
-            None => Config::load(&config)?.data_dir,
-        };
-        let present = if replace { Present::SetAside } else { Present::Refuse };
-        let restored =
-            restore(&Env::real(), &data_dir, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
-        let Restored { cluster, node, groups, made, aside } = restored;
-        if json {
-            return print_json(&json!({
-                "cluster": cluster, "node": node.0, "groups": groups, "made_ms": made.0, "set_aside": aside,
-            }));
-        }
-        println!(
-            "restored {groups} metadata groups on node {node}, as of {}",
-            ashlar_member::tls::Outlook::day(made.0)
-        );
-        if let Some(aside) = aside {
-            println!("the previous metadata was moved to {}", aside.display());
-        }
-        println!("start this node first; all other nodes then get their metadata from it");
-        Ok(())
-    }
 }

@@ -1,0 +1,159 @@
+//! `ashlar restore`.
+
+use super::{Admin, backup::show_time, print_json, status::size};
+use crate::restore::{Home, Present, Restored, restore, restore_node};
+use ashlar_member::config::Config;
+use ashlar_metadata::MetadataConfig;
+use ashlar_proto::admin as wire;
+use ashlar_runtime::Env;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+const CONFIG: &str = "/etc/ashlar/node.toml";
+
+#[derive(Subcommand)]
+pub(super) enum Restore {
+    /// Restore a stopped node's metadata from a backup.
+    ///
+    /// The directory `metadata-copy` on one of the node's drives can serve as the backup. The cluster
+    /// restarts from this node alone, and the other nodes get their metadata from it.
+    Metadata(Metadata),
+    /// Restore the identity of a stopped node that has lost its data directory, from any node's backup.
+    Node(Node),
+    /// Accept the result of a restore or of `group recover`.
+    ///
+    /// Lifecycle rules, garbage collection and rebalancing resume. Shards of writes after the backup are kept until
+    /// `ashlar check --delete-before-restore`.
+    Confirm(Confirm),
+}
+
+#[derive(Args)]
+pub(super) struct Metadata {
+    /// Backup directory.
+    dir: PathBuf,
+    /// Read the node's data directory and drives from this configuration.
+    #[arg(long, value_name = "FILE", default_value = CONFIG, conflicts_with = "data_dir")]
+    config: PathBuf,
+    /// Restore into this data directory, without reading a configuration.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Move existing metadata aside instead of failing.
+    #[arg(long)]
+    replace: bool,
+    /// Print one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Node {
+    /// Backup directory.
+    dir: PathBuf,
+    /// Read the node's data directory and drives from this configuration.
+    #[arg(long, value_name = "FILE", default_value = CONFIG)]
+    config: PathBuf,
+    /// Print one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Confirm {
+    /// Confirm although some drives were not searched or some objects not checked.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+impl Restore {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Metadata(metadata) => metadata.run().await,
+            Self::Node(node) => node.run(),
+            Self::Confirm(confirm) => confirm.run().await,
+        }
+    }
+}
+
+fn directories(config: &Path) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
+    let config = Config::load(config)?;
+    Ok((config.data_dir, config.drives.into_iter().map(|drive| drive.path).collect()))
+}
+
+impl Metadata {
+    async fn run(self) -> anyhow::Result<()> {
+        let Self { dir, config, data_dir, replace, json } = self;
+        let (data_dir, drives) =
+            data_dir.map_or_else(|| directories(&config), |data_dir| Ok((data_dir, Vec::new())))?;
+        let (home, present) = (
+            Home { data_dir: &data_dir, drives: &drives },
+            if replace { Present::SetAside } else { Present::Refuse },
+        );
+        let restored =
+            restore(&Env::real(), home, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
+        let Restored { cluster, node, groups, made, aside, is_held } = restored;
+        if json {
+            return print_json(&json!({
+                "cluster": cluster, "node": node.0, "groups": groups, "made_ms": made.0, "set_aside": aside,
+                "needs_confirmation": is_held,
+            }));
+        }
+        println!("restored {groups} metadata groups on node {node}, as of {}", show_time(made));
+        if let Some(aside) = aside {
+            println!("the previous metadata was moved to {}", aside.display());
+        }
+        println!("start this node first; all other nodes then get their metadata from it");
+        if is_held {
+            println!(
+                "nothing is deleted until you run `ashlar restore confirm`; `ashlar status` reports what is readable"
+            );
+        } else {
+            eprintln!(
+                "warning: the backup is below feature level 4: garbage collection resumes at once, and moved shards are not searched"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Node {
+    fn run(self) -> anyhow::Result<()> {
+        let (data_dir, drives) = directories(&self.config)?;
+        let identity = restore_node(&Env::real(), Home { data_dir: &data_dir, drives: &drives }, &self.dir)?;
+        if self.json {
+            let drives: Vec<u32> = identity.drives.iter().map(|drive| drive.id.0).collect();
+            return print_json(
+                &json!({ "cluster": identity.cluster.to_string(), "node": identity.node.0, "drives": drives }),
+            );
+        }
+        println!("restored the identity of node {} in {}", identity.node, data_dir.display());
+        println!("when it starts, it gets its metadata from the other nodes");
+        Ok(())
+    }
+}
+
+impl Confirm {
+    async fn run(self) -> anyhow::Result<()> {
+        let report = self.admin.change(wire::ConfirmRestoreRequest { force: self.force }).await?;
+        if self.admin.json {
+            return print_json(&report);
+        }
+        println!("the restore is confirmed; lifecycle rules, garbage collection and rebalancing resume");
+        if report.unreadable_objects > 0 {
+            println!(
+                "{} objects were unreadable; `ashlar objects --unreadable` lists them",
+                report.unreadable_objects
+            );
+        }
+        if report.later_shards > 0 {
+            println!(
+                "{} shards ({}) of later writes are kept; `ashlar check --delete-before-restore` on each node deletes them",
+                report.later_shards,
+                size(report.later_bytes)
+            );
+        }
+        Ok(())
+    }
+}
