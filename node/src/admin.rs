@@ -12,6 +12,7 @@ mod jobs;
 pub(crate) mod json;
 mod key_use;
 mod limits;
+mod objects;
 mod settings;
 pub mod status;
 mod upgrade;
@@ -28,7 +29,7 @@ use ashlar_jobs::{
     orphans::Deleting,
 };
 use ashlar_member::{
-    backup::{Kept, private_tmp},
+    backup::{BackupError, Kept, private_tmp},
     cluster::error::ChangeError,
     key_state,
     text::with_causes,
@@ -158,7 +159,21 @@ impl AdminServiceTrait for AdminService {
         &self,
         request: Request<wire::NeedsNodeRequest>,
     ) -> Result<Response<wire::NeedsNodeReply>, Status> {
-        upgrade::needs_node(self, checked(request)?).await.map(Response::new)
+        objects::needing_node(self.running()?, checked(request)?).await.map(Response::new)
+    }
+
+    async fn damaged_objects(
+        &self,
+        request: Request<wire::DamagedObjectsRequest>,
+    ) -> Result<Response<wire::DamagedObjectsReply>, Status> {
+        objects::damaged(self.running()?, checked(request)?).await.map(Response::new)
+    }
+
+    async fn confirm_restore(
+        &self,
+        request: Request<wire::ConfirmRestoreRequest>,
+    ) -> Result<Response<wire::RestoreReport>, Status> {
+        jobs::confirm_restore(self.running()?, checked(request)?.force).await.map(Response::new)
     }
 
     async fn survivors(
@@ -285,6 +300,9 @@ impl AdminServiceTrait for AdminService {
                 wire::ReceiveBackupReply { done: true, ..Default::default() }
             }
             None if session.is_empty() => {
+                if !kept.is_empty() && running.is_held().await {
+                    return Err(Status::failed_precondition(BackupError::Held.to_string()));
+                }
                 running.gateway.audit.note(serde_json::json!({ "ReceiveBackup": {} }));
                 running.sent_backups.begin(running, kept)
             }

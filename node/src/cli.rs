@@ -45,9 +45,11 @@ mod lifecycle;
 mod logging;
 mod maintenance;
 mod object;
+mod objects;
 mod passphrase;
 mod policy;
 mod preflight;
+mod restore;
 mod retire;
 mod s3_uri;
 mod server;
@@ -93,6 +95,8 @@ enum Command {
     Status(status::Status),
     /// Show where an object's shards are and how many failures it survives.
     Explain(object::Explain),
+    /// List objects that are unreadable or lack shards.
+    Objects(objects::Objects),
     /// Check drives for orphan shards and show what uses their space.
     Check(check::Check),
     /// Show background jobs (repair, scrub, garbage collection), and pause, resume or start one.
@@ -105,12 +109,12 @@ enum Command {
     Group(group::Group),
     /// Benchmark any S3 store: throughput, latency and bottlenecks.
     Bench(Box<bench::Bench>),
-    /// Back up the cluster's metadata (not the object data).
+    /// Back up the cluster's metadata (not the object data), and verify backups.
     #[command(subcommand)]
     Backup(backup::Backup),
-    /// Restore metadata from a backup onto a stopped node.
+    /// Restore metadata or a node's identity from a backup, and confirm a restore.
     #[command(subcommand)]
-    Restore(backup::Restore),
+    Restore(restore::Restore),
     /// Guide a rolling upgrade and enable the new features.
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
@@ -186,6 +190,7 @@ fn run(command: Command) -> Running {
         Command::Status(status) => Box::pin(status.run()),
         Command::Upgrade(upgrade) => Box::pin(upgrade.run()),
         Command::Explain(explain) => succeeding(explain.run()),
+        Command::Objects(objects) => succeeding(objects.run()),
         Command::Check(check) => Box::pin(check.run()),
         Command::Jobs(jobs) => succeeding(jobs.run()),
         Command::Maintenance(maintenance) => succeeding(maintenance.run()),

@@ -1,10 +1,13 @@
 //! Adding drives, and draining or removing drives and nodes.
 
-use crate::admin::{AdminService, check_lasting};
+use crate::{
+    admin::{AdminService, check_lasting},
+    verdict::{domain_name, verdict},
+};
 use ashlar_member::{
     cluster::{
         added_drives::AddDriveError,
-        retiring::{RetireError, Retired, Step},
+        retiring::{Consent, RetireError, Retired, Step},
     },
     config::DriveConfig,
     text::with_causes,
@@ -14,11 +17,14 @@ use ashlar_types::{DriveId, NodeId};
 use std::path::PathBuf;
 use tonic::Status;
 
+/// For the estimate before anything has moved: what one hard disk or a gigabit link takes.
+const BYTES_PER_SECOND: u64 = 100 << 20;
+
 pub(super) async fn retire(
     admin: &AdminService,
     request: wire::RetireRequest,
 ) -> Result<wire::RetireReply, Status> {
-    let wire::RetireRequest { node, drive, step, preview } = request;
+    let wire::RetireRequest { node, drive, step, preview, accept_loss } = request;
     let what = match (node, drive) {
         (0, drive @ 1..) => Retired::Drive(DriveId(drive)),
         (node @ 1.., 0) => Retired::Node(NodeId(node)),
@@ -30,18 +36,33 @@ pub(super) async fn retire(
         "keep" => Step::Keep,
         _ => return Err(Status::invalid_argument("`step` must be `drain`, `remove` or `keep`")),
     };
-    let retired = admin.running()?.retire(what, step, !preview).await;
+    let consent = match (preview, accept_loss) {
+        (true, _) => Consent::Preview,
+        (false, false) => Consent::Apply,
+        (false, true) => Consent::AcceptLoss,
+    };
+    let running = admin.running()?;
+    let retired = running.retire(what, step, consent).await;
     let cost = retired.map_err(|error| match error {
         RetireError::Map(error) => error.into(),
         RetireError::Unknown(_) => Status::not_found(error.to_string()),
         RetireError::Gone(_)
         | RetireError::InUse(_)
         | RetireError::Needed { .. }
+        | RetireError::Unchecked { .. }
+        | RetireError::Held
         | RetireError::NoPlace { .. }
         | RetireError::NoRoom { .. }
         | RetireError::OldLevel => Status::failed_precondition(error.to_string()),
     })?;
+    // What is removed is absent already, and what is drained stays readable: the margin does not change.
+    let now = verdict(running);
     Ok(wire::RetireReply {
+        objects_at_risk: cost.risk.objects,
+        risk_unknown: cost.risk.unknown.unwrap_or_default(),
+        margin: u32::try_from(now.margin).unwrap_or(u32::MAX),
+        domain: domain_name(now.domain).into(),
+        seconds: cost.bytes.div_ceil(BYTES_PER_SECOND),
         drives: cost.drives.iter().map(|drive| drive.0).collect(),
         bytes: cost.bytes,
         slots: u32::try_from(cost.slots).unwrap_or(u32::MAX),

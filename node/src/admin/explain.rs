@@ -4,7 +4,7 @@
 use crate::{
     admin::AdminService,
     compose::running::Running,
-    verdict::{domain_name, voters_margin},
+    verdict::{Seen, domain_name, group_margin},
 };
 use ashlar_datapath::{ExplainedChunk, ExplainedSlot, ExplainedSource, ShardError, ShardIo, SlotState};
 use ashlar_proto::admin as wire;
@@ -47,23 +47,23 @@ pub async fn explain(
     for entry in &explained.entries {
         if let ExplainedSource::Blob { profile, chunks, .. } = &entry.source {
             reply.inline = false;
+            let mut profile = *profile;
+            profile.domain = running.map.borrow().margin_domain();
             domain = Some(profile.domain);
             for chunk in chunks {
-                reply.chunks.push(explain_chunk(running, chunk, profile, entry.part_number).await);
+                reply.chunks.push(explain_chunk(running, chunk, &profile, entry.part_number).await);
             }
         }
     }
-    let map = running.map.borrow();
     let weakest = reply.chunks.iter().map(|chunk| chunk.margin).min();
     (reply.margin, reply.domain) = match weakest.zip(domain) {
         Some((margin, domain)) => (margin, domain_name(domain).into()),
         // An inline object is stored in the metadata, which every voter has.
         None => {
-            let votes = |node| running.health.votes(bucket.group, node);
-            let margin = map
-                .groups
-                .get(&bucket.group)
-                .map_or(0, |group| voters_margin(&map, group, FailureDomain::Node, votes));
+            let seen = Seen::by(running);
+            let margin = group_margin(&seen, bucket.group, FailureDomain::Node, |voter| {
+                seen.votes(bucket.group, voter)
+            });
             (i32::try_from(margin).unwrap_or(i32::MAX), domain_name(FailureDomain::Node).into())
         }
     };

@@ -50,6 +50,15 @@ pub(crate) async fn groups(running: &Running) -> wire::GroupsReply {
             None => reply.silent_nodes.push(node.0),
         }
     }
+    for (id, listed) in &running.map.borrow().groups {
+        let wanted: Vec<u32> = listed.voters.iter().map(|voter| voter.node.0).collect();
+        let leader =
+            reply.replicas.iter().find(|replica| replica.group == id.0 && replica.leader == replica.node);
+        let differs = |leader: &wire::Replica| {
+            leader.voters.len() != wanted.len() || leader.voters.iter().any(|node| !wanted.contains(node))
+        };
+        reply.unsettled_groups.extend(leader.is_some_and(differs).then_some(id.0));
+    }
     reply.replicas.sort_by_key(|replica| (replica.group, replica.node));
     reply
 }

@@ -53,6 +53,12 @@ pub(super) async fn run(running: &Running, name: &str) -> Result<wire::JobChange
     Ok(changed)
 }
 
+pub(super) async fn confirm_restore(running: &Running, force: bool) -> Result<wire::RestoreReport, Status> {
+    let report = running.confirm_restore(force).await?;
+    announce(running, "", "").await;
+    Ok(report)
+}
+
 pub(super) async fn rewrap_page(
     running: &Running,
     bucket: &BucketName,
@@ -96,6 +102,7 @@ async fn check_not_paused(running: &Running, job: &Spec<Context>) -> Result<(), 
             "job {0} is paused; run `ashlar jobs resume {0}` first",
             job.name
         ))),
+        Pause::Held => Err(not_paused(PauseError::Held(job.name))),
         Pause::No | Pause::Unknown => Ok(()),
     }
 }
@@ -113,7 +120,7 @@ fn not_paused(error: PauseError) -> Status {
     match error {
         PauseError::Change(error) => error.into(),
         PauseError::TooLong(_) => Status::invalid_argument(error.to_string()),
-        PauseError::Essential(_) | PauseError::NotPaused(_) | PauseError::OldLevel => {
+        PauseError::Essential(_) | PauseError::Held(_) | PauseError::NotPaused(_) | PauseError::OldLevel => {
             Status::failed_precondition(error.to_string())
         }
     }

@@ -111,6 +111,9 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
         writes: verdict.writes,
         margin: u32::try_from(verdict.margin).unwrap_or(u32::MAX),
         domain: domain_name(verdict.domain).into(),
+        drive_margin: u32::try_from(verdict.drive_margin).unwrap_or(u32::MAX),
+        lost_chunks: verdict.lost_chunks,
+        restore: verdict.restore,
         warnings: verdict.warnings.into_iter().map(warning).collect(),
         work: verdict.work.map(work_to_wire).map(|work| with_end(work, running)),
     }
@@ -121,6 +124,7 @@ fn with_end(work: wire::Work, running: &Running) -> wire::Work {
     wire::Work {
         shards_per_second: rate.map(|rate| rate.shards_per_second),
         ends_in_seconds: rate.map(|rate| rate.ends_in.as_secs()),
+        waiting_shards: running.jobs.progress.waiting(),
         ..work
     }
 }
@@ -164,6 +168,7 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         device,
         model,
         serial,
+        emptied: entry.is_emptied(),
     }
 }
 

@@ -3,11 +3,11 @@
 use crate::{
     admin::{AdminService, member},
     compose::running::Running,
-    stopping::{MayStop, ScanPosition},
+    stopping::MayStop,
 };
 use ashlar_member::cluster::upgrade::{Levels, UpgradeError};
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, NodeId, ObjectKey};
+use ashlar_types::NodeId;
 use tonic::Status;
 
 pub(super) async fn status(admin: &AdminService) -> Result<wire::UpgradeReply, Status> {
@@ -37,33 +37,6 @@ pub(super) async fn may_stop(
     let (may_stop, unknown) = (matches!(answer, MayStop::Yes(_)), matches!(answer, MayStop::Perhaps(_)));
     let (MayStop::Yes(reason) | MayStop::Perhaps(reason) | MayStop::No(reason)) = answer;
     Ok(wire::MayStopReply { node: node.0, may_stop, reason, unknown })
-}
-
-pub(super) async fn needs_node(
-    admin: &AdminService,
-    request: wire::NeedsNodeRequest,
-) -> Result<wire::NeedsNodeReply, Status> {
-    let wire::NeedsNodeRequest { node, after } = request;
-    let running = admin.running()?;
-    let node = member(running, node)?;
-    let from = match after.as_str() {
-        "" => None,
-        text => Some(
-            ScanPosition::parse(text)
-                .ok_or_else(|| Status::invalid_argument("`after` is not the `next` of the previous page"))?,
-        ),
-    };
-    let needing = running.needs_node(node, from).await;
-    let needing = needing.map_err(|error| Status::unavailable(error.to_string()))?;
-    let name = |(bucket, key): (BucketName, ObjectKey)| wire::ObjectName {
-        bucket: bucket.to_string(),
-        key: key.to_string(),
-    };
-    Ok(wire::NeedsNodeReply {
-        objects: needing.objects.into_iter().map(name).collect(),
-        chunks: needing.chunks as u64,
-        next: needing.next.map(ScanPosition::to_text).unwrap_or_default(),
-    })
 }
 
 fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {

@@ -2,11 +2,14 @@
 //! node.
 
 use super::{
-    Admin, inventory, print_changed, print_json,
-    retire::{self, Kind, Retire},
+    Admin,
+    connection::is_refusal,
+    inventory, print_changed, print_json, print_text,
+    retire::{self, Flags, Kind, Retire},
     status::size,
 };
 use crate::inspect::{Inspection, Tally};
+use anyhow::{Context, bail};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, Env};
 use ashlar_storage::{OfflineDrive, VerifyProgress};
@@ -174,42 +177,70 @@ pub(super) struct Replace {
     /// Accept a directory that shares its device with another drive, the data directory or `/`.
     #[arg(long)]
     same_device: bool,
-    /// Do not ask for confirmation.
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    flags: Flags,
     #[command(flatten)]
     admin: Admin,
 }
 
 impl Replace {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { old, path, same_device, yes, admin } = self;
+        let Self { old, path, same_device, flags: Flags { yes, accept_loss, wait }, admin } = self;
         let path = path.map(|path| path.into_os_string().into_string());
         let path =
             path.transpose().map_err(|_| anyhow::anyhow!("the path is not valid UTF-8"))?.unwrap_or_default();
+        let status = admin.ask(wire::StatusRequest {}).await?;
+        let Some(known) = status.drives.iter().find(|drive| drive.id == old) else {
+            bail!("there is no drive {old}; `ashlar drive list` shows the drives");
+        };
+        let mut step =
+            if matches!(&*known.condition, "ok" | "full" | "draining") { "drain" } else { "remove" };
+        let request = |step: &str, preview| wire::RetireRequest {
+            node: 0,
+            drive: old,
+            step: step.into(),
+            preview,
+            accept_loss,
+        };
+        let preview = match admin.ask(request(step, true)).await {
+            Ok(cost) => Some(cost),
+            // Without the new drive, the others may have no place for the shards. The change itself is checked again.
+            Err(error) if is_refusal(&error) => None,
+            Err(error) => return Err(error),
+        };
+        preview.iter().try_for_each(|cost| retire::check_loss(cost, accept_loss))?;
         if !yes {
             let place = if path.is_empty() { "the disk now mounted in its directory" } else { &*path };
+            let cost = preview.map(|cost| format!("\n{}", retire::describe(Kind::Drive, old, step, &cost)));
             retire::ask(&format!(
                 "drive {old} will be replaced by {place}: its data will be moved, or rebuilt if it is \
-                 unreadable, and its number will not be reused"
+                 unreadable, and its number will not be reused{}",
+                cost.unwrap_or_default()
             ))?;
         }
         let added = admin
             .change(wire::AddDriveRequest { path, same_device, replaces: old, label: String::new() })
             .await?;
+        // Adding a drive in its directory shows that the old one is gone.
         let status = admin.ask(wire::StatusRequest {}).await?;
-        let works = |drive: &wire::Drive| drive.id == old && matches!(&*drive.condition, "ok" | "full");
-        let step = if status.drives.iter().any(works) { "drain" } else { "remove" };
-        let request = wire::RetireRequest { node: 0, drive: old, step: step.into(), preview: false };
-        admin.change(request).await?;
-        if admin.json {
-            return print_json(&added);
+        if status.drives.iter().any(|drive| drive.id == old && drive.condition == "failed") {
+            step = "remove";
         }
-        println!("drive {} replaces drive {old}; `ashlar status` shows the progress.", added.drive);
-        if step == "drain" {
+        let cost = admin.change(request(step, false)).await.with_context(|| {
+            format!(
+                "the new drive was added as drive {}, but `ashlar drive {step} {old}` failed",
+                added.drive
+            )
+        })?;
+        if !admin.json {
+            println!("drive {} replaces drive {old}", added.drive);
+            print_text(&(retire::describe(Kind::Drive, old, step, &cost) + "\n"))?;
+        }
+        if step == "drain" && !admin.json {
             println!("Keep drive {old} connected until its state is `out`.");
         }
-        Ok(())
+        retire::follow(&admin, wait, |drive| drive.id == old).await?;
+        if admin.json { print_json(&added) } else { Ok(()) }
     }
 }
 

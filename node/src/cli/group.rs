@@ -14,7 +14,7 @@ pub(super) enum Group {
     /// Show all replicas of a metadata group.
     #[command(visible_alias = "info")]
     Show(Show),
-    /// Recover a group that has lost its quorum, from one surviving voter.
+    /// Recover a group that has lost its quorum, from one surviving replica.
     ///
     /// Changes that only the lost voters had are lost.
     Recover(Recover),
@@ -70,7 +70,7 @@ impl List {
             groups.entry(replica.group).or_default().push(replica);
         }
         for (group, replicas) in groups {
-            println!("{}", line(group, &replicas));
+            println!("{}", line(group, &replicas, reply.unsettled_groups.contains(&group)));
         }
         silent(&reply);
         Ok(())
@@ -78,7 +78,7 @@ impl List {
 }
 
 /// Uses the leader's view or, without a leader, that of the replica with the newest term.
-fn line(group: u32, replicas: &[&wire::Replica]) -> String {
+fn line(group: u32, replicas: &[&wire::Replica], is_unsettled: bool) -> String {
     let newest = replicas.iter().max_by_key(|replica| (replica.role == "leader", replica.term));
     let Some(newest) = newest else { return String::new() };
     // A leader without a quorum reports no leader.
@@ -88,7 +88,7 @@ fn line(group: u32, replicas: &[&wire::Replica]) -> String {
         .filter(|replica| replica.condition != "sound")
         .map(|replica| format!("node {} {}", replica.node, replica.condition))
         .collect();
-    if newest.changing {
+    if newest.changing || is_unsettled {
         unsound.push("membership change in progress".to_owned());
     }
     if !leads {
@@ -166,11 +166,14 @@ impl Recover {
             "group {} was recovered from node {}; other nodes will join it within minutes",
             self.group, reply.node
         );
+        println!(
+            "when all groups have a leader, check `ashlar status`; if it says RESTORED, run `ashlar restore confirm`"
+        );
         Ok(())
     }
 }
 
-/// One line per voter, the most up to date first.
+/// One line per replica, the most up to date first.
 fn survivors(left: &wire::SurvivorsReply) -> Vec<String> {
     let mut voters: Vec<_> = left.voters.iter().collect();
     voters.sort_by_key(|voter| std::cmp::Reverse((voter.term, voter.last_log_index)));
@@ -257,9 +260,9 @@ mod tests {
             ..Default::default()
         };
         let (leader, other) = (replica(1, "leader", "sound", 4), replica(2, "stopped", "damaged", 0));
-        let text = line(3, &[&leader, &other]);
+        let text = line(3, &[&leader, &other], false);
         assert!(text.contains("1 2") && text.contains("77") && text.ends_with("node 2 damaged"), "{text}");
-        let text = line(3, &[&replica(2, "candidate", "sound", 5)]);
+        let text = line(3, &[&replica(2, "candidate", "sound", 5)], false);
         assert!(text.ends_with("no leader"), "{text}");
     }
 }

@@ -1,10 +1,24 @@
 //! `ashlar drive|node drain|remove|keep`: previews the effect, asks for confirmation and makes the change.
 
-use super::{Admin, inventory, print_json, status::size};
+use super::{
+    Admin,
+    connection::is_refusal,
+    inventory, print_json, print_text,
+    status::{self, size},
+};
 use anyhow::bail;
+use ashlar_member::{cluster::settings::duration::show_duration, text::counted};
 use ashlar_proto::admin as wire;
+use ashlar_runtime::{Clock, RealClock};
 use clap::{Args, Subcommand};
-use std::io::{IsTerminal, stdin};
+use std::{
+    io::{IsTerminal, stdin},
+    time::Duration,
+};
+
+/// Of `--wait`: between two questions, and between two progress lines.
+const POLL: Duration = Duration::from_secs(1);
+const PROGRESS: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
 pub(super) enum Node {
@@ -26,11 +40,23 @@ pub(super) enum Node {
 pub(super) struct Retire {
     /// Number of the node or drive, as `ashlar status` shows it.
     number: u32,
-    /// Do not ask for confirmation.
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    flags: Flags,
     #[command(flatten)]
     admin: Admin,
+}
+
+#[derive(Args)]
+pub(super) struct Flags {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub(super) yes: bool,
+    /// Remove it even if objects become unreadable for good.
+    #[arg(long)]
+    pub(super) accept_loss: bool,
+    /// Return only when all data has been moved or rebuilt, and show the progress meanwhile.
+    #[arg(long)]
+    pub(super) wait: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,22 +78,80 @@ impl Node {
 
 impl Retire {
     pub(super) async fn run(self, kind: Kind, step: &str) -> anyhow::Result<()> {
-        let Self { number, yes, admin } = self;
+        let Self { number, flags: Flags { yes, accept_loss, wait }, admin } = self;
         let (node, drive) = if kind == Kind::Node { (number, 0) } else { (0, number) };
-        let request = |preview| wire::RetireRequest { node, drive, step: step.to_owned(), preview };
+        let request =
+            |preview| wire::RetireRequest { node, drive, step: step.to_owned(), preview, accept_loss };
         if !yes && step != "keep" {
             let cost = admin.ask(request(true)).await?;
+            check_loss(&cost, accept_loss)?;
             ask(&describe(kind, number, step, &cost))?;
         }
         let done = admin.change(request(false)).await?;
-        if admin.json {
-            return print_json(&done);
+        if !admin.json {
+            print_text(&(describe(kind, number, step, &done) + "\n"))?;
         }
-        println!("{}", describe(kind, number, step, &done));
         if step != "keep" {
+            let is_its = |known: &wire::Drive| {
+                if kind == Kind::Node { known.node == number } else { known.id == number }
+            };
+            follow(&admin, wait, is_its).await?;
+        }
+        if admin.json { print_json(&done) } else { Ok(()) }
+    }
+}
+
+/// Fails before the question for confirmation if the node would refuse afterwards.
+pub(super) fn check_loss(cost: &wire::RetireReply, accept_loss: bool) -> anyhow::Result<()> {
+    if !accept_loss && (cost.objects_at_risk > 0 || !cost.risk_unknown.is_empty()) {
+        bail!(
+            "nothing was changed, because the removal would lose data: {}. Bring the absent drives back, or pass \
+             --accept-loss; `ashlar objects --unreadable` lists the objects",
+            risk(cost)
+        );
+    }
+    Ok(())
+}
+
+/// With `wait`, returns when no object depends on the drives any more.
+pub(super) async fn follow(
+    admin: &Admin,
+    wait: bool,
+    is_its: impl Fn(&wire::Drive) -> bool,
+) -> anyhow::Result<()> {
+    if !wait {
+        if !admin.json {
             println!("`ashlar status` shows the progress.");
         }
-        Ok(())
+        return Ok(());
+    }
+    let (clock, mut shown) = (RealClock::new(), None);
+    loop {
+        let line = match admin.ask(wire::StatusRequest {}).await {
+            Ok(status) => {
+                let left: Vec<_> =
+                    status.drives.iter().filter(|drive| is_its(drive) && !drive.emptied).collect();
+                if left.is_empty() {
+                    eprintln!("done: no object depends on it any more");
+                    return Ok(());
+                }
+                if left.iter().any(|drive| matches!(&*drive.condition, "ok" | "full")) {
+                    bail!("the drain was cancelled");
+                }
+                let slots: u32 = left.iter().map(|drive| drive.slots).sum();
+                let work =
+                    status::repairing(&status).unwrap_or_else(|| "checking that nothing is left".into());
+                format!("{slots} slots left; {work}")
+            }
+            Err(error) if is_refusal(&error) => return Err(error),
+            // The node may be restarting; the work goes on without it.
+            Err(error) => format!("no answer, retrying: {error:#}"),
+        };
+        if shown.is_none_or(|at| clock.monotonic() >= at + PROGRESS) {
+            eprintln!("{line}");
+            shown = Some(clock.monotonic());
+        }
+        clock.sleep(POLL).await;
     }
 }
 
@@ -86,7 +170,30 @@ pub(super) fn ask(what: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn describe(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
+fn risk(cost: &wire::RetireReply) -> String {
+    match (cost.objects_at_risk, cost.risk_unknown.as_str()) {
+        (0, "") => "no object is at risk".into(),
+        (objects, "") => format!("{objects} objects are unreadable without it"),
+        (objects, why) => format!("at least {objects} objects are unreadable without it ({why})"),
+    }
+}
+
+pub(super) fn describe(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
+    let effect = effect(kind, number, step, cost);
+    // A node of an older build states no margin.
+    if step == "keep" || cost.drives.is_empty() || cost.domain.is_empty() {
+        return effect;
+    }
+    let domain = counted(cost.margin as usize, &cost.domain);
+    let time = show_duration(status::rounded(cost.seconds));
+    format!(
+        "{effect}\n{}; meanwhile data survives the loss of {} more {domain}; about {time} at 100 MiB/s",
+        risk(cost),
+        cost.margin
+    )
+}
+
+fn effect(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
     let what = if kind == Kind::Node { "node" } else { "drive" };
     let bytes = size(cost.bytes);
     match step {

@@ -179,20 +179,21 @@ fn write_verdict(out: &mut impl Write, status: &wire::StatusReply) -> io::Result
 }
 
 /// The repair backlog and its estimated end.
-fn repairing(status: &wire::StatusReply) -> Option<String> {
+pub(super) fn repairing(status: &wire::StatusReply) -> Option<String> {
     let work = status.verdict.as_ref()?.work.as_ref()?;
-    let left = work.missing_shards + work.crowded_shards;
+    let left = work.missing_shards + work.crowded_shards + work.waiting_shards;
     let end = match (work.shards_per_second, work.ends_in_seconds) {
         (Some(rate), Some(seconds)) => {
             format!("{rate:.0} per second, about {} left", show_duration(rounded(seconds)))
         }
         _ => "no time estimate yet".to_owned(),
     };
-    (left > 0).then(|| format!("repair: {left} shards to rebuild or move; {end}"))
+    let about = if work.waiting_shards > 0 { "about " } else { "" };
+    (left > 0).then(|| format!("repair: {about}{left} shards to rebuild or move; {end}"))
 }
 
 /// Rounds up to a unit that suits the length.
-fn rounded(seconds: u64) -> Duration {
+pub(super) fn rounded(seconds: u64) -> Duration {
     let unit = match seconds {
         0..120 => 1,
         120..7200 => 60,

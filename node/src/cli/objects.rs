@@ -1,0 +1,95 @@
+//! `ashlar objects`: lists unreadable and degraded objects.
+
+use super::{Admin, print_json};
+use ashlar_proto::admin as wire;
+use ashlar_runtime::{Clock, RealClock};
+use clap::{ArgGroup, Args};
+use serde_json::json;
+use std::{collections::BTreeMap, time::Duration};
+
+/// Interval between progress lines.
+const PROGRESS: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("which").required(true)))]
+pub(super) struct Objects {
+    /// Only objects of this bucket.
+    bucket: Option<String>,
+    /// List the objects that have too few shards to be read now.
+    #[arg(long, group = "which")]
+    unreadable: bool,
+    /// List the objects that lack any shard, unreadable ones included.
+    #[arg(long, group = "which")]
+    degraded: bool,
+    /// Stop after this many objects.
+    #[arg(long, value_name = "COUNT", default_value_t = 100_000)]
+    limit: usize,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+impl Objects {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let Self { bucket, degraded, limit, admin, unreadable: _ } = self;
+        let bucket = bucket.as_deref().unwrap_or_default().trim_start_matches("s3://").trim_end_matches('/');
+        let mut request =
+            wire::DamagedObjectsRequest { bucket: bucket.into(), degraded, after: String::new() };
+        let (clock, mut found) = (RealClock::new(), BTreeMap::new());
+        let mut shown = clock.monotonic();
+        loop {
+            let page = admin.ask(request.clone()).await?;
+            for object in page.objects {
+                // An object is as damaged as its worst chunk.
+                let name = (object.bucket.clone(), object.key.clone(), object.version_id.clone());
+                let known = found.entry(name).or_insert_with(|| object.clone());
+                if object.available_shards < known.available_shards {
+                    *known = object;
+                }
+            }
+            request.after = page.next;
+            if request.after.is_empty() || found.len() > limit {
+                break;
+            }
+            if clock.monotonic() >= shown + PROGRESS {
+                eprintln!("still checking; {} objects found so far", found.len());
+                shown = clock.monotonic();
+            }
+        }
+        let more = found.len() > limit;
+        let objects: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
+        if admin.json {
+            return print_json(&json!({ "objects": objects, "more": more }));
+        }
+        print(&objects);
+        if more {
+            eprintln!("there are more; raise --limit, or name a bucket");
+        } else if objects.is_empty() {
+            let state = if degraded { "degraded" } else { "unreadable" };
+            println!(
+                "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn print(objects: &[wire::DamagedObject]) {
+    let version = |object: &wire::DamagedObject| {
+        if object.version_id.is_empty() { "(upload)".to_owned() } else { object.version_id.clone() }
+    };
+    let width = objects.iter().map(|object| version(object).len()).max().unwrap_or(0).max("VERSION".len());
+    if !objects.is_empty() {
+        println!("STATE       SHARDS  NEEDED  {:<width$}  OBJECT", "VERSION");
+    }
+    for object in objects {
+        let state = if object.readable { "degraded" } else { "unreadable" };
+        let shards = format!("{}/{}", object.available_shards, object.total_shards);
+        println!(
+            "{state:<11} {shards:<7} {:<7} {:<width$}  {}/{}",
+            object.needed_shards,
+            version(object),
+            object.bucket,
+            object.key
+        );
+    }
+}
