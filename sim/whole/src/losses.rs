@@ -6,7 +6,7 @@ use crate::{
     machine::{CALLS, ail},
 };
 use ashlar_member::{
-    cluster::retiring::{Retired, Step},
+    cluster::retiring::{Consent, Retired, Step},
     config::DriveConfig,
 };
 use ashlar_node::compose::running::Running;
@@ -265,7 +265,7 @@ async fn replace(running: Arc<Running>, path: PathBuf, trace: Trace, done: Arc<A
         done.store(true, Ordering::SeqCst);
     }
     for drive in dead {
-        let removed = running.retire(Retired::Drive(drive), Step::Remove, true).await;
+        let removed = running.retire(Retired::Drive(drive), Step::Remove, Consent::Apply).await;
         trace.event(format_args!(
             "drive {drive} is removed: {:?}",
             removed.map_err(|error| error.to_string())
@@ -282,7 +282,7 @@ async fn add(running: Arc<Running>, path: PathBuf, trace: Trace) {
 async fn drain(running: Arc<Running>, waiting: Arc<Mutex<Option<(DriveId, PathBuf)>>>, trace: Trace) {
     let drives = own(&running, |_, state| state == DriveState::In);
     if let [first, _, ..] = drives[..] {
-        let drained = running.retire(Retired::Drive(first), Step::Drain, true).await;
+        let drained = running.retire(Retired::Drive(first), Step::Drain, Consent::Apply).await;
         let known = running.identity.drives.iter().find(|drive| drive.id == first);
         if drained.is_ok()
             && let Some(path) = known.and_then(|drive| drive.path.clone())

@@ -26,7 +26,7 @@ use ashlar_member::{
 use ashlar_metadata::{MetadataConfig, node::newest_map};
 use ashlar_node::{
     compose::running::Running,
-    restore::{Present, restore},
+    restore::{Home, Present, restore},
 };
 use ashlar_placement::Labels;
 use ashlar_rpc::{Peers, RpcIdentity};
@@ -288,7 +288,15 @@ impl Machine {
         let (config, data) = (self.config(), Path::new(DATA));
         let to_restore = self.state().to_restore.take();
         if let Some(backup) = to_restore {
-            restore(&env, data, &backup, Present::SetAside, self.metadata()).await?;
+            let drives = self.state().configured.clone();
+            restore(
+                &env,
+                Home { data_dir: data, drives: &drives },
+                &backup,
+                Present::SetAside,
+                self.metadata(),
+            )
+            .await?;
         }
         let identity = match Identity::load(&*env.disk, data)? {
             Some(identity) => identity,

@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
-use ashlar_sim_whole::soak::soak;
+use ashlar_sim_whole::{
+    operations::CASES,
+    soak::{run, soak},
+};
 use std::path::Path;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
@@ -29,4 +32,23 @@ fn clusters_survive_every_kind_of_fault() {
     ] {
         assert!(sums.trials.contains_key(what), "no run met {what}: {sums:?}");
     }
+}
+
+#[test]
+fn every_case_of_an_operator_passes() {
+    for case in CASES {
+        let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
+        assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
+    }
+}
+
+#[test]
+fn random_operators_meet_no_false_claim() {
+    let sums = soak(Path::new(PROGRAM), 1..=8, &["--operator"], 2, None).unwrap();
+    assert!(
+        sums.bad.is_empty(),
+        "repeat with: cargo run -p ashlar-sim-whole -- SEED --operator\n{:#?}",
+        sums.bad
+    );
+    assert!(sums.trials.len() >= 10, "{sums:?}");
 }

@@ -19,3 +19,18 @@ fn the_same_seed_gives_the_same_trace_in_another_process() {
     let trace = |seed| run(Path::new(PROGRAM), seed, &["1"]).unwrap().trace;
     assert_eq!(trace(3), trace(3));
 }
+
+/// The quickest cases. `seeds.rs` has all of them.
+#[test]
+fn status_stays_true_through_the_second_step() {
+    let check = |cases: &[&str]| {
+        for case in cases {
+            let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
+            assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| check(&["two-restores", "added-drive-after-lost-data-dir"]));
+        check(&["remove-one-of-three", "cancelled-drain"]);
+    });
+}

@@ -2,7 +2,7 @@
 
 use super::world::{Failed, Pulled, World};
 use ashlar_member::{
-    cluster::retiring::{Retired, Step},
+    cluster::retiring::{Consent, Retired, Step},
     config::DriveConfig,
 };
 use ashlar_node::{
@@ -62,7 +62,7 @@ impl World {
     pub(super) fn retire(&mut self, what: Retired, step: Step) -> Result<bool, Failed> {
         let machine = self.any()?;
         let (done, level) = self.on(machine, move |running| async move {
-            let done = running.retire(what, step, true).await.map_err(|error| error.to_string());
+            let done = running.retire(what, step, Consent::Apply).await.map_err(|error| error.to_string());
             running.report();
             (done, verdict(&running).level)
         })?;

@@ -55,7 +55,10 @@ impl World {
             } else {
                 matches!(claim.level, Level::Safe | Level::Look)
             };
-            level && claim.warnings.is_empty()
+            let is_true = |what: &str| {
+                self.members.len() == 2 && what.starts_with("metadata groups with a single voter")
+            };
+            level && claim.warnings.iter().all(|warning| is_true(&warning.what))
         };
         if let Some((node, claim)) = sample.claims.iter().find(|(_, claim)| !is_calm(claim)) {
             let warnings: Vec<&str> = claim.warnings.iter().map(|warning| warning.what.as_str()).collect();
@@ -162,6 +165,20 @@ impl World {
                 .any(|warning| warning.what.starts_with(&about) && warning.to_do.contains("drive add PATH"))
             {
                 self.attach(machine, path)?;
+            }
+        }
+        if claim
+            .restore
+            .as_ref()
+            .is_some_and(|report| report.drives_left.is_empty() && report.groups_left.is_empty())
+        {
+            let (machine, frozen) = (self.any()?, std::mem::take(&mut self.oracle.frozen));
+            let confirmed = self.on(machine, async |running| {
+                running.confirm_restore(false).await.map_err(|error| error.to_string())
+            })?;
+            self.note(format_args!("restore confirm: {confirmed:?}"));
+            if confirmed.is_err() {
+                self.oracle.frozen = frozen;
             }
         }
         let doubtful = self.objects.doubtful.clone();

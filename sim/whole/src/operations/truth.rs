@@ -212,7 +212,12 @@ impl Oracle {
 
     fn check(&self, claim: &Verdict, several_nodes: bool) -> Result<(), &'static str> {
         let lately = |holds: &dyn Fn(Truth) -> bool| self.recent.iter().any(|(_, truth)| holds(*truth));
-        let claimed = if claim.reads { i32::try_from(claim.margin).unwrap_or(i32::MAX) } else { -1 };
+        // Until shards are counted there is no claim.
+        let claimed = if claim.reads && claim.is_counted {
+            i32::try_from(claim.margin).unwrap_or(i32::MAX)
+        } else {
+            -1
+        };
         if !lately(&|truth| truth.margin(claim.domain) >= claimed) {
             return Err("the margin is lower");
         }
