@@ -78,3 +78,23 @@ pub fn text(reply: &Value, field: &str) -> Result<String> {
 pub fn number(reply: &Value, field: &str) -> Result<u64> {
     reply[field].as_u64().with_context(|| format!("no number `{field}` in {reply}"))
 }
+
+/// Fails unless the command fails for this reason.
+pub async fn refused(socket: &Path, args: &[&str], reason: &str) -> Result<()> {
+    let result = admin(socket, args).await.map_err(|error| format!("{error:#}"));
+    ensure!(
+        result.as_ref().is_err_and(|error| error.contains(reason)),
+        "{args:?} was not refused with `{reason}`: {result:?}"
+    );
+    Ok(())
+}
+
+/// Waits until the verdict of `status` is as wanted, and returns it.
+pub async fn until_verdict(socket: &Path, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+    use crate::until::{Probe, until};
+    until(what, std::time::Duration::from_secs(120), async || {
+        let verdict = admin(socket, &["status"]).await?["verdict"].take();
+        Ok(if is_wanted(&verdict) { Probe::Done(verdict) } else { Probe::NotYet(verdict.to_string()) })
+    })
+    .await
+}
