@@ -106,13 +106,16 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
             led.push((replica, group));
         }
     }
-    led.extend(led_by_strangers(node, map, me));
+    led.extend(unlisted_leaders(node, map, me));
     let now = node.shared.env.clock.monotonic();
     let passes = led.into_iter().map(|(replica, group)| {
         let tenure = memory.tenures.get(&replica.group).copied();
         async move {
             // It began anew, and the map does not say so yet: those that it lists are members no more.
             if listed(group, me).is_some_and(|listed| listed < replica.id) {
+                return None;
+            }
+            if listed(group, me).is_none() && hand_over_to_listed(&replica, group).await {
                 return None;
             }
             if group.voters.first() == Some(&replica.id) {
@@ -209,9 +212,8 @@ async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId)
     }
 }
 
-/// Replicas here that the map does not list and that lead groups of which it lists no voter: nobody else could bring in those
-/// that it does list.
-fn led_by_strangers<'m>(
+/// Replicas here that lead their groups although the map does not list them any more. Only a leader can change the members.
+fn unlisted_leaders<'m>(
     node: &MetadataNode,
     map: &'m ClusterMap,
     me: NodeId,
@@ -219,11 +221,19 @@ fn led_by_strangers<'m>(
     let replicas = node.replicas();
     let unlisted = replicas.values().filter_map(|replica| {
         let group = map.groups.get(&replica.group).filter(|group| listed(group, me).is_none())?;
-        let voters = replica.leads().then(|| replica.status().voters)?;
-        let known = voters.iter().any(|voter| group.voters.contains(voter));
-        (!known).then(|| (Arc::clone(replica), group))
+        replica.leads().then(|| (Arc::clone(replica), group))
     });
     unlisted.collect()
+}
+
+/// `false`: no voter of the map votes yet and has caught up.
+async fn hand_over_to_listed(replica: &Replica, group: &Group) -> bool {
+    for voter in &group.voters {
+        if replica.hand_over(*voter).await {
+            return true;
+        }
+    }
+    false
 }
 
 fn listed(group: &Group, node: NodeId) -> Option<ReplicaId> {
