@@ -194,7 +194,9 @@ impl Placement {
     async fn begin(&mut self, context: &Context) -> Result<Option<Scan>, ChangeError> {
         let (member, began) = (&context.member, context.now());
         self.count_lost(context).await?;
-        let (epoch, inputs) = (member.map.borrow().epoch, Inputs::of(member));
+        // Separate statements: borrowing the map twice deadlocks if a writer comes in between.
+        let epoch = member.map.borrow().epoch;
+        let inputs = Inputs::of(member);
         if self.settled.as_ref().is_none_or(|settled| (settled.0, &settled.1) != (epoch, &inputs)) {
             let begin = |map: &mut ClusterMap| {
                 inputs.begin_moves(map);

@@ -189,7 +189,8 @@ impl Roster {
 pub(crate) async fn follow(node: Weak<Member>) {
     let mut stored: Option<Arc<Roster>> = None;
     while let Some(member) = node.upgrade() {
-        let (map, known) = (Arc::clone(&member.map.borrow()), Arc::clone(&member.roster.borrow()));
+        let map = Arc::clone(&member.map.borrow());
+        let known = Arc::clone(&member.roster.borrow());
         let reported =
             |id| Some(member.health.location(id).path).filter(|path| !path.is_empty()).map(PathBuf::from);
         let (mut roster, present) = (Roster::clone(&known), Roster::of(&map, reported));
