@@ -229,7 +229,7 @@ impl Table {
             done: totals.done,
             failures: totals.failures,
             instances: u32::try_from(totals.instances.len()).unwrap_or(u32::MAX),
-            can_pause: spec.pausing != Pausing::Never,
+            can_pause: spec.pausing != Pausing::Never && pause != Pause::Held,
             paused,
             paused_until_ms: until.map(|until| until.0),
         })

@@ -15,7 +15,9 @@ use ashlar_metadata::node::{
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+
+const ELECTION_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
@@ -111,11 +113,21 @@ impl Member {
             let id = self.metadata_node.begin_anew(group, incarnation, Restart::default()).await?;
             let listed = self.list_alone(group, id).await;
             // If the map was not updated, the next attempt resumes from here.
-            self.metadata_node.open_anew(group, id).await?;
+            self.reopen(group, id).await?;
             return Ok(listed.map(|()| id)?);
         };
-        self.metadata_node.open_anew(group, id).await?;
+        self.reopen(group, id).await?;
         Ok(id)
+    }
+
+    /// Waits for the election, so that the next command finds a leader.
+    async fn reopen(&self, group: GroupId, id: ReplicaId) -> Result<(), RecoveryError> {
+        self.metadata_node.open_anew(group, id).await?;
+        let end = self.env.clock.monotonic() + ELECTION_MAX;
+        while !self.leads(group) && self.env.clock.monotonic() < end {
+            self.env.clock.sleep(ELECTION_MAX / 100).await;
+        }
+        Ok(())
     }
 
     /// Detects an interrupted recovery: this replica has restarted its group, but the map lists its previous

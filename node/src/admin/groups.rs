@@ -1,7 +1,7 @@
 //! `ashlar group`: the replicas of the metadata groups, for operators.
 
 use crate::{admin::AdminService, compose::running::Running};
-use ashlar_member::text::with_causes;
+use ashlar_member::{cluster::removed::is_removed, text::with_causes};
 use ashlar_metadata::node::{Condition, GroupStatus, LastEntry, Role};
 use ashlar_proto::admin as wire;
 use ashlar_types::{GroupId, NodeId, ReplicaId};
@@ -47,6 +47,7 @@ pub(crate) async fn groups(running: &Running) -> wire::GroupsReply {
             Some(report) => {
                 reply.replicas.extend(report.groups.into_iter().map(|status| replica(node, status)));
             }
+            None if is_removed(&running.map.borrow(), node) => {}
             None => reply.silent_nodes.push(node.0),
         }
     }

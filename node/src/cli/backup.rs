@@ -100,7 +100,7 @@ impl Verify {
             );
         }
         if !self.json {
-            let made = show_time(Timestamp(manifest.made_ms));
+            let made = Outlook::minute(manifest.made_ms);
             println!(
                 "the backup is intact: {groups} metadata groups, {}, of cluster {}, as of {made}",
                 size(bytes),
@@ -109,18 +109,6 @@ impl Verify {
         }
         Ok(())
     }
-}
-
-/// To the second, since there may be several backups of a day.
-pub(super) fn show_time(at: Timestamp) -> String {
-    let seconds = at.0 / 1000;
-    format!(
-        "{} {:02}:{:02}:{:02} UTC",
-        Outlook::day(at.0),
-        seconds / 3600 % 24,
-        seconds / 60 % 60,
-        seconds % 60
-    )
 }
 
 impl Metadata {

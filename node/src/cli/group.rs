@@ -2,6 +2,7 @@
 
 use super::{Admin, print_json, status::size};
 use anyhow::bail;
+use ashlar_member::text::counted;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::{collections::BTreeMap, time::Duration};
@@ -135,6 +136,9 @@ impl Recover {
         if left.leader != 0 {
             bail!("node {} leads the group: there is nothing to recover", left.leader);
         }
+        if self.group != 0 && self.admin.ask(wire::SurvivorsRequest { group: 0 }).await?.leader == 0 {
+            bail!("group 0 has no leader either: run `ashlar group recover 0` first");
+        }
         if from != left.node {
             let s3 =
                 left.voters.iter().find(|voter| voter.node == from).map_or("its address", |voter| &voter.s3);
@@ -146,11 +150,14 @@ impl Recover {
             .filter(|voter| voter.last_log_index.is_none())
             .map(|voter| voter.node)
             .collect();
-        eprintln!(
-            "\nThe group will be recovered from node {from}. Changes that only nodes {} had will be lost. \
-             Do not start those nodes unless they can reach node {from}.",
-            nodes(&lost)
-        );
+        eprintln!("\nThe group will be recovered from node {from}.");
+        if !lost.is_empty() {
+            eprintln!(
+                "Changes that only {} {} had will be lost. Do not start a lost node unless it can reach node {from}.",
+                counted(lost.len(), "node"),
+                nodes(&lost)
+            );
+        }
         let words = format!("recover group {}", self.group);
         eprint!("Type `{words}` to continue: ");
         let mut typed = String::new();

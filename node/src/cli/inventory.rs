@@ -53,7 +53,7 @@ fn nodes(status: &wire::StatusReply) -> String {
             || status.drives.iter().filter(|drive| drive.node == node.id && drive.condition != "out");
         [
             node.id.to_string(),
-            if node.up { node.state.clone() } else { "DOWN".to_owned() },
+            if node.up || node.state == "out" { node.state.clone() } else { "DOWN".to_owned() },
             in_use().count().to_string(),
             size(in_use().map(|drive| drive.used_bytes).sum()),
             size(in_use().map(|drive| drive.capacity_bytes).sum()),

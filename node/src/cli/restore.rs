@@ -1,8 +1,8 @@
 //! `ashlar restore`.
 
-use super::{Admin, backup::show_time, print_json, status::size};
+use super::{Admin, print_json, status::size};
 use crate::restore::{Home, Present, Restored, restore, restore_node};
-use ashlar_member::config::Config;
+use ashlar_member::{config::Config, tls::Outlook};
 use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::Env;
@@ -100,7 +100,7 @@ impl Metadata {
                 "needs_confirmation": is_held,
             }));
         }
-        println!("restored {groups} metadata groups on node {node}, as of {}", show_time(made));
+        println!("restored {groups} metadata groups on node {node}, as of {}", Outlook::minute(made.0));
         if let Some(aside) = aside {
             println!("the previous metadata was moved to {}", aside.display());
         }

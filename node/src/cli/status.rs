@@ -217,7 +217,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     }
     writeln!(out, "\nNODE  STATE     CERTIFICATE EXPIRY  RACK/ZONE       S3")?;
     for node in &status.nodes {
-        let state = if node.up { node.state.as_str() } else { "DOWN" };
+        let state = if node.up || node.state == "out" { node.state.as_str() } else { "DOWN" };
         let labels = format!("{}/{}", escape::line(&node.rack), escape::line(&node.zone));
         let until = match (node.certificate_expires_ms, node.certificate.as_str()) {
             (None, _) => "-".to_owned(),

@@ -38,21 +38,31 @@ fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
             "start all nodes and wait; remove the drives and nodes that are lost. `ashlar jobs` shows the progress",
         ));
     }
-    warnings.push(if report.groups_left.is_empty() {
-        warning(
+    if !report.groups_left.is_empty() {
+        warnings.push(warning(
             format!(
-                "after the restore, {} objects are readable and {} are not; {} shards ({}) belong to later writes",
-                report.readable_objects, report.unreadable_objects, report.later_shards, show_size(report.later_bytes)
+                "metadata groups whose objects were not checked since the restore: {}",
+                listed(&report.groups_left)
             ),
-            "check your data, then run `ashlar restore confirm`, or restore another backup. Lifecycle rules, garbage \
-             collection and rebalancing wait until then",
-        )
-    } else {
-        warning(
-            format!("metadata groups whose objects were not checked since the restore: {}", listed(&report.groups_left)),
             "wait for the result before you run `ashlar restore confirm`; nothing is deleted meanwhile",
-        )
-    });
+        ));
+        return;
+    }
+    let (when, to_do) = if report.drives_left.is_empty() {
+        ("after the restore", "check your data, then run `ashlar restore confirm`, or restore another backup")
+    } else {
+        ("so far, without those drives", "this is not the final result")
+    };
+    let (readable, unreadable, later) =
+        (report.readable_objects, report.unreadable_objects, report.later_shards);
+    warnings.push(warning(
+        format!(
+            "{when}, {readable} objects are readable and {unreadable} are not; {later} shards ({}) belong to later \
+             writes or to deleted objects",
+            show_size(report.later_bytes)
+        ),
+        to_do,
+    ));
 }
 
 /// The first few.
@@ -89,10 +99,11 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
             "this ends automatically once the new voters have caught up; see `ashlar group list`",
         ));
     }
-    let alone = seen.map.groups.values().filter(|group| group.voters.len() == 1).count();
-    if alone > 0 && seen.map.margin_domain() != FailureDomain::Drive {
+    let alone: Vec<GroupId> =
+        seen.map.groups.iter().filter(|(_, group)| group.voters.len() == 1).map(|(id, _)| *id).collect();
+    if !alone.is_empty() && seen.map.margin_domain() != FailureDomain::Drive {
         warnings.push(warning(
-            format!("metadata groups with a single voter, whose buckets are unavailable if that node fails: {alone}"),
+            format!("metadata groups with a single voter, which stop if that node fails: {}", listed(&alone)),
             "use at least three nodes; until then, `ashlar group recover` can continue from another node's replica",
         ));
     }

@@ -23,6 +23,7 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
     }
     let pauses = reply.jobs.iter().filter(|job| job.paused).map(|job| match job.paused_until_ms {
         Some(until) => format!("{} is paused until {}", job.name, Outlook::minute(until)),
+        None if !job.can_pause => format!("{} is held until `ashlar restore confirm`", job.name),
         None => format!("{0} is paused until `ashlar jobs resume {0}`", job.name),
     });
     let errors = reply.jobs.iter().filter_map(|job| {
