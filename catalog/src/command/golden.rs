@@ -174,7 +174,10 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
         (
             SystemCommand::ListRecovered {
                 group: GroupId(2),
-                replica: ReplicaId { node: NodeId(3), incarnation: ashlar_types::Incarnation(300) },
+                replica: ReplicaId {
+                    node: ashlar_types::NodeId(3),
+                    incarnation: ashlar_types::Incarnation(300),
+                },
             },
             "03001a 02 03 ac02",
         ),

@@ -114,13 +114,12 @@ impl Job<Context> for Check {
 async fn objects(member: &Member, group: GroupId) -> Result<u64, JobError> {
     let mut objects = 0;
     for row in member.system_query(ask::BucketRows).await?.into_iter().filter(|row| row.info.group == group) {
-        match member.metadata.ask(group, ask::BucketStats { bucket: row.info.id }, DEADLINE).await {
+        let stats = member.metadata.ask(group, ask::BucketStats { bucket: row.info.id }, DEADLINE).await;
+        match stats.map_err(ashlar_datapath::query_error) {
             Ok(stats) => objects += stats.counters.objects + stats.counters.noncurrent,
-            Err(error) => match ashlar_datapath::query_error(error) {
-                // The groups of a backup are copied one after the other.
-                ashlar_types::ObjectError::NoSuchBucket => {}
-                error => return Err(error.into()),
-            },
+            // The groups of a backup are copied one after the other.
+            Err(ashlar_types::ObjectError::NoSuchBucket) => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(objects)

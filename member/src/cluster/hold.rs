@@ -127,7 +127,8 @@ impl Member {
         self.refresh_upkeep().await;
         let report =
             self.restore_report().ok_or(ChangeError::NotFound("no restore is waiting for confirmation"))?;
-        if !force && !(report.drives_left.is_empty() && report.groups_left.is_empty()) {
+        let is_checked = report.drives_left.is_empty() && report.groups_left.is_empty();
+        if !force && !is_checked {
             return Err(ChangeError::RestoreUnchecked {
                 drives: report.drives_left.len(),
                 groups: report.groups_left.len(),

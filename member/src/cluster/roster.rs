@@ -15,7 +15,7 @@ use ashlar_runtime::Disk;
 use ashlar_types::{ClusterId, DriveId, DriveUuid, MapEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     io,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
@@ -145,13 +145,15 @@ impl Roster {
         }
         for (id, listed) in self.drives.iter().map(|(id, listed)| (DriveId(*id), listed)) {
             let Ok(uuid) = listed.uuid.parse::<DriveUuid>() else { continue };
-            if !map.drives.contains_key(&id) {
+            if let Entry::Vacant(place) = map.drives.entry(id) {
                 // No manifest of a map without the drive references it, so a removed one is empty.
                 let capacity_bytes = if listed.removed { 0 } else { listed.capacity_bytes };
-                map.drives.insert(
-                    id,
-                    Drive { uuid, node: NodeId(listed.node), capacity_bytes, state: DriveState::In },
-                );
+                place.insert(Drive {
+                    uuid,
+                    node: NodeId(listed.node),
+                    capacity_bytes,
+                    state: DriveState::In,
+                });
                 let label = listed.label.clone().filter(|_| !map.classes.profiles.is_empty());
                 map.classes.drive_labels.extend(label.map(|label| (id, label)));
             }
