@@ -251,7 +251,7 @@ pub fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result
 }
 
 /// `None`: there is no such file.
-pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
+fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
     let failed = |source| BackupError::Io { path: path.to_owned(), source };
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -28,6 +28,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, watch};
 
 mod map_change;
+mod roster;
 mod settings;
 pub mod start;
 mod system;

@@ -3,28 +3,22 @@
 //! It is kept outside `metadata/`, in the data directory and on every drive, so a restore does not roll it back. A
 //! restored map gets what it lacks from it: from the restoring node's roster at once, from the others' when they start.
 
-use super::{
-    error::ChangeError,
-    identity::{IdentityDrive, write_durably},
-};
-use crate::{backup::read, member::Member};
+use super::identity::{IdentityDrive, write_durably};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
-use ashlar_runtime::Disk;
+use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, MapEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
-    time::Duration,
 };
 
 pub const FILE: &str = "roster.json";
 const FORMAT_VERSION: u32 = 1;
-const INTERVAL: Duration = Duration::from_secs(1);
+const LEN_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
@@ -97,7 +91,12 @@ impl Roster {
     /// All rosters of the cluster in these directories together. One that cannot be read is skipped: there are many.
     pub fn gather<'a>(disk: &dyn Disk, cluster: ClusterId, dirs: impl IntoIterator<Item = &'a Path>) -> Self {
         let mut all = Self::empty(cluster);
-        let load = |dir: &Path| serde_json::from_slice::<Self>(&read(disk, &dir.join(FILE)).ok()??).ok();
+        let load = |dir: &Path| {
+            let file = disk.open(&dir.join(FILE), OpenMode::Read).ok()?;
+            let mut bytes = vec![0; usize::try_from(file.len().ok()?.min(LEN_MAX)).ok()?];
+            file.read_exact_at(&mut bytes, 0).ok()?;
+            serde_json::from_slice::<Self>(&bytes).ok()
+        };
         dirs.into_iter().filter_map(load).for_each(|found| all.merge(found));
         all
     }
@@ -181,54 +180,12 @@ impl Roster {
     }
 
     /// Most maps differ only in their slots and voters, which is not worth a write to every drive.
-    fn differs_from(&self, other: &Self) -> bool {
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
         let key = |roster: &Self| (history_of(roster.highest()), roster.feature_level);
         key(self) != key(other) || self.nodes != other.nodes || self.drives != other.drives
     }
-}
 
-/// Keeps the roster current, and completes a restored map from it, until the node stops.
-pub(crate) async fn follow(node: Weak<Member>) {
-    let mut stored: Option<Arc<Roster>> = None;
-    while let Some(member) = node.upgrade() {
-        let map = Arc::clone(&member.map.borrow());
-        let known = Arc::clone(&member.roster.borrow());
-        let reported =
-            |id| Some(member.health.location(id).path).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let (mut roster, present) = (Roster::clone(&known), Roster::of(&map, reported));
-        roster.merge(present.clone());
-        if roster.differs_from(&known) {
-            member.roster.send_replace(Arc::new(roster));
-        }
-        let roster = Arc::clone(&member.roster.borrow());
-        if roster.is_stored() && stored.as_ref().is_none_or(|stored| !Arc::ptr_eq(stored, &roster)) {
-            match roster.store(&*member.env.disk, &member.data_dir) {
-                Ok(()) => stored = Some(Arc::clone(&roster)),
-                Err(error) => {
-                    tracing::debug!(%error, "cannot save the roster in the data directory; retrying")
-                }
-            }
-        }
-        if history_of(map.epoch) > 0 && map.epoch >= roster.highest() && roster.knows_more_than(&present) {
-            let complete = |map: &mut ClusterMap| {
-                roster.complete(map);
-                Ok::<_, ChangeError>(())
-            };
-            match member.change_map(complete).await {
-                Ok(_) => {
-                    tracing::info!("added the nodes, drives and removals that the restored metadata lacked")
-                }
-                Err(error) => tracing::debug!(%error, "cannot complete the restored cluster map; retrying"),
-            }
-        }
-        let clock = Arc::clone(&member.env.clock);
-        drop(member);
-        clock.sleep(INTERVAL).await;
-    }
-}
-
-impl Roster {
-    fn knows_more_than(&self, other: &Self) -> bool {
+    pub(crate) fn knows_more_than(&self, other: &Self) -> bool {
         let node = |(id, node): (&u32, &RosterNode)| {
             other.nodes.get(id).is_none_or(|known| node.removed && !known.removed)
         };

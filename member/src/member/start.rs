@@ -1,6 +1,6 @@
 //! Starts a member: opens its drives and metadata replicas, serves its peers, and enters the cluster.
 
-use super::{Member, settings, until};
+use super::{Member, roster, settings, until};
 use crate::{
     budgets::Budgets,
     cluster::{
@@ -11,7 +11,7 @@ use crate::{
         identity::Identity,
         join,
         node_service::NodeService,
-        roster::{self, Roster},
+        roster::Roster,
         twin::Start,
         upkeep::Upkeep,
     },
@@ -21,6 +21,7 @@ use crate::{
         drives::{Drives, recognise},
         endpoint::ShardEndpoint,
         health::Health,
+        probe::Probe,
         service::ShardService,
     },
     start::StartError,
@@ -34,7 +35,7 @@ use ashlar_placement::ClusterMap;
 use ashlar_proto::node::node_service_server::NodeServiceServer;
 use ashlar_rpc::{MapEpochs, Peers, Routes, RpcIdentity};
 use ashlar_runtime::{Env, Listener, TaskSet};
-use ashlar_types::{DriveUuid, MapEpoch};
+use ashlar_types::{DriveId, DriveUuid, MapEpoch};
 use futures_util::future::BoxFuture;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::{Mutex, watch};
@@ -212,6 +213,23 @@ impl Member {
         let mut joined = self.identity.clone();
         joined.drives.retain(|drive| joined_with.contains(&drive.uuid));
         self.begin("entry", entry::follow(env.clone(), self.data_dir.clone(), joined, self.map.clone()));
+    }
+}
+
+impl Member {
+    /// Probes an open drive for as long as it is open.
+    pub(crate) fn begin_probe(&self, id: DriveId, uuid: DriveUuid, path: PathBuf) {
+        let probe = Probe {
+            env: self.env.clone(),
+            drives: self.drives.clone(),
+            map: self.map.clone(),
+            metadata: Arc::downgrade(&self.metadata_node),
+            roster: self.roster.subscribe(),
+            id,
+            uuid,
+            path,
+        };
+        self.begin("drive-probe", probe.run());
     }
 }
 

@@ -6,7 +6,6 @@
 use super::drives::{Absence, AbsentDrive, Drives};
 use crate::{
     cluster::{age, roster::Roster},
-    member::Member,
     text::with_causes,
 };
 use ashlar_metadata::{MetadataNode, log::LogAge};
@@ -31,15 +30,15 @@ pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// ENOMEM, ENFILE, EMFILE, ENOSPC and EDQUOT say nothing about the device.
 const SHORTAGES: [i32; 5] = [12, 23, 24, 28, 122];
 
-struct Probe {
-    env: Env,
-    drives: Drives,
-    map: watch::Receiver<Arc<ClusterMap>>,
-    metadata: Weak<MetadataNode>,
-    roster: watch::Receiver<Arc<Roster>>,
-    id: DriveId,
-    uuid: DriveUuid,
-    path: PathBuf,
+pub(crate) struct Probe {
+    pub(crate) env: Env,
+    pub(crate) drives: Drives,
+    pub(crate) map: watch::Receiver<Arc<ClusterMap>>,
+    pub(crate) metadata: Weak<MetadataNode>,
+    pub(crate) roster: watch::Receiver<Arc<Roster>>,
+    pub(crate) id: DriveId,
+    pub(crate) uuid: DriveUuid,
+    pub(crate) path: PathBuf,
 }
 
 enum Trouble {
@@ -48,25 +47,8 @@ enum Trouble {
     Io(io::Error),
 }
 
-impl Member {
-    /// Probes an open drive for as long as it is open.
-    pub(crate) fn begin_probe(&self, id: DriveId, uuid: DriveUuid, path: PathBuf) {
-        let probe = Probe {
-            env: self.env.clone(),
-            drives: self.drives.clone(),
-            map: self.map.clone(),
-            metadata: Arc::downgrade(&self.metadata_node),
-            roster: self.roster.subscribe(),
-            id,
-            uuid,
-            path,
-        };
-        self.begin("drive-probe", probe.run());
-    }
-}
-
 impl Probe {
-    async fn run(self) {
+    pub(crate) async fn run(self) {
         let pool = Pool::new(&self.env.tasks, "drive-probe", 1, 1);
         let (mut last, mut stored): (Option<(LogAge, Duration)>, Option<Arc<Roster>>) = (None, None);
         while let (Ok(store), Some(age)) =
