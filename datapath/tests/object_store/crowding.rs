@@ -45,6 +45,18 @@ fn crowded(world: &World, key: &str) -> Vec<ShardId> {
     slots.collect()
 }
 
+/// Shards on drives outside their placement group, which feature level 5 queues too.
+fn strays(world: &World, key: &str) -> Vec<ShardId> {
+    let (map, mut strays) = (world.metadata.map(), Vec::new());
+    for blob in blobs(world, key) {
+        for (chunk, index) in blob.chunks.iter().zip(0..) {
+            let id = ChunkId { blob: blob.id, index };
+            strays.extend(ashlar_placement::stray_slots(&map, chunk).map(|slot| ShardId { chunk: id, slot }));
+        }
+    }
+    strays
+}
+
 #[tokio::test]
 async fn a_walk_finds_every_crowded_slot_that_was_written_before() {
     let world = World::new(Choice { drives: 10, ..Choice::of(profile(4, 2, 2, 2048)) });
@@ -83,8 +95,10 @@ async fn a_walk_finds_every_crowded_slot_that_was_written_before() {
         assert!(steps < 100, "the walk ends");
     }
     assert!(steps > 0 && world.store.is_walked(GROUP).await.unwrap());
-    let mut expected = [crowded(&world, "long"), crowded(&world, "short")].concat();
+    let mut expected =
+        ["long", "short"].map(|key| [crowded(&world, key), strays(&world, key)].concat()).concat();
     expected.sort_unstable();
+    expected.dedup();
     assert!(expected.len() > 10, "{expected:?}");
     assert_eq!(queued(&world, RepairReason::Crowded), expected);
     let work = work(&world);
