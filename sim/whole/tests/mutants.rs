@@ -4,21 +4,25 @@
 
 use std::{process::Command, sync::Mutex};
 
-/// Bug, seed, and a word of what is wrong then.
-const KILLED: [(&str, u64, &str); 3] = [
-    ("AckAtK", 1, "was acknowledged with"),
-    ("SharedNames", 1, "does not get whole"),
-    ("MovedUnseen", 11, "does not get whole"),
+const ONE_ROUND: &[&str] = &["1"];
+/// Bug, kind of run, seed, and a word of what is wrong then.
+const KILLED: [(&str, &[&str], u64, &str); 3] = [
+    ("AckAtK", ONE_ROUND, 1, "was acknowledged with"),
+    ("SharedNames", ONE_ROUND, 1, "does not get whole"),
+    // The cluster becomes whole later all the same, so only the oracle of margins sees the false SAFE.
+    ("MovedUnseen", &["--operator", "--case", "drain-after-replace"], 1, "but shards are missing"),
 ];
 /// What a seed means changes with the product: so many more are tried.
 const MORE: u64 = 4;
 /// Processes at a time.
 const JOBS: usize = 2;
 
-/// What a run of one round says is wrong, as one text.
-fn violations(plant: &str, seed: u64) -> String {
+/// What a run says is wrong, as one text.
+fn violations(plant: &str, run: &[&str], seed: u64) -> String {
     let run = Command::new(env!("CARGO_BIN_EXE_ashlar-sim-whole"))
-        .args([&seed.to_string(), "1", "--quiet", "--plant", plant])
+        .arg(seed.to_string())
+        .args(run)
+        .args(["--quiet", "--plant", plant])
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&run.stdout);
@@ -29,9 +33,9 @@ fn violations(plant: &str, seed: u64) -> String {
 }
 
 /// `None`: as it should be.
-fn survives(plant: &str, first: u64, word: &str) -> Option<String> {
+fn survives(plant: &str, run: &[&str], first: u64, word: &str) -> Option<String> {
     for seed in first..=first + MORE {
-        let said = violations(plant, seed);
+        let said = violations(plant, run, seed);
         if let Some(line) = said.lines().find(|line| line.contains(word)) {
             eprintln!("mutant {plant} caught by seed {seed}: {line}");
             return None;
@@ -48,12 +52,14 @@ fn planted_bugs_are_caught_by_seeds_that_pass_without() {
             scope.spawn(|| {
                 loop {
                     let bug = next.lock().unwrap().next();
-                    let Some((plant, seed, word)) = bug else { return };
-                    wrong.lock().unwrap().extend(survives(plant, seed, word));
+                    let Some((plant, run, seed, word)) = bug else { return };
+                    wrong.lock().unwrap().extend(survives(plant, run, seed, word));
                 }
             });
         }
     });
-    assert_eq!(violations("none", KILLED[0].1), "", "without a planted bug");
+    for (_, run, seed, _) in &KILLED[1..] {
+        assert_eq!(violations("none", run, *seed), "", "without a planted bug");
+    }
     assert_eq!(wrong.into_inner().unwrap(), Vec::<String>::new());
 }
