@@ -72,7 +72,7 @@ struct Placement {
     left: u64,
 }
 
-/// What the plan depends on besides the map.
+/// The inputs of the placement plan besides the cluster map.
 #[derive(Clone, PartialEq, Eq)]
 struct Inputs {
     space: Space,

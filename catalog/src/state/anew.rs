@@ -24,12 +24,12 @@ const JUMP: u64 = 1 << 30;
 const NODES: u32 = 100;
 const DRIVES: u32 = 1_000;
 
-/// How a group continues.
+/// The changes that a group gets when it restarts after a restore or recovery.
 #[derive(Clone, Debug)]
 pub struct Restart {
-    /// Of group 0: what its map becomes.
+    /// The new cluster map. Only group 0 has one.
     pub map: Option<ClusterMap>,
-    /// Of group 0: settings that it gets at once, if its feature level has settings.
+    /// Settings that group 0 gets at once, if its feature level has settings.
     pub settings: Vec<(String, String)>,
     /// Added to every counter. Two restores of one backup need different ones.
     pub jump: u64,

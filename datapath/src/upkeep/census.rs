@@ -18,7 +18,7 @@ use ashlar_types::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
-/// Where a census of a group continues.
+/// The position at which the census of a group continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CensusAt {
     Queued { after: Option<MissingSlot> },

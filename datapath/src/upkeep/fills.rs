@@ -28,7 +28,7 @@ pub(crate) enum Filled {
     Unknown,
 }
 
-/// Where shards were written.
+/// The place of a written shard: its slot's own drive, or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Own,

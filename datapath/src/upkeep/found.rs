@@ -13,7 +13,7 @@ use ashlar_catalog::{
 };
 use ashlar_types::{DriveId, MissingSlot, ObjectError, ShardMeta, ShardStat};
 
-/// What a shard on a drive is to the metadata.
+/// The result of looking up a drive's shard in the restored metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// Its object references this copy or another good one, or this copy is damaged.

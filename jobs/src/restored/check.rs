@@ -39,7 +39,7 @@ struct Check {
 
 struct Pass {
     result: Checked,
-    /// Of the comparison with the drives, and then of the census.
+    /// The positions of the comparison with the drives, and of the census that follows it.
     compared: Walk,
     counted: CensusAt,
     unreadable: BTreeSet<ShardOwner>,
