@@ -140,7 +140,7 @@ pub(crate) async fn record_last(env: &Env, drives: Vec<PathBuf>, age: LogAge) {
     let recording = pool.run(move || {
         for drive in &drives {
             if let Err(error) = record(&*disk, drive, age) {
-                tracing::debug!(%error, drive = %drive.display(), "cannot record the metadata age on a drive; skipping it");
+                tracing::warn!(%error, drive = %drive.display(), "cannot record the metadata age on a drive; skipping it");
             }
         }
     });
