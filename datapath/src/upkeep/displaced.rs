@@ -15,7 +15,7 @@ use ashlar_catalog::{
     query::{ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, displaced_slots};
-use ashlar_types::{DriveId, GroupId, ObjectError, PgId, ShardId, SlotIndex};
+use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, ShardId, SlotIndex};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 
@@ -83,10 +83,11 @@ async fn judge(
     let mut leaving: Vec<_> = leaving.filter(|(_, drive)| map.is_leaving(*drive)).collect();
     let mut slots = displaced_slots(map, chunk);
     let waiting: BTreeSet<_> = slots.iter().chain(&leaving).copied().collect();
-    let mut blocking = slots.len() as u64;
+    let mut blocking = slots.clone();
+    blocking.retain(|(slot, drive)| map.is_leaving(*drive) || !is_place_taken(map, chunk, *slot));
     for (slot, drive) in waiting {
         if is_beyond_repair(core, map, ShardId { chunk: id, slot }, &found).await {
-            blocking -= u64::from(slots.contains(&(slot, drive)));
+            blocking.retain(|(other, _)| *other != slot);
             leaving.retain(|(other, _)| *other != slot);
             if !map.is_removed(drive) {
                 tracing::warn!(%drive, %key, chunk = %id, %slot, "a damaged shard of an unreadable object is left behind");
@@ -94,8 +95,8 @@ async fn judge(
         }
     }
     let displaced = Displaced {
-        shards: blocking,
-        pgs: (blocking > 0).then_some(chunk.pg).into_iter().collect(),
+        shards: blocking.len() as u64,
+        pgs: (!blocking.is_empty()).then_some(chunk.pg).into_iter().collect(),
         drives: leaving.into_iter().map(|(_, drive)| drive).collect(),
     };
     // Strays do not delay the end of a move, but must have rows by then.
@@ -105,4 +106,11 @@ async fn judge(
     slots.retain(|(slot, _)| found.repairs.iter().all(|(queued, _)| queued != slot));
     let row = CrowdedChunk { bucket, key, owner, chunk: id, slots };
     Ok((displaced, Some(row).filter(|row| !row.slots.is_empty())))
+}
+
+/// Whether another shard of the chunk is on the drive that the slot moves to. The move must be able to end without
+/// this shard, which keeps its repair row: the other one may be waiting for the very drive that the move releases.
+fn is_place_taken(map: &ClusterMap, chunk: &Chunk, slot: SlotIndex) -> bool {
+    let next = map.pgs.get(&chunk.pg).and_then(|pg| pg.slots.get(usize::from(slot.0))?.next);
+    next.is_some() && chunk.slots.contains(&next)
 }
