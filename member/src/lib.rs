@@ -7,6 +7,7 @@ pub mod budgets;
 pub mod census;
 pub mod cluster;
 pub mod config;
+mod failures;
 pub mod http_client;
 pub mod key_state;
 pub mod member;

@@ -1,7 +1,10 @@
 //! The task that keeps this node's roster.
 
 use super::Member;
-use crate::cluster::{error::ChangeError, roster::Roster};
+use crate::{
+    cluster::{error::ChangeError, roster::Roster},
+    failures::Failures,
+};
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::ClusterMap;
 use std::{
@@ -15,6 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps the roster current, and completes a restored map from it, until the node stops.
 pub(super) async fn follow(node: Weak<Member>) {
     let mut stored: Option<Arc<Roster>> = None;
+    let (mut saving, mut completing) = (Failures::default(), Failures::default());
     while let Some(member) = node.upgrade() {
         let map = Arc::clone(&member.map.borrow());
         let known = Arc::clone(&member.roster.borrow());
@@ -27,23 +31,23 @@ pub(super) async fn follow(node: Weak<Member>) {
         }
         let roster = Arc::clone(&member.roster.borrow());
         if roster.is_stored() && stored.as_ref().is_none_or(|stored| !Arc::ptr_eq(stored, &roster)) {
-            match roster.store(&*member.env.disk, &member.data_dir) {
-                Ok(()) => stored = Some(Arc::clone(&roster)),
-                Err(error) => {
-                    tracing::debug!(%error, "cannot save the roster in the data directory; retrying")
-                }
+            let saved = roster.store(&*member.env.disk, &member.data_dir);
+            if let Some(error) = saving.first(&saved) {
+                tracing::warn!(%error, "cannot save the roster in the data directory; retrying");
             }
+            stored = saved.ok().map(|()| Arc::clone(&roster));
         }
         if history_of(map.epoch) > 0 && map.epoch >= roster.highest() && roster.knows_more_than(&present) {
             let complete = |map: &mut ClusterMap| {
                 roster.complete(map);
                 Ok::<_, ChangeError>(())
             };
-            match member.change_map(complete).await {
-                Ok(_) => {
-                    tracing::info!("added the nodes, drives and removals that the restored metadata lacked")
-                }
-                Err(error) => tracing::debug!(%error, "cannot complete the restored cluster map; retrying"),
+            let completed = member.change_map(complete).await;
+            if let Some(error) = completing.first(&completed) {
+                tracing::warn!(%error, "cannot complete the restored cluster map; retrying");
+            }
+            if completed.is_ok() {
+                tracing::info!("added the nodes, drives and removals that the restored metadata lacked");
             }
         }
         let clock = Arc::clone(&member.env.clock);

@@ -6,6 +6,7 @@
 use super::drives::{Absence, AbsentDrive, Drives};
 use crate::{
     cluster::{age, roster::Roster},
+    failures::Failures,
     text::with_causes,
 };
 use ashlar_metadata::{MetadataNode, log::LogAge};
@@ -51,6 +52,7 @@ impl Probe {
     pub(crate) async fn run(self) {
         let pool = Pool::new(&self.env.tasks, "drive-probe", 1, 1);
         let (mut last, mut stored): (Option<(LogAge, Duration)>, Option<Arc<Roster>>) = (None, None);
+        let mut failures = Failures::default();
         while let (Ok(store), Some(age)) =
             (self.drives.get(self.id), self.metadata.upgrade().map(|node| node.log_age()))
         {
@@ -68,9 +70,11 @@ impl Probe {
                 let roster = Some(Arc::clone(&self.roster.borrow())).filter(|roster| roster.is_stored());
                 let new =
                     roster.filter(|roster| stored.as_ref().is_none_or(|stored| !Arc::ptr_eq(stored, roster)));
-                match self.probe(&pool, age, new.clone()).await {
+                let probed = self.probe(&pool, age, new.clone()).await;
+                let is_first = failures.first(&probed).is_some();
+                match probed {
                     Ok(()) => stored = new.or(stored),
-                    Err(trouble) => self.report(&store, trouble),
+                    Err(trouble) => self.report(&store, trouble, is_first),
                 }
                 last = Some((age, now));
             }
@@ -99,7 +103,7 @@ impl Probe {
         result.unwrap_or(Ok(()))
     }
 
-    fn report(&self, store: &DriveStore, trouble: Trouble) {
+    fn report(&self, store: &DriveStore, trouble: Trouble, is_first: bool) {
         let drive = self.id.0;
         match trouble {
             Trouble::Gone => {
@@ -110,7 +114,9 @@ impl Probe {
                 if error.raw_os_error().is_some_and(|code| SHORTAGES.contains(&code))
                     || error.kind() == io::ErrorKind::StorageFull =>
             {
-                tracing::debug!(drive, %error, "cannot probe the drive for lack of resources; retrying");
+                if is_first {
+                    tracing::warn!(drive, %error, "cannot probe the drive for lack of resources; retrying");
+                }
             }
             Trouble::Io(error) => {
                 tracing::error!(drive, error = with_causes(&error), "the drive failed its probe");
