@@ -19,6 +19,8 @@ use std::{
 /// Of `--wait`: between two questions, and between two progress lines.
 const POLL: Duration = Duration::from_secs(1);
 const PROGRESS: Duration = Duration::from_secs(5);
+/// Without progress for this long, `--wait` shows the warnings of `status`, which name the cause.
+const STALLED: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub(super) enum Node {
@@ -126,6 +128,7 @@ pub(super) async fn follow(
         return Ok(());
     }
     let (clock, mut shown) = (RealClock::new(), None);
+    let mut stall = Stall::default();
     loop {
         let line = match admin.ask(wire::StatusRequest {}).await {
             Ok(status) => {
@@ -133,12 +136,27 @@ pub(super) async fn follow(
                     status.drives.iter().filter(|drive| is_its(drive) && !drive.emptied).collect();
                 if left.is_empty() {
                     eprintln!("done: no object depends on it any more");
+                    if status.verdict.as_ref().is_some_and(|verdict| verdict.lost_chunks > 0) {
+                        eprintln!(
+                            "warning: some objects are unreadable, and their damaged shards were not copied; \
+                             `ashlar objects --unreadable` lists them"
+                        );
+                    }
                     return Ok(());
                 }
                 if left.iter().any(|drive| matches!(&*drive.condition, "ok" | "full")) {
                     bail!("the drain was cancelled");
                 }
                 let slots: u32 = left.iter().map(|drive| drive.slots).sum();
+                if stall.is_due(slots, &status, clock.monotonic()) {
+                    eprintln!(
+                        "no progress for {}; `ashlar jobs` shows errors and pauses",
+                        show_duration(STALLED)
+                    );
+                    for warning in status.verdict.iter().flat_map(|verdict| &verdict.warnings) {
+                        eprintln!("warning: {}: {}", warning.what, warning.to_do);
+                    }
+                }
                 let work =
                     status::repairing(&status).unwrap_or_else(|| "checking that nothing is left".into());
                 format!("{slots} slots left; {work}")
@@ -152,6 +170,21 @@ pub(super) async fn follow(
             shown = Some(clock.monotonic());
         }
         clock.sleep(POLL).await;
+    }
+}
+
+/// The slots and shards that were left when they last changed, or when a stall was last reported.
+#[derive(Default)]
+struct Stall(Option<((u32, u64), Duration)>);
+
+impl Stall {
+    fn is_due(&mut self, slots: u32, status: &wire::StatusReply, now: Duration) -> bool {
+        let work = status.verdict.as_ref().and_then(|verdict| verdict.work.as_ref());
+        let left = (slots, work.map_or(0, |work| work.missing_shards + work.crowded_shards));
+        let since = self.0.filter(|(before, _)| *before == left).map_or(now, |(_, since)| since);
+        let is_due = now >= since + STALLED;
+        self.0 = Some((left, if is_due { now } else { since }));
+        is_due
     }
 }
 
