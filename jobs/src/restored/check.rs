@@ -4,6 +4,7 @@
 use super::{AGAIN, clean_up, is_stale, publish};
 use crate::{
     context::Context,
+    packed::{pack, unpack},
     runner::{Batch, Job, JobError, Pacing, Pausing, Record, Schedule, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::{Ask, ask, command::Walk};
@@ -14,15 +15,18 @@ use ashlar_member::{
 };
 use ashlar_types::{GroupId, ShardOwner};
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Unreadable objects that are remembered, so that each is counted once. Beyond that, some may be counted twice.
+/// Unreadable objects that are remembered, so that each is counted once. Beyond that, and after a restart, some may be
+/// counted twice.
 const REMEMBERED_MAX: usize = 100_000;
 
 pub(crate) fn spec() -> Spec<Context> {
     let purpose = "after a restore, counts the objects that are readable and those that are not";
-    let make = |_: &Context, group, _: &Record| Check { group: GroupId(group), pass: None };
+    let make =
+        |_: &Context, group, record: &Record| Check { group: GroupId(group), pass: unpack(&record.position) };
     Spec {
         schedule: Schedule::OnRequest,
         pacing: Pacing::Share,
@@ -37,11 +41,13 @@ struct Check {
     pass: Option<Pass>,
 }
 
+#[derive(Serialize, Deserialize)]
 struct Pass {
     result: Checked,
     /// The positions of the comparison with the drives, and of the census that follows it.
     compared: Walk,
     counted: CensusAt,
+    #[serde(skip)]
     unreadable: BTreeSet<ShardOwner>,
 }
 
@@ -107,6 +113,10 @@ impl Job<Context> for Check {
                 .is_some_and(|drives| member.checked(id, self.group).is_none_or(|done| done.drives < drives)),
             Hold::No | Hold::Unknown => is_stale(context, &group_setting(self.group)),
         }
+    }
+
+    fn position(&self) -> serde_json::Value {
+        pack(&self.pass)
     }
 }
 
