@@ -59,6 +59,7 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::Outage(seconds) => world.outage(seconds)?,
             Step::CheckedRestart => world.checked_restart()?,
             Step::LoseDataDir => world.lose_data_dir()?,
+            Step::WrongClock => world.wrong_clock()?,
             Step::Backup => world.back_up()?,
             Step::Restore(backup) => world.restore(backup)?,
             Step::Recover => world.recover()?,

@@ -193,6 +193,23 @@ impl World {
         self.boot(self.focus).map(|()| true)
     }
 
+    /// Only the node with the wrong clock is not ready, and only while its clock is wrong.
+    pub(super) fn wrong_clock(&mut self) -> Result<bool, Failed> {
+        for skew in [2 * 3_600_000, 0] {
+            self.cluster.machines[self.focus].skew.set(skew);
+            self.wait(6)?;
+            for machine in self.up() {
+                let problem = self.on(machine, async |running| running.unfit_for_clients())?;
+                if problem.is_some() != (skew != 0 && machine == self.focus) {
+                    return Err(Failed(format!(
+                        "with a skew of {skew} ms, machine {machine} says {problem:?}"
+                    )));
+                }
+            }
+        }
+        Ok(true)
+    }
+
     pub(super) fn lose_data_dir(&mut self) -> Result<bool, Failed> {
         if self.sample()?.truth.groups < 1 {
             return Ok(false);

@@ -32,6 +32,8 @@ pub(super) enum Step {
     /// The node is restarted if `upgrade check` allows it.
     CheckedRestart,
     LoseDataDir,
+    /// The machine's clock is two hours ahead, and is then corrected.
+    WrongClock,
     Backup,
     /// Counted among the backups so far.
     Restore(usize),
@@ -41,7 +43,7 @@ pub(super) enum Step {
 
 use Step::{
     AddDrive, Backup, CheckedRestart, DrainDrive, DrainNode, Focus, Join, Keep, LoseDataDir, LoseNode,
-    Outage, PullDrive, Recover, RemoveDrive, ReplaceDrive, Rest, Restore, Wait,
+    Outage, PullDrive, Recover, RemoveDrive, ReplaceDrive, Rest, Restore, Wait, WrongClock,
 };
 
 /// Founding machines, drives of each, profile.
@@ -54,7 +56,9 @@ const LONG_GRACE: Duration = Duration::from_secs(3600);
 const SHORT_GRACE: Duration = Duration::from_secs(5);
 
 /// Sequences that once made `status` lie or a restore fail.
-pub const CASES: [&str; 10] = [
+pub const CASES: [&str; 12] = [
+    "replace-drive",
+    "wrong-clock",
     "outage-after-growth",
     "added-drive-after-lost-data-dir",
     "drain-after-replace",
@@ -118,6 +122,8 @@ impl Plan {
     pub fn case(name: &str) -> Option<Self> {
         let replace = |machine| [Focus(machine), PullDrive, ReplaceDrive, Rest];
         let (shape, steps) = match name {
+            "replace-drive" => (THREE, vec![PullDrive, ReplaceDrive]),
+            "wrong-clock" => (THREE, vec![Focus(1), WrongClock]),
             "outage-after-growth" => {
                 (SHAPES[1], vec![Join, Join, Rest, Focus(2), Outage(8), Wait(10), Focus(1), CheckedRestart])
             }
