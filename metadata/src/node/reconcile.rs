@@ -121,7 +121,7 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
             if group.voters.first() == Some(&replica.id) {
                 begin(node, map, &replica, group).await;
             }
-            change_members(node, &replica, group).await;
+            change_members(node, map, &replica, group).await;
             if !replica.leads() {
                 return None;
             }
@@ -365,9 +365,24 @@ pub(super) async fn history(
     if answers >= enough { History::None } else { History::Unknown }
 }
 
-async fn change_members(node: &MetadataNode, replica: &Replica, group: &Group) {
+/// Whether the group may have been restored or recovered without this replica: a voter of the map that is not among
+/// its members votes elsewhere, or cannot be asked. Adding such a voter would overwrite the restored group's log.
+async fn may_be_superseded(node: &MetadataNode, map: &ClusterMap, replica: &Replica, group: &Group) -> bool {
+    if listed(group, replica.id.node) == Some(replica.id) {
+        return false;
+    }
+    let GroupStatus { voters, learners, .. } = replica.status();
+    let strangers = group.voters.iter().filter(|voter| !voters.contains(voter) && !learners.contains(voter));
+    let probes = strangers.map(|voter| probe(node, map, replica.group, *voter, *voter));
+    !join_all(probes).await.iter().all(|probed| matches!(probed, Probed::Replica { asker_votes: false, .. }))
+}
+
+async fn change_members(node: &MetadataNode, map: &ClusterMap, replica: &Replica, group: &Group) {
     let ids = |replicas: &[ReplicaId]| replicas.iter().map(|id| id.raft_id()).collect::<BTreeSet<_>>();
     let Some(change) = replica.next_change(&ids(&group.voters), &ids(&group.learners)) else { return };
+    if may_be_superseded(node, map, replica, group).await {
+        return;
+    }
     let changing = replica.change_members(change.clone());
     match node.shared.env.clock.timeout(CHANGE_LIMIT, changing).await {
         Ok(Ok(())) => {
