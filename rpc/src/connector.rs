@@ -6,7 +6,7 @@ use crate::{
     tls::stream::reason,
     tuning::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT},
 };
-use ashlar_runtime::{ClockExt, Connection, Env};
+use ashlar_runtime::{ClockExt, Connection, Elapsed, Env};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use std::{
@@ -16,8 +16,12 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 use tower_service::Service;
+
+/// How late a time-out may be noticed on a busy machine.
+const ABANDONED_AFTER: Duration = Duration::from_millis(500);
 
 /// No connection: whatever was to be sent over it has not reached the peer.
 #[derive(Debug, thiserror::Error)]
@@ -55,19 +59,34 @@ pub(crate) struct Connector {
     pub(crate) refusals: Arc<Refusals>,
 }
 
+type Stream = TokioIo<Box<dyn Connection>>;
+
 impl Connector {
-    async fn connect(self, address: String) -> Result<TokioIo<Box<dyn Connection>>, ConnectError> {
-        let target = resolve(&address).await?;
-        let connection = match self.env.clock.timeout(CONNECT_TIMEOUT, self.env.net.connect(target)).await {
-            Ok(Ok(connection)) => connection,
-            Ok(Err(source)) => return Err(ConnectError::Refused { address, source }),
-            Err(_) => return Err(ConnectError::Timeout(address)),
+    /// A channel stops polling its attempt when the call is cancelled, and resumes it with the next call. By then
+    /// the peer may be back, so the outcome of such an attempt is discarded.
+    async fn connect(self, address: String) -> Result<Stream, ConnectError> {
+        loop {
+            if let Some(connection) = self.attempt(address.clone()).await? {
+                return Ok(TokioIo::new(connection));
+            }
+        }
+    }
+
+    /// `None`: the attempt was abandoned for a while.
+    async fn attempt(&self, address: String) -> Result<Option<Box<dyn Connection>>, ConnectError> {
+        let connecting = self.env.net.connect(resolve(&address).await?);
+        let connection = match self.attended(CONNECT_TIMEOUT, connecting).await {
+            None => return Ok(None),
+            Some(Ok(Ok(connection))) => connection,
+            Some(Ok(Err(source))) => return Err(ConnectError::Refused { address, source }),
+            Some(Err(Elapsed)) => return Err(ConnectError::Timeout(address)),
         };
-        let Some(tls) = self.identity.tls() else { return Ok(TokioIo::new(connection)) };
+        let Some(tls) = self.identity.tls() else { return Ok(Some(connection)) };
         let securing = tls.connect(connection, &address, &self.refusals);
-        match self.env.clock.timeout(HANDSHAKE_TIMEOUT, securing).await {
-            Ok(Ok(connection)) => Ok(TokioIo::new(connection)),
-            Ok(Err(source)) => {
+        match self.attended(HANDSHAKE_TIMEOUT, securing).await {
+            None => Ok(None),
+            Some(Ok(Ok(connection))) => Ok(Some(connection)),
+            Some(Ok(Err(source))) => {
                 let reason = reason(&source);
                 // Anything else is a broken connection, which passes.
                 if source.kind() == io::ErrorKind::InvalidData {
@@ -75,8 +94,19 @@ impl Connector {
                 }
                 Err(ConnectError::Unsecured { address, reason, source })
             }
-            Err(_) => Err(ConnectError::Timeout(address)),
+            Some(Err(Elapsed)) => Err(ConnectError::Timeout(address)),
         }
+    }
+
+    /// `None`: the step ended long after its limit, so nobody was waiting for it.
+    async fn attended<T>(
+        &self,
+        limit: Duration,
+        step: impl Future<Output = T> + Send,
+    ) -> Option<Result<T, Elapsed>> {
+        let (clock, began) = (&self.env.clock, self.env.clock.monotonic());
+        let result = clock.timeout(limit, step).await;
+        (clock.monotonic() <= began + limit + ABANDONED_AFTER).then_some(result)
     }
 }
 
@@ -91,7 +121,7 @@ pub(crate) async fn resolve(address: &str) -> Result<SocketAddr, ConnectError> {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Box<dyn Connection>>;
+    type Response = Stream;
     type Error = ConnectError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, ConnectError>> + Send>>;
 
@@ -107,5 +137,29 @@ impl Service<Uri> for Connector {
                 None => Err(ConnectError::BadAddress(uri.to_string())),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::pin::pin;
+    use tokio::net::TcpSocket;
+
+    #[tokio::test]
+    async fn an_abandoned_attempt_does_not_fail_the_next_call() {
+        let env = Env::real();
+        let refusals = Arc::new(Refusals::new(Arc::clone(&env.clock)));
+        let connector = Connector { env, identity: RpcIdentity::unformed(), refusals };
+        let peer = TcpSocket::new_v4().unwrap();
+        peer.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let mut connecting = pin!(connector.connect(peer.local_addr().unwrap().to_string()));
+        assert!(connecting.as_mut().now_or_never().is_none());
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60)).await;
+        tokio::time::resume();
+        let _listening = peer.listen(1).unwrap();
+        assert!(connecting.await.is_ok());
     }
 }
