@@ -42,6 +42,15 @@ fn every_case_of_an_operator_passes() {
     }
 }
 
+/// A move that waited for the drive it held, and a read that failed on a stale connection attempt.
+#[test]
+fn seeds_that_found_bugs_pass() {
+    for seed in [7, 79] {
+        let report = run(Path::new(PROGRAM), seed, &["--operator"]).unwrap();
+        assert!(report.violations.is_empty(), "{seed}: {:?}", report.violations);
+    }
+}
+
 #[test]
 fn random_operators_meet_no_false_claim() {
     let sums = soak(Path::new(PROGRAM), 1..=8, &["--operator"], 2, None).unwrap();

@@ -37,6 +37,8 @@ pub(super) struct Sample {
     /// From the newest leader of the bucket's group, with its incarnation and term.
     manifests: Option<(Tenure, BTreeMap<u64, Manifest>)>,
     pub(super) truth: Truth,
+    /// A node that starts answers its peers shortly before it can be sampled.
+    pub(super) is_any_starting: bool,
 }
 
 type Tenure = (u32, u64);
@@ -58,12 +60,6 @@ pub(super) struct Truth {
     pub(super) groups: i32,
     /// Every object has all its shards.
     pub(super) is_whole: bool,
-}
-
-impl Truth {
-    pub(super) fn margin(self, domain: FailureDomain) -> i32 {
-        if domain == FailureDomain::Drive { self.drives } else { self.nodes.min(self.groups) }
-    }
 }
 
 impl Sample {
@@ -168,6 +164,8 @@ pub(super) struct Oracle {
     /// Kept while the group has no leader.
     manifests: BTreeMap<u64, Manifest>,
     recent: VecDeque<(u64, Truth)>,
+    /// Claims that were made while a node started. They are judged with the next sample.
+    deferred: Vec<(NodeId, Verdict)>,
     /// Shards that must stay, because a restore is not confirmed yet.
     pub(super) frozen: BTreeSet<(ShardId, DriveId)>,
 }
@@ -204,7 +202,12 @@ impl Oracle {
             return Err(format!("{shard} was deleted from drive {drive} before the restore was confirmed"));
         }
         let several = sample.claims.len() > 1;
-        sample.claims.iter().try_for_each(|(node, claim)| {
+        let mut claims = std::mem::take(&mut self.deferred);
+        for (node, claim) in sample.claims.clone() {
+            let is_deferred = sample.is_any_starting && self.check(&claim, several).is_err();
+            if is_deferred { &mut self.deferred } else { &mut claims }.push((node, claim));
+        }
+        claims.iter().try_for_each(|(node, claim)| {
             self.check(claim, several)
                 .map_err(|what| format!("node {node} says `{}`, but {what}: {truth:?}", claim.line))
         })
@@ -218,7 +221,13 @@ impl Oracle {
         } else {
             -1
         };
-        if !lately(&|truth| truth.margin(claim.domain) >= claimed) {
+        // Reports of shards and of replicas arrive separately, so each may be late by itself.
+        let was_true = if claim.domain == FailureDomain::Drive {
+            lately(&|truth| truth.drives >= claimed)
+        } else {
+            lately(&|truth| truth.nodes >= claimed) && lately(&|truth| truth.groups >= claimed)
+        };
+        if !was_true {
             return Err("the margin is lower");
         }
         if claim.level == Level::Safe && !lately(&|truth| truth.is_whole) {

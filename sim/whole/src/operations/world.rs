@@ -59,6 +59,7 @@ pub(super) struct World {
     /// The objects in each backup.
     pub(super) backups: Vec<BTreeSet<u64>>,
     sampled_ms: u64,
+    is_any_starting: bool,
 }
 
 impl World {
@@ -78,6 +79,7 @@ impl World {
             draining: Vec::new(),
             backups: Vec::new(),
             sampled_ms: 0,
+            is_any_starting: false,
         }
     }
 
@@ -158,6 +160,7 @@ impl World {
         }
         self.sampled_ms = self.cluster.millis();
         let mut sample = std::mem::take(&mut *lock(&sample));
+        sample.is_any_starting = self.is_any_starting;
         self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
         Ok(sample)
     }
@@ -194,6 +197,7 @@ impl World {
 
     fn until_running(&mut self, machine: usize) -> Result<(), Failed> {
         let end = self.cluster.millis() + LIMIT_MS;
+        self.is_any_starting = true;
         while self.cluster.machines[machine].running().is_none() {
             if let Some(why) = self.cluster.machines[machine].take_ended() {
                 return Err(Failed(format!("machine {machine} does not start: {why}")));
@@ -203,6 +207,7 @@ impl World {
             }
             self.tick()?;
         }
+        self.is_any_starting = false;
         Ok(())
     }
 
