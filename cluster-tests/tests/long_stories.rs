@@ -24,7 +24,6 @@ mod stories {
     pub(crate) mod long_read;
     pub(crate) mod lost_disk;
     pub(crate) mod lost_majority;
-    pub(crate) mod lost_object;
     pub(crate) mod margins;
     pub(crate) mod measured;
     pub(crate) mod memory;
@@ -43,7 +42,6 @@ mod stories {
     pub(crate) mod renumbered;
     pub(crate) mod replaced_drive;
     pub(crate) mod restored;
-    pub(crate) mod restored_twice;
     pub(crate) mod rights;
     pub(crate) mod service_manager;
     pub(crate) mod short_of_space;
@@ -86,8 +84,6 @@ ashlar_cluster_tests::stories! {
     a_moment_without_space_for_metadata_passes: no_space,
     groups_that_lost_their_majority_go_on_from_one_node: lost_majority,
     a_cluster_goes_on_from_a_backup_of_its_metadata: restored,
-    an_older_backup_is_tried_without_harming_a_newer_one: restored_twice,
-    a_lost_object_is_named_and_no_command_silently_loses_more: lost_object,
     a_single_node_goes_on_without_its_system_disk: lost_disk,
     all_nodes_get_new_addresses_at_once: renumbered,
     a_new_machine_under_a_dead_ones_address_is_not_the_dead_one: taken_over,

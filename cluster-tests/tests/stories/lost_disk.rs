@@ -1,5 +1,5 @@
 //! A store of one node loses the disk with its metadata. Its drives have a copy, and everything that was acknowledged before is
-//! there again.
+//! there again. The copy is not overwritten until the restore is confirmed.
 //!
 //! The disk is a file system in memory, which needs root; skips loudly without it.
 
@@ -68,8 +68,19 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ])
     .await?;
     ensure!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    let manifest = fs::read(copy.join("backup.json"))?;
     cluster.restart(&[1]).await?;
     check_whole(&cluster.client(1), BUCKET, "kept", content).await?;
     client::put_now(&cluster.client(1), BUCKET, "after", content).await?;
+
+    let socket = cluster.node(1).admin();
+    cli::refused(&socket, &["jobs", "run", "metadata-copy"], "ashlar restore confirm").await?;
+    ensure!(fs::read(copy.join("backup.json"))? == manifest, "the copy was replaced before the confirmation");
+    cli::admin(&socket, &["restore", "confirm", "--force"]).await?;
+    until("a new copy", COPIED_WITHIN, async || {
+        let is_new = fs::read(copy.join("backup.json")).is_ok_and(|now| now != manifest);
+        Ok(if is_new { Probe::Done(()) } else { Probe::NotYet("it is still the restored one".into()) })
+    })
+    .await?;
     cluster.stop().await
 }

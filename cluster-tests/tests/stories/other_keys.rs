@@ -1,6 +1,8 @@
 //! An operator makes a key on each node, where one file should have been copied. The other node's `status` says so, no object is
-//! rewrapped meanwhile, and with one file of both keys every node reads every object.
+//! rewrapped meanwhile, and with one file of both keys every node reads every object. A node without the
+//! file is not ready.
 
+use super::starting::{Met, ask};
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
     cli,
@@ -55,6 +57,9 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ensure!(read.acked().is_err(), "it was read without its key");
     warnings(&cluster, |said| said.contains("a key that is missing on node 2")).await?;
 
+    // No node has all keys, so each serves what it can.
+    readiness(&cluster, 2, 200).await?;
+
     cluster.kill_all().await?;
     let both = fs::read_to_string(file(1))? + &fs::read_to_string(file(2))?;
     NODES.into_iter().try_for_each(|id| fs::write(file(id), &both))?;
@@ -67,7 +72,25 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     warnings(&cluster, |said| !said.contains("different keys") && !said.contains("is missing on")).await?;
     let rewrapped = cli::admin(&admin, &["key", "rewrap"]).await?;
     ensure!(cli::number(&rewrapped, "rewrapped")? == 1, "{rewrapped}");
+
+    cluster.kill(&[2]).await?;
+    let config = fs::read_to_string(cluster.node(2).config())?;
+    cluster.node(2).write_config(config.split_once('\n').context("the key file is the first line")?.1)?;
+    cluster.restart(&[2]).await?;
+    let reason = readiness(&cluster, 2, 503).await?;
+    ensure!(reason.contains("keys are missing on this node, and node 1 has them"), "{reason}");
+    readiness(&cluster, 1, 200).await?;
     cluster.stop().await
+}
+
+async fn readiness(cluster: &Cluster, id: u32, wanted: u16) -> Result<String> {
+    until(&format!("{wanted} from node {id}"), WITHIN, async || {
+        Ok(match ask(cluster.node(id).s3_address(), "/-/health/ready").await? {
+            Met::Answer(status, text) if status == wanted => Probe::Done(text),
+            other @ (Met::Refused | Met::Answer(..) | Met::Cut) => Probe::NotYet(format!("{other:?}")),
+        })
+    })
+    .await
 }
 
 /// Waits until the warnings of the first node are as wanted.

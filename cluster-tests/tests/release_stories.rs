@@ -1,0 +1,19 @@
+//! The stories of the third tier: `.ci/release stories` runs them.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "real processes run in real time: there is no simulated clock here"
+)]
+
+mod stories {
+    pub(crate) mod extended_lock;
+    pub(crate) mod lost_object;
+    pub(crate) mod restored_twice;
+    pub(crate) mod small_drive;
+}
+
+ashlar_cluster_tests::stories! {
+    an_older_backup_is_tried_without_harming_a_newer_one: restored_twice,
+    a_lost_object_is_named_and_no_command_silently_loses_more: lost_object,
+    no_rule_deletes_before_a_restore_is_confirmed: extended_lock,
+    a_small_drive_does_not_fill_or_stall_a_rebuild: small_drive,
+}
