@@ -34,6 +34,8 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     node.wait_ready().await?;
     let mut cluster = Cluster::form(vec![node], GROUPS).await?;
     cluster.settle().await?;
+    let socket = cluster.node(1).admin();
+    cli::admin(&socket, &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     create_bucket(&cluster.client(1), BUCKET).await?;
     client::put_now(&cluster.client(1), BUCKET, "kept", content).await?;
@@ -73,7 +75,7 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     check_whole(&cluster.client(1), BUCKET, "kept", content).await?;
     client::put_now(&cluster.client(1), BUCKET, "after", content).await?;
 
-    let socket = cluster.node(1).admin();
+    cli::until_verdict(&socket, "RESTORED", |verdict| verdict["level"] == "restored").await?;
     cli::refused(&socket, &["jobs", "run", "metadata-copy"], "ashlar restore confirm").await?;
     ensure!(fs::read(copy.join("backup.json"))? == manifest, "the copy was replaced before the confirmation");
     cli::admin(&socket, &["restore", "confirm", "--force"]).await?;

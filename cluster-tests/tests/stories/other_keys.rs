@@ -57,7 +57,9 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ensure!(read.acked().is_err(), "it was read without its key");
     warnings(&cluster, |said| said.contains("a key that is missing on node 2")).await?;
 
-    // No node has all keys, so each serves what it can.
+    // Once both nodes know that they lack a key, each serves what it can.
+    let read = judge(cluster.exact_client(1).get_object().bucket(BUCKET).key("2").send().await)?;
+    ensure!(read.acked().is_err(), "it was read without its key");
     readiness(&cluster, 2, 200).await?;
 
     cluster.kill_all().await?;
