@@ -43,7 +43,7 @@ pub(crate) struct Probe {
 }
 
 enum Trouble {
-    /// The directory is empty, or holds another drive.
+    /// The directory holds no drive, or another one.
     Gone,
     Io(io::Error),
 }
@@ -135,6 +135,8 @@ fn touch(
 ) -> Result<(), Trouble> {
     match DriveStore::identity(disk, path) {
         Ok(found) if found.is_none_or(|found| found.drive != uuid) => return Err(Trouble::Gone),
+        // The metadata copy may have been written into the directory since the drive left it.
+        Err(OpenError::NotEmpty { .. }) => return Err(Trouble::Gone),
         Err(OpenError::Io { source, .. }) => return Err(Trouble::Io(source)),
         // A damaged superblock is reported at the next start. The shards are still readable.
         Ok(_) | Err(_) => {}
