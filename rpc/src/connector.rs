@@ -20,7 +20,7 @@ use std::{
 };
 use tower_service::Service;
 
-/// How late a time-out may be noticed on a busy machine.
+/// The delay past its time-out after which a connection attempt counts as abandoned, not just late on a busy machine.
 const ABANDONED_AFTER: Duration = Duration::from_millis(500);
 
 /// No connection: whatever was to be sent over it has not reached the peer.
