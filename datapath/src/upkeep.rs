@@ -4,6 +4,7 @@
 
 mod beyond_repair;
 pub(crate) mod census;
+mod course;
 pub(crate) mod crowding;
 pub(crate) mod damaged;
 pub(crate) mod displaced;
