@@ -8,6 +8,7 @@
 mod cluster;
 mod control;
 mod divergence;
+mod recovery;
 mod space;
 
 use ashlar_catalog::{MetadataApi, MetadataError, command::Refusal, query::Query};
