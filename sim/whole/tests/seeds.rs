@@ -42,10 +42,11 @@ fn every_case_of_an_operator_passes() {
     }
 }
 
-/// A move that waited for the drive it held, and a read that failed on a stale connection attempt.
+/// A move that waited for the drive it held, a read that failed on a stale connection attempt, and two shards that
+/// stayed on one drive after a restore.
 #[test]
 fn seeds_that_found_bugs_pass() {
-    for seed in [7, 79] {
+    for seed in [7, 79, 169] {
         let report = run(Path::new(PROGRAM), seed, &["--operator"]).unwrap();
         assert!(report.violations.is_empty(), "{seed}: {:?}", report.violations);
     }
