@@ -79,7 +79,8 @@ async fn copy(member: &Member, now: Duration, batch: &mut Batch) -> State {
     let metadata = device(&member.data_dir);
     let elsewhere = member.drives.iter().filter_map(|(id, _)| {
         let path = member.drive_path(id)?;
-        (device(&path) != metadata).then(|| (id, path.join(DIR)))
+        // A drive whose directory has vanished has no device, and the copy must not recreate it.
+        (Some(device(&path)?) != metadata).then(|| (id, path.join(DIR)))
     });
     let targets: Vec<(DriveId, PathBuf)> = elsewhere.take(DRIVES).collect();
     if targets.is_empty() {
