@@ -138,8 +138,8 @@ pub(super) async fn follow(
                     eprintln!("done: no object depends on it any more");
                     if status.verdict.as_ref().is_some_and(|verdict| verdict.lost_chunks > 0) {
                         eprintln!(
-                            "warning: some objects are unreadable, and their damaged shards were not copied; \
-                             `ashlar objects --unreadable` lists them"
+                            "warning: the cluster has unreadable objects; `ashlar objects --unreadable` lists them. \
+                             Their intact shards were copied, damaged ones were not"
                         );
                     }
                     return Ok(());
@@ -241,5 +241,18 @@ fn effect(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> Stri
              can only return as a new {what}"
         ),
         _ => format!("{what} {number} stays in service"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_is_reported_after_each_minute_without_progress() {
+        let (mut stall, status) = (Stall::default(), wire::StatusReply::default());
+        let samples = [(9, 0), (9, 59), (8, 60), (8, 119), (8, 120), (8, 121), (8, 180)];
+        let due = samples.map(|(slots, second)| stall.is_due(slots, &status, Duration::from_secs(second)));
+        assert_eq!(due, [false, false, false, false, true, false, true]);
     }
 }
