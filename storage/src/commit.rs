@@ -186,7 +186,7 @@ impl Committer {
         // Flushed before the first batch is written: a segment whose header is of a former use, or torn, then has no
         // batch of this one, and a batch nobody was told of is never taken for the log's next one.
         let begun =
-            drive.write_header(&file, epoch, next_record, self.tail.previous).and_then(|()| file.sync());
+            drive.write_header(&file, epoch, next_record, self.tail.previous).and_then(|_writer| file.sync());
         if let Err((operation, error)) = begun {
             drive.change_segments(|tables| tables.set_use(file.id, Use::Junk));
             return Err(drive.write_error(operation, None, error));
@@ -205,9 +205,10 @@ impl Committer {
     fn erase_refused_batch(&mut self) -> Result<(), StoreError> {
         let Some(file) = self.tail.file.clone().filter(|_| self.tail.refused_batch) else { return Ok(()) };
         let failed = |(operation, error)| self.drive.write_error(operation, None, error);
-        let writer = file.writer().map_err(|error| failed((FileOperation::Open, error)))?;
+        let writer = file.direct().map_err(|error| failed((FileOperation::Open, error)))?;
         let block = AlignedBuf::zeroed(width::memory(BLOCK));
         writer
+            .file
             .write_all_at(&block, self.tail.offset)
             .map_err(|error| failed((FileOperation::Write, error)))?;
         file.sync().map_err(failed)?;
@@ -256,10 +257,11 @@ impl Committer {
     /// Writes the batch and flushes it.
     fn write(&mut self, drive: &Drive, file: &SegmentFile, len: u64) -> Result<(), StoreError> {
         let failed = |(operation, error)| drive.write_error(operation, None, error);
-        let writer = file.writer().map_err(|error| failed((FileOperation::Open, error)))?;
+        let writer = file.direct().map_err(|error| failed((FileOperation::Open, error)))?;
         let began = drive.clock.monotonic();
         self.tail.refused_batch = true;
         writer
+            .file
             .write_all_at(&self.buffer[..width::memory(len)], self.tail.offset)
             .map_err(|error| failed((FileOperation::Write, error)))?;
         self.tail.refused_batch = false;

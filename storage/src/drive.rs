@@ -6,8 +6,9 @@
 
 use crate::{
     answers::{DriveUsage, RecoveryReport},
-    error::{DriveFailure, FileOperation, Severity, StoreError, severity},
+    error::{DriveFailure, FileOperation, Severity, StoreError, lacks_descriptors, severity},
     format::{BLOCK, DriveIdentity, Epoch, SegmentHeader, SegmentId, SegmentKind},
+    handles::Handle,
     layout::Layout,
     metrics::DriveMetrics,
     planted::{Plant, planted},
@@ -380,7 +381,7 @@ impl Drive {
         let file =
             disk.open(&segment.path, OpenMode::CreateNew).map_err(|error| (FileOperation::Create, error))?;
         file.allocate(self.segment_bytes).map_err(|error| (FileOperation::Allocate, error))?;
-        self.write_header(segment, epoch, 0, 0)?;
+        let _writer = self.write_header(segment, epoch, 0, 0)?;
         segment.sync()?;
         if planted(Plant::NoDirectorySync) {
             return Ok(());
@@ -409,18 +410,19 @@ impl Drive {
     }
 
     /// Begins a use of a segment: its header goes ahead of the first bytes. In the log it is flushed before them, among
-    /// extents with them.
+    /// extents with them. Returns the handle that it was written through.
     pub(crate) fn write_header(
         &self,
         segment: &SegmentFile,
         epoch: Epoch,
         first_record: u64,
         previous: u64,
-    ) -> Result<(), (FileOperation, io::Error)> {
+    ) -> Result<Handle, (FileOperation, io::Error)> {
         let mut block = AlignedBuf::zeroed(width::memory(BLOCK));
         block.copy_from_slice(&self.header(segment, epoch, first_record, previous));
-        let writer = segment.writer().map_err(|error| (FileOperation::Open, error))?;
-        writer.write_all_at(&block, 0).map_err(|error| (FileOperation::Write, error))
+        let writer = segment.direct().map_err(|error| (FileOperation::Open, error))?;
+        writer.file.write_all_at(&block, 0).map_err(|error| (FileOperation::Write, error))?;
+        Ok(writer)
     }
 
     /// Unlinks a spare segment of a kind that has no need of it.
@@ -463,8 +465,11 @@ impl Drive {
         shard: Option<ShardId>,
         error: io::Error,
     ) -> StoreError {
-        // A flush that failed, for whatever reason, may have lost what was written before.
-        if matches!(operation, FileOperation::Flush | FileOperation::FlushDirectory) {
+        // A flush that failed, for whatever reason, may have lost what was written before. A directory that could not
+        // be opened was not flushed at all.
+        let has_flushed = operation == FileOperation::Flush
+            || (operation == FileOperation::FlushDirectory && !lacks_descriptors(&error));
+        if has_flushed {
             return self.fail(operation, shard, error);
         }
         match severity(&error) {

@@ -161,6 +161,11 @@ pub(crate) enum Severity {
     Broken,
 }
 
+/// Only opening a file fails this way.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}
+
 pub(crate) fn severity(error: &io::Error) -> Severity {
     match error.raw_os_error() {
         Some(libc::ENOSPC | libc::EDQUOT) => Severity::NoSpace,

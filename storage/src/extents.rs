@@ -27,10 +27,11 @@ pub(crate) fn write_piece(
 ) -> Result<Claim, StoreError> {
     drive.check()?;
     let len = parts.iter().map(|part| width::file(part.len())).sum();
-    let (file, claim) = allocate(drive, len, purpose)?;
+    let (file, mut claim) = allocate(drive, len, purpose)?;
     let offset = claim.extent.offset;
     let failed = |operation, error| drive.write_error(operation, Some(shard), error);
-    let writer = file.writer().map_err(|error| failed(FileOperation::Open, error))?;
+    let writer =
+        &claim.writer.insert(file.direct().map_err(|error| failed(FileOperation::Open, error))?).file;
     let written = if parts.iter().all(is_aligned) {
         let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
         writer.write_parts_at(&parts, offset)
@@ -55,7 +56,7 @@ fn allocate(drive: &Arc<Drive>, len: u64, purpose: Purpose) -> Result<(Arc<Segme
     loop {
         let room = drive.change_tables(|tables| reserve(tables, len, drive.segment_bytes));
         if let Some((file, extent)) = room {
-            return Ok((file, Claim { drive: Arc::clone(drive), extent }));
+            return Ok((file, Claim { drive: Arc::clone(drive), extent, writer: None }));
         }
         open_segment(drive, len, purpose)?;
     }

@@ -17,6 +17,7 @@ mod drive;
 mod error;
 mod extents;
 mod format;
+mod handles;
 mod housekeeping;
 mod layout;
 mod listing;

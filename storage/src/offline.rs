@@ -12,6 +12,7 @@ use crate::{
     recovery::{self, Opening},
     scrub::{self, CorruptUnit, ScrubPage},
     segment_file::Access,
+    store::DriveOptions,
     tables::Use,
 };
 use ashlar_runtime::{Disk, RealClock, RealRng};
@@ -88,6 +89,7 @@ impl OfflineDrive {
             dir: dir.to_owned(),
             expect: None,
             capacity: None,
+            open_files: DriveOptions::default().open_files,
             flush: false,
         };
         let (drive, _) = recovery::open(opening)?;
@@ -170,7 +172,9 @@ impl OfflineDrive {
         let ids = self.ids();
         let mut page = ScrubPage::default();
         for shard in &ids {
-            scrub::check(&self.drive, *shard, &mut page);
+            if scrub::check(&self.drive, *shard, &mut page).is_err() {
+                page.unreadable.push(*shard);
+            }
             progress(VerifyProgress {
                 shards: page.shards,
                 shards_total: ids.len() as u64,

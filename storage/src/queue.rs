@@ -4,6 +4,7 @@ use crate::{
     drive::Drive,
     error::StoreError,
     format::{Body, Epoch, Extent, RecordHeader, RecordKind},
+    handles::Handle,
     sync::{Arc, Condvar, Mutex, locked, wait},
     tables::Tables,
     width,
@@ -33,6 +34,8 @@ pub(crate) struct NewShard {
 pub(crate) struct Claim {
     pub(crate) drive: Arc<Drive>,
     pub(crate) extent: Extent,
+    /// Keeps the file open from the write of the piece until its flush.
+    pub(crate) writer: Option<Handle>,
 }
 
 impl Drop for Claim {

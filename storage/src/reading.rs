@@ -37,6 +37,13 @@ pub(crate) enum ReadFault {
     Io(FileOperation, io::Error),
 }
 
+impl ReadFault {
+    /// The process lacked file descriptors or memory, which says nothing about the shard.
+    pub(crate) fn is_overload(&self) -> bool {
+        matches!(self, Self::Io(_, error) if severity(error) == Severity::NoResources)
+    }
+}
+
 /// A record that verified, as far as it was read.
 struct ReadRecord {
     body: Body,
@@ -116,12 +123,10 @@ impl Drive {
                 Ok(read) => return Ok(Some(read)),
                 Err(ReadFault::Cold) => return Ok(None),
                 Err(ReadFault::NoSuchUnit(units)) => return Err(StoreError::NoSuchUnit { units }),
+                Err(fault) if fault.is_overload() => return Err(StoreError::Overloaded),
                 // The same record did not verify as the device has it: it is damaged.
                 Err(fault) if again && access == Access::Device => {
                     return Err(self.read_error(shard, first, fault));
-                }
-                Err(ReadFault::Io(_, error)) if severity(&error) == Severity::NoResources => {
-                    return Err(StoreError::Overloaded);
                 }
                 Err(ReadFault::BadRecord | ReadFault::BadUnit(_) | ReadFault::Io(..)) => {
                     if access == Access::Warm {

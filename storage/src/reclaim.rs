@@ -262,7 +262,7 @@ impl From<StoreError> for CopyFault {
 
 impl From<ReadFault> for CopyFault {
     fn from(fault: ReadFault) -> Self {
-        Self::Unreadable(fault)
+        if fault.is_overload() { Self::Store(StoreError::Overloaded) } else { Self::Unreadable(fault) }
     }
 }
 
@@ -390,15 +390,14 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
     for (id, segment) in candidates {
         let holes = dead_runs(live.remove(&id).unwrap_or_default(), segment.written);
         let all = holes.len() <= holes_left;
+        let failed = |operation, error| drive.write_error(operation, None, error);
+        let writer = segment.file.direct().map_err(|error| failed(FileOperation::Open, error))?;
         for hole in holes.into_iter().take(holes_left) {
             holes_left -= 1;
             let len = hole.end - hole.start;
-            let failed = |operation, error| drive.write_error(operation, None, error);
-            let writer = segment.file.writer().map_err(|error| failed(FileOperation::Open, error))?;
-            writer.punch(hole.start, len).map_err(|error| failed(FileOperation::Punch, error))?;
+            writer.file.punch(hole.start, len).map_err(|error| failed(FileOperation::Punch, error))?;
         }
-        let allocated = segment.file.cached().and_then(|file| file.allocated_bytes());
-        let allocated = allocated.unwrap_or(segment.allocated);
+        let allocated = writer.file.allocated_bytes().unwrap_or(segment.allocated);
         reclaimed.punched_bytes += segment.allocated.saturating_sub(allocated);
         drive.change_segments(|tables| {
             if let Some(now) = tables.segments.get_mut(&id) {

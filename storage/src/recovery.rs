@@ -36,6 +36,7 @@ pub(crate) struct Opening {
     /// Whose it has to be; anybody's if not given.
     pub(crate) expect: Option<DriveIdentity>,
     pub(crate) capacity: Option<u64>,
+    pub(crate) open_files: usize,
     /// Whether what was read is flushed before it is shown. Not needed by who only looks.
     pub(crate) flush: bool,
 }
@@ -49,7 +50,7 @@ struct Loaded {
 }
 
 pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
-    let Opening { disk, clock, rng, dir, expect, capacity, flush } = opening;
+    let Opening { disk, clock, rng, dir, expect, capacity, open_files, flush } = opening;
     let began = clock.monotonic();
     let superblock = layout::read_superblock(disk.as_ref(), &dir)?
         .ok_or_else(|| OpenError::NotFormatted { dir: dir.clone() })?;
@@ -58,7 +59,7 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
     let lock = layout::lock(disk.as_ref(), &layout)?;
     // Another process may have had the drive until now.
     let superblock = layout::read_superblock(disk.as_ref(), &dir)?.unwrap_or(superblock);
-    let opener = Arc::new(Opener::new(Arc::clone(&disk)));
+    let opener = Arc::new(Opener::new(Arc::clone(&disk), open_files));
     let found = segments::find(&opener, &layout, &superblock)?;
     let loaded = load_checkpoints(disk.as_ref(), &layout, &superblock)?;
 
@@ -87,7 +88,7 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
             tables.insert(shard, entry);
         }
     }
-    let replayed = log::replay(&found, start, &mut tables, &mut report);
+    let replayed = log::replay(&found, start, &mut tables, &mut report)?;
     segments::settle(&mut tables, found, &rows, &replayed, checkpoints.older_from, &superblock, &mut report);
     if flush {
         flush_what_was_read(disk.as_ref(), &layout, &tables, &replayed)?;

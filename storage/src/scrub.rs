@@ -53,7 +53,7 @@ pub(crate) async fn scrub(
     let mut page = ScrubPage { next: after, ..ScrubPage::default() };
     loop {
         let cursor = page.next;
-        let (next, checked) = store.read_job(move |drive| check_some(drive, cursor)).await?;
+        let (next, checked) = store.read_job(move |drive| check_some(drive, cursor)).await??;
         page.shards += checked.shards;
         page.units += checked.units;
         page.bytes += checked.bytes;
@@ -75,23 +75,24 @@ pub(crate) async fn scrub(
     }
 }
 
-fn check_some(drive: &Drive, after: Option<ShardId>) -> (Option<ShardId>, ScrubPage) {
+fn check_some(drive: &Drive, after: Option<ShardId>) -> Result<(Option<ShardId>, ScrubPage), StoreError> {
     let ids = listing::ids(drive, after, SHARDS_AT_ONCE);
     let next = (ids.len() == SHARDS_AT_ONCE).then(|| ids.last().copied()).flatten();
     let mut page = ScrubPage::default();
     for shard in ids {
-        check(drive, shard, &mut page);
+        check(drive, shard, &mut page)?;
     }
-    (next, page)
+    Ok((next, page))
 }
 
-/// Verifies one shard into the page.
-pub(crate) fn check(drive: &Drive, shard: ShardId, page: &mut ScrubPage) {
+/// Verifies one shard into the page. `Overloaded` if the process could not read it.
+pub(crate) fn check(drive: &Drive, shard: ShardId, page: &mut ScrubPage) -> Result<(), StoreError> {
     for attempt in 1..=LOOKUPS_MAX {
         let entry = drive.read_tables(|tables| tables.get(shard).cloned());
-        let Some(entry) = entry else { return };
+        let Some(entry) = entry else { return Ok(()) };
         let fault = match check_entry(drive, shard, &entry, page) {
-            Ok(()) => return,
+            Ok(()) => return Ok(()),
+            Err(fault) if fault.is_overload() => return Err(StoreError::Overloaded),
             Err(fault) => fault,
         };
         // Moved, replaced or deleted while it was read: that says nothing about the new place.
@@ -104,7 +105,7 @@ pub(crate) fn check(drive: &Drive, shard: ShardId, page: &mut ScrubPage) {
         let unit = match fault {
             ReadFault::Io(_, error) if error.kind() != std::io::ErrorKind::UnexpectedEof => {
                 page.unreadable.push(shard);
-                return;
+                break;
             }
             ReadFault::BadUnit(unit) => unit,
             ReadFault::BadRecord => {
@@ -115,8 +116,9 @@ pub(crate) fn check(drive: &Drive, shard: ShardId, page: &mut ScrubPage) {
         };
         drive.metrics.corrupt_units.increment(1);
         page.corrupt.push(CorruptUnit { shard, unit });
-        return;
+        break;
     }
+    Ok(())
 }
 
 /// Reads all of it from the device; every unit that does not verify is noted.

@@ -1,19 +1,20 @@
-//! The open file of one segment.
+//! The file of one segment.
 //!
-//! Opens its handles when they are first needed. Writes go past the page cache where the file system lets them, reads
-//! go through it unless they are long. Does not know what the bytes mean.
+//! Its handles are opened on demand and kept in the drive's [`Handles`]. Writes bypass the page cache where
+//! the file system allows it; reads use it unless they are long. Does not know what the bytes mean.
 
 use crate::{
     error::FileOperation,
     format::{SegmentId, SegmentKind},
+    handles::{Handle, Handles, Io, OpenFile, Slot},
     sync::atomic::{AtomicBool, Ordering},
     width,
 };
-use ashlar_runtime::{AlignedBuf, Disk, DiskFile, OpenMode, buf::ALIGN};
+use ashlar_runtime::{AlignedBuf, Disk, OpenMode, buf::ALIGN};
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 /// Opens files of one drive, directly as long as that works.
@@ -22,11 +23,12 @@ pub(crate) struct Opener {
     disk: Arc<dyn Disk>,
     /// False from the first refusal on.
     direct: AtomicBool,
+    handles: Handles,
 }
 
 impl Opener {
-    pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, direct: AtomicBool::new(true) }
+    pub(crate) fn new(disk: Arc<dyn Disk>, open_files: usize) -> Self {
+        Self { disk, direct: AtomicBool::new(true), handles: Handles::new(open_files) }
     }
 
     pub(crate) fn disk(&self) -> &Arc<dyn Disk> {
@@ -34,10 +36,10 @@ impl Opener {
     }
 
     /// A handle past the page cache, or through it where the file system has no direct I/O. That is said once.
-    pub(crate) fn open(&self, path: &Path) -> io::Result<(Box<dyn DiskFile>, Io)> {
+    fn open(&self, path: &Path) -> io::Result<OpenFile> {
         if self.direct.load(Ordering::Relaxed) {
             match self.disk.open_direct(path, OpenMode::ReadWrite) {
-                Ok(file) => return Ok((file, Io::Direct)),
+                Ok(file) => return Ok(OpenFile { file, io: Io::Direct }),
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) =>
                 {
@@ -51,15 +53,8 @@ impl Opener {
                 Err(error) => return Err(error),
             }
         }
-        Ok((self.disk.open(path, OpenMode::ReadWrite)?, Io::Cached))
+        Ok(OpenFile { file: self.disk.open(path, OpenMode::ReadWrite)?, io: Io::Cached })
     }
-}
-
-/// Whether a handle goes past the page cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Io {
-    Direct,
-    Cached,
 }
 
 /// Where a read may take its bytes from.
@@ -82,47 +77,38 @@ pub(crate) struct SegmentFile {
     pub(crate) kind: SegmentKind,
     pub(crate) path: PathBuf,
     opener: Arc<Opener>,
-    cached: OnceLock<Box<dyn DiskFile>>,
-    direct: OnceLock<(Box<dyn DiskFile>, Io)>,
+    cached: Arc<Slot>,
+    direct: Arc<Slot>,
 }
 
 impl SegmentFile {
     pub(crate) fn new(opener: &Arc<Opener>, id: SegmentId, kind: SegmentKind, path: PathBuf) -> Self {
-        Self { id, kind, path, opener: Arc::clone(opener), cached: OnceLock::new(), direct: OnceLock::new() }
+        Self { id, kind, path, opener: Arc::clone(opener), cached: Arc::default(), direct: Arc::default() }
     }
 
-    pub(crate) fn cached(&self) -> io::Result<&dyn DiskFile> {
-        if let Some(file) = self.cached.get() {
-            return Ok(file.as_ref());
-        }
-        let file = self.opener.disk.open(&self.path, OpenMode::Read)?;
-        Ok(self.cached.get_or_init(|| file).as_ref())
+    fn cached(&self) -> io::Result<Handle> {
+        let open =
+            || Ok(OpenFile { file: self.opener.disk.open(&self.path, OpenMode::Read)?, io: Io::Cached });
+        self.opener.handles.get_or_open(&self.cached, open)
     }
 
-    fn direct(&self) -> io::Result<&(Box<dyn DiskFile>, Io)> {
-        if let Some(file) = self.direct.get() {
-            return Ok(file);
-        }
-        let file = self.opener.open(&self.path)?;
-        Ok(self.direct.get_or_init(|| file))
-    }
-
-    /// The handle for writing and flushing; offsets, lengths and addresses must be aligned.
-    pub(crate) fn writer(&self) -> io::Result<&dyn DiskFile> {
-        self.direct().map(|(file, _)| file.as_ref())
+    /// The handle for writing, flushing and long reads; offsets, lengths and addresses must be aligned. A writer keeps
+    /// it until the flush has returned.
+    pub(crate) fn direct(&self) -> io::Result<Handle> {
+        self.opener.handles.get_or_open(&self.direct, || self.opener.open(&self.path))
     }
 
     pub(crate) fn sync(&self) -> Result<(), (FileOperation, io::Error)> {
-        let writer = self.writer().map_err(|error| (FileOperation::Open, error))?;
-        writer.sync_data().map_err(|error| (FileOperation::Flush, error))
+        let handle = self.direct().map_err(|error| (FileOperation::Open, error))?;
+        handle.file.sync_data().map_err(|error| (FileOperation::Flush, error))
     }
 
-    /// Fills `out`. `Ok(false)` if the access is warm and the bytes are not in memory.
+    /// Fills `out`. `Ok(false)` if the access is warm, and the file is closed or the bytes are not in memory.
     pub(crate) fn read(&self, out: &mut [u8], offset: u64, access: Access) -> io::Result<bool> {
         match access {
-            Access::Warm => self.cached()?.read_cached_at(out, offset),
+            Access::Warm => self.cached.get().map_or(Ok(false), |open| open.file.read_cached_at(out, offset)),
             Access::Any if out.len() < DIRECT_READ_LEN => {
-                self.cached()?.read_exact_at(out, offset).map(|()| true)
+                self.cached()?.file.read_exact_at(out, offset).map(|()| true)
             }
             Access::Any | Access::Device => self.read_direct(out, offset).map(|()| true),
         }
@@ -130,11 +116,11 @@ impl SegmentFile {
 
     /// Reads blocks into `out`, which is aligned as `offset` is, without a copy.
     pub(crate) fn read_blocks(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
-        self.direct()?.0.read_exact_at(out, offset)
+        self.direct()?.file.read_exact_at(out, offset)
     }
 
     fn read_direct(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
-        let (file, io) = self.direct()?;
+        let OpenFile { file, io } = &*self.direct()?;
         if *io == Io::Cached {
             return file.read_exact_at(out, offset);
         }

@@ -53,6 +53,8 @@ pub struct DriveOptions {
     pub capacity: Option<u64>,
     /// Threads that read: how many reads the device sees at once.
     pub readers: usize,
+    /// Segment files that are kept open. More are open only while they are being read or written.
+    pub open_files: usize,
     /// Log bytes between two checkpoints: what an opening reads at most, roughly.
     pub checkpoint_bytes: u64,
     pub housekeeping: Housekeeping,
@@ -63,6 +65,7 @@ impl Default for DriveOptions {
         Self {
             capacity: None,
             readers: 8,
+            open_files: 256,
             checkpoint_bytes: 64 * MIB,
             housekeeping: Housekeeping::Background,
         }
@@ -116,6 +119,7 @@ impl DriveStore {
             dir: dir.to_owned(),
             expect: Some(expect),
             capacity: options.capacity,
+            open_files: options.open_files,
             flush: true,
         };
         let opened = reads.run(move || recovery::open(opening)).map_err(|_| OpenError::Stopped)?;

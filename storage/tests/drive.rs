@@ -9,6 +9,7 @@ mod drive {
     mod fixture;
     mod log_damage;
     mod model;
+    mod open_files;
     mod opening;
     mod recovering;
     mod resting;

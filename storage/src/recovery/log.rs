@@ -7,6 +7,7 @@
 use super::{segments::Found, window::Window};
 use crate::{
     answers::{DamagedRegion, RecoveryReport},
+    error::OpenError,
     format::{
         BLOCK, BatchFault, BatchHeader, Body, Entry, Epoch, LogPosition, ParsedBatch, RecordHeader,
         RecordKind, SegmentId, parse_batch, salvage_batch,
@@ -45,7 +46,7 @@ pub(super) fn replay(
     start: LogPosition,
     tables: &mut Tables,
     report: &mut RecoveryReport,
-) -> Replayed {
+) -> Result<Replayed, OpenError> {
     let replayed = Replayed {
         position: start,
         read: BTreeSet::new(),
@@ -62,7 +63,7 @@ pub(super) fn replay(
             found.is_log() && found.file.id == current && !found.is_used_again(epoch, next_record)
         };
         let file = found.iter().find(is_current);
-        let mut window = file.map(|found| Window::new(&found.file, found.len));
+        let mut window = file.map(|found| Window::new(&found.file, found.len)).transpose()?;
         if let Some(window) = &mut window {
             replay.replayed.read.insert(current);
             replay.segment(window);
@@ -76,7 +77,7 @@ pub(super) fn replay(
         replay.enter(next, window.as_mut());
     }
     replay.tables.applied = replay.replayed.position;
-    replay.replayed
+    Ok(replay.replayed)
 }
 
 /// The segment with the lowest records at or after the position.

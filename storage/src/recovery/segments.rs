@@ -85,7 +85,7 @@ fn look(opener: &Opener, file: Arc<SegmentFile>, superblock: &Superblock) -> Res
 /// The header's block and the first batch. If the header is not what it should be, all of the segment is searched for
 /// the first batch of its latest use, so that what is behind the damage is not overlooked.
 fn read_front(opener: &Opener, found: &mut Found) -> io::Result<(Vec<u8>, Option<BatchHeader>)> {
-    // Handles of segments are kept once opened; this one is not, as most segments are not used soon.
+    // Not through the cache of handles: most segments are not used soon.
     let file = opener.disk().open(&found.file.path, OpenMode::Read)?;
     found.len = file.len()?;
     found.allocated = file.allocated_bytes()?;

@@ -1,6 +1,13 @@
 //! A piece of a segment in memory while the log is read.
 
-use crate::{format::BLOCK, segment_file::SegmentFile, width};
+use crate::{
+    error::{FileOperation, OpenError, Severity, severity},
+    format::BLOCK,
+    handles::Handle,
+    layout::at,
+    segment_file::SegmentFile,
+    width,
+};
 use ashlar_runtime::AlignedBuf;
 
 /// Bytes read at once: more than the longest batch of the usual kind.
@@ -8,6 +15,8 @@ const WINDOW: u64 = 8 << 20;
 
 pub(super) struct Window<'a> {
     file: &'a SegmentFile,
+    /// Keeps the file open, so that a lack of descriptors is never taken for damage.
+    _open: Option<Handle>,
     /// Bytes of the segment, in whole blocks.
     end: u64,
     start: u64,
@@ -17,9 +26,15 @@ pub(super) struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    pub(super) fn new(file: &'a SegmentFile, end: u64) -> Self {
+    pub(super) fn new(file: &'a SegmentFile, end: u64) -> Result<Self, OpenError> {
+        let open = match file.direct() {
+            Err(error) if severity(&error) == Severity::NoResources => {
+                return Err(at(FileOperation::Open, &file.path)(error));
+            }
+            opened => opened.ok(),
+        };
         let end = end / BLOCK * BLOCK;
-        Self { file, end, start: 0, bytes: AlignedBuf::zeroed(0), unreadable_end: 0 }
+        Ok(Self { file, _open: open, end, start: 0, bytes: AlignedBuf::zeroed(0), unreadable_end: 0 })
     }
 
     pub(super) fn end(&self) -> u64 {

@@ -6,7 +6,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
 };
 
@@ -16,21 +16,30 @@ const EMFILE: i32 = 24;
 #[derive(Clone, Debug)]
 pub(crate) struct StarvedDisk {
     inner: Arc<dyn Disk>,
-    starved: Arc<AtomicBool>,
+    /// Opens that still succeed.
+    left: Arc<AtomicUsize>,
 }
 
 impl StarvedDisk {
     pub(crate) fn new(inner: Arc<dyn Disk>) -> Self {
-        Self { inner, starved: Arc::default() }
+        Self { inner, left: Arc::new(AtomicUsize::new(usize::MAX)) }
     }
 
     pub(crate) fn starve(&self, starved: bool) {
-        self.starved.store(starved, Ordering::SeqCst);
+        self.starve_after(if starved { 0 } else { usize::MAX });
+    }
+
+    pub(crate) fn starve_after(&self, opens: usize) {
+        self.left.store(opens, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_starved(&self) -> bool {
+        self.left.load(Ordering::SeqCst) == 0
     }
 
     fn check(&self) -> io::Result<()> {
-        let starved = self.starved.load(Ordering::SeqCst);
-        if starved { Err(io::Error::from_raw_os_error(EMFILE)) } else { Ok(()) }
+        let taken = self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        taken.map(drop).map_err(|_| io::Error::from_raw_os_error(EMFILE))
     }
 }
 

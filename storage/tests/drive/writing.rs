@@ -474,6 +474,8 @@ async fn long_reads_do_not_keep_an_async_worker_even_if_memory_has_all_of_it() {
     let store = drive.open().await;
     let units = units(3, &[64 * K; 17]);
     put(&store, shard_id(1), &units).await.unwrap();
+    // A thread opens the segments.
+    store.read(shard_id(1), 0..1).await.unwrap();
     let short = store.read(shard_id(1), 0..15).now_or_never().expect("answered without a thread").unwrap();
     assert_eq!(short.len(), 15);
     let gate = drive.hold(Operation::Read, "extents/");
