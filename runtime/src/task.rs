@@ -4,7 +4,15 @@
 //! production and may be a task in simulation, so it only blocks on disks and on the channels of its owner.
 
 use crate::sync::{lock, unpoisoned};
-use std::{fmt, future::Future, pin::Pin, sync::Arc};
+use std::{
+    fmt,
+    future::Future,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 mod block_on;
 mod pool;
@@ -128,6 +136,8 @@ impl Drop for TaskHandle {
 #[derive(Debug, Default)]
 pub struct TaskSet {
     running: std::sync::Mutex<Vec<TaskHandle>>,
+    /// The number of tasks at which those that have ended are removed.
+    sweep_at: AtomicUsize,
 }
 
 impl TaskSet {
@@ -135,10 +145,13 @@ impl TaskSet {
         Self::default()
     }
 
-    /// Adds a task and forgets those that have ended.
+    /// Adds a task and forgets those that have ended, in amortised constant time.
     pub fn push(&self, task: TaskHandle) {
         let mut running = lock(&self.running);
-        running.retain(|task| !task.is_finished());
+        if running.len() >= self.sweep_at.load(Ordering::Relaxed) {
+            running.retain(|task| !task.is_finished());
+            self.sweep_at.store(running.len() + running.len() / 8, Ordering::Relaxed);
+        }
         running.push(task);
     }
 
