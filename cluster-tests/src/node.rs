@@ -146,6 +146,9 @@ impl Node {
             self.metrics.address(),
             self.memory_limit_mib
         );
+        if let Ok(processors) = std::env::var("ASHLAR_PROCESSORS") {
+            text.insert_str(0, &format!("tuning = {{ processors = {processors} }}\n"));
+        }
         if let Some(behind) = &self.behind {
             text.insert_str(0, &format!("rpc_advertise = \"{}\"\n", behind.proxy.address()));
         }

@@ -49,7 +49,7 @@ pub struct Settings {
     /// How long a client may be silent before its request gives back what it holds on drives. Default 1 s.
     pub silence_max: Duration,
     /// Threads that hash rows and reconstruct them, for each kind of work. Default 2: the second keeps short requests from
-    /// waiting behind a long one; nodes with more cores set it to their number.
+    /// waiting behind a long one.
     pub coding_threads: usize,
     pub tag_hashing: TagHashing,
     /// Shortest time that a slot may lag behind the others before a write goes on without it. Default 1 s: longer

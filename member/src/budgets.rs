@@ -6,18 +6,17 @@
 use ashlar_datapath::Memory;
 use ashlar_kv::{FjallMemory, FjallOptions};
 use ashlar_runtime::ByteBudget;
-use ashlar_types::limits::{KIB, MIB};
+use ashlar_s3api::ConnectionLimits;
+use ashlar_types::limits::MIB;
 
 /// Code, stacks, Raft and the minimum for tables: a node's use before the first request, measured with three
 /// metadata groups, plus a quarter, plus the write buffers of six drives.
 const BASE_BYTES: u64 = 160 * MIB;
-/// What one client connection may hold in hyper's buffers, both ways.
-const CONNECTION_BYTES: u64 = 512 * KIB;
-const CONNECTIONS_MAX: u64 = 4096;
-/// Bounds for the tables of all metadata groups. With less they write only small files; with more they gain
-/// little, because the page cache holds the rest.
+/// The minimum for the tables of all metadata groups. With less they write only small files.
 const TABLES_MIN: u64 = 24 * MIB;
-const TABLES_MAX: u64 = 256 * MIB;
+
+/// What the index of the Raft log takes for one entry.
+const LOG_ENTRY_BYTES: u64 = 80;
 
 /// Shared by all nodes of the process.
 #[derive(Clone, Debug)]
@@ -29,8 +28,8 @@ pub struct Budgets {
     /// Units of shards that other nodes write here, and that they read.
     pub shard_writes: ByteBudget,
     pub shard_reads: ByteBudget,
-    /// Client connections; more wait in the listener's queue.
-    pub connections: usize,
+    /// Buffers for fast client connections.
+    pub wide_connections: usize,
     /// Caches and write buffers of metadata tables.
     pub tables: FjallMemory,
 }
@@ -39,7 +38,7 @@ impl Budgets {
     /// Divides what is left after the base. `docs/operations/memory.md` lists the shares.
     pub fn of(memory_limit: u64) -> Self {
         let payload = memory_limit.saturating_sub(BASE_BYTES);
-        let connections = (payload / 3 / CONNECTION_BYTES).clamp(1, CONNECTIONS_MAX);
+        let wide = connections_bytes(memory_limit) / 3 / ConnectionLimits::WIDE_BYTES;
         Self {
             requests: Memory {
                 writes: ByteBudget::new(payload / 8),
@@ -51,14 +50,33 @@ impl Budgets {
             documents: ByteBudget::new(payload / 16),
             shard_writes: ByteBudget::new(payload / 12),
             shard_reads: ByteBudget::new(payload / 24),
-            connections: usize::try_from(connections).expect("at most CONNECTIONS_MAX"),
-            tables: FjallMemory::new(FjallOptions::within(tables_bytes(payload))),
+            wide_connections: usize::try_from(wide).unwrap_or(usize::MAX),
+            tables: FjallMemory::new(Self::tables(memory_limit)),
         }
+    }
+
+    /// Two thirds of the memory for connections are for all of them, a third for wide buffers.
+    pub fn client_connections(memory_limit: u64) -> u64 {
+        connections_bytes(memory_limit) * 2 / 3 / ConnectionLimits::OPEN_BYTES
+    }
+
+    /// Entries that a leader can keep for a replica that is catching up: the quarter of the tables' share that their
+    /// caches and buffers leave.
+    pub fn kept_log_entries(memory_limit: u64) -> u64 {
+        tables_bytes(memory_limit.saturating_sub(BASE_BYTES)) / 4 / LOG_ENTRY_BYTES
+    }
+
+    pub fn tables(memory_limit: u64) -> FjallOptions {
+        FjallOptions::within(tables_bytes(memory_limit.saturating_sub(BASE_BYTES)))
     }
 }
 
+fn connections_bytes(memory_limit: u64) -> u64 {
+    memory_limit.saturating_sub(BASE_BYTES) / 3
+}
+
 fn tables_bytes(payload: u64) -> u64 {
-    (payload / 12).clamp(TABLES_MIN, TABLES_MAX)
+    (payload / 12).max(TABLES_MIN)
 }
 
 #[cfg(test)]
@@ -70,7 +88,8 @@ mod tests {
     fn the_shares_never_exceed_the_limit() {
         for limit in (MEMORY_LIMIT_MIN..=8 << 30).step_by(16 << 20).chain([64 << 30]) {
             let budgets = Budgets::of(limit);
-            let connections = u64::try_from(budgets.connections).unwrap() * CONNECTION_BYTES;
+            let connections = Budgets::client_connections(limit) * ConnectionLimits::OPEN_BYTES
+                + budgets.wide_connections as u64 * ConnectionLimits::WIDE_BYTES;
             // The minimum for tables is part of the base.
             let tables = tables_bytes(limit - BASE_BYTES) - TABLES_MIN;
             let sum = BASE_BYTES
@@ -86,7 +105,7 @@ mod tests {
                 + budgets.shard_reads.limit()
                 + connections;
             assert!(sum <= limit, "{sum} of {limit}");
-            assert!(budgets.connections >= 64);
+            assert!(Budgets::client_connections(limit) >= 340 && budgets.wide_connections >= 21);
         }
     }
 }

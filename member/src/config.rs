@@ -8,7 +8,11 @@ mod times;
 pub use s3_port::{AccessLogConfig, AccessLogTarget, CertificateFiles, CertificateFilesError};
 pub use times::Times;
 
-use crate::{size::parse_size, text_file};
+use crate::{
+    size::parse_size,
+    sizing::{Machine, Sizing, Tuning},
+    text_file,
+};
 use ashlar_datapath::TagHashing;
 use ashlar_placement::Labels;
 use ashlar_preflight::system::System;
@@ -26,8 +30,8 @@ use std::{
 
 /// Segment size of a drive, unless the drive is too small to have enough of them.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// Default of `memory_limit` on machines with 16 GiB or more; a quarter of the memory on smaller ones.
-const MEMORY_LIMIT_MAX: u64 = 4 * GIB;
+/// Assumed where the machine's memory cannot be read.
+const MEMORY_UNKNOWN: u64 = 4 * GIB;
 /// Below this a node cannot hold its metadata and the rows of a few concurrent requests.
 pub const MEMORY_LIMIT_MIN: u64 = 256 * MIB;
 
@@ -53,6 +57,7 @@ pub struct Config {
     pub vault: VaultConfig,
     /// Bytes of buffers of this process, all roles together.
     pub memory_limit: u64,
+    pub sizing: Sizing,
     /// Upper bound of the segment size when a drive is formatted.
     pub segment_bytes_max: u64,
     /// Region name reported to clients. Signatures may use any region.
@@ -122,6 +127,8 @@ struct File {
     #[serde(default)]
     vault: VaultConfig,
     memory_limit: Option<Size>,
+    #[serde(default)]
+    tuning: Tuning,
     #[serde(default)]
     s3: FileS3,
 }
@@ -360,6 +367,7 @@ impl Config {
             return Err(wrong("memory_limit", format!("is {memory_limit} bytes; give at least 256 MiB")));
         }
         Ok(Self {
+            sizing: Sizing::new(Machine::real(), memory_limit, drives.len(), file.tuning),
             data_dir: file.data_dir,
             drives,
             s3_listen,
@@ -403,10 +411,10 @@ pub fn check_advertised(address: &str) -> Result<(), String> {
     }
 }
 
-/// A quarter of the memory available to this process, at most 4 GiB.
+/// A quarter of the memory available to this process, within the limit of its cgroup.
 pub fn default_memory_limit() -> u64 {
-    let usable = System::real().memory().usable_bytes().unwrap_or(MEMORY_LIMIT_MAX);
-    (usable / 4).clamp(MEMORY_LIMIT_MIN, MEMORY_LIMIT_MAX)
+    let usable = System::real().memory().usable_bytes().unwrap_or(MEMORY_UNKNOWN);
+    (usable / 4).max(MEMORY_LIMIT_MIN)
 }
 
 #[cfg(test)]
@@ -472,6 +480,8 @@ mod tests {
             (format!("{GOOD}\ns3 = {{ access_log = \"-\", access_log_format = \"clf\" }}"), "clf"),
             (GOOD.replace("127.0.0.1:9100", "0.0.0.0:9100"), "rpc_advertise"),
             (GOOD.replace("127.0.0.1:9100", "[::]:9100"), "rpc_advertise"),
+            (format!("{GOOD}\ntuning = {{ md5_threads = 4 }}"), "coding_threads"),
+            (format!("{GOOD}\ntuning = {{ coding_threads = 0 }}"), "nonzero"),
             (format!("{GOOD}\nrpc_peers = [\"n1\"]"), "rpc_peers"),
             (format!("{GOOD}\ns3_advertise = \"n1:9000\""), "s3_advertise"),
         ] {

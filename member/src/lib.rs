@@ -14,6 +14,7 @@ pub mod member;
 mod readiness;
 pub mod shards;
 pub mod size;
+pub mod sizing;
 pub mod start;
 pub mod store_keys;
 pub mod text;

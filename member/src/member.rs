@@ -15,6 +15,7 @@ use crate::{
         health::Health,
         replicas::ReplicaReport,
     },
+    sizing::Sizing,
     tls::{Outlook, Renewal},
 };
 use ashlar_catalog::{Ask, MetadataApi, ask, command::FEATURE_LEVEL};
@@ -65,6 +66,7 @@ pub struct Member {
     pub adding: Mutex<()>,
     /// For drives that this node formats.
     pub segment_bytes_max: u64,
+    pub sizing: Sizing,
     /// Every node and drive that this node has seen in any history.
     pub roster: watch::Sender<Arc<Roster>>,
     stop: watch::Sender<bool>,

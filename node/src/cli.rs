@@ -229,7 +229,7 @@ fn succeeding(command: impl Future<Output = anyhow::Result<()>> + 'static) -> Ru
     Box::pin(command.map_ok(|()| ExitCode::SUCCESS))
 }
 
-/// A drive keeps its segment files open, and the default limit is only enough for small drives.
+/// Client connections and open segment files are sized by the hard limit.
 fn raise_open_file_limit() {
     match RealDisk::raise_open_file_limit() {
         Ok(files) => tracing::debug!(files, "raised the open file limit"),

@@ -59,11 +59,7 @@ pub async fn run(env: &Env, system: &System, request: &Request, progress: &mut d
         progress(&format!("network to {address}"));
         peers.push(Peer::measure(env, system, address).await);
     }
-    let sizes = places.iter().filter(|place| place.role == Role::Drive).filter_map(|place| place.space);
-    let wanted = Wanted {
-        memory_limit_bytes: request.memory_limit_bytes,
-        drive_bytes: sizes.map(|space| space.total_bytes).collect(),
-    };
+    let wanted = Wanted { memory_limit_bytes: request.memory_limit_bytes };
     let mut findings = judge::machine::judge(&machine, &wanted);
     for place in &places {
         findings.extend(judge::place::judge(place));

@@ -131,6 +131,7 @@ struct Shared {
     /// Nodes that are somewhere else than they are asked for.
     moved: sync::Mutex<BTreeMap<Target, Arc<str>>>,
     windows: sync::Mutex<BTreeMap<DriveId, Arc<SendWindow>>>,
+    bulk_connections: AtomicU8,
     next_bulk: AtomicU8,
     next_fetch: AtomicU8,
 }
@@ -146,9 +147,15 @@ impl Peers {
             links: sync::Mutex::default(),
             moved: sync::Mutex::default(),
             windows: sync::Mutex::default(),
+            bulk_connections: AtomicU8::new(BULK_CONNECTIONS),
             next_bulk: AtomicU8::new(0),
             next_fetch: AtomicU8::new(0),
         }))
+    }
+
+    /// The number of connections to each peer for bulk bodies, and for fetches.
+    pub fn set_bulk_connections(&self, connections: u8) {
+        self.0.bulk_connections.store(connections.max(1), Ordering::Relaxed);
     }
 
     pub fn env(&self) -> &Env {
@@ -168,10 +175,11 @@ impl Peers {
 
     /// The channel to a node at `host:port`. Calls on it carry no identity: see [`Self::service`].
     pub fn channel(&self, address: &str, class: Class) -> Channel {
+        let connections = self.0.bulk_connections.load(Ordering::Relaxed);
         let (class, windows) = match class {
             Class::Small => (Class::Small, WINDOWS),
-            Class::Bulk(number) => (Class::Bulk(number % BULK_CONNECTIONS), WINDOWS),
-            Class::Fetch(number) => (Class::Fetch(number % BULK_CONNECTIONS), FETCH_WINDOWS),
+            Class::Bulk(number) => (Class::Bulk(number % connections), WINDOWS),
+            Class::Fetch(number) => (Class::Fetch(number % connections), FETCH_WINDOWS),
         };
         let mut channels = lock(&self.0.channels);
         channels.entry((address.to_owned(), class)).or_insert_with(|| self.open(address, windows)).clone()

@@ -46,7 +46,8 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes that are read from a secured connection at once, and that wait encrypted to be written.
 pub(crate) const TLS_BUFFER_BYTES: usize = 256 * 1024;
 
-/// Connections to each peer for bulk bodies, and as many for fetches: one task encrypts all bytes of a connection.
+/// Default number of connections to each peer for bulk bodies, and for fetches: one task encrypts all bytes of a
+/// connection.
 pub(crate) const BULK_CONNECTIONS: u8 = 2;
 
 /// Calls in flight on one connection before the peer has to wait.

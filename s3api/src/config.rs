@@ -27,6 +27,8 @@ pub struct S3Config {
     /// again.
     pub request_time_max: Duration,
     pub connections: ConnectionLimits,
+    /// Threads for the digests of signed bodies.
+    pub hashing_threads: usize,
     /// For long documents of requests, as lists of keys to delete are. Beyond it the answer is 503 `SlowDown`.
     pub documents: ByteBudget,
     /// Of buckets whose owners chose none.
@@ -98,6 +100,7 @@ impl Default for S3Config {
             body_idle_max: Duration::from_secs(30),
             request_time_max: Duration::from_mins(15),
             connections: ConnectionLimits::default(),
+            hashing_threads: 1,
             documents: ByteBudget::new(64 << 20),
             ownership: Ownership::default(),
             tls: None,

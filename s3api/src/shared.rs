@@ -9,9 +9,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// One hashes the signed bodies of some dozen connections at the speed of the network.
-const HASHING_THREADS: usize = 1;
-
 pub(crate) struct Shared {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) env: Env,
@@ -28,7 +25,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(backend: Arc<dyn Backend>, env: Env, config: S3Config) -> Self {
         let config = config.with_profile();
-        let lanes = Lanes::new(&env.tasks, HASHING_THREADS);
+        let lanes = Lanes::new(&env.tasks, config.hashing_threads);
         let settings = SettingsCache::new(config.ownership);
         Self {
             backend,

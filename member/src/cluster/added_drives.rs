@@ -202,7 +202,8 @@ impl Member {
         added.retain(|known| known.uuid != identity.drive);
         added.push(IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) });
         save(&**disk, &self.data_dir, &added)?;
-        let store = DriveStore::open(&self.env, &path, identity, drive_options(capacity_bytes)).await;
+        let store =
+            DriveStore::open(&self.env, &path, identity, drive_options(&self.sizing, capacity_bytes)).await;
         let store = store.map_err(|error| unusable(with_causes(&error)))?;
         Drives::log_opened(id, &path, identity.drive, &store);
         self.drives.set_location(id, Location::read(&**disk, id, &path));

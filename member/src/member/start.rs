@@ -91,7 +91,8 @@ impl Member {
         let OpenDrives { drives, paths, new, roster } =
             open_drives(config, env, &mut identity, newest_map.as_ref()).await?;
         let (node, peers) = (identity.node, Peers::new(env.clone(), rpc_identity.clone()));
-        let metadata = MetadataConfig { newest_map, ..metadata };
+        peers.set_bulk_connections(config.sizing.peer_connections);
+        let metadata = MetadataConfig { newest_map, threads: config.sizing.metadata_threads, ..metadata };
         let metadata_node = age::start(&config.data_dir, paths, metadata, env, &peers, node).await?;
         let (map, health) = (metadata_node.watch_map(), Health::new(node));
         drives.report(&health);
@@ -106,6 +107,7 @@ impl Member {
             node,
             keyring,
             tag_hashing: config.tag_hashing,
+            coding_threads: config.sizing.coding_threads,
             ..Settings::new(budgets.requests.clone())
         };
         // Objects change by the thousand, and none of that is audited.
@@ -131,6 +133,7 @@ impl Member {
             upkeep: Upkeep::default(),
             adding: Mutex::new(()),
             segment_bytes_max: config.segment_bytes_max,
+            sizing: config.sizing,
             roster: watch::Sender::new(Arc::new(roster)),
             stop: watch::Sender::new(false),
             tasks: TaskSet::new(),

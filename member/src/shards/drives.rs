@@ -13,6 +13,7 @@ use crate::{
         device::Location,
         health::{DriveHealth, Health},
     },
+    sizing::Sizing,
     start::StartError,
     text::with_causes,
 };
@@ -23,16 +24,9 @@ use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
 use ashlar_types::{DriveId, DriveUuid, ShardId};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    num::NonZeroUsize,
     path::{Path, PathBuf},
     sync::{Arc, RwLock, RwLockReadGuard},
 };
-
-/// Reader threads of a drive: one per core, because each keeps its own allocator buffers, but enough that one
-/// slow read does not block the next.
-const READERS_MIN: usize = 2;
-/// More concurrent reads do not make a drive faster.
-const READERS_MAX: usize = 8;
 
 /// Drives can be added while the node runs. Cheap to clone.
 #[derive(Clone)]
@@ -189,7 +183,8 @@ impl Drives {
                     continue;
                 }
             };
-            match DriveStore::open(env, &drive.path, identity, drive_options(capacity)).await {
+            match DriveStore::open(env, &drive.path, identity, drive_options(&config.sizing, capacity)).await
+            {
                 Ok(store) => {
                     Self::log_opened(id, &drive.path, identity.drive, &store);
                     stores.insert(id, store);
@@ -338,10 +333,13 @@ impl Drives {
 }
 
 /// The options with which this node opens a drive of this capacity.
-pub(crate) fn drive_options(capacity: u64) -> DriveOptions {
-    let cores = std::thread::available_parallelism().map_or(READERS_MIN, NonZeroUsize::get);
-    let readers = cores.clamp(READERS_MIN, READERS_MAX);
-    DriveOptions { capacity: Some(capacity), readers, ..DriveOptions::default() }
+pub(crate) fn drive_options(sizing: &Sizing, capacity: u64) -> DriveOptions {
+    DriveOptions {
+        capacity: Some(capacity),
+        readers: sizing.drive_read_threads,
+        open_files: sizing.drive_open_files,
+        ..DriveOptions::default()
+    }
 }
 
 /// A drive as its node reports it.

@@ -18,6 +18,7 @@ use ashlar_jobs::{
 use ashlar_member::{
     budgets::Budgets,
     config::{Config, DriveConfig, Times, default_memory_limit},
+    sizing::{Machine, Sizing, Tuning},
 };
 use ashlar_node::compose::{node::Node, running::Running};
 use ashlar_placement::Labels;
@@ -117,6 +118,7 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         key_file: None,
         vault: Default::default(),
         memory_limit: default_memory_limit(),
+        sizing: Sizing::new(Machine::real(), default_memory_limit(), 0, Tuning::default()),
         segment_bytes_max: 64 << 20,
         region: "us-east-1".into(),
         s3_certificate: None,

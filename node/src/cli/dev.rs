@@ -18,6 +18,7 @@ use ashlar_member::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
     config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
+    sizing::{Machine, Sizing, Tuning},
     store_keys,
 };
 use ashlar_placement::{Labels, Phase};
@@ -320,6 +321,10 @@ impl Dev {
         let capacity = env.disk.usage(dir)?.total_bytes / directories.max(1);
         // A single node updates its own address in the cluster map.
         let known = node.rpc.filter(|_| made.nodes.len() > 1);
+        // All nodes share this process.
+        let (all, nodes) = (Machine::real(), made.nodes.len().max(1));
+        let share =
+            Machine { processors: all.processors.div_ceil(nodes), open_files: all.open_files / nodes as u64 };
         Ok(Config {
             data_dir: folder::data_dir(dir, node.number),
             drives: (1..=node.drives)
@@ -338,6 +343,7 @@ impl Dev {
             key_file: Some(dir.join(STORE_KEYS)),
             vault: Default::default(),
             memory_limit: default_memory_limit(),
+            sizing: Sizing::new(share, default_memory_limit(), node.drives as usize, Tuning::default()),
             segment_bytes_max: SEGMENT_BYTES_MAX,
             region: "us-east-1".into(),
             s3_certificate: None,

@@ -1,6 +1,6 @@
 //! `ashlar server`.
 
-use super::{Hangup, Signals, service_manager::ServiceManager};
+use super::{Hangup, Signals, print_text, service_manager::ServiceManager, status::size};
 use crate::{
     compose::{
         node::{Node, check},
@@ -19,7 +19,8 @@ pub(super) struct Server {
     /// Read the node's configuration from this file.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Check whether the node would start with this configuration, and exit with 0 if so. Changes nothing.
+    /// Check whether the node would start with this configuration, and exit with 0 if so. Shows the thread
+    /// counts and limits that it would use. Changes nothing.
     #[arg(long)]
     check: bool,
     /// Write this file when the node is listening.
@@ -34,6 +35,7 @@ impl Server {
         if self.check {
             check(&config, &env)?;
             println!("{} is valid", self.config.display());
+            print_text(&sizes(&config))?;
             return Ok(());
         }
         let manager = ServiceManager::of_process(&env);
@@ -78,6 +80,18 @@ impl Server {
             None => Ok(()),
         }
     }
+}
+
+/// What the node derives from the machine, by configuration key.
+fn sizes(config: &Config) -> String {
+    let cache = size(Budgets::tables(config.memory_limit).cache_bytes);
+    let memory = format!("{}, of which {cache} is the metadata cache", size(config.memory_limit));
+    let machine = [
+        ("memory_limit".to_owned(), memory),
+        ("open file limit".to_owned(), config.sizing.machine.open_files.to_string()),
+    ];
+    let tuning = config.sizing.values().map(|(key, value)| (format!("tuning.{key}"), value.to_string()));
+    machine.into_iter().chain(tuning).map(|(key, value)| format!("  {key:<27}{value}\n")).collect()
 }
 
 /// What `systemctl status` shows of the node.

@@ -43,11 +43,6 @@ use std::{
 };
 use tokio::sync::{Mutex, watch};
 
-/// The memory that [`Budgets::connections`] counts per connection.
-const CONNECTION_BYTES: u64 = 512 << 10;
-/// More connections need more file descriptors than drives leave in the limits of most systems.
-const OPEN_MAX: usize = 4096;
-
 /// File name of the admin socket in the data directory.
 pub const ADMIN_SOCKET: &str = "admin.sock";
 
@@ -153,7 +148,12 @@ impl Node {
             conformance: shared.config.conformance,
             calendar: shared.config.times.calendar(),
             customer_keys_over_http: shared.config.customer_keys_over_http,
-            connections: connection_limits(&shared.budgets),
+            connections: ConnectionLimits {
+                open_max: shared.config.sizing.client_connections,
+                wide_max: shared.budgets.wide_connections,
+                ..ConnectionLimits::default()
+            },
+            hashing_threads: shared.config.sizing.sha256_threads,
             documents: shared.budgets.documents.clone(),
             auth: AuthConfig {
                 sigv2: Version2::configured(shared.config.sigv2),
@@ -350,17 +350,6 @@ pub(crate) fn check(config: &Config, env: &Env) -> Result<Option<Identity>, Star
         }
     }
     Ok(identity)
-}
-
-/// Two thirds of the memory of connections are for all of them, a third for wide buffers.
-fn connection_limits(budgets: &Budgets) -> ConnectionLimits {
-    let share = budgets.connections as u64 * CONNECTION_BYTES;
-    let count = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-    ConnectionLimits {
-        open_max: count(share * 2 / 3 / ConnectionLimits::OPEN_BYTES).min(OPEN_MAX),
-        wide_max: count(share / 3 / ConnectionLimits::WIDE_BYTES),
-        ..ConnectionLimits::default()
-    }
 }
 
 async fn listen(

@@ -20,18 +20,15 @@ const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 const LEFT_BYTES: u64 = 256 << 20;
 /// Longest segment of a drive.
 const SEGMENT_BYTES: u64 = 1 << 30;
-/// A drive has this many segments at least, and keeps two files open for each.
-const SEGMENTS_MIN: u64 = 64;
-const FILES_PER_SEGMENT: u64 = 2;
-/// Clients, other nodes, and the tables of metadata; see `docs/operations/drives.md`.
-const OTHER_FILES: u64 = 1024;
+/// Below this limit a node has too few descriptors for its metadata and peers.
+const FILES_MIN: u64 = 1024;
+/// A third of the limit is for client connections: this allows 4096 of them.
+const FILES_ADVISED: u64 = 3 * 4096;
 
 /// What a node will want to have.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
     pub memory_limit_bytes: u64,
-    /// Size of each drive.
-    pub drive_bytes: Vec<u64>,
 }
 
 pub fn judge(machine: &Machine, wanted: &Wanted) -> Vec<Finding> {
@@ -40,7 +37,7 @@ pub fn judge(machine: &Machine, wanted: &Wanted) -> Vec<Finding> {
         clock(&machine.clock),
         clock_source(&machine.clock),
         memory(machine.memory, wanted.memory_limit_bytes),
-        open_files(machine.limits, &wanted.drive_bytes),
+        open_files(machine.limits),
         file_size(machine.limits),
     ]
 }
@@ -126,29 +123,20 @@ fn memory(memory: Memory, limit: u64) -> Finding {
     }
 }
 
-fn open_files(limits: Limits, drives: &[u64]) -> Finding {
-    let segments: u64 = drives.iter().map(|drive| (drive / SEGMENT_BYTES).max(2 * SEGMENTS_MIN)).sum();
-    let of_drives = segments * FILES_PER_SEGMENT;
-    let wanted = of_drives + OTHER_FILES;
-    let todo = format!(
-        "Set LimitNOFILE={wanted} in the node's service, or run `ulimit -Hn {wanted}` before starting \
-             it."
-    );
+fn open_files(limits: Limits) -> Finding {
+    let todo =
+        "Set LimitNOFILE=1048576 in the node's service, or run `ulimit -Hn 1048576` before starting it.";
     match limits.open_files {
         None => Finding::warning(Check::OpenFiles, "", "unknown", todo),
-        Some(Limit::Unlimited) => {
-            Finding::ok(Check::OpenFiles, "", format!("unlimited, {wanted} are needed"))
+        Some(Limit::Unlimited) => Finding::ok(Check::OpenFiles, "", "unlimited"),
+        Some(Limit::At(limit)) if limit < FILES_MIN => {
+            Finding::failed(Check::OpenFiles, "", format!("{limit} allowed, {FILES_MIN} needed"), todo)
         }
-        Some(Limit::At(limit)) => {
-            let seen = format!("{limit} allowed, {wanted} needed when the drives are full");
-            if limit < of_drives {
-                Finding::failed(Check::OpenFiles, "", seen, todo)
-            } else if limit < wanted {
-                Finding::warning(Check::OpenFiles, "", seen, todo)
-            } else {
-                Finding::ok(Check::OpenFiles, "", seen)
-            }
+        Some(Limit::At(limit)) if limit < FILES_ADVISED => {
+            let seen = format!("{limit} allowed, which limits the node to {} client connections", limit / 3);
+            Finding::warning(Check::OpenFiles, "", seen, todo)
         }
+        Some(Limit::At(limit)) => Finding::ok(Check::OpenFiles, "", format!("{limit} allowed")),
     }
 }
 
@@ -188,7 +176,7 @@ mod tests {
     fn found(check: Check, change: impl FnOnce(&mut Machine)) -> State {
         let mut machine = good();
         change(&mut machine);
-        let wanted = Wanted { memory_limit_bytes: 4 * GIB, drive_bytes: vec![1000 * GIB, GIB] };
+        let wanted = Wanted { memory_limit_bytes: 4 * GIB };
         let finding = judge(&machine, &wanted).into_iter().find(|finding| finding.id == check).unwrap();
         assert_eq!(finding.todo.is_empty(), finding.state == State::Ok, "{finding:?}");
         finding.state
@@ -222,11 +210,10 @@ mod tests {
     }
 
     #[test]
-    fn every_segment_of_full_drives_can_be_open() {
+    fn low_process_limits_are_reported() {
         let files = |limit| found(Check::OpenFiles, |machine| machine.limits.open_files = Some(limit));
-        // 1000 segments of the large drive and 128 of the small one, and two files for each.
         assert_eq!(
-            [2255, 2256, 3279, 3280].map(Limit::At).map(files),
+            [1023, 1024, 12_287, 12_288].map(Limit::At).map(files),
             [State::Failed, State::Warning, State::Warning, State::Ok]
         );
         assert_eq!(files(Limit::Unlimited), State::Ok);

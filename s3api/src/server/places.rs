@@ -105,13 +105,13 @@ impl ConnectionPermits {
                 warn!(
                     limit,
                     "client connection limit reached; closing the longest-idle connections to admit new \
-                     ones; raise `memory_limit` to allow more"
+                     ones; raise `memory_limit` or the open file limit to allow more"
                 );
             } else {
                 warn!(
                     limit,
                     "client connection limit reached and all connections are busy; new ones wait for a \
-                     request to finish; raise `memory_limit` to allow more"
+                     request to finish; raise `memory_limit` or the open file limit to allow more"
                 );
             }
         }

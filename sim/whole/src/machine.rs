@@ -21,6 +21,7 @@ use ashlar_member::{
     cluster::{entry::Entry, identity::Identity, twin::Start},
     config::{Config, DriveConfig, Times},
     member::start::Secured,
+    sizing::{self, Sizing, Tuning},
     tls::Renewal,
 };
 use ashlar_metadata::{MetadataConfig, node::newest_map};
@@ -363,6 +364,13 @@ impl Machine {
             key_file: None,
             vault: Default::default(),
             memory_limit: MEMORY,
+            // So few open files that drives close and reopen segments.
+            sizing: Sizing::new(
+                sizing::Machine { processors: 2, open_files: 256 },
+                MEMORY,
+                0,
+                Tuning::default(),
+            ),
             segment_bytes_max: 4 << 20,
             region: String::new(),
             s3_certificate: None,
