@@ -80,6 +80,8 @@ questions! {
     Bucket { name: BucketName } => Bucket(Option<query::BucketRow>);
     Buckets { owner: String } => Buckets(Vec<query::BucketRow>);
     BucketRows => Buckets(Vec<query::BucketRow>);
+    BucketById { bucket: BucketId } => Bucket(Option<query::BucketRow>);
+    BucketPage { owner: String, prefix: String, after: String, limit: u32 } => Buckets(Vec<query::BucketRow>);
     BucketSettings { bucket: BucketId } => BucketSettings(Option<Box<service::BucketSettings>>);
     AccessKey { id: String } => AccessKey(Option<service::AccessKey>);
     User { id: String } => User(Option<service::User>);

@@ -194,6 +194,17 @@ pub enum Query {
     LeftShards {
         shards: Vec<(ShardId, DriveId)>,
     },
+    /// Group 0: a bucket in any state, by id.
+    BucketById {
+        bucket: BucketId,
+    },
+    /// Group 0: the first active buckets of an owner whose names have the prefix and sort after `after`.
+    BucketPage {
+        owner: String,
+        prefix: String,
+        after: String,
+        limit: u32,
+    },
 }
 
 impl Query {
@@ -202,6 +213,7 @@ impl Query {
         match self {
             Self::Map
             | Self::Bucket { .. }
+            | Self::BucketById { .. }
             | Self::AccessKey { .. }
             | Self::User { .. }
             | Self::BucketSettings { .. }
@@ -221,6 +233,7 @@ impl Query {
             | Self::GroupState => false,
             Self::Buckets { .. }
             | Self::BucketRows
+            | Self::BucketPage { .. }
             | Self::Users
             | Self::Policies
             | Self::List { .. }

@@ -78,8 +78,8 @@ impl backend::Identities for NodeBackend {
 
 #[async_trait]
 impl backend::Buckets for NodeBackend {
-    async fn list_buckets(&self, owner: &str) -> Result<Vec<BucketInfo>, ObjectError> {
-        self.buckets()?.list(owner).await
+    async fn list_buckets(&self, page: backend::BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
+        self.buckets()?.list(page).await
     }
 
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {

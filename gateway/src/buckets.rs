@@ -11,11 +11,12 @@ mod tests;
 
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
-    command::{Command, Done, PartitionCommand, SystemCommand},
+    command::{Command, Done, FEATURE_LEVEL_GUARDS, PartitionCommand, SystemCommand},
     query::{BucketPhase, BucketRow},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_runtime::{Env, RngExt};
+use ashlar_s3api::backend::BucketPage;
 use ashlar_types::{
     BucketId, BucketName, ETagPolicy, GroupId, ObjectError, Versioning,
     service::{BucketInfo, BucketSettings, CreateBucket},
@@ -75,9 +76,16 @@ impl Buckets {
         self.settle(bucket, result).await
     }
 
-    pub async fn list(&self, owner: &str) -> Result<Vec<BucketInfo>, ObjectError> {
-        let rows = self.query(GroupId::SYSTEM, ask::Buckets { owner: owner.to_owned() }).await?;
-        Ok(rows.into_iter().map(|row| row.info).collect())
+    pub async fn list(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
+        let owner = page.owner.to_owned();
+        let rows = if self.metadata.map().feature_level >= FEATURE_LEVEL_GUARDS {
+            let (prefix, after) = (page.prefix.to_owned(), page.after.to_owned());
+            let limit = u32::try_from(page.limit).unwrap_or(u32::MAX);
+            self.query(GroupId::SYSTEM, ask::BucketPage { owner, prefix, after, limit }).await?
+        } else {
+            self.query(GroupId::SYSTEM, ask::Buckets { owner }).await?
+        };
+        Ok(page.select(rows.into_iter().map(|row| row.info)))
     }
 
     /// Reserves the name, creates the bucket in a group, activates the name. Each step can be repeated, by

@@ -12,6 +12,7 @@ use ashlar_catalog::{
     query::UserRow,
 };
 use ashlar_member::cluster::{credentials::access_key, error::ChangeError};
+use ashlar_s3api::backend::BucketPage;
 use ashlar_types::service::{AccessKey, User};
 
 /// The handling of a new user that has the id of a deleted one.
@@ -129,7 +130,13 @@ impl Gateway {
         if self.user(id).await?.is_none() {
             return Err(ChangeError::NotFound("no such user; `ashlar user list` shows the existing users"));
         }
-        if let Some(owned) = self.buckets.list(id).await?.into_iter().next() {
+        if let Some(owned) = self
+            .buckets
+            .list(BucketPage { owner: id, prefix: "", after: "", limit: 1 })
+            .await?
+            .into_iter()
+            .next()
+        {
             return Err(ChangeError::OwnsBucket { bucket: owned.name });
         }
         self.member.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())

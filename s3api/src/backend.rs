@@ -46,10 +46,30 @@ pub trait Identities: Send + Sync + 'static {
     async fn users_by_email(&self, email: &str) -> Result<Vec<User>, ObjectError>;
 }
 
+/// The first `limit` buckets of an owner whose names have the prefix and sort after `after`.
+#[derive(Clone, Copy, Debug)]
+pub struct BucketPage<'a> {
+    pub owner: &'a str,
+    pub prefix: &'a str,
+    pub after: &'a str,
+    pub limit: usize,
+}
+
+impl BucketPage<'_> {
+    /// Takes the page from buckets that are sorted by name.
+    pub fn select(&self, buckets: impl Iterator<Item = BucketInfo>) -> Vec<BucketInfo> {
+        let is_wanted = |bucket: &BucketInfo| {
+            let name = bucket.name.as_str();
+            bucket.owner == self.owner && name > self.after && name.starts_with(self.prefix)
+        };
+        buckets.filter(is_wanted).take(self.limit).collect()
+    }
+}
+
 #[async_trait]
 pub trait Buckets: Send + Sync + 'static {
-    /// All buckets of an owner, by name.
-    async fn list_buckets(&self, owner: &str) -> Result<Vec<BucketInfo>, ObjectError>;
+    /// Sorted by name.
+    async fn list_buckets(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError>;
 
     /// Answers the bucket that the owner has by this name, with nothing changed, if there is one.
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError>;

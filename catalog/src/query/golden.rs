@@ -105,6 +105,11 @@ fn questions() -> Vec<(Query, &'static str)> {
         (Query::GarbageSize, "0326"),
         (Query::Layouts, "0327"),
         (Query::LeftShards { shards: vec![(SHARD, DriveId(6))] }, "0328 01 070302 06"),
+        (Query::BucketById { bucket: BUCKET }, "0329 ac02"),
+        (
+            Query::BucketPage { owner: "o".into(), prefix: "p".into(), after: "a".into(), limit: 9 },
+            "032a 016f 0170 0161 09",
+        ),
     ]
 }
 
@@ -228,8 +233,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=40).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 41]);
+    assert_eq!(tags, (0..=42).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 43]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

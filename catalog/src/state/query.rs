@@ -45,6 +45,10 @@ impl<'a> Reader<'a> {
                 self.directory(|row| row.phase == BucketPhase::Active && row.info.owner == *owner)?,
             ),
             Query::BucketRows => Answer::Buckets(self.directory(|_| true)?),
+            Query::BucketById { bucket } => Answer::Bucket(self.bucket_by_id(*bucket)?),
+            Query::BucketPage { owner, prefix, after, limit } => {
+                Answer::Buckets(self.bucket_page(owner, prefix, after, *limit)?)
+            }
             Query::AccessKey { id } => Answer::AccessKey(self.access_key(id)?),
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),
@@ -164,6 +168,36 @@ impl<'a> Reader<'a> {
             Ok(ControlFlow::Continue(()))
         })?;
         rows.retain(wanted);
+        Ok(rows)
+    }
+
+    fn bucket_by_id(&self, bucket: BucketId) -> Result<Option<BucketRow>, StateError> {
+        let Some(name) = self.record(Table::Directory, &tables::directory_id(bucket))? else {
+            return Ok(None);
+        };
+        self.record(Table::Directory, &tables::directory_name(&name))
+    }
+
+    fn bucket_page(
+        &self,
+        owner: &str,
+        prefix: &str,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<BucketRow>, StateError> {
+        let mut range = KeyRange::prefix(&[tables::DIRECTORY_NAMES, prefix.as_bytes()].concat());
+        range.from = range.from.max([tables::DIRECTORY_NAMES, after.as_bytes(), &[0]].concat());
+        let mut rows = Vec::new();
+        for_each(self.kv, Table::Directory, &range, |_, value| {
+            if rows.len() as u64 >= limit.into() {
+                return Ok(ControlFlow::Break(()));
+            }
+            let row: BucketRow = decode(Table::Directory, value)?;
+            if row.phase == BucketPhase::Active && row.info.owner == owner {
+                rows.push(row);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok(rows)
     }
 

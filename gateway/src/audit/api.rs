@@ -3,13 +3,13 @@
 use super::{AuditLog, map, redact};
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
-    command::{Command, Outcome, SystemCommand},
+    command::{Command, FEATURE_LEVEL_GUARDS, Outcome, SystemCommand},
     query::{Answer, Query},
 };
 use ashlar_metadata::MetadataClient;
 use ashlar_placement::ClusterMap;
 use ashlar_s3api::actor::actor;
-use ashlar_types::{GroupId, RequestId};
+use ashlar_types::{BucketId, GroupId, RequestId};
 use async_trait::async_trait;
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -51,9 +51,14 @@ impl Audited {
     /// Replaces a bucket id with the bucket's name.
     async fn name_bucket(&self, change: &mut serde_json::Value) {
         let Some(bucket) = redact::bucket(change) else { return };
-        if let Ok(rows) = self.inner.ask_local(ask::BucketRows, DEADLINE).await
-            && let Some(row) = rows.iter().find(|row| Some(row.info.id.0) == bucket.as_u64())
-        {
+        let Some(id) = bucket.as_u64().map(BucketId) else { return };
+        let row = if self.inner.map().feature_level >= FEATURE_LEVEL_GUARDS {
+            self.inner.ask_local(ask::BucketById { bucket: id }, DEADLINE).await
+        } else {
+            let rows = self.inner.ask_local(ask::BucketRows, DEADLINE).await;
+            rows.map(|rows| rows.into_iter().find(|row| row.info.id == id))
+        };
+        if let Ok(Some(row)) = row {
             *bucket = row.info.name.as_str().into();
         }
     }

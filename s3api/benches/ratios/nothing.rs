@@ -2,7 +2,7 @@
 
 use crate::side::zeros;
 use ashlar_s3api::{
-    backend::{Buckets, Health, Identities, Objects, Uploads},
+    backend::{BucketPage, Buckets, Health, Identities, Objects, Uploads},
     health::{Check, Question},
 };
 use ashlar_types::{
@@ -111,7 +111,7 @@ impl Buckets for Nothing {
         })
     }
 
-    async fn list_buckets(&self, _: &str) -> Result<Vec<BucketInfo>> {
+    async fn list_buckets(&self, _: BucketPage<'_>) -> Result<Vec<BucketInfo>> {
         Err(NOT_HERE)
     }
 

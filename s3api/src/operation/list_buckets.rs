@@ -3,6 +3,7 @@
 use super::{head_bucket, people};
 use crate::{
     answer::Answer,
+    backend::BucketPage,
     call::Call,
     error::{S3Error, S3Result},
     headers::number,
@@ -46,12 +47,12 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     let region = query.filled("bucket-region");
 
     let owner = &call.identity.user.id;
-    let buckets = call.shared.backend.list_buckets(owner).await?;
-    let mut rest = buckets.iter().filter(|bucket| {
-        bucket.name.as_str() > after.as_str()
-            && bucket.name.as_str().starts_with(prefix)
-            && region.is_none_or(|region| region == call.shared.region_of(bucket))
-    });
+    // One more than the page shows whether another follows. Only this side knows a bucket's region.
+    let limit = if region.is_some() { usize::MAX } else { max + 1 };
+    let buckets =
+        call.shared.backend.list_buckets(BucketPage { owner, prefix, after: &after, limit }).await?;
+    let mut rest =
+        buckets.iter().filter(|bucket| region.is_none_or(|region| region == call.shared.region_of(bucket)));
 
     let mut xml = XmlWriter::new("ListAllMyBucketsResult");
     people::ask(&call, [].into_iter()).await?.write(&mut xml, "Owner", owner);

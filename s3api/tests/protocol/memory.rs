@@ -10,7 +10,7 @@ mod uploads;
 
 use ashlar_runtime::clock::Sleep;
 use ashlar_s3api::{
-    backend::{Buckets, Health, Identities},
+    backend::{BucketPage, Buckets, Health, Identities},
     health::{Check, Question},
 };
 use ashlar_types::{
@@ -298,10 +298,8 @@ impl Identities for Memory {
 
 #[async_trait]
 impl Buckets for Memory {
-    async fn list_buckets(&self, owner: &str) -> Result<Vec<BucketInfo>, ObjectError> {
-        let state = self.state();
-        let own = state.buckets.values().filter(|bucket| bucket.info.owner == owner);
-        Ok(own.map(|bucket| bucket.info.clone()).collect())
+    async fn list_buckets(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
+        Ok(page.select(self.state().buckets.values().map(|bucket| bucket.info.clone())))
     }
 
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {

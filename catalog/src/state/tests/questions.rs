@@ -78,6 +78,9 @@ fn every_question_to_the_system_group_gets_its_own_answer() {
     assert_eq!(groups.system(ask::Bucket { name: BucketName::parse("bucket").unwrap() }), None);
     assert!(groups.system(ask::Buckets { owner: "me".into() }).is_empty());
     assert!(groups.system(ask::BucketRows).is_empty());
+    assert_eq!(groups.system(ask::BucketById { bucket: BUCKET }), None);
+    let page = ask::BucketPage { owner: "me".into(), prefix: String::new(), after: String::new(), limit: 1 };
+    assert!(groups.system(page).is_empty());
     assert_eq!(groups.system(ask::BucketSettings { bucket: BUCKET }), None);
     assert_eq!(groups.system(ask::AccessKey { id: "key".into() }), None);
     assert_eq!(groups.system(ask::User { id: "me".into() }), None);

@@ -450,3 +450,28 @@ fn the_tags_of_a_bucket_are_in_the_directory() {
     assert_eq!(row.info, changed);
     assert_eq!(group.system(set(BucketId(999))), Err(Refusal::NoSuchBucket));
 }
+
+#[test]
+fn buckets_are_found_by_id_and_listed_in_pages() {
+    let mut group = Group::empty(GroupId::SYSTEM);
+    for (name, owner) in
+        [("aaa", "me"), ("baa", "me"), ("baaa", "me"), ("bab", "you"), ("bac", "me"), ("caa", "me")]
+    {
+        let Ok(Done::Bucket(info)) = group.system(reserve(name, owner)) else { panic!("not reserved") };
+        group.system(SystemCommand::ActivateBucket { bucket: info.id }).unwrap();
+        let by_name = group.query(Query::Bucket { name: info.name });
+        assert_eq!(group.query(Query::BucketById { bucket: info.id }), by_name);
+    }
+    group.system(reserve("bad", "me")).unwrap();
+    let page = |prefix: &str, after: &str, limit| {
+        let query =
+            Query::BucketPage { owner: "me".into(), prefix: prefix.into(), after: after.into(), limit };
+        let Answer::Buckets(rows) = group.query(query) else { panic!("another answer") };
+        rows.into_iter().map(|row| row.info.name.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(page("", "", 2), ["aaa", "baa"]);
+    assert_eq!(page("", "baa", 9), ["baaa", "bac", "caa"]);
+    assert_eq!(page("baa", "aaa", 9), ["baa", "baaa"]);
+    assert_eq!(page("ba", "baaa", 9), ["bac"]);
+    assert!(page("a", "c", 9).is_empty() && page("", "", 0).is_empty());
+}
