@@ -18,7 +18,7 @@ use ashlar_catalog::{
 };
 use ashlar_kv::Table;
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{ClockExt, RngExt};
+use ashlar_runtime::ClockExt;
 use ashlar_types::{GroupId, ReplicaId};
 use futures_util::future::join_all;
 use std::{
@@ -153,7 +153,8 @@ async fn compare(node: &Arc<MetadataNode>, leader: &Arc<Replica>) -> bool {
     if status.changing {
         return true;
     }
-    let mark = node.shared.env.rng.u64();
+    // A mark that is not above the last one is ignored.
+    let mark = leader.state().digest_mark().map_or(1, |last| last.mark.saturating_add(1));
     let proposing = leader.propose(Command::DigestMark { mark });
     if !matches!(node.shared.env.clock.timeout(PROPOSE_LIMIT, proposing).await, Ok(Ok(Ok(_)))) {
         return false;

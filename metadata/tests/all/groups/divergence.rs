@@ -4,7 +4,7 @@
 use crate::groups::cluster::{
     BUCKET, Cluster, GROUP, LIMIT, make_bucket, partition, put, role, until, versions,
 };
-use ashlar_catalog::{MetadataApi, MetadataError, query::Query};
+use ashlar_catalog::{MetadataApi, MetadataError, command::Command, query::Query};
 use ashlar_kv::{Batch, FjallKv, FjallOptions, Kv, Table};
 use ashlar_metadata::{
     MetadataConfig,
@@ -98,6 +98,19 @@ fn counted_or_none(cluster: &Cluster, number: NodeId) -> Option<Bytes> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_differs_takes_the_tables_of_the_majority() {
     let (cluster, values) = counted_cluster(compared).await;
+    let leader = cluster.leader(GROUP).await;
+    let follower = cluster.live().map(|member| member.number).find(|number| *number != leader).unwrap();
+    change(&cluster, follower, &counters(), Table::Counters, values[0].clone());
+    partition(&cluster.member(1).client, put("key", 5)).await.unwrap();
+    heals(&cluster, follower).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_are_still_compared_after_a_high_mark() {
+    let (cluster, values) = counted_cluster(compared).await;
+    // Earlier releases chose marks at random, so a group's last one is the highest of many.
+    let mark = Command::DigestMark { mark: u64::MAX - (1 << 40) };
+    cluster.member(1).client.propose(GROUP, None, mark, LIMIT).await.unwrap().unwrap();
     let leader = cluster.leader(GROUP).await;
     let follower = cluster.live().map(|member| member.number).find(|number| *number != leader).unwrap();
     change(&cluster, follower, &counters(), Table::Counters, values[0].clone());
