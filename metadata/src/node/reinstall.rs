@@ -15,7 +15,7 @@ use crate::raft::{
 use ashlar_catalog::state::{InstallError, StateError, StateMachine};
 use ashlar_proto::metadata::{FetchRequest, SnapshotPiece, metadata_service_client::MetadataServiceClient};
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Target, call_timeout, request};
-use ashlar_runtime::{ClockExt, RngExt, sync::lock};
+use ashlar_runtime::{ClockExt, Pool, RngExt, sync::lock};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
 use std::{io, sync::Arc, time::Duration};
 use tonic::Status;
@@ -145,7 +145,8 @@ async fn replace(
         state.install(&mut spool.pieces()).map_err(ReinstallError::Install)?;
         Ok(state.persist()?)
     };
-    node.shared.apply_pool.run(installing).await.map_err(io::Error::other)??;
+    let own = Pool::new(&node.shared.env.tasks, "metadata-install", 1, 1);
+    own.run(installing).await.map_err(io::Error::other)??;
     let _changing = node.changing.lock().await;
     if *node.stopping.borrow() {
         return Err(io::Error::other("the node is shutting down").into());

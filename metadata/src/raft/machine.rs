@@ -4,6 +4,7 @@
 //! taken when it is asked for; what counts as built is flushed first. All engine calls run on a pool.
 
 use super::{
+    RaftSettings,
     catch_up::CatchUp,
     payload::Payload,
     spool::Spool,
@@ -14,9 +15,9 @@ use crate::space::lacks_space;
 use ashlar_catalog::{
     command::Done,
     encoding::{decode, encode},
-    state::{StateError, StateMachine, StateSnapshot},
+    state::{StateMachine, StateSnapshot},
 };
-use ashlar_runtime::Pool;
+use ashlar_runtime::{Pool, Tasks};
 use futures_util::{Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot,
@@ -44,22 +45,8 @@ pub(crate) struct Position {
 
 /// A snapshot to be sent, or one that was received.
 pub(crate) enum SnapshotData {
-    Outgoing(Box<Outgoing>),
+    Outgoing(Box<StateSnapshot>),
     Incoming(Spool),
-}
-
-/// A view of the tables, and who wants to know that it is being read.
-pub(crate) struct Outgoing {
-    pub(super) snapshot: StateSnapshot,
-    pub(super) catch_up: Arc<CatchUp>,
-}
-
-impl Outgoing {
-    /// The next piece; `None` after the last. Blocks.
-    pub(crate) fn next_piece(&mut self) -> Result<Option<Vec<u8>>, StateError> {
-        self.catch_up.sent();
-        self.snapshot.next_piece()
-    }
 }
 
 /// Told after entries were applied or a snapshot was installed.
@@ -68,6 +55,7 @@ pub(crate) type OnChange = Arc<dyn Fn(&StateMachine) + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct Machine {
     state: Arc<StateMachine>,
+    tasks: Tasks,
     pool: Pool,
     position: Position,
     on_change: OnChange,
@@ -79,15 +67,20 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Blocks.
-    pub(crate) fn new(state: Arc<StateMachine>, pool: Pool, on_change: OnChange) -> io::Result<Self> {
+    pub(crate) fn new(
+        state: Arc<StateMachine>,
+        tasks: &Tasks,
+        pool: Pool,
+        on_change: OnChange,
+    ) -> io::Result<Self> {
         let position = match state.position().map_err(failed)? {
             Some(bytes) => decode(&bytes).map_err(failed)?,
             None => Position::default(),
         };
         on_change(&state);
-        let (catch_up, watched) = (Arc::new(CatchUp::new(u64::MAX, u64::MAX)), Watched::default());
+        let (catch_up, watched) = (Arc::new(CatchUp::new(&RaftSettings::default())), Watched::default());
         let starved = Arc::default();
-        Ok(Self { state, pool, position, on_change, catch_up, watched, starved })
+        Ok(Self { state, tasks: tasks.clone(), pool, position, on_change, catch_up, watched, starved })
     }
 
     /// Makes no snapshot, and so keeps the log, while members have to be brought up.
@@ -112,8 +105,16 @@ impl Machine {
         &self,
         call: impl FnOnce(&StateMachine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.blocking_on(&self.pool, call).await
+    }
+
+    async fn blocking_on<T: Send + 'static>(
+        &self,
+        pool: &Pool,
+        call: impl FnOnce(&StateMachine) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let state = Arc::clone(&self.state);
-        let done = self.pool.run(move || call(&state)).await.map_err(failed)?;
+        let done = pool.run(move || call(&state)).await.map_err(failed)?;
         done.inspect_err(|error| {
             if lacks_space(error) {
                 self.starved.store(true, Ordering::Relaxed);
@@ -164,12 +165,12 @@ fn failed(error: impl Error + Send + Sync + 'static) -> io::Error {
 }
 
 /// Takes a view of the tables, with what it covers. Blocks.
-fn take_snapshot(state: &StateMachine, catch_up: Arc<CatchUp>) -> io::Result<(SnapshotMeta, SnapshotData)> {
+fn take_snapshot(state: &StateMachine) -> io::Result<(SnapshotMeta, SnapshotData)> {
     let snapshot = state.snapshot().map_err(failed)?;
     let position = snapshot.position().map(|bytes| decode::<Position>(bytes)).transpose().map_err(failed)?;
     let Position { last_applied, membership } = position.unwrap_or_default();
     let meta = SnapshotMeta { last_log_id: last_applied, last_membership: membership };
-    Ok((meta, SnapshotData::Outgoing(Box::new(Outgoing { snapshot, catch_up }))))
+    Ok((meta, SnapshotData::Outgoing(Box::new(snapshot))))
 }
 
 impl RaftStateMachine<RaftTypes> for Machine {
@@ -205,8 +206,10 @@ impl RaftStateMachine<RaftTypes> for Machine {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
+        // An install can take hours, and the node's other groups need the shared threads.
+        let own = Pool::new(&self.tasks, "metadata-install", 1, 1);
         let position = self
-            .blocking(move |state| {
+            .blocking_on(&own, move |state| {
                 match snapshot {
                     SnapshotData::Incoming(spool) => state.install(&mut spool.pieces()).map_err(failed)?,
                     SnapshotData::Outgoing(mut snapshot) => state
@@ -234,8 +237,7 @@ impl RaftStateMachine<RaftTypes> for Machine {
         if self.position.last_applied.is_none() {
             return Ok(None);
         }
-        let catch_up = Arc::clone(&self.catch_up);
-        let (meta, snapshot) = self.blocking(move |state| take_snapshot(state, catch_up)).await?;
+        let (meta, snapshot) = self.blocking(take_snapshot).await?;
         Ok(Some(Snapshot { meta, snapshot }))
     }
 }
@@ -247,9 +249,8 @@ impl RaftSnapshotBuilder<RaftTypes> for Machine {
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::alias::SnapshotOf<RaftTypes, SnapshotData>, io::Error> {
-        let catch_up = Arc::clone(&self.catch_up);
         self.blocking(move |state| {
-            let (meta, snapshot) = take_snapshot(state, catch_up)?;
+            let (meta, snapshot) = take_snapshot(state)?;
             state.persist().map_err(failed)?;
             Ok(Snapshot { meta, snapshot })
         })

@@ -4,7 +4,8 @@
 //! so a changed address is used at once. Deadlines are ours.
 
 use super::{
-    machine::{Outgoing, SnapshotData},
+    catch_up::CatchUp,
+    machine::SnapshotData,
     sending::Sending,
     types::{RaftTypes, SnapshotMeta, Vote, replica},
 };
@@ -70,6 +71,7 @@ pub(crate) struct Network {
     /// Of the replica: snapshots on their way out lie there.
     pub(crate) dir: PathBuf,
     pub(crate) acknowledged: Acknowledged,
+    pub(crate) catch_up: Arc<CatchUp>,
 }
 
 /// To one other replica.
@@ -150,16 +152,14 @@ impl Link {
         snapshot: SnapshotData,
         pieces: mpsc::Sender<SnapshotPiece>,
     ) -> Result<(), StreamingError<RaftTypes>> {
-        let SnapshotData::Outgoing(outgoing) = snapshot else {
+        let SnapshotData::Outgoing(snapshot) = snapshot else {
             return Err(NetworkError::from_string("a received snapshot cannot be forwarded").into());
         };
-        let Outgoing { snapshot, catch_up } = *outgoing;
         let Network { peers, pool, dir, .. } = &self.network;
         let clock = Arc::clone(&peers.env().clock);
-        let mut sending = Sending::begin(peers.env(), pool, dir, snapshot).await;
+        let mut sending = Sending::begin(peers.env(), pool, dir, *snapshot).await;
         loop {
             let piece = sending.next().await.map_err(|error| NetworkError::new(&error))?;
-            catch_up.sent();
             let last = piece.is_none();
             let data = Bytes::from(piece.unwrap_or_default());
             let piece = SnapshotPiece { group: 0, target: 0, head: Bytes::new(), data, last };
@@ -240,6 +240,8 @@ impl RaftNetworkV2<RaftTypes> for Link {
         let mut client = MetadataServiceClient::new(peer)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        // The call returns only after the member has installed the snapshot.
+        let _transfer = self.network.catch_up.transfer(self.target);
         let Snapshot { meta, snapshot } = snapshot;
         let (pieces, waiting) = mpsc::channel(SNAPSHOT_PIECES);
         let first = SnapshotPiece {

@@ -210,6 +210,7 @@ impl Replica {
             let metrics = metrics.borrow_watched();
             metrics.replication.as_ref().map(|members| Progress {
                 last: entries(metrics.last_log_index),
+                has_room: !self.shared.room.is_short(),
                 purged: entries(metrics.purged.map(|id| id.index)),
                 members: members.iter().map(|(id, matched)| (*id, matched.map(|id| id.index))).collect(),
             })

@@ -21,6 +21,8 @@ pub struct RaftSettings {
     pub kept_entries: u64,
     /// Entries kept for a member that is sent a snapshot; proposals become slow beyond them. Default 200 000.
     pub pinned_entries: u64,
+    /// The log is not kept for a member that has made no progress for so long. Default 60 s.
+    pub catch_up_stall: Duration,
     /// Entries purged at once; each purge flushes the tables first. Default 1 000.
     pub purge_entries: u64,
     /// Entries in one message to a follower; the log limits their bytes too. Default 1 024.
@@ -41,6 +43,7 @@ impl Default for RaftSettings {
             snapshot_entries: 20_000,
             kept_entries: 5_000,
             pinned_entries: 200_000,
+            catch_up_stall: Duration::from_secs(60),
             purge_entries: 1_000,
             message_entries: 1_024,
             lease_drift: None,

@@ -38,7 +38,7 @@ impl StoreBuilder<RaftTypes, LogStore, Machine, Guard> for Builder {
         };
         let log = NodeLog::open(&self.env, dir.path(), options).unwrap();
         let log = log.replica(GroupId(1), 1, self.pool.clone(), before_purge).unwrap();
-        let machine = Machine::new(state, self.pool.clone(), Arc::new(|_| {})).unwrap();
+        let machine = Machine::new(state, &self.env.tasks, self.pool.clone(), Arc::new(|_| {})).unwrap();
         Ok((Guard { _dir: dir }, log, machine))
     }
 }

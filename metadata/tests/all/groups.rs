@@ -9,6 +9,7 @@ mod cluster;
 mod control;
 mod divergence;
 mod recovery;
+mod slow_install;
 mod space;
 
 use ashlar_catalog::{MetadataApi, MetadataError, command::Refusal, query::Query};

@@ -12,7 +12,6 @@ use crate::{
         proposer::Proposer,
         read::{self, Reads, Seat},
         runtime::Runtime,
-        settings::RaftSettings,
         spool::Spool,
         watch::Watched,
     },
@@ -64,10 +63,10 @@ impl Replica {
             return Err(ReplicaError::TablesBehind);
         }
         let (opened, starved) = (entries(machine.applied_index()), machine.starved());
-        let RaftSettings { kept_entries, pinned_entries, .. } = shared.settings;
-        let catch_up = Arc::new(CatchUp::new(kept_entries, pinned_entries));
+        let catch_up = Arc::new(CatchUp::new(&shared.settings));
         let machine = machine.waits_for(Arc::clone(&catch_up)).watched_by(watched);
         let network = Network {
+            catch_up: Arc::clone(&catch_up),
             group,
             raft_id: id.raft_id(),
             peers: shared.peers.clone(),
@@ -128,7 +127,12 @@ pub(in crate::raft) fn open_parts(
     Spool::remove_remains(&*shared.env.disk, dir)?;
     let kv = (shared.open_kv)(&dir.join("kv"))?;
     let state = Arc::new(StateMachine::open(group, kv)?);
-    let machine = Machine::new(Arc::clone(&state), shared.apply_pool.clone(), Arc::clone(&shared.on_change))?;
+    let machine = Machine::new(
+        Arc::clone(&state),
+        &shared.env.tasks,
+        shared.apply_pool.clone(),
+        Arc::clone(&shared.on_change),
+    )?;
     // Weak: the log must not keep the tables open.
     let purged = Arc::downgrade(&state);
     let before_purge = Arc::new(move || match purged.upgrade() {

@@ -1,0 +1,109 @@
+//! A replica whose snapshot takes long to install.
+
+use super::cluster::{Cluster, GROUP, make_bucket, partition, put, replica, until, versions};
+use ashlar_kv::{
+    Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
+};
+use ashlar_metadata::MetadataConfig;
+use ashlar_runtime::Env;
+use bytes::Bytes;
+use std::{
+    path::Path,
+    sync::{
+        Arc, RwLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+const STALL: Duration = Duration::from_millis(500);
+
+/// Installs that have begun in the partition group.
+static INSTALLS: AtomicUsize = AtomicUsize::new(0);
+/// They wait while it is locked for writing.
+static GATE: RwLock<()> = RwLock::new(());
+
+struct Gated(FjallKv);
+
+impl KvRead for Gated {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        self.0.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), KvError> {
+        self.0.scan(table, range, direction, visit)
+    }
+}
+
+impl Kv for Gated {
+    fn write(&self, batch: Batch) -> Result<(), KvError> {
+        self.0.write(batch)
+    }
+
+    fn persist(&self) -> Result<(), KvError> {
+        self.0.persist()
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
+        self.0.snapshot()
+    }
+
+    fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {
+        INSTALLS.fetch_add(1, Ordering::SeqCst);
+        drop(GATE.read());
+        self.0.replace()
+    }
+}
+
+fn gated(config: &mut MetadataConfig) {
+    (config.raft.snapshot_entries, config.raft.kept_entries, config.raft.purge_entries) = (50, 5, 10);
+    (config.raft.catch_up_stall, config.threads) = (STALL, 1);
+    config.open_kv = Arc::new(|dir: &Path| {
+        let kv = FjallKv::open(dir, FjallOptions::default())?;
+        Ok(if dir.ends_with(format!("group-{GROUP}/kv")) { Arc::new(Gated(kv)) } else { Arc::new(kv) })
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[allow(clippy::await_holding_lock, reason = "the lock holds up a thread of another node")]
+async fn one_snapshot_is_enough_however_long_its_install_takes() {
+    let mut cluster = Cluster::of_three(gated).await;
+    let (client, clock) = (Arc::clone(&cluster.member(1).client), Env::real().clock);
+    make_bucket(&client).await;
+    let mut written = 0_u64;
+    let mut write = async |count| {
+        for _ in 0..count {
+            written += 1;
+            partition(&client, put("key", written.into())).await.unwrap();
+        }
+    };
+    write(120).await;
+    until("the beginning of the log is purged", async || {
+        cluster.live().all(|member| member.status(GROUP).unwrap().purged.is_some()).then_some(())
+    })
+    .await;
+    let fourth = cluster.join().await;
+    let (gate, before) = (GATE.write().unwrap(), INSTALLS.load(Ordering::SeqCst));
+    cluster.update_map(|map| map.groups.get_mut(&GROUP).unwrap().learners.push(replica(fourth.0))).await;
+    until("the install begins", async || (INSTALLS.load(Ordering::SeqCst) > before).then_some(())).await;
+
+    let end = clock.monotonic() + 2 * STALL;
+    while clock.monotonic() < end {
+        write(1).await;
+    }
+    write(120).await;
+    // Group 0 needs the only apply thread of the node.
+    cluster.update_map(|_| ()).await;
+    cluster.settle(ashlar_types::GroupId::SYSTEM).await;
+
+    drop(gate);
+    cluster.settle(GROUP).await;
+    assert_eq!(INSTALLS.load(Ordering::SeqCst), before + 1);
+    assert_eq!(versions(&cluster.member(fourth.0).client).await, written);
+}
