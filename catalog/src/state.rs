@@ -6,7 +6,7 @@
 //!
 //! One file a step: `apply` dispatches and remembers outcomes (`recent` tells most requests that they are new without a look), `put`,
 //! `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`, `garbage`, `hold`, `work`, `change` change partitions, `anew` begins a group anew from one replica, `system`, `join`, `directory`, `identities` change
-//! group 0; `query` and `listing` read; `digest` and `install` compare and replace replicas.
+//! group 0; `query` and `listing` read; `digest`, `rescan`, `snapshot` and `install` compare and replace replicas.
 //!
 //! Invariants (`verify` checks them in tests):
 //!  - counters equal a recount;
@@ -47,8 +47,12 @@ mod quota;
 mod recent;
 mod remembered;
 mod repair;
+mod rescan;
+mod scans;
+mod snapshot;
 mod system;
 mod transfers;
+mod undo;
 mod upkeep;
 mod upload;
 mod work;
@@ -57,16 +61,19 @@ mod work;
 mod tests;
 
 pub use self::{
-    digest::{Marked, Rescan, RescanStep, TableDigest},
+    digest::{Marked, TableDigest},
     garbage::NO_PG,
-    install::{InstallError, StateSnapshot, is_whole},
+    install::{InstallError, is_whole},
+    rescan::{Rescan, RescanStep},
+    snapshot::StateSnapshot,
+    undo::Spill,
 };
 pub use crate::tables::record::FLOOR_DISTANCE;
 
 pub use self::anew::Restart;
 use self::{
     apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, query::Reader, recent::Recent,
-    remembered::Remembered,
+    remembered::Remembered, scans::Scans,
 };
 
 use crate::{
@@ -94,6 +101,8 @@ pub struct StateMachine {
     remembered: Remembered,
     /// Used only while `applying` is held.
     gaps: Mutex<Gaps>,
+    scans: Scans,
+    spill: Option<Spill>,
 }
 
 #[derive(Default)]
@@ -113,7 +122,7 @@ struct Cached {
     mark: Option<Marked>,
 }
 
-/// The replica cannot go on. Every one is final: restart it from what is durable, or from a snapshot.
+/// The replica cannot go on. All but `Snapshot` are final: restart it from what is durable, or from a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     #[error(transparent)]
@@ -138,6 +147,9 @@ pub enum StateError {
     FeatureLevel { level: u32 },
     #[error("the state machine stopped after an earlier failure")]
     Failed,
+    /// Only this snapshot has failed.
+    #[error("cannot complete the snapshot: {0}")]
+    Snapshot(std::io::Error),
 }
 
 impl StateMachine {
@@ -150,7 +162,15 @@ impl StateMachine {
             cached: RwLock::new(cached),
             remembered: Remembered::default(),
             gaps: Mutex::default(),
+            scans: Scans::default(),
+            spill: None,
         })
+    }
+
+    /// Bounds the memory of snapshots. Without it they keep the old values of changed rows in memory.
+    #[must_use]
+    pub fn with_spill(self, spill: Spill) -> Self {
+        Self { spill: Some(spill), ..self }
     }
 
     pub fn group(&self) -> GroupId {
@@ -163,7 +183,7 @@ impl StateMachine {
         self.change(|cached, recent| {
             let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             let outcomes = entries.iter().map(|entry| apply.entry(entry)).collect::<Result<_, _>>()?;
-            self.kv.write(apply.finish(position, cached)?)?;
+            self.write(apply.finish(position, cached)?)?;
             Ok(outcomes)
         })
     }

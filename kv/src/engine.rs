@@ -42,8 +42,7 @@ pub trait Kv: KvRead {
     /// Makes everything written so far durable.
     fn persist(&self) -> Result<(), KvError>;
 
-    /// A view that does not change. Keeps replaced data alive: not to be held for longer than a query or a
-    /// transfer.
+    /// A view that does not change. Keeps replaced data alive: not to be held for longer than a query.
     fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError>;
 
     /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.

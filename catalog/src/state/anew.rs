@@ -57,7 +57,7 @@ impl StateMachine {
                 }
             }
             apply.map = restart.map;
-            self.kv.write(apply.finish(position, cached)?)?;
+            self.write(apply.finish(position, cached)?)?;
             Ok(())
         })?;
         self.persist()

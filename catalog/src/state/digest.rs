@@ -11,12 +11,9 @@
 //!  - a replica adds up the rows it has (`Rescan`) and compares with the digests it kept: finds what changed at rest.
 
 use super::{Cached, StateError, StateMachine, record};
-use crate::{
-    encoding::Row,
-    planted::{Plant, planted},
-    tables,
-};
+use crate::{encoding::Row, tables};
 use ashlar_kv::{Direction, KeyRange, KvRead, Table};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -35,27 +32,6 @@ pub struct Marked {
     pub mark: u64,
     /// In order of tables; those that are empty are left out.
     pub digests: Vec<(Table, [u8; 32])>,
-}
-
-/// Adds up all rows of one snapshot, some at a time, to compare them with the digests kept for it.
-///
-/// Holds the snapshot, and with it data that was replaced since: to be carried on without long pauses.
-pub struct Rescan {
-    snapshot: Box<dyn KvRead>,
-    kept: Digests,
-    found: Digests,
-    /// Index into `Table::ALL`, and where to go on there.
-    next: (usize, Vec<u8>),
-}
-
-/// How far a [`Rescan`] is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RescanStep {
-    More,
-    /// Every row is what was applied.
-    Sound,
-    /// The rows of these tables are not: the replica's tables are to be replaced by a snapshot of another one.
-    Differs(Vec<Table>),
 }
 
 impl From<[u8; 32]> for TableDigest {
@@ -134,6 +110,20 @@ impl Digests {
         }
     }
 
+    pub(super) fn replace(&mut self, table: Table, key: &[u8], old: Option<&Bytes>, new: &Option<Bytes>) {
+        if let Some(old) = old {
+            self.subtract(table, key, old);
+        }
+        if let Some(new) = new {
+            self.add(table, key, new);
+        }
+    }
+
+    /// Adds the digests of other rows.
+    pub(super) fn merge(&mut self, other: &Self) {
+        other.0.iter().for_each(|(table, digest)| self.change(*table, *digest));
+    }
+
     fn change(&mut self, table: Table, by: TableDigest) {
         let sum = self.0.get(&table).copied().unwrap_or_default().plus(by);
         if sum == TableDigest::default() {
@@ -170,46 +160,6 @@ impl StateMachine {
     /// What the replica had at the last `DigestMark` it applied, or that the snapshot it was made from had applied.
     pub fn digest_mark(&self) -> Option<Marked> {
         self.cached().mark.clone()
-    }
-
-    /// A comparison of the rows as they are now with the digests kept for them.
-    pub fn rescan(&self) -> Result<Rescan, StateError> {
-        let snapshot = self.kv.snapshot()?;
-        let kept = record(&*snapshot, Table::Meta, tables::DIGESTS)?;
-        // Without digests nothing was written yet.
-        Ok(Rescan { snapshot, kept: kept.unwrap_or_default(), found: Digests::default(), next: (0, vec![]) })
-    }
-}
-
-impl Rescan {
-    /// Reads at most `rows` more (at least one). After an answer that is not `More` it says the same again.
-    pub fn step(&mut self, rows: usize) -> Result<RescanStep, StateError> {
-        let mut left = rows.max(1);
-        while let Some(&table) = Table::ALL.get(self.next.0) {
-            let (found, mut last) = (&mut self.found, None);
-            let range = KeyRange { from: std::mem::take(&mut self.next.1), to: None };
-            self.snapshot.scan(table, &range, Direction::Forward, &mut |key, value| {
-                found.add(table, key, value);
-                left -= 1;
-                if left > 0 {
-                    return ControlFlow::Continue(());
-                }
-                last = Some(key.to_vec());
-                ControlFlow::Break(())
-            })?;
-            if let Some(mut after) = last {
-                after.push(0);
-                self.next.1 = after;
-                return Ok(RescanStep::More);
-            }
-            self.next = (self.next.0 + 1, Vec::new());
-        }
-        let differing = self.kept.difference(&self.found);
-        Ok(if differing.is_empty() || planted(Plant::DigestMismatchIgnored) {
-            RescanStep::Sound
-        } else {
-            RescanStep::Differs(differing)
-        })
     }
 }
 

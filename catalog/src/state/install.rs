@@ -15,27 +15,12 @@ use crate::{
     planted::{Plant, planted},
     tables,
 };
-use ashlar_kv::{Batch, Change, Direction, KeyRange, KvRead, Table};
+use ashlar_kv::{Batch, Change, Table};
 use ashlar_runtime::sync::lock;
-use bytes::Bytes;
-use std::ops::ControlFlow;
 
 const FORMAT_VERSION: u8 = 1;
 const ROWS: u8 = 0;
 const END: u8 = 1;
-/// A piece ends with the row that reaches this.
-const PIECE_BYTES: usize = 256 << 10;
-
-/// A consistent dump of a state machine.
-pub struct StateSnapshot {
-    kv: Box<dyn KvRead>,
-    position: Option<Bytes>,
-    /// `None` when all rows were given.
-    next: Option<(usize, Vec<u8>)>,
-    ended: bool,
-    rows: u64,
-    digest: blake3::Hasher,
-}
 
 /// Why a snapshot was not installed. Nothing has changed, unless it was `State`.
 #[derive(Debug, thiserror::Error)]
@@ -59,20 +44,6 @@ pub enum InstallError<E> {
 }
 
 impl StateMachine {
-    /// The state as it is now. Call `persist` before it counts as built.
-    pub fn snapshot(&self) -> Result<StateSnapshot, StateError> {
-        let kv = self.kv.snapshot()?;
-        let position = kv.get(Table::Meta, tables::POSITION)?;
-        Ok(StateSnapshot {
-            kv,
-            position,
-            next: Some((0, Vec::new())),
-            ended: false,
-            rows: 0,
-            digest: blake3::Hasher::new(),
-        })
-    }
-
     /// Replaces everything, position included, by a snapshot; durable when it returns.
     pub fn install<E>(
         &self,
@@ -130,7 +101,7 @@ impl StateMachine {
                             return Ok(Some(InstallError::RowsDiffer { tables }));
                         }
                     }
-                    replacement.commit()?;
+                    self.replace_tables(|| replacement.commit())?;
                     return Ok(None);
                 }
                 [FORMAT_VERSION, ..] | [] => return Ok(Some(InstallError::Malformed)),
@@ -140,47 +111,13 @@ impl StateMachine {
     }
 }
 
-impl StateSnapshot {
-    /// The position that the state machine had.
-    pub fn position(&self) -> Option<&Bytes> {
-        self.position.as_ref()
-    }
+/// The beginning of a piece of rows.
+pub(super) fn rows_piece() -> Vec<u8> {
+    vec![FORMAT_VERSION, ROWS]
+}
 
-    /// The next piece; `None` after the last.
-    pub fn next_piece(&mut self) -> Result<Option<Vec<u8>>, StateError> {
-        while let Some((index, from)) = self.next.take() {
-            let Some(&table) = Table::ALL.get(index) else { break };
-            if planted(Plant::SnapshotWithoutTable) && table == Table::Requests {
-                self.next = Some((index + 1, Vec::new()));
-                continue;
-            }
-            let mut piece = vec![FORMAT_VERSION, ROWS];
-            let (mut rows, mut resume) = (0, None);
-            self.kv.scan(table, &KeyRange { from, to: None }, Direction::Forward, &mut |key, value| {
-                push_row(&mut piece, table, key, value);
-                rows += 1;
-                if piece.len() < PIECE_BYTES {
-                    return ControlFlow::Continue(());
-                }
-                let mut after = key.to_vec();
-                after.push(0);
-                resume = Some((index, after));
-                ControlFlow::Break(())
-            })?;
-            self.next = resume.or(Some((index + 1, Vec::new())));
-            if rows > 0 {
-                self.rows += rows;
-                self.digest.update(&piece);
-                return Ok(Some(piece));
-            }
-        }
-        if std::mem::replace(&mut self.ended, true) {
-            return Ok(None);
-        }
-        let mut piece = vec![FORMAT_VERSION, END];
-        piece.extend_from_slice(&end_body(self.rows, &self.digest));
-        Ok(Some(piece))
-    }
+pub(super) fn end_piece(rows: u64, digest: &blake3::Hasher) -> Vec<u8> {
+    [&[FORMAT_VERSION, END], end_body(rows, digest).as_slice()].concat()
 }
 
 /// Whether these are all pieces of a snapshot, unchanged.
@@ -209,7 +146,11 @@ fn end_body(rows: u64, digest: &blake3::Hasher) -> Vec<u8> {
     body
 }
 
-fn push_row(piece: &mut Vec<u8>, table: Table, key: &[u8], value: &[u8]) {
+pub(super) fn row_len(key: &[u8], value: &[u8]) -> usize {
+    1 + 4 + key.len() + 4 + value.len()
+}
+
+pub(super) fn push_row(piece: &mut Vec<u8>, table: Table, key: &[u8], value: &[u8]) {
     let len =
         |bytes: &[u8]| u32::try_from(bytes.len()).expect("keys and values are far below 4 GiB").to_le_bytes();
     piece.push(table.number());

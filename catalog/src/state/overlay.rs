@@ -60,7 +60,7 @@ impl<'a> Overlay<'a> {
     pub(super) fn digests(&self, below: &Digests) -> Result<Digests, KvError> {
         let mut digests = below.clone();
         for (table, key, new) in self.changed() {
-            replace(&mut digests, table, key, self.get_below(table, key)?.as_ref(), new);
+            digests.replace(table, key, self.get_below(table, key)?.as_ref(), new);
         }
         Ok(digests)
     }
@@ -72,7 +72,7 @@ impl<'a> Overlay<'a> {
         for (table, key, new) in self.changed() {
             let old = self.get_below(table, key)?;
             if old != *new {
-                replace(&mut digests, table, key, old.as_ref(), new);
+                digests.replace(table, key, old.as_ref(), new);
                 batch.changes.push(Change { table, key: key.clone(), value: new.clone() });
             }
         }
@@ -92,15 +92,6 @@ impl<'a> Overlay<'a> {
         let found = self.below.get(table, key)?;
         read.insert(Bytes::copy_from_slice(key), found.clone());
         Ok(found)
-    }
-}
-
-fn replace(digests: &mut Digests, table: Table, key: &[u8], old: Option<&Bytes>, new: &Option<Bytes>) {
-    if let Some(old) = old {
-        digests.subtract(table, key, old);
-    }
-    if let Some(new) = new {
-        digests.add(table, key, new);
     }
 }
 

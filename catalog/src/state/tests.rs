@@ -14,6 +14,7 @@ mod identities;
 mod inspect;
 mod listing;
 mod locks;
+mod long_scans;
 mod many_versions;
 mod model;
 mod objects;

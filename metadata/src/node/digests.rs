@@ -335,10 +335,7 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
         };
         let state = replica.state_shared();
         let stepping = pool.run(move || {
-            let mut going_on = match scan {
-                Some(scan) => scan,
-                None => state.rescan()?,
-            };
+            let mut going_on = scan.unwrap_or_else(|| state.rescan());
             let step = going_on.step(settings.rescan_rows)?;
             Ok::<_, ashlar_catalog::state::StateError>((going_on, step))
         });

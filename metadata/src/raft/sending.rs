@@ -1,7 +1,7 @@
 //! A snapshot on its way out, copied to a file before it is sent.
 //!
-//! While a view of the tables is open the engine keeps in memory what is written, and its writers slow down as that grows.
-//! A transfer takes as long as the network and the other side like; a copy takes seconds. So a task reads the view into
+//! While a view of the tables is open, each write also saves the old values of its rows. A transfer takes as long as the
+//! network and the other side like, and a local copy is faster. So a task reads the view into
 //! a file, as fast as the disk does it at half of its time, and what was copied is sent from there meanwhile.
 //!
 //! ```text

@@ -1,12 +1,27 @@
 //! A snapshot in a file: on its way in until it is complete, so that an install that began is not broken off by the
 //! network; on its way out so that the tables need not wait for it (see `sending`).
 
-use ashlar_runtime::{Disk, DiskFile, OpenMode};
+use ashlar_catalog::state::Spill;
+use ashlar_runtime::{Disk, DiskFile, Env, OpenMode, RngExt};
 use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+/// Memory of one outgoing snapshot or backup for the old values of rows that change while it is read.
+const SPILL_BYTES: usize = 4 << 20;
+
+/// Temporary files in the directory of a replica, which lose their names at once.
+pub(crate) fn spill(env: &Env, dir: &Path) -> Spill {
+    let (disk, rng, dir) = (Arc::clone(&env.disk), Arc::clone(&env.rng), dir.to_owned());
+    let file = move || {
+        let path = dir.join(format!("{}{:016x}", Way::Out.prefix(), rng.u64()));
+        let file = disk.open(&path, OpenMode::CreateNew)?;
+        disk.unlink(&path).map(|()| file)
+    };
+    Spill { after_bytes: SPILL_BYTES, file: Arc::new(file) }
+}
 
 /// Where a snapshot goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

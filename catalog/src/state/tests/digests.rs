@@ -21,7 +21,7 @@ fn mark(mark: u64) -> Entry {
 }
 
 fn rescan(state: &StateMachine, rows: usize) -> RescanStep {
-    let mut rescan = state.rescan().unwrap();
+    let mut rescan = state.rescan();
     loop {
         let step = rescan.step(rows).unwrap();
         if step != RescanStep::More {

@@ -12,7 +12,7 @@ use crate::{
         proposer::Proposer,
         read::{self, Reads, Seat},
         runtime::Runtime,
-        spool::Spool,
+        spool::{Spool, spill},
         watch::Watched,
     },
 };
@@ -126,7 +126,7 @@ pub(in crate::raft) fn open_parts(
 ) -> Result<(Arc<StateMachine>, Machine, LogStore), ReplicaError> {
     Spool::remove_remains(&*shared.env.disk, dir)?;
     let kv = (shared.open_kv)(&dir.join("kv"))?;
-    let state = Arc::new(StateMachine::open(group, kv)?);
+    let state = Arc::new(StateMachine::open(group, kv)?.with_spill(spill(&shared.env, dir)));
     let machine = Machine::new(
         Arc::clone(&state),
         &shared.env.tasks,

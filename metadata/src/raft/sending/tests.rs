@@ -8,7 +8,6 @@ use ashlar_types::GroupId;
 
 struct Tables {
     dir: tempfile::TempDir,
-    memory: FjallMemory,
     kv: Arc<dyn Kv>,
     state: StateMachine,
     env: Env,
@@ -24,7 +23,7 @@ impl Tables {
         let env = Env::real();
         let pool = Pool::new(&env.tasks, "test", 1, 4);
         let state = StateMachine::open(GroupId(1), Arc::clone(&kv)).unwrap();
-        let this = Self { dir, memory, kv, state, env, pool };
+        let this = Self { dir, kv, state, env, pool };
         this.write(0..60);
         this
     }
@@ -63,12 +62,12 @@ async fn the_tables_are_let_go_before_anything_is_taken() {
     assert!(expected.len() > 2 * HELD_PIECES + 4);
     let view = tables.state.snapshot().unwrap();
     let sending = Sending::begin(&tables.env, &tables.pool, tables.dir.path(), view).await;
-    tables.write(30..90);
     let deadline = tables.env.clock.monotonic() + Duration::from_secs(30);
-    while tables.memory.pinned_bytes() > 0 {
+    while !sending._copying.is_finished() {
         assert!(tables.env.clock.monotonic() < deadline, "the view is still open");
         tables.env.clock.sleep(Duration::from_millis(1)).await;
     }
+    tables.write(30..90);
     assert_eq!(tables.files(), 1);
     assert!(all(sending).await == expected);
     assert_eq!(tables.files(), 0);
@@ -96,10 +95,9 @@ async fn a_transfer_that_is_given_up_leaves_nothing() {
     let mut sending = Sending::begin(&tables.env, &tables.pool, tables.dir.path(), view).await;
     assert!(sending.next().await.unwrap().is_some());
     drop(sending);
-    tables.write(0..1);
     let deadline = tables.env.clock.monotonic() + Duration::from_secs(30);
-    while tables.memory.pinned_bytes() > 0 || tables.files() > 0 {
-        assert!(tables.env.clock.monotonic() < deadline, "the view or the file is still there");
+    while tables.files() > 0 {
+        assert!(tables.env.clock.monotonic() < deadline, "the file is still there");
         tables.env.clock.sleep(Duration::from_millis(1)).await;
     }
 }

@@ -167,7 +167,7 @@ impl Group {
     }
 
     fn rescan(&self) -> RescanStep {
-        let mut rescan = self.replica.state.rescan().unwrap();
+        let mut rescan = self.replica.state.rescan();
         loop {
             let step = rescan.step(100).unwrap();
             if step != RescanStep::More {
