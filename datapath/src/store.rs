@@ -24,8 +24,11 @@ use ashlar_catalog::{
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{BufPool, ByteBudget, ClockExt, Env, Pool, Reservation, sync::lock};
-use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass};
+use ashlar_runtime::{
+    BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
+    sync::{self, RwLock, lock},
+};
+use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -68,6 +71,8 @@ pub(crate) struct Core {
     collecting: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
     /// See [`ObjectStore::keep_all_shards`].
     pub(crate) keeps_all_shards: AtomicBool,
+    /// See [`ObjectStore::set_inline_max`].
+    inline_max: RwLock<BTreeMap<GroupId, u64>>,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -106,6 +111,7 @@ impl ObjectStore {
             left_rows: Mutex::default(),
             collecting: Mutex::default(),
             keeps_all_shards: AtomicBool::new(false),
+            inline_max: RwLock::default(),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -122,6 +128,11 @@ impl ObjectStore {
     /// copy that a newer backup references.
     pub fn keep_all_shards(&self, keeps: bool) {
         self.0.keeps_all_shards.store(keeps, Ordering::Relaxed);
+    }
+
+    /// The size up to which each group stores objects in its metadata, at most [`INLINE_MAX`], which is also the default.
+    pub fn set_inline_max(&self, by_group: BTreeMap<GroupId, u64>) {
+        *sync::write(&self.0.inline_max) = by_group;
     }
 
     /// Percent of its time that background work may take for the clients of this node: 100 while there are none.
@@ -141,6 +152,10 @@ impl ObjectStore {
 }
 
 impl Core {
+    pub(crate) fn inline_max(&self, group: GroupId) -> u64 {
+        sync::read(&self.inline_max).get(&group).map_or(INLINE_MAX, |max| INLINE_MAX.min(*max))
+    }
+
     pub(crate) fn map(&self) -> Arc<ClusterMap> {
         self.metadata.map()
     }

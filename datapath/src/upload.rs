@@ -15,7 +15,6 @@ use ashlar_runtime::RngExt;
 use ashlar_types::{
     ChecksumAlgorithm, CustomerKey, ObjectError, ObjectKey, PartInfo, ShardOwner, UploadId, UploadInfo,
     UploadPage, UploadQuery, VersionUid,
-    limits::INLINE_MAX,
     service::{
         BucketInfo, CompleteUpload, CreateUpload, ListParts, PartPage, UploadPart, UploadPartCopy, Written,
         WrittenPart,
@@ -232,7 +231,7 @@ async fn part_target(
         owner: ShardOwner::Part { upload, part_number },
         profile: core.profile(info.metadata.class())?,
         has_client: true,
-        inline_max: INLINE_MAX,
+        inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };
     Ok(PartTarget { upload, part_number, target })

@@ -12,6 +12,7 @@ pub mod error;
 pub mod forming;
 pub mod hold;
 pub mod identity;
+pub mod inline;
 pub mod join;
 pub mod node_service;
 pub mod recovery;

@@ -6,7 +6,8 @@
 
 use crate::{
     cluster::{
-        age, capacity, earlier_policies::EarlierPolicies, identity::Identity, roster::Roster, upkeep::Upkeep,
+        age, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
+        upkeep::Upkeep,
     },
     config::Times,
     shards::{
@@ -100,15 +101,20 @@ impl Member {
         known.and_then(|drive| drive.path.clone()).or_else(|| self.drives.added().remove(&id))
     }
 
-    /// Updates each drive with the free space of its device.
+    /// Updates each drive with the free space of its device, and notices a metadata disk that is filling up.
     pub fn measure_drives(&self) {
+        let (disk, mut free) = (&*self.env.disk, Vec::new());
+        // If a device cannot be measured, the configured capacity applies.
+        let Ok(metadata) = disk.usage(&self.data_dir) else { return };
         for (id, store) in self.drives.iter() {
-            let left = self.drive_path(id).map(|path| capacity::left(&*self.env.disk, &path, &self.data_dir));
-            // If the device cannot be measured, the configured capacity applies.
-            if let Some(Ok(left)) = left {
-                store.set_left(left);
+            if let Some(Ok(usage)) = self.drive_path(id).map(|path| disk.usage(&path)) {
+                store.set_left(capacity::left(usage, metadata));
+                free.push((usage.device, store.usage().free));
             }
         }
+        let node = self.identity.node;
+        self.health
+            .set_filling(node, inline::is_filling(self.health.filling().contains(&node), metadata, &free));
     }
 
     /// Publishes the state of this node's drives and replicas, for peers and for `status`.
@@ -119,6 +125,8 @@ impl Member {
         self.health.set_short(self.identity.node, self.metadata_node.is_short_of_space());
         self.health.set_share(self.identity.node, self.store.background_share());
         self.store.set_background(self.upkeep.pace().background(), self.health.others_share());
+        let map = Arc::clone(&self.map.borrow());
+        self.store.set_inline_max(inline::limits(&map, &self.upkeep, &self.health.filling()));
         let reports = status.into_iter().map(|status| (status.group, ReplicaReport::of(status)));
         self.health.set_replicas(self.identity.node, reports.collect());
     }

@@ -20,7 +20,6 @@ use ashlar_runtime::RngExt;
 use ashlar_types::{
     Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagPolicy, EtagCondition, ObjectError, PieceTag, Seal,
     SealWith, Sealer, ShardOwner, Versioning, WriteCondition,
-    limits::INLINE_MAX,
     service::{PutObject, Written},
 };
 use std::sync::Arc;
@@ -71,7 +70,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         owner: ShardOwner::Version(info.uid),
         profile: core.profile(info.metadata.class())?,
         has_client: true,
-        inline_max: INLINE_MAX.saturating_sub(inline),
+        inline_max: core.inline_max(put.bucket.group).saturating_sub(inline),
         request: core.begin(put.bucket.group).await?,
     };
     let intake = Intake::from_body(put.payload.body, put.payload.len)?;

@@ -17,7 +17,6 @@ use ashlar_runtime::RngExt;
 use ashlar_types::{
     ChecksumAlgorithm, ObjectError, ObjectKey, ObjectMetadata, SealWith, ShardOwner, VersionUid,
     WriteCondition,
-    limits::INLINE_MAX,
     service::{BucketInfo, PutObject, Written},
 };
 use std::sync::Arc;
@@ -93,7 +92,7 @@ pub(crate) async fn put_version(
         owner: ShardOwner::Version(uid),
         profile: core.profile(metadata.class())?,
         has_client: true,
-        inline_max: INLINE_MAX,
+        inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };
     let Body { content, digests, blob } =

@@ -427,3 +427,18 @@ async fn a_drive_with_a_newer_map_makes_the_writer_wait_for_it() {
     let shards: Vec<(DriveId, ShardId)> = world.drives.shards();
     assert!(shards.iter().all(|(d, s)| world.drives.shard(*d, *s).unwrap().meta.interval.0 == 2));
 }
+
+#[tokio::test]
+async fn objects_above_the_inline_limit_of_their_group_go_to_drives() {
+    for (max, len, is_inline) in [(100, 100, true), (100, 101, false), (0, 1, false), (0, 0, true)] {
+        for is_announced in [true, false] {
+            let world = world();
+            world.store.set_inline_max([(GROUP, max)].into());
+            let bytes = world.bytes(len);
+            let payload = body(vec![bytes.clone()], is_announced.then_some(len));
+            world.store.put_object(put("k", payload)).await.unwrap();
+            assert_eq!(world.drives.shards().is_empty(), is_inline, "{len} of {max}");
+            assert_eq!(world.read("k").await.unwrap(), bytes);
+        }
+    }
+}

@@ -2,7 +2,7 @@
 //! size, so that it is not counted several times.
 
 use crate::config::{Config, DriveConfig};
-use ashlar_runtime::{Disk, Env};
+use ashlar_runtime::{Disk, DiskUsage, Env};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -31,14 +31,13 @@ const METADATA_MAX: u64 = 2 << 30;
 
 /// Bytes actually free for new shards on the drive's device. Other programs may have used part of its
 /// capacity.
-pub fn left(disk: &dyn Disk, drive: &Path, data_dir: &Path) -> io::Result<u64> {
-    let (drive, metadata) = (disk.usage(drive)?, disk.usage(data_dir)?);
+pub fn left(drive: DiskUsage, metadata: DiskUsage) -> u64 {
     let kept = if drive.device == metadata.device {
         (drive.total_bytes / METADATA_PART).clamp(METADATA_MIN, METADATA_MAX)
     } else {
         0
     };
-    Ok(drive.available_bytes.saturating_sub(kept))
+    drive.available_bytes.saturating_sub(kept)
 }
 
 /// Capacity of one of these directories. The others count only if they can be measured.

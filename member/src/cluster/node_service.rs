@@ -80,6 +80,7 @@ impl NodeServiceTrait for NodeService {
             policies_are_checked: self.earlier_policies.are_checked(),
             build: self.build.into(),
             metadata_is_short: self.metadata.is_short_of_space(),
+            metadata_is_filling: self.health.filling().contains(&self.node),
             start: self.start.number(),
             background_share: self.health.share(self.node),
             troubled_jobs: self.health.troubled_jobs(self.node),

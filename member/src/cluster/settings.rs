@@ -9,6 +9,7 @@ use crate::{
     cluster::{
         classes::{self, ClassError},
         error::ChangeError,
+        inline,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
             NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, Pace, Upkeep,
@@ -17,8 +18,9 @@ use crate::{
     config::Times,
     member::Member,
 };
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
-use ashlar_types::{BucketName, DriveId, StorageClass};
+use ashlar_types::{BucketName, DriveId, StorageClass, limits::INLINE_MAX};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
 
@@ -125,6 +127,12 @@ const SETTINGS: &[Spec] = &[
                 },
             },
         },
+    },
+    Spec {
+        key: inline::SETTING,
+        meaning: "size up to which new objects are stored in the metadata instead of on the drives",
+        default: || inline::show(INLINE_MAX),
+        storage: Storage::AsText { check: |value, _| inline::check(value) },
     },
 ];
 
@@ -304,6 +312,9 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
         }
         Storage::AsText { check } => {
             let value = check(value, caution)?;
+            if spec.key == inline::SETTING && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+                return Err(ChangeError::OldLevel.into());
+            }
             if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
                 return Err(SettingError::Refused(
                     "this node has no encryption keys and would refuse all new objects: configure a \

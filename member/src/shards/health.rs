@@ -59,6 +59,7 @@ struct State {
     policies_are_checked: bool,
     /// Nodes whose metadata has no room for new objects.
     short: BTreeSet<NodeId>,
+    filling: BTreeSet<NodeId>,
     keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
     /// Names of background jobs that are stuck or overdue.
@@ -187,6 +188,7 @@ impl Health {
             state.keys.insert(node, NodeKeys::from(reply));
         });
         self.set_short(node, reply.metadata_is_short);
+        self.set_filling(node, reply.metadata_is_filling);
         self.set_share(node, reply.background_share);
         self.set_up(node, true);
     }
@@ -231,6 +233,15 @@ impl Health {
     /// Nodes whose metadata has no room for new objects.
     pub fn short(&self) -> BTreeSet<NodeId> {
         self.read(|state| state.short.clone())
+    }
+
+    pub fn set_filling(&self, node: NodeId, is_filling: bool) {
+        self.write(|state| if is_filling { state.filling.insert(node) } else { state.filling.remove(&node) });
+    }
+
+    /// Nodes whose metadata disks are filling up, as they reported last.
+    pub fn filling(&self) -> BTreeSet<NodeId> {
+        self.read(|state| state.filling.clone())
     }
 
     /// The keys of the peers that answer.

@@ -44,6 +44,8 @@ pub struct Seen {
     pub is_hold_unknown: bool,
     /// Nodes whose metadata has no room for new objects.
     pub short: BTreeSet<NodeId>,
+    /// Nodes whose metadata disks are filling up.
+    pub filling: BTreeSet<NodeId>,
     /// The highest feature level that all members support; `None` if one has not reported it.
     pub understood: Option<u32>,
     /// Warnings from other subsystems.
@@ -77,6 +79,7 @@ impl Seen {
             restore: running.restore_report(),
             is_hold_unknown: running.restore_hold() == Hold::Unknown,
             short: health.short(),
+            filling: health.filling(),
             understood: running.understood(&map),
             others: others(running, &map),
             map: Arc::clone(&map),

@@ -57,6 +57,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         restore: None,
         is_hold_unknown: false,
         short: BTreeSet::new(),
+        filling: BTreeSet::new(),
         understood: Some(map.feature_level),
         others: Vec::new(),
         map: Arc::new(map),
@@ -470,4 +471,22 @@ fn a_refused_stop_says_what_would_happen() {
         outage.without(NodeId(1)),
         "without node 1, 3 metadata groups would have no leader, making buckets unavailable"
     );
+}
+
+#[test]
+fn a_metadata_disk_that_fills_up_is_named() {
+    let mut seen = cluster(3, 2);
+    seen.filling.insert(NodeId(2));
+    let verdict = judge(&seen);
+    assert_eq!((verdict.level, verdict.writes, verdict.warnings.len()), (Level::Look, true, 1));
+    assert!(verdict.warnings[0].what.ends_with("small objects go to the drives: 2"));
+}
+
+#[test]
+fn a_cluster_of_100_nodes_with_24_drives_each_is_judged_in_nodes() {
+    let mut seen = cluster(100, 24);
+    // Seven voters survive the loss of three nodes, although 8+4 survives that of four.
+    assert_eq!(judge(&seen).line, "SAFE: data survives the loss of 3 more nodes; reads and writes work");
+    down(&mut seen, [50]);
+    assert_eq!(judge(&seen).line, "LOOK: data survives the loss of 2 more nodes; reads and writes work");
 }

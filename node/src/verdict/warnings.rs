@@ -2,6 +2,7 @@
 
 use super::{Availability, Seen, Warning};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_member::cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT};
 use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::counted};
 use ashlar_placement::{DriveState, NodeState};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId};
@@ -170,6 +171,20 @@ fn space(seen: &Seen, warnings: &mut Vec<Warning>) {
         warnings.push(warning(
             format!("node {node} has no space for metadata: the groups that it leads refuse new objects"),
             "free space on the device of its `data_dir`; it resumes automatically",
+        ));
+    }
+    let filling: Vec<_> = seen.filling.difference(&seen.short).filter(|node| seen.is_up(**node)).collect();
+    if !filling.is_empty() {
+        warnings.push(warning(
+            format!(
+                "nodes whose metadata disk has passed {FILLING_PERCENT} %, so that small objects go to the \
+                 drives: {}",
+                listed(&filling)
+            ),
+            format!(
+                "enlarge the device of `data_dir`, or free space on it; this ends automatically at \
+                 {RELIEVED_PERCENT} %"
+            ),
         ));
     }
 }

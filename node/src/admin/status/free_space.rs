@@ -40,9 +40,9 @@ fn own_free(running: &Running, map: &ClusterMap, drives: impl Iterator<Item = Dr
     let sharing = map.nodes.values().filter(|node| host(&node.rpc) == here).count().max(1) as u64;
     let disk = &*running.env.disk;
     let measure = |id| {
-        let path = running.drive_path(id)?;
-        let left = capacity::left(disk, &path, &running.data_dir).ok()?;
-        Some((disk.usage(&path).ok()?.device, left, running.drives.get(id).ok()?.usage().free))
+        let usage = disk.usage(&running.drive_path(id)?).ok()?;
+        let left = capacity::left(usage, disk.usage(&running.data_dir).ok()?);
+        Some((usage.device, left, running.drives.get(id).ok()?.usage().free))
     };
     let mut devices = BTreeMap::new();
     for (device, left, free) in drives.filter_map(measure) {
