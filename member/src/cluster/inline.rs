@@ -1,10 +1,7 @@
 //! Which objects are stored in the metadata: those up to `inline-max`, unless a metadata disk of their group is
 //! filling up.
 
-use crate::{
-    cluster::{settings::SettingError, upkeep::Upkeep},
-    size::parse_size,
-};
+use crate::{cluster::upkeep::Upkeep, size::parse_size};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::DiskUsage;
 use ashlar_types::{
@@ -23,14 +20,13 @@ pub(super) fn show(bytes: u64) -> String {
     if bytes > 0 && bytes.is_multiple_of(KIB) { format!("{} KiB", bytes / KIB) } else { bytes.to_string() }
 }
 
-pub(super) fn check(value: &str) -> Result<String, SettingError> {
-    match parse_size(value) {
-        Ok(bytes @ ..=INLINE_MAX) => Ok(show(bytes)),
-        Ok(_) => Err(SettingError::Refused(format!(
-            "{SETTING} can be at most {}; 0 stores all objects on the drives",
-            show(INLINE_MAX)
-        ))),
-        Err(error) => Err(SettingError::Refused(error.to_string())),
+/// The value as it is stored, or why it is refused.
+pub(super) fn check(value: &str) -> Result<String, String> {
+    match parse_size(value).map_err(|error| error.to_string())? {
+        bytes @ ..=INLINE_MAX => Ok(show(bytes)),
+        _ => {
+            Err(format!("{SETTING} can be at most {}; 0 stores all objects on the drives", show(INLINE_MAX)))
+        }
     }
 }
 
@@ -68,8 +64,8 @@ mod tests {
     fn the_setting_is_a_size_of_at_most_16_kib() {
         let checked = ["0", "4k", " 16 KiB", "1kB"].map(|value| check(value).unwrap());
         assert_eq!(checked, ["0", "4 KiB", "16 KiB", "1000"]);
-        assert!(check("16385").unwrap_err().to_string().contains("at most 16 KiB"));
-        assert!(check("off").unwrap_err().to_string().contains("not a size"));
+        assert!(check("16385").unwrap_err().contains("at most 16 KiB"));
+        assert!(check("off").unwrap_err().contains("not a size"));
     }
 
     #[test]

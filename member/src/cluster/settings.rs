@@ -132,7 +132,7 @@ const SETTINGS: &[Spec] = &[
         key: inline::SETTING,
         meaning: "size up to which new objects are stored in the metadata instead of on the drives",
         default: || inline::show(INLINE_MAX),
-        storage: Storage::AsText { check: |value, _| inline::check(value) },
+        storage: Storage::AsText { check: |value, _| inline::check(value).map_err(SettingError::Refused) },
     },
 ];
 
