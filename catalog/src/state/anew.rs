@@ -49,9 +49,10 @@ impl StateMachine {
             if !planted(Plant::NumbersComeBack) {
                 apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
-            for (name, value) in
-                restart.settings.iter().filter(|_| cached.group.feature_level >= FEATURE_LEVEL_SETTINGS)
-            {
+            // The group reaches the level of its map a moment after the map, and a backup may lie in between.
+            let level =
+                restart.map.as_ref().map_or(0, |map| map.feature_level).max(cached.group.feature_level);
+            for (name, value) in restart.settings.iter().filter(|_| level >= FEATURE_LEVEL_SETTINGS) {
                 if let Err(Halt::Failed(error)) = apply.put_setting(name, Some(value)) {
                     return Err(error);
                 }

@@ -2,9 +2,11 @@
 
 use super::fixture::{Group, dump};
 use crate::{
-    command::{Command, Done, Entry, JoinDrive, JoinNode, Outcome, Refusal, SystemCommand},
+    command::{
+        Command, Done, Entry, FEATURE_LEVEL_SETTINGS, JoinDrive, JoinNode, Outcome, Refusal, SystemCommand,
+    },
     query::{Answer, BucketPhase, Query, UserRow},
-    state::{FLOOR_DISTANCE, StateError},
+    state::{FLOOR_DISTANCE, Restart, StateError},
 };
 use ashlar_kv::Table;
 use ashlar_placement::{self as placement, ClusterMap, Labels, Node, NodeState};
@@ -474,4 +476,17 @@ fn buckets_are_found_by_id_and_listed_in_pages() {
     assert_eq!(page("baa", "aaa", 9), ["baa", "baaa"]);
     assert_eq!(page("ba", "baaa", 9), ["bac"]);
     assert!(page("a", "c", 9).is_empty() && page("", "", 0).is_empty());
+}
+
+#[test]
+fn a_restore_writes_its_settings_if_the_map_has_the_level_before_the_group() {
+    for (feature_level, written) in [(FEATURE_LEVEL_SETTINGS - 1, 0), (FEATURE_LEVEL_SETTINGS, 1)] {
+        let group = formed();
+        assert!(group.state.group_state().feature_level < FEATURE_LEVEL_SETTINGS);
+        let (map, settings) =
+            (Some(ClusterMap { feature_level, ..map() }), vec![("hold".into(), "1".into())]);
+        group.state.begin_anew(b"", Restart { map, settings, ..Restart::default() }).unwrap();
+        let Answer::Settings(settings) = group.query(Query::Settings) else { panic!("another answer") };
+        assert_eq!(settings.len(), written);
+    }
 }
