@@ -8,6 +8,7 @@
 mod cluster;
 mod control;
 mod divergence;
+mod hooked;
 mod recovery;
 mod slow_install;
 mod space;

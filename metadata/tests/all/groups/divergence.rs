@@ -90,6 +90,14 @@ async fn heals(cluster: &Cluster, number: NodeId) {
     cluster.settle(GROUP).await;
 }
 
+async fn a_follower_differs_and_heals(cluster: &Cluster, values: &[Bytes]) {
+    let leader = cluster.leader(GROUP).await;
+    let follower = cluster.live().map(|member| member.number).find(|number| *number != leader).unwrap();
+    change(cluster, follower, &counters(), Table::Counters, values[0].clone());
+    partition(&cluster.member(1).client, put("key", 5)).await.unwrap();
+    heals(cluster, follower).await;
+}
+
 fn counted_or_none(cluster: &Cluster, number: NodeId) -> Option<Bytes> {
     let kv = STORES.lock().unwrap().get(&cluster.dir(number, GROUP).join("kv"))?.upgrade()?;
     kv.get(Table::Counters, &counters()).ok()?
@@ -98,11 +106,7 @@ fn counted_or_none(cluster: &Cluster, number: NodeId) -> Option<Bytes> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_differs_takes_the_tables_of_the_majority() {
     let (cluster, values) = counted_cluster(compared).await;
-    let leader = cluster.leader(GROUP).await;
-    let follower = cluster.live().map(|member| member.number).find(|number| *number != leader).unwrap();
-    change(&cluster, follower, &counters(), Table::Counters, values[0].clone());
-    partition(&cluster.member(1).client, put("key", 5)).await.unwrap();
-    heals(&cluster, follower).await;
+    a_follower_differs_and_heals(&cluster, &values).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,11 +115,7 @@ async fn replicas_are_still_compared_after_a_high_mark() {
     // Earlier releases chose marks at random, so a group's last one is the highest of many.
     let mark = Command::DigestMark { mark: u64::MAX - (1 << 40) };
     cluster.member(1).client.propose(GROUP, None, mark, LIMIT).await.unwrap().unwrap();
-    let leader = cluster.leader(GROUP).await;
-    let follower = cluster.live().map(|member| member.number).find(|number| *number != leader).unwrap();
-    change(&cluster, follower, &counters(), Table::Counters, values[0].clone());
-    partition(&cluster.member(1).client, put("key", 5)).await.unwrap();
-    heals(&cluster, follower).await;
+    a_follower_differs_and_heals(&cluster, &values).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,12 +1,10 @@
 //! A replica whose snapshot takes long to install.
 
 use super::cluster::{Cluster, GROUP, make_bucket, partition, put, replica, until, versions};
-use ashlar_kv::{
-    Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
-};
+use super::hooked::Hooked;
+use ashlar_kv::{FjallKv, FjallOptions};
 use ashlar_metadata::MetadataConfig;
 use ashlar_runtime::Env;
-use bytes::Bytes;
 use std::{
     path::Path,
     sync::{
@@ -23,42 +21,9 @@ static INSTALLS: AtomicUsize = AtomicUsize::new(0);
 /// They wait while it is locked for writing.
 static GATE: RwLock<()> = RwLock::new(());
 
-struct Gated(FjallKv);
-
-impl KvRead for Gated {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        self.0.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: &KeyRange,
-        direction: Direction,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), KvError> {
-        self.0.scan(table, range, direction, visit)
-    }
-}
-
-impl Kv for Gated {
-    fn write(&self, batch: Batch) -> Result<(), KvError> {
-        self.0.write(batch)
-    }
-
-    fn persist(&self) -> Result<(), KvError> {
-        self.0.persist()
-    }
-
-    fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
-        self.0.snapshot()
-    }
-
-    fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {
-        INSTALLS.fetch_add(1, Ordering::SeqCst);
-        drop(GATE.read());
-        self.0.replace()
-    }
+fn wait_at_gate() {
+    INSTALLS.fetch_add(1, Ordering::SeqCst);
+    drop(GATE.read());
 }
 
 fn gated(config: &mut MetadataConfig) {
@@ -66,7 +31,11 @@ fn gated(config: &mut MetadataConfig) {
     (config.raft.catch_up_stall, config.threads) = (STALL, 1);
     config.open_kv = Arc::new(|dir: &Path| {
         let kv = FjallKv::open(dir, FjallOptions::default())?;
-        Ok(if dir.ends_with(format!("group-{GROUP}/kv")) { Arc::new(Gated(kv)) } else { Arc::new(kv) })
+        Ok(if dir.ends_with(format!("group-{GROUP}/kv")) {
+            Arc::new(Hooked { kv, before_write: || Ok(()), before_install: wait_at_gate })
+        } else {
+            Arc::new(kv)
+        })
     });
 }
 

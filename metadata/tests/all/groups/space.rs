@@ -1,11 +1,9 @@
 //! Stories of devices that are full for a moment.
 
 use crate::groups::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, until, versions};
-use ashlar_kv::{
-    Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
-};
+use crate::groups::hooked::Hooked;
+use ashlar_kv::{FjallKv, FjallOptions, KvError};
 use ashlar_metadata::{MetadataConfig, node::Condition};
-use bytes::Bytes;
 use std::{
     collections::BTreeSet,
     io,
@@ -19,49 +17,18 @@ use std::{
 /// Of all nodes.
 static FULL: AtomicBool = AtomicBool::new(false);
 
-/// Tables on a device that may be full.
-struct Filled(FjallKv);
-
-impl KvRead for Filled {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        self.0.get(table, key)
+fn fail_if_full() -> Result<(), KvError> {
+    if FULL.load(Ordering::SeqCst) {
+        return Err(KvError::Io { step: "write", source: io::ErrorKind::StorageFull.into() });
     }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: &KeyRange,
-        direction: Direction,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), KvError> {
-        self.0.scan(table, range, direction, visit)
-    }
-}
-
-impl Kv for Filled {
-    fn write(&self, batch: Batch) -> Result<(), KvError> {
-        if FULL.load(Ordering::SeqCst) {
-            return Err(KvError::Io { step: "write", source: io::ErrorKind::StorageFull.into() });
-        }
-        self.0.write(batch)
-    }
-
-    fn persist(&self) -> Result<(), KvError> {
-        self.0.persist()
-    }
-
-    fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
-        self.0.snapshot()
-    }
-
-    fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {
-        self.0.replace()
-    }
+    Ok(())
 }
 
 fn filled(config: &mut MetadataConfig) {
-    config.open_kv =
-        Arc::new(|dir: &Path| Ok(Arc::new(Filled(FjallKv::open(dir, FjallOptions::default())?))));
+    config.open_kv = Arc::new(|dir: &Path| {
+        let kv = FjallKv::open(dir, FjallOptions::default())?;
+        Ok(Arc::new(Hooked { kv, before_write: fail_if_full, before_install: || () }))
+    });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
