@@ -15,7 +15,7 @@ const BASE_BYTES: u64 = 160 * MIB;
 /// The minimum for the tables of all metadata groups. With less they write only small files.
 const TABLES_MIN: u64 = 24 * MIB;
 
-/// What the index of the Raft log takes for one entry.
+/// Memory for one entry in the Raft log's index.
 const LOG_ENTRY_BYTES: u64 = 80;
 
 /// Shared by all nodes of the process.

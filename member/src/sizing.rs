@@ -13,7 +13,7 @@ const OPEN_FILES_MAX: u64 = 1 << 20;
 /// Open files are divided as if the node had at least so many drives, because drives can be added while it runs.
 const DRIVES_MIN: usize = 24;
 
-/// What this process may use.
+/// The processors and open files that are available to this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Machine {
     pub processors: usize,

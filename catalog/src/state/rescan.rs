@@ -25,7 +25,7 @@ pub struct Rescan {
     sum: Arc<Mutex<Sum>>,
 }
 
-/// How far a [`Rescan`] is.
+/// The result of one step of a [`Rescan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RescanStep {
     More,

@@ -33,7 +33,7 @@ pub(super) trait Scan: Send + Sync {
     fn invalidate(&self);
 }
 
-/// The scans in progress. Locked while the tables change, so that whoever holds it is between two batches.
+/// The scans in progress. Each write holds this lock, so taking it excludes concurrent batches.
 pub(super) type Scans = Arc<Mutex<Vec<Weak<dyn Scan>>>>;
 
 impl StateMachine {

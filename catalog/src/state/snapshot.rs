@@ -34,7 +34,7 @@ pub struct StateSnapshot {
     position: Option<Bytes>,
     /// The range that is being read; `None` between two ranges.
     range: Option<Range>,
-    /// Where the next range begins; `None` after the last.
+    /// The first row of the next range; `None` after the last range.
     next: Option<Place>,
     ended: bool,
     rows: u64,

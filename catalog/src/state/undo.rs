@@ -19,10 +19,10 @@ use std::{collections::BTreeMap, io, ops::Range};
 
 const HEAD_LEN: usize = 13;
 const NO_ROW: u32 = u32::MAX;
-/// What an entry takes in memory besides its key and value.
+/// Memory overhead of one old value, besides its key and value.
 const ENTRY_BYTES: usize = 128;
 
-/// Where the old values go that do not fit in memory.
+/// The memory limit for a snapshot's old values, and the temporary file for those beyond it.
 #[derive(Clone)]
 pub struct Spill {
     /// Memory of one snapshot.

@@ -82,7 +82,7 @@ impl Server {
     }
 }
 
-/// What the node derives from the machine, by configuration key.
+/// The report of `--check`: the limits and thread counts that the node would use, by configuration key.
 fn sizes(config: &Config) -> String {
     let cache = size(Budgets::tables(config.memory_limit).cache_bytes);
     let memory = format!("{}, of which {cache} is the metadata cache", size(config.memory_limit));
