@@ -13,6 +13,8 @@ mod batch;
 mod checkpoint;
 mod fields;
 mod record;
+mod run;
+mod run_list;
 mod salvage;
 mod segment;
 mod superblock;
@@ -24,6 +26,11 @@ pub(crate) use checkpoint::{
 #[cfg(test)]
 use record::payload_matches;
 pub(crate) use record::{Body, Extent, RecordHeader, RecordKind};
+pub(crate) use run::{
+    DAMAGED, ENTRIES, Key, RunInfo, Section, Summary, put_row, seal_piece, take_places, take_row,
+    verify_piece,
+};
+pub(crate) use run_list::{RunList, Weight};
 pub(crate) use salvage::salvage_batch;
 pub(crate) use segment::{Epoch, SegmentHeader, SegmentId, SegmentKind, parse_number};
 pub use superblock::DriveIdentity;
