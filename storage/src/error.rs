@@ -57,6 +57,12 @@ pub enum OpenError {
         dir.display()
     )]
     DamagedSuperblock { dir: PathBuf, reason: &'static str },
+    #[error(
+        "the shard index of {} is lost, and too large to rebuild in memory; replace the drive and let its shards \
+         be rebuilt, or raise `tuning.drive_index_mib` for one start",
+        dir.display()
+    )]
+    IndexLost { dir: PathBuf },
     #[error("{operation} of {} failed; check the device and the permissions", path.display())]
     Io { operation: FileOperation, path: PathBuf, source: io::Error },
     #[error("the drive's worker threads stopped before it was open")]
@@ -128,6 +134,8 @@ pub enum FileOperation {
     FlushDirectory,
     Lock,
     MeasureSpace,
+    ReadIndex,
+    WriteIndex,
 }
 
 impl fmt::Display for FileOperation {
@@ -146,6 +154,8 @@ impl fmt::Display for FileOperation {
             Self::FlushDirectory => "flushing the directory",
             Self::Lock => "locking",
             Self::MeasureSpace => "measuring the free space",
+            Self::ReadIndex => "reading the shard index",
+            Self::WriteIndex => "writing the shard index",
         })
     }
 }

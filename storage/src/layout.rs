@@ -4,7 +4,10 @@
 
 use crate::{
     error::{FileOperation, OpenError, Severity, severity},
-    format::{DecodeError, DriveIdentity, FORMAT_VERSION, SegmentId, SegmentKind, Superblock, parse_number},
+    format::{
+        DecodeError, DriveIdentity, FORMAT_VERSION, FORMAT_VERSION_RUNS, SegmentId, SegmentKind, Superblock,
+        parse_number,
+    },
     width,
 };
 use ashlar_runtime::{Disk, OpenMode};
@@ -21,6 +24,9 @@ const LOCK: &str = "lock";
 const LOG: &str = "log";
 const EXTENTS: &str = "extents";
 const INDEX: &str = "index";
+/// Endings of the files in `index`.
+pub(crate) const CHECKPOINT: &str = ".ckpt";
+pub(crate) const RUN: &str = ".run";
 /// The superblock of format 1, which kept one file per shard.
 const SUPERBLOCK_OF_VERSION_1: &str = "superblock";
 /// Made by mkfs in the root of an ext4 file system.
@@ -82,11 +88,15 @@ impl Layout {
     }
 
     pub(crate) fn checkpoint(&self, number: u64) -> PathBuf {
-        self.index().join(format!("{number:016x}.ckpt"))
+        self.index().join(format!("{number:016x}{CHECKPOINT}"))
     }
 
     pub(crate) fn checkpoint_draft(&self, number: u64) -> PathBuf {
         self.index().join(format!("{number:016x}.tmp"))
+    }
+
+    pub(crate) fn run(&self, number: u64) -> PathBuf {
+        self.index().join(format!("{number:016x}{RUN}"))
     }
 
     /// Odd generations are in the first file, even ones in the second.
@@ -128,7 +138,7 @@ pub(crate) fn read_superblock(disk: &dyn Disk, dir: &Path) -> Result<Option<Supe
             }
             Err(DecodeError::Newer(found)) => {
                 let dir = dir.to_owned();
-                return Err(OpenError::NewerFormat { dir, found, supported: FORMAT_VERSION });
+                return Err(OpenError::NewerFormat { dir, found, supported: FORMAT_VERSION_RUNS });
             }
             Err(DecodeError::Older(found)) => {
                 return Err(OpenError::OlderFormat { dir: dir.to_owned(), found });
@@ -254,7 +264,8 @@ pub(crate) fn format(
     }
     disk.sync_dir(dir).map_err(at(FileOperation::FlushDirectory, dir))?;
     for generation in 1..=2 {
-        let superblock = Superblock { identity, generation, segment_bytes, checkpoint: 0 };
+        let superblock =
+            Superblock { version: FORMAT_VERSION, identity, generation, segment_bytes, checkpoint: 0 };
         write_superblock(disk.as_ref(), &layout, &superblock)
             .map_err(|(operation, error)| at(operation, &layout.superblock(generation))(error))?;
     }
@@ -293,8 +304,8 @@ fn create_durably(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Of the checkpoints that the drive has, in no order.
-pub(crate) fn checkpoint_numbers(disk: &dyn Disk, layout: &Layout) -> Result<Vec<u64>, OpenError> {
+/// Of the files in `index` with this ending, in no order.
+pub(crate) fn index_numbers(disk: &dyn Disk, layout: &Layout, ending: &str) -> Result<Vec<u64>, OpenError> {
     let found = names(disk, &layout.index())?.unwrap_or_default();
-    Ok(found.iter().filter_map(|name| parse_number(name.strip_suffix(".ckpt")?)).collect())
+    Ok(found.iter().filter_map(|name| parse_number(name.strip_suffix(ending)?)).collect())
 }

@@ -26,6 +26,16 @@ pub enum Plant {
     StaleRecordAccepted,
     /// A large shard's record does not wait for its data.
     LargeBeforeItsData,
+    /// A checkpoint lists a run that was not flushed.
+    RunNotFlushed,
+    /// Pages of runs are used unverified.
+    IndexNotVerified,
+    /// A lookup goes on to older runs after a tombstone.
+    TombstoneIgnored,
+    /// A merge drops tombstones although older runs exist.
+    TombstoneDroppedEarly,
+    /// The runs that only the older checkpoint lists are removed.
+    OlderRunsRemoved,
 }
 
 #[cfg(not(debug_assertions))]
