@@ -19,6 +19,7 @@ mod extents;
 mod format;
 mod handles;
 mod housekeeping;
+mod index;
 mod layout;
 mod listing;
 mod metrics;
