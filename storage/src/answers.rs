@@ -20,6 +20,15 @@ pub struct DriveUsage {
     pub dead: u64,
 }
 
+/// What the index of a drive costs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IndexUsage {
+    /// Memory that grows with the shards: filters and fences, or all entries if the index is not on the drive.
+    pub resident_bytes: u64,
+    pub file_bytes: u64,
+    pub runs: usize,
+}
+
 /// One copy of a shard: another one under the same id has another number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardCopy(pub(crate) u64);
@@ -55,6 +64,8 @@ pub struct RecoveryReport {
     /// Records and bytes of the log that came after it.
     pub replayed_records: u64,
     pub replayed_bytes: u64,
+    /// The number at which the log continues.
+    pub next_record: u64,
     /// The log ended in a batch that is not whole: one that was never acknowledged, unless the device damaged the very
     /// last one, which cannot be told from it.
     pub torn_tail: bool,

@@ -1,13 +1,14 @@
 //! The commit thread: one batch at a time, one write and one flush for all that waits.
 //!
 //! Owns the tail of the log. The flush in flight is the batching window: whatever arrives meanwhile is the next batch.
-//! Steps: take the queue -> plan -> flush the extents named -> write -> flush -> apply to the tables -> answer
+//! Steps: take the queue -> look the shards up -> plan -> flush the extents named -> write -> flush -> apply to the tables -> answer
 //! Invariants:
 //!  - nothing is answered before both flushes returned;
 //!  - a large shard's data is durable before its record is written;
 //!  - the log has no holes: the next batch begins where the last flushed one ended.
 
 use crate::{
+    checkpoint,
     drive::{Drive, Purpose},
     error::{FileOperation, StoreError},
     format::{
@@ -60,6 +61,8 @@ pub(crate) struct Committer {
     tail: Tail,
     /// Grows to the longest batch and is used again.
     buffer: AlignedBuf,
+    /// Memory of changes that the last checkpoint of this thread left, because it failed.
+    unwritten_bytes: u64,
 }
 
 /// A record of the batch being made.
@@ -82,7 +85,7 @@ struct Plan<'a> {
 
 impl Committer {
     pub(crate) fn new(drive: Arc<Drive>, tail: Tail) -> Self {
-        Self { drive, tail, buffer: AlignedBuf::zeroed(0) }
+        Self { drive, tail, buffer: AlignedBuf::zeroed(0), unwritten_bytes: 0 }
     }
 
     pub(crate) fn batch_max(&self) -> u64 {
@@ -118,10 +121,28 @@ impl Committer {
         self.drive.metrics.batch_seconds.record(took.as_secs_f64());
     }
 
+    /// Writes a checkpoint if housekeeping has fallen so far behind that the changes would outgrow their memory. Not
+    /// before the first run exists: that one has all entries, and writes must not wait for it.
+    pub(crate) fn limit_changes(&mut self) {
+        let changes = || {
+            let bytes =
+                |tables: &Tables| if tables.index.runs.is_empty() { 0 } else { tables.index.changes_bytes() };
+            self.drive.read_tables(bytes)
+        };
+        let bytes = changes();
+        self.unwritten_bytes = self.unwritten_bytes.min(bytes);
+        if bytes - self.unwritten_bytes > self.drive.index_bytes / 2 {
+            // Deletes must go on, so a full drive exceeds the limit.
+            self.unwritten_bytes = checkpoint::write(&self.drive).map_or_else(|_| changes(), |()| 0);
+        }
+    }
+
     fn commit_works(&mut self, works: &[Work], refused: &mut [Option<StoreError>]) -> Result<(), StoreError> {
         let drive = Arc::clone(&self.drive);
         drive.check()?;
-        let mut plan = drive.read_tables(|tables| plan(tables, works, refused, self.tail.epoch));
+        // Only this thread changes entries, so these hold until the batch is applied.
+        let stored = look_up(&drive, works)?;
+        let mut plan = plan(&stored, works, refused, self.tail.epoch);
         if plan.records.is_empty() {
             return Ok(());
         }
@@ -129,7 +150,7 @@ impl Committer {
         if self.tail.file.is_none() || self.tail.offset + plan.len > drive.segment_bytes {
             self.switch_segment(works, refused)?;
             // The epoch is another one, and some may have been refused.
-            plan = drive.read_tables(|tables| self::plan(tables, works, refused, self.tail.epoch));
+            plan = self::plan(&stored, works, refused, self.tail.epoch);
             if plan.records.is_empty() {
                 return Ok(());
             }
@@ -145,7 +166,7 @@ impl Committer {
         self.tail.next_record += u64::from(header.count);
         self.tail.previous = header.crc();
         let position = self.tail.position();
-        drive.change_tables(|tables| apply(tables, effects, position));
+        drive.change_tables(|tables| apply(tables, stored, effects, position));
         drive.log_bytes.fetch_add(plan.len, Ordering::Relaxed);
         drive.metrics.batch_bytes.record(plan.len as f64);
         drive.metrics.batch_records.record(f64::from(header.count));
@@ -276,8 +297,22 @@ impl Committer {
     }
 }
 
+/// The entries of the shards that the jobs concern.
+fn look_up(drive: &Drive, works: &[Work]) -> Result<BTreeMap<ShardId, Entry>, StoreError> {
+    let mut stored = BTreeMap::new();
+    for shard in works.iter().flat_map(Work::shards) {
+        stored.extend(drive.entry(shard)?.map(|entry| (shard, entry)));
+    }
+    Ok(stored)
+}
+
 /// Decides what each job adds to the log. Deletes of what is not there and moves of what has changed add nothing.
-fn plan<'a>(tables: &Tables, works: &'a [Work], refused: &[Option<StoreError>], epoch: Epoch) -> Plan<'a> {
+fn plan<'a>(
+    stored: &BTreeMap<ShardId, Entry>,
+    works: &'a [Work],
+    refused: &[Option<StoreError>],
+    epoch: Epoch,
+) -> Plan<'a> {
     // What the records of this very batch make of a shard.
     let mut present: BTreeMap<ShardId, bool> = BTreeMap::new();
     let mut plan = Plan { records: Vec::new(), len: width::file(BatchHeader::LEN) };
@@ -300,7 +335,7 @@ fn plan<'a>(tables: &Tables, works: &'a [Work], refused: &[Option<StoreError>], 
             }
             Work::Move { new, from } => {
                 let shard = new.header.shard;
-                let unchanged = tables.get(shard).is_some_and(|entry| entry.record == *from);
+                let unchanged = stored.get(&shard).is_some_and(|entry| entry.record == *from);
                 if planted(Plant::DeleteLostInCompaction) || (unchanged && !present.contains_key(&shard)) {
                     present.insert(shard, true);
                     plan.records.push(new_record(new));
@@ -308,7 +343,7 @@ fn plan<'a>(tables: &Tables, works: &'a [Work], refused: &[Option<StoreError>], 
             }
             Work::Delete(shards) => {
                 for shard in shards {
-                    let exists = present.get(shard).copied().unwrap_or_else(|| tables.get(*shard).is_some());
+                    let exists = present.get(shard).copied().unwrap_or_else(|| stored.contains_key(shard));
                     if exists {
                         present.insert(*shard, false);
                         plan.records.push(removal(*shard));
@@ -317,7 +352,7 @@ fn plan<'a>(tables: &Tables, works: &'a [Work], refused: &[Option<StoreError>], 
             }
             Work::DeleteCopies(copies) => {
                 for (shard, record) in copies {
-                    let is_meant = tables.get(*shard).is_some_and(|entry| entry.record == *record);
+                    let is_meant = stored.get(shard).is_some_and(|entry| entry.record == *record);
                     if is_meant && !present.contains_key(shard) {
                         present.insert(*shard, false);
                         plan.records.push(removal(*shard));
@@ -378,7 +413,8 @@ fn effects(plan: &Plan<'_>, tail: &Tail) -> Vec<Effect> {
     effects
 }
 
-fn apply(tables: &mut Tables, effects: Vec<Effect>, position: LogPosition) {
+fn apply(tables: &mut Tables, stored: BTreeMap<ShardId, Entry>, effects: Vec<Effect>, position: LogPosition) {
+    stored.into_iter().for_each(|(shard, entry)| tables.index.pull(shard, entry));
     if let Some(segment) = tables.segments.get_mut(&position.segment) {
         segment.written = position.offset;
     }

@@ -7,8 +7,9 @@
 use crate::{
     answers::{DriveUsage, RecoveryReport},
     error::{DriveFailure, FileOperation, Severity, StoreError, lacks_descriptors, severity},
-    format::{BLOCK, DriveIdentity, Epoch, SegmentHeader, SegmentId, SegmentKind},
+    format::{BLOCK, DriveIdentity, Epoch, FORMAT_VERSION_RUNS, SegmentHeader, SegmentId, SegmentKind},
     handles::Handle,
+    index::RunFiles,
     layout::Layout,
     metrics::DriveMetrics,
     planted::{Plant, planted},
@@ -44,8 +45,10 @@ const PIECE_MAX: u64 = 256 * KIB;
 const BATCH_MAX: u64 = 4 * MIB;
 
 /// What the checkpoints on the drive say.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
+    /// Of the newer superblock.
+    pub(crate) version: u32,
     pub(crate) generation: u64,
     /// The newest that is whole; 0 if there is none.
     pub(crate) newest: u64,
@@ -54,6 +57,11 @@ pub(crate) struct Checkpoints {
     pub(crate) older_from: u64,
     /// Bytes of the newest.
     pub(crate) bytes: u64,
+    /// The runs that the newest, and the one before it, list; `None` if it holds the entries itself.
+    pub(crate) newest_runs: Option<Vec<u64>>,
+    pub(crate) older_runs: Option<Vec<u64>>,
+    /// Shards in the runs.
+    pub(crate) shards: u64,
 }
 
 pub(crate) struct Drive {
@@ -65,6 +73,11 @@ pub(crate) struct Drive {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) tables: RwLock<Tables>,
+    pub(crate) run_files: RunFiles,
+    /// Memory for the index besides its summaries.
+    pub(crate) index_bytes: u64,
+    /// Checkpoints write runs: the drive has format version 3, or gets it with the next one.
+    pub(crate) writes_runs: AtomicBool,
     pub(crate) checkpoints: Mutex<Checkpoints>,
     /// Log bytes since the newest checkpoint.
     pub(crate) log_bytes: AtomicU64,
@@ -113,6 +126,8 @@ pub(crate) struct Parts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) tables: Tables,
+    pub(crate) run_files: RunFiles,
+    pub(crate) index_bytes: u64,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) report: RecoveryReport,
     pub(crate) lock: Box<dyn Debug + Send + Sync>,
@@ -142,6 +157,9 @@ impl Drive {
             clock: parts.clock,
             rng: parts.rng,
             tables: RwLock::new(parts.tables),
+            run_files: parts.run_files,
+            index_bytes: parts.index_bytes,
+            writes_runs: AtomicBool::new(parts.checkpoints.version >= FORMAT_VERSION_RUNS),
             checkpoints: Mutex::new(parts.checkpoints),
             log_bytes: AtomicU64::new(log_bytes),
             report: parts.report,
@@ -204,15 +222,15 @@ impl Drive {
         (self.capacity / 100).min(GIB).max(RESERVED_SEGMENTS * self.segment_bytes)
     }
 
-    /// Bytes that checkpoints take or will: two that are kept and one being written. Counted before there is
-    /// one, so that a drive holds as much when it is new as later.
-    fn index_bytes(&self) -> u64 {
-        3 * locked(&self.checkpoints).bytes.max(BLOCK)
+    /// Bytes that the index takes or will: two checkpoints that are kept and one being written, the runs, and room to
+    /// merge them. Checkpoints are counted before there is one, so that a drive holds as much when it is new as later.
+    fn index_space(&self, fill: &Fill) -> u64 {
+        3 * locked(&self.checkpoints).bytes.max(BLOCK) + self.run_files.bytes() + fill.runs
     }
 
     /// Segments that may still be made.
     fn unmade(&self, fill: &Fill) -> u64 {
-        let taken = fill.allocated.saturating_add(self.index_bytes()).saturating_add(self.kept());
+        let taken = fill.allocated.saturating_add(self.index_space(fill)).saturating_add(self.kept());
         self.capacity.saturating_sub(taken) / self.segment_bytes
     }
 
@@ -248,7 +266,7 @@ impl Drive {
 
     pub(crate) fn usage(&self) -> DriveUsage {
         let (fill, live, shards) =
-            self.read_tables(|tables| (tables.fill(self.segment_bytes), tables.live(), tables.len()));
+            self.read_tables(|tables| (tables.fill(self.segment_bytes), tables.live(), tables.index.len()));
         let used = fill.used.saturating_add(self.kept());
         DriveUsage {
             capacity: self.capacity,
@@ -341,7 +359,8 @@ impl Drive {
             SegmentKind::Log => SegmentKind::Extents,
             SegmentKind::Extents => SegmentKind::Log,
         };
-        if self.unmade(&self.fill()) == 0 && !self.give_up_spare(other) {
+        // The room for a merge is only kept from new shards: deletes and compaction are what makes the index shrink.
+        if self.unmade(&Fill { runs: 0, ..self.fill() }) == 0 && !self.give_up_spare(other) {
             return Err(StoreError::Full);
         }
         let id = self.change_tables(|tables| {

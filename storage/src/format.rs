@@ -1,4 +1,4 @@
-//! The bytes of a drive, format version 2 (`docs/formats/drive.md`).
+//! The bytes of a drive, format versions 2 and 3 (`docs/formats/drive.md`).
 //!
 //! Owns how each structure is encoded and what makes it valid. Does no I/O, and knows neither files nor the order in
 //! which they are written.
@@ -36,8 +36,12 @@ pub(crate) use segment::{Epoch, SegmentHeader, SegmentId, SegmentKind, parse_num
 pub use superblock::DriveIdentity;
 pub(crate) use superblock::Superblock;
 
-/// Format of the drive directory that this crate writes, and the only one that it reads.
+use std::ops::RangeInclusive;
+
+/// Format of a new drive, whose checkpoints hold the whole index. Segments always have this version.
 pub(crate) const FORMAT_VERSION: u32 = 2;
+/// Format of superblocks and checkpoints once the index is stored in runs.
+pub(crate) const FORMAT_VERSION_RUNS: u32 = 3;
 /// Batches, extents, superblocks and segment headers begin and end at multiples of this.
 pub(crate) const BLOCK: u64 = 4096;
 /// Batches and records grow in steps of 8 bytes, so that a record is found by looking there only.
@@ -57,10 +61,10 @@ pub(crate) enum DecodeError {
     #[error("{0}")]
     Damaged(&'static str),
     /// Whole, and of a version that did not exist yet.
-    #[error("format version {0} is newer than {FORMAT_VERSION}")]
+    #[error("format version {0} is too new")]
     Newer(u32),
     /// Whole, and of a version that is no longer read.
-    #[error("format version {0} is older than {FORMAT_VERSION}")]
+    #[error("format version {0} is too old")]
     Older(u32),
 }
 
@@ -70,10 +74,10 @@ pub(crate) fn is_segment_len(bytes: u64) -> bool {
 }
 
 /// The version check that all structures with a version share; the CRC over them was right.
-fn check_version(found: u32) -> Result<(), DecodeError> {
+fn check_version(found: u32, known: RangeInclusive<u32>) -> Result<(), DecodeError> {
     match found {
-        FORMAT_VERSION => Ok(()),
-        newer if newer > FORMAT_VERSION => Err(DecodeError::Newer(newer)),
+        _ if known.contains(&found) => Ok(()),
+        newer if newer > *known.end() => Err(DecodeError::Newer(newer)),
         0 => Err(DecodeError::Damaged("invalid format version")),
         older => Err(DecodeError::Older(older)),
     }

@@ -1,4 +1,4 @@
-//! What a drive does unasked: checkpoints, segments ahead of need, space given back.
+//! The background work of a drive: checkpoints, merges of the index, segments ahead of need, and reclaiming.
 //!
 //! Owns the thread and decides when something is due. The commit thread wakes it after each batch, a writer when
 //! it began another segment or gave up its pieces; it never waits for time to pass.
@@ -7,6 +7,7 @@ use crate::{
     checkpoint,
     drive::Drive,
     error::StoreError,
+    merging::Merges,
     queue::Queue,
     reclaim::{self, Reclaimed},
     sync::{
@@ -17,6 +18,7 @@ use crate::{
 };
 use ashlar_runtime::{Tasks, WorkerHandle};
 use ashlar_types::limits::GIB;
+use std::time::Duration;
 
 /// A pass of reclaiming is due when this share of a segment was released since the last one.
 const DEAD_SHARE: u64 = 4;
@@ -40,7 +42,9 @@ struct Shared {
     /// Whether space was short when it began.
     was_short: AtomicBool,
     /// One job of housekeeping at a time, whoever asks.
-    working: Mutex<()>,
+    working: Mutex<Merges>,
+    /// Merges get as much time as the last pass of reclaiming took: until then, by the monotonic clock.
+    merges_first: Mutex<Duration>,
     thread: Mutex<Option<WorkerHandle>>,
 }
 
@@ -62,7 +66,8 @@ impl Housekeeper {
             checkpoint_bytes,
             reclaimed_to: AtomicU64::new(0),
             was_short: AtomicBool::new(false),
-            working: Mutex::new(()),
+            working: Mutex::new(Merges::default()),
+            merges_first: Mutex::new(Duration::ZERO),
             thread: Mutex::new(None),
         }))
     }
@@ -92,6 +97,20 @@ impl Housekeeper {
     pub(crate) fn checkpoint(&self) -> Result<(), StoreError> {
         let _one = locked(&self.0.working);
         checkpoint::write(&self.0.drive)
+    }
+
+    /// One step of merging runs, or of reading their summaries. `false`: there is nothing to do.
+    pub(crate) fn tend_index(&self) -> Result<bool, StoreError> {
+        let (drive, mut merges) = (&self.0.drive, locked(&self.0.working));
+        let runs = drive.read_tables(|tables| tables.index.runs.clone());
+        if runs.is_empty() || drive.stopping.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+        if runs.preload().map_err(|error| drive.index_error(error))? {
+            return Ok(true);
+        }
+        drop(runs);
+        merges.step(drive)
     }
 
     pub(crate) fn reclaim(&self) -> Result<Reclaimed, StoreError> {
@@ -143,18 +162,35 @@ impl Housekeeper {
     fn look(&self, mut progress: Progress) -> Result<Progress, StoreError> {
         let drive = &self.0.drive;
         drive.prepare_ahead()?;
-        if drive.log_bytes.load(Ordering::Relaxed) >= self.checkpoint_after() {
-            self.checkpoint()?;
+        // An index that cannot be written for lack of space must not keep space from coming back.
+        let index = self.checkpoint_if_due().and_then(|()| self.tend_index());
+        let began = drive.clock.monotonic();
+        if matches!(index, Ok(true)) {
+            self.notice();
         }
-        if progress == Progress::GaveBack || self.reclaim_is_due() {
+        let yields = matches!(index, Ok(true)) && began < *locked(&self.0.merges_first);
+        if !yields && (progress == Progress::GaveBack || self.reclaim_is_due()) {
             let Reclaimed { segments, punched_bytes, .. } = self.reclaim()?;
             progress = if segments + punched_bytes > 0 { Progress::GaveBack } else { Progress::Done };
+            let now = drive.clock.monotonic();
+            *locked(&self.0.merges_first) = now + now.saturating_sub(began);
         }
         drive.measure();
-        Ok(progress)
+        match index {
+            Ok(_) | Err(StoreError::Full) => Ok(progress),
+            Err(error) => Err(error),
+        }
     }
 
-    /// Log bytes between two checkpoints: as asked, but more where the index is large, so that writing it stays a small part of
+    fn checkpoint_if_due(&self) -> Result<(), StoreError> {
+        let drive = &self.0.drive;
+        let has_many_changes = drive.writes_runs.load(Ordering::Relaxed)
+            && drive.read_tables(|tables| tables.index.changes_bytes()) > drive.index_bytes / 4;
+        let is_due = has_many_changes || drive.log_bytes.load(Ordering::Relaxed) >= self.checkpoint_after();
+        if is_due { self.checkpoint() } else { Ok(()) }
+    }
+
+    /// Log bytes between two checkpoints: as asked, but more where a checkpoint is large, so that writing it stays a small part of
     /// all writing; of that no more than an opening reads in a second or two, unless the index is larger still.
     fn checkpoint_after(&self) -> u64 {
         let index = locked(&self.0.drive.checkpoints).bytes;

@@ -22,6 +22,8 @@ mod housekeeping;
 mod index;
 mod layout;
 mod listing;
+mod lookup;
+mod merging;
 mod metrics;
 mod offline;
 mod open_drive;
@@ -40,7 +42,9 @@ mod width;
 mod workers;
 mod writer;
 
-pub use answers::{DamagedRegion, DriveUsage, RecoveryReport, ShardCopy, ShardLocation, UnitRead};
+pub use answers::{
+    DamagedRegion, DriveUsage, IndexUsage, RecoveryReport, ShardCopy, ShardLocation, UnitRead,
+};
 pub use error::{DriveFailure, FileOperation, OpenError, StoreError};
 pub use format::DriveIdentity;
 pub use layout::FormatOptions;

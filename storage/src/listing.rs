@@ -4,11 +4,13 @@ use crate::{
     answers::{ShardCopy, ShardLocation},
     drive::Drive,
     error::StoreError,
-    format::{Entry, RecordHeader},
+    format::{DAMAGED, Entry, RecordHeader},
+    segment_file::Access,
     sync::locked,
     width,
 };
 use ashlar_types::{ShardId, ShardStat};
+use std::collections::BTreeSet;
 
 /// Ids looked up at once.
 const BATCH: usize = 256;
@@ -33,12 +35,12 @@ pub(crate) fn copies(
     let mut unreadable = None;
     let mut cursor = after;
     while page.len() < limit {
-        let copies = numbered(drive, cursor, BATCH.min(limit - page.len()));
+        let copies = drive.entries(cursor, BATCH.min(limit - page.len()))?;
         let Some((last, _)) = copies.last() else { break };
         cursor = Some(*last);
-        for (shard, copy) in copies {
+        for (shard, entry) in copies {
             match drive.read_stat(shard) {
-                Ok(stat) => page.push((stat, copy)),
+                Ok(stat) => page.push((stat, ShardCopy(entry.record))),
                 Err(error @ StoreError::Overloaded) => return Err(error),
                 Err(error @ StoreError::Failed(_)) => unreadable = Some(error),
                 // Deleted meanwhile, or damaged and reported.
@@ -60,37 +62,42 @@ pub(crate) fn copies(
     }
 }
 
-fn numbered(drive: &Drive, after: Option<ShardId>, limit: usize) -> Vec<(ShardId, ShardCopy)> {
-    drive.read_tables(|tables| {
-        tables.after(after).take(limit).map(|(shard, entry)| (*shard, ShardCopy(entry.record))).collect()
-    })
-}
-
-pub(crate) fn lacking(drive: &Drive, shards: &[ShardId]) -> Vec<ShardId> {
-    let undescribed = locked(&drive.undescribed).clone();
-    drive.read_tables(|tables| {
-        let is_sound =
-            |shard: &ShardId, entry: &Entry| !entry.damaged && !undescribed.contains(&(*shard, entry.record));
-        let is_there = |shard: &ShardId| tables.get(*shard).is_some_and(|entry| is_sound(shard, entry));
-        shards.iter().copied().filter(|shard| !is_there(shard)).collect()
-    })
+/// `Ok(None)` if the access is warm and the device has to be asked.
+pub(crate) fn lacking(
+    drive: &Drive,
+    shards: &[ShardId],
+    access: Access,
+) -> Result<Option<Vec<ShardId>>, StoreError> {
+    let (undescribed, mut lacking) = (locked(&drive.undescribed).clone(), Vec::new());
+    for &shard in shards {
+        let is_sound = |entry: &Entry| !entry.damaged && !undescribed.contains(&(shard, entry.record));
+        let Some(is_there) = drive.with_entry(shard, access, |_, entry| entry.is_some_and(is_sound))? else {
+            return Ok(None);
+        };
+        lacking.extend((!is_there).then_some(shard));
+    }
+    Ok(Some(lacking))
 }
 
 /// At most `limit` ids after `after`, in order.
-pub(crate) fn ids(drive: &Drive, after: Option<ShardId>, limit: usize) -> Vec<ShardId> {
-    drive.read_tables(|tables| tables.after(after).take(limit).map(|(shard, _)| *shard).collect())
+pub(crate) fn ids(drive: &Drive, after: Option<ShardId>, limit: usize) -> Result<Vec<ShardId>, StoreError> {
+    Ok(drive.entries(after, limit)?.into_iter().map(|(shard, _)| shard).collect())
 }
 
+/// As far as the index can be read.
 pub(crate) fn damaged(drive: &Drive) -> Vec<ShardId> {
-    drive.read_tables(|tables| {
-        let damaged = tables.after(None).filter(|(_, entry)| entry.damaged);
-        damaged.map(|(shard, _)| *shard).collect()
-    })
+    let mut damaged = BTreeSet::new();
+    // The drive has logged the error.
+    let _ = drive.for_each_holder(&BTreeSet::from([DAMAGED]), |holders| {
+        damaged.extend(holders.iter().map(|holder| holder.shard));
+        Ok(true)
+    });
+    damaged.into_iter().collect()
 }
 
 pub(crate) fn locate(drive: &Drive, shard: ShardId) -> Option<ShardLocation> {
-    drive.read_tables(|tables| {
-        let entry = tables.get(shard)?;
+    let found = drive.with_entry(shard, Access::Any, |tables, entry| {
+        let entry = entry?;
         let (segment, offset, len) = match entry.extents.first() {
             Some(extent) => (extent.segment, extent.offset, extent.len),
             None => {
@@ -100,5 +107,6 @@ pub(crate) fn locate(drive: &Drive, shard: ShardId) -> Option<ShardLocation> {
         };
         let (file, _) = tables.file(segment)?;
         Some(ShardLocation { path: file.path.clone(), offset, len })
-    })
+    });
+    found.ok()??
 }

@@ -19,6 +19,8 @@ use ashlar_runtime::{Disk, RealClock, RealRng};
 use ashlar_types::{ShardId, ShardStat};
 use std::{ops::Range, path::Path, sync::Arc};
 
+const IDS_AT_ONCE: usize = 4096;
+
 #[derive(Debug)]
 pub struct OfflineDrive {
     drive: Drive,
@@ -78,7 +80,7 @@ pub struct VerifyReport {
 }
 
 impl OfflineDrive {
-    /// Reads checkpoint and log as a store would, and leaves everything as it is. Blocks.
+    /// Reads checkpoint and log as a store would, verifies the whole index, and leaves everything as it is. Blocks.
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Self, OpenError> {
         let superblock = layout::read_superblock(disk.as_ref(), dir)?
             .ok_or_else(|| OpenError::NotFormatted { dir: dir.to_owned() })?;
@@ -90,12 +92,17 @@ impl OfflineDrive {
             expect: None,
             capacity: None,
             open_files: DriveOptions::default().open_files,
+            index_bytes: DriveOptions::default().index_bytes,
             flush: false,
         };
-        let (drive, _) = recovery::open(opening)?;
+        let (mut drive, _) = recovery::open(opening)?;
+        if let Err(reason) = drive.verify_index() {
+            drive.report.inconsistent = true;
+            tracing::error!(dir = %dir.display(), reason, "the drive's index is inconsistent");
+        }
         let superblock = SuperblockReport {
             identity: superblock.identity,
-            format_version: crate::format::FORMAT_VERSION,
+            format_version: superblock.version,
             generation: superblock.generation,
             segment_bytes: superblock.segment_bytes,
             checkpoint: superblock.checkpoint,
@@ -120,9 +127,9 @@ impl OfflineDrive {
         self.drive.usage()
     }
 
-    /// All shards, in order.
+    /// All shards, in order; none if the index is damaged, which the recovery report calls inconsistent.
     pub fn ids(&self) -> Vec<ShardId> {
-        listing::ids(&self.drive, None, usize::MAX)
+        listing::ids(&self.drive, None, usize::MAX).unwrap_or_default()
     }
 
     /// Shards that were found damaged when the log was read, now or at an earlier opening.
@@ -169,17 +176,16 @@ impl OfflineDrive {
 
     /// Reads and verifies every live unit.
     pub fn verify(&self, progress: &mut dyn FnMut(VerifyProgress)) -> VerifyReport {
-        let ids = self.ids();
-        let mut page = ScrubPage::default();
-        for shard in &ids {
-            if scrub::check(&self.drive, *shard, &mut page).is_err() {
-                page.unreadable.push(*shard);
+        let (mut page, mut after, shards_total) = (ScrubPage::default(), None, self.usage().shards);
+        while let Some(ids) = listing::ids(&self.drive, after, IDS_AT_ONCE).ok().filter(|ids| !ids.is_empty())
+        {
+            after = ids.last().copied();
+            for shard in ids {
+                if scrub::check(&self.drive, shard, &mut page).is_err() {
+                    page.unreadable.push(shard);
+                }
+                progress(VerifyProgress { shards: page.shards, shards_total, bytes: page.bytes });
             }
-            progress(VerifyProgress {
-                shards: page.shards,
-                shards_total: ids.len() as u64,
-                bytes: page.bytes,
-            });
         }
         VerifyReport {
             shards: page.shards,

@@ -60,6 +60,17 @@ pub(crate) enum Work {
     DeleteCopies(Vec<(ShardId, u64)>),
 }
 
+impl Work {
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> {
+        let (one, ids, copies) = match self {
+            Self::Put(new) | Self::Move { new, .. } => (Some(new.header.shard), &[][..], &[][..]),
+            Self::Delete(shards) => (None, &shards[..], &[][..]),
+            Self::DeleteCopies(copies) => (None, &[][..], &copies[..]),
+        };
+        one.into_iter().chain(ids.iter().copied()).chain(copies.iter().map(|(shard, _)| *shard))
+    }
+}
+
 /// Where the outcome of a job goes; whoever asked may be gone.
 #[derive(Debug)]
 pub(crate) struct Answer {

@@ -108,11 +108,10 @@ impl Drive {
         let mut access = access;
         let mut former: Option<u64> = None;
         for _ in 0..LOOKUPS_MAX {
-            let found = self.read_tables(|tables| {
-                let entry = tables.get(shard)?.clone();
-                let file = tables.file(entry.segment);
-                Some((entry, file))
-            });
+            let found = self.with_entry(shard, access, |tables, entry| {
+                entry.map(|entry| (entry.clone(), tables.file(entry.segment)))
+            })?;
+            let Some(found) = found else { return Ok(None) };
             let (entry, file) = found.ok_or(StoreError::NotFound)?;
             let again = former.replace(entry.record) == Some(entry.record);
             let outcome = match &file {

@@ -9,10 +9,11 @@ use crate::{
     error::{FileOperation, StoreError},
     extents,
     format::{BLOCK, Body, Entry, RecordKind, SegmentId, SegmentKind},
+    lookup::Holder,
     queue::{NewShard, Queue, Work, new_shard},
     reading::ReadFault,
     sync::{Arc, atomic::Ordering, locked, receive},
-    tables::{Segment, Tables, Use, extent_weight},
+    tables::{Segment, Use, extent_weight},
     width,
 };
 use ashlar_types::{ShardId, limits::GIB};
@@ -24,8 +25,11 @@ use std::{
 
 /// The shortest dead run worth a hole.
 const HOLE_MIN: u64 = 64 * 1024;
-/// Holes made in one pass.
+/// After so many holes, or so many segments searched for them, a pass begins no further segment.
 const HOLES_MAX: usize = 256;
+const SEARCHED_MAX: usize = 64;
+/// A log segment is searched for holes again when this share of it has died. The search reads a row for each shard.
+const SEARCH_SHARE: u64 = 64;
 /// Bytes of spare segments kept of a kind, as far as that is not much of the drive: writing into them again costs no
 /// allocation, making new ones costs writing them twice. The files of others are removed.
 const SPARE_BYTES: u64 = 4 * GIB;
@@ -35,8 +39,6 @@ const SPARES_MIN: u64 = 2;
 const VICTIMS_MAX: usize = 8;
 /// Bytes moved between two looks at whether the drive is being closed, all of them on their way at once.
 const MOVE_BYTES: u64 = 1 << 20;
-/// Entries looked at while the tables are held still.
-const ENTRIES_AT_ONCE: usize = 4096;
 
 /// What a pass of reclaiming did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,10 +57,13 @@ pub(crate) fn pass(drive: &Arc<Drive>, queue: &Queue) -> Result<Reclaimed, Store
     let mut reclaimed = Reclaimed::default();
     recycle(drive, &mut reclaimed)?;
     let victims = victims(drive);
-    let holders = if victims.is_empty() { Vec::new() } else { shards_in(drive, &victims) };
     #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
     drive.metrics.compaction_debt_bytes.set(debt(drive) as f64);
-    empty(drive, queue, &victims, holders, &mut reclaimed)?;
+    if !victims.is_empty() {
+        drive.for_each_holder(&victims, |holders| {
+            empty(drive, queue, &victims, entries_in(drive, &victims, &holders)?, &mut reclaimed)
+        })?;
+    }
     free_log(drive, &mut reclaimed)?;
     punch(drive, &mut reclaimed)?;
     Ok(reclaimed)
@@ -80,7 +85,6 @@ pub(crate) fn free_log(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), S
 fn recycle(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
     let keep_from = locked(&drive.checkpoints).older_from;
     let spares_max = (SPARE_BYTES.min(drive.capacity / SPARE_SHARE) / drive.segment_bytes).max(SPARES_MIN);
-    let spares_max = width::memory(spares_max);
     let mut unlink = Vec::new();
     drive.change_segments(|tables| {
         tables.seal_dead_extents();
@@ -165,59 +169,46 @@ fn is_in(entry: &Entry, segments: &BTreeSet<SegmentId>) -> bool {
     segments.contains(&entry.segment) || entry.extents.iter().any(|extent| segments.contains(&extent.segment))
 }
 
-/// Calls `each` for all entries, without holding the tables for long.
-fn for_each_entry(drive: &Drive, mut each: impl FnMut(ShardId, &Entry)) {
-    let mut after: Option<ShardId> = None;
-    loop {
-        let last = drive.read_tables(|tables: &Tables| {
-            let mut last = None;
-            for (shard, entry) in tables.after(after).take(ENTRIES_AT_ONCE) {
-                each(*shard, entry);
-                last = Some(*shard);
-            }
-            last
-        });
-        if last.is_none() {
-            return;
-        }
-        after = last;
+/// The entries of those holders that are still in the segments, in the order in which they lie on the drive.
+fn entries_in(
+    drive: &Drive,
+    segments: &BTreeSet<SegmentId>,
+    holders: &[Holder],
+) -> Result<Vec<(ShardId, Entry)>, StoreError> {
+    let mut entries = Vec::new();
+    for shard in holders.iter().map(|holder| holder.shard).collect::<BTreeSet<_>>() {
+        entries
+            .extend(drive.entry(shard)?.filter(|entry| is_in(entry, segments)).map(|entry| (shard, entry)));
     }
+    entries.sort_unstable_by_key(|(_, entry)| (entry.segment, entry.offset));
+    Ok(entries)
 }
 
-fn shards_in(drive: &Drive, segments: &BTreeSet<SegmentId>) -> Vec<(ShardId, Entry)> {
-    let mut shards = Vec::new();
-    for_each_entry(drive, |shard, entry| {
-        if is_in(entry, segments) {
-            shards.push((shard, entry.clone()));
-        }
-    });
-    // In the order in which they lie on the drive.
-    shards.sort_unstable_by_key(|(_, entry)| (entry.segment, entry.offset));
-    shards
-}
-
-/// Moves the shards elsewhere.
+/// Moves the shards elsewhere. `false`: no more can be moved now.
 fn empty(
     drive: &Arc<Drive>,
     queue: &Queue,
     victims: &BTreeSet<SegmentId>,
     holders: Vec<(ShardId, Entry)>,
     reclaimed: &mut Reclaimed,
-) -> Result<(), StoreError> {
-    let mut waiting = Vec::new();
-    let mut bytes = 0;
+) -> Result<bool, StoreError> {
+    let (mut waiting, mut bytes, mut goes_on) = (Vec::new(), 0, true);
     for (shard, entry) in holders {
         if drive.stopping.load(Ordering::Relaxed) {
+            goes_on = false;
             break;
         }
         let new = match copy(drive, victims, shard, &entry) {
             Ok(new) => new,
             Err(CopyFault::Unreadable(fault)) => {
-                leave_alone(drive, victims, shard, &entry, &fault);
+                leave_alone(drive, victims, shard, &entry, &fault)?;
                 continue;
             }
             // Not enough room to move anything now.
-            Err(CopyFault::Store(StoreError::Full)) => break,
+            Err(CopyFault::Store(StoreError::Full)) => {
+                goes_on = false;
+                break;
+            }
             Err(CopyFault::Store(error)) => return Err(error),
         };
         let len = new.header.stored_len() + entry.extents.iter().map(extent_weight).sum::<u64>();
@@ -227,26 +218,28 @@ fn empty(
         reclaimed.moved_bytes += len;
         if bytes >= MOVE_BYTES {
             bytes = 0;
-            settle(&mut waiting)?;
+            if !settle(&mut waiting)? {
+                return Ok(false);
+            }
         }
     }
-    match settle(&mut waiting) {
-        Err(StoreError::Full) => Ok(()),
-        settled => settled,
-    }
+    Ok(settle(&mut waiting)? && goes_on)
 }
 
 type Outcome = tokio::sync::oneshot::Receiver<Result<(), StoreError>>;
 
 /// Waits for all of them, whatever becomes of some: a move that is still on its way would come after what follows.
-/// The first error counts.
-fn settle(waiting: &mut Vec<Outcome>) -> Result<(), StoreError> {
+/// The first error counts. `false`: there was no room for one.
+fn settle(waiting: &mut Vec<Outcome>) -> Result<bool, StoreError> {
     let mut settled = Ok(());
     for outcome in waiting.drain(..) {
         let outcome = receive(outcome).unwrap_or(Err(StoreError::Closed));
         settled = settled.and(outcome);
     }
-    settled
+    match settled {
+        Err(StoreError::Full) => Ok(false),
+        settled => settled.map(|()| true),
+    }
 }
 
 enum CopyFault {
@@ -327,29 +320,26 @@ fn leave_alone(
     shard: ShardId,
     entry: &Entry,
     fault: &ReadFault,
-) {
+) -> Result<(), StoreError> {
     // It may have been deleted or replaced while it was read.
-    let unchanged = drive.change_tables(|tables| {
-        let unchanged = tables.get(shard).is_some_and(|now| now.record == entry.record);
-        if unchanged {
-            let segments = entry.extents.iter().map(|extent| extent.segment).chain([entry.segment]);
-            for id in segments.filter(|id| victims.contains(id)) {
-                if let Some(segment) = tables.segments.get_mut(&id) {
-                    segment.stuck = true;
-                }
+    if drive.entry(shard)?.is_none_or(|now| now.record != entry.record) {
+        return Ok(());
+    }
+    drive.change_tables(|tables| {
+        for (id, _) in entry.places().filter(|(id, _)| victims.contains(id)) {
+            if let Some(segment) = tables.segments.get_mut(&id) {
+                segment.stuck = true;
             }
         }
-        unchanged
     });
-    if unchanged {
-        drive.metrics.corrupt_units.increment(1);
-        tracing::warn!(
-            drive = %drive.identity.drive,
-            %shard,
-            ?fault,
-            "compaction cannot move a shard: it failed verification"
-        );
-    }
+    drive.metrics.corrupt_units.increment(1);
+    tracing::warn!(
+        drive = %drive.identity.drive,
+        %shard,
+        ?fault,
+        "compaction cannot move a shard: it failed verification"
+    );
+    Ok(())
 }
 
 /// Punches dead runs out of sealed segments. One in which shards still die is left alone unless space is short: it may soon be
@@ -358,16 +348,17 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
     let keep_from = locked(&drive.checkpoints).older_from;
     let short = drive.is_short();
     let candidate = |segment: &Segment| {
+        let share = if segment.kind == SegmentKind::Log { segment.written / SEARCH_SHARE } else { 0 };
         segment.using == Use::Sealed
             && segment.sealed_durably
             && segment.pending == 0
             && segment.live > 0
             && !is_needed(segment, keep_from)
-            && segment.dead() >= segment.searched_dead + HOLE_MIN
+            && segment.dead() >= segment.searched_dead + HOLE_MIN.max(share)
             && (short || segment.dead() == segment.dead_before)
     };
     let candidates: BTreeMap<SegmentId, Segment> = drive.change_tables(|tables| {
-        let chosen = tables.segments.iter().filter(|(_, segment)| candidate(segment));
+        let chosen = tables.segments.iter().filter(|(_, segment)| candidate(segment)).take(SEARCHED_MAX);
         let chosen = chosen.map(|(id, segment)| (*id, segment.clone())).collect();
         tables.segments.values_mut().for_each(|segment| segment.dead_before = segment.dead());
         chosen
@@ -375,25 +366,20 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
     if candidates.is_empty() {
         return Ok(());
     }
-    let mut live: BTreeMap<SegmentId, Vec<Range<u64>>> = BTreeMap::new();
-    for_each_entry(drive, |_, entry| {
-        let record = (entry.segment, entry.offset..entry.offset + u64::from(entry.stored_len));
-        let extents =
-            entry.extents.iter().map(|extent| (extent.segment, extent.offset..extent.offset + extent.len));
-        for (segment, range) in std::iter::once(record).chain(extents) {
-            if candidates.contains_key(&segment) {
-                live.entry(segment).or_default().push(range);
-            }
+    let mut live: BTreeMap<SegmentId, LiveBlocks> =
+        candidates.iter().map(|(id, segment)| (*id, LiveBlocks::new(segment.written))).collect();
+    drive.for_each_holder(&candidates.keys().copied().collect(), |holders| {
+        for Holder { segment, range, .. } in holders {
+            live.entry(segment).and_modify(|blocks| blocks.add(&range));
         }
-    });
+        Ok(true)
+    })?;
     let mut holes_left = HOLES_MAX;
-    for (id, segment) in candidates {
-        let holes = dead_runs(live.remove(&id).unwrap_or_default(), segment.written);
-        let all = holes.len() <= holes_left;
+    for ((id, segment), live) in candidates.into_iter().zip(live.into_values()) {
         let failed = |operation, error| drive.write_error(operation, None, error);
         let writer = segment.file.direct().map_err(|error| failed(FileOperation::Open, error))?;
-        for hole in holes.into_iter().take(holes_left) {
-            holes_left -= 1;
+        for hole in live.dead_runs() {
+            holes_left = holes_left.saturating_sub(1);
             let len = hole.end - hole.start;
             writer.file.punch(hole.start, len).map_err(|error| failed(FileOperation::Punch, error))?;
         }
@@ -402,9 +388,7 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
         drive.change_segments(|tables| {
             if let Some(now) = tables.segments.get_mut(&id) {
                 now.allocated = allocated;
-                if all {
-                    now.searched_dead = segment.dead();
-                }
+                now.searched_dead = segment.dead();
             }
         });
         if holes_left == 0 {
@@ -414,20 +398,30 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Whole blocks between the live ranges, in runs worth a hole. The segment's header stays.
-fn dead_runs(mut live: Vec<Range<u64>>, written: u64) -> Vec<Range<u64>> {
-    live.sort_unstable_by_key(|range| range.start);
-    live.push(written..written);
-    let mut runs = Vec::new();
-    let mut from = BLOCK;
-    for range in live {
-        let run = from..range.start / BLOCK * BLOCK;
-        if run.end >= run.start + HOLE_MIN {
-            runs.push(run);
-        }
-        from = from.max(range.end.next_multiple_of(BLOCK));
+/// Which whole blocks of a segment hold something live.
+struct LiveBlocks(Vec<bool>);
+
+impl LiveBlocks {
+    /// Only the segment's header is live.
+    fn new(written: u64) -> Self {
+        Self((0..written / BLOCK).map(|block| block == 0).collect())
     }
-    runs
+
+    fn add(&mut self, range: &Range<u64>) {
+        let block = |number: u64| width::memory(number.min(width::file(self.0.len())));
+        let blocks = block(range.start / BLOCK)..block(range.end.div_ceil(BLOCK));
+        self.0[blocks].fill(true);
+    }
+
+    /// The runs of dead blocks that are worth a hole.
+    fn dead_runs(&self) -> impl Iterator<Item = Range<u64>> {
+        let mut end = 0;
+        self.0.chunk_by(|a, b| a == b).filter_map(move |run| {
+            let start = end;
+            end = start + width::file(run.len()) * BLOCK;
+            (!run[0] && end - start >= HOLE_MIN).then_some(start..end)
+        })
+    }
 }
 
 #[cfg(test)]
@@ -437,6 +431,11 @@ mod tests {
     #[test]
     fn dead_runs_are_whole_blocks_between_what_is_live() {
         const K: u64 = 1024;
+        let dead_runs = |live: Vec<Range<u64>>, written| {
+            let mut blocks = LiveBlocks::new(written);
+            live.iter().for_each(|range| blocks.add(range));
+            blocks.dead_runs().collect::<Vec<_>>()
+        };
         assert_eq!(dead_runs(Vec::new(), 1024 * K), vec![4 * K..1024 * K]);
         assert_eq!(dead_runs(Vec::new(), 67 * K), vec![]);
         let live = vec![300 * K + 1..301 * K, 100 * K..101 * K + 7];

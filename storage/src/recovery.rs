@@ -10,22 +10,27 @@ use crate::{
     drive::{Checkpoints, Drive, Parts},
     error::{FileOperation, OpenError, Severity, severity},
     format::{
-        CheckpointHeader, DriveIdentity, Entry, Epoch, LogPosition, SegmentId, SegmentKind, Superblock,
-        decode_checkpoint,
+        DriveIdentity, Epoch, FORMAT_VERSION_RUNS, LogPosition, RunList, SegmentId, SegmentKind, Superblock,
     },
-    layout::{self, Layout, at, checkpoint_numbers},
+    index::{Index, Run, RunFiles},
+    layout::{self, Layout, at, index_numbers},
     segment_file::Opener,
     sync::Arc,
     tables::Tables,
     width,
 };
-use ashlar_runtime::{Clock, Disk, OpenMode, Rng};
-use ashlar_types::ShardId;
+use ashlar_runtime::{Clock, Disk, Rng};
+use checkpoints::Checkpoint;
+use segments::Found;
 use std::{io, path::PathBuf};
 
+mod checkpoints;
 mod log;
 mod segments;
 mod window;
+
+/// An index of format version 3 that is lost is rebuilt in memory, in at most so many times its usual memory.
+const REBUILD_FACTOR: u64 = 256;
 
 /// What to open, and how.
 pub(crate) struct Opening {
@@ -37,20 +42,29 @@ pub(crate) struct Opening {
     pub(crate) expect: Option<DriveIdentity>,
     pub(crate) capacity: Option<u64>,
     pub(crate) open_files: usize,
+    pub(crate) index_bytes: u64,
     /// Whether what was read is flushed before it is shown. Not needed by who only looks.
     pub(crate) flush: bool,
 }
 
-/// The newest checkpoint that verifies, and what is known of the one before.
-struct Loaded {
-    newest: Option<(CheckpointHeader, Vec<(ShardId, Entry)>)>,
-    bytes: u64,
-    /// Record from which the older one reads the log on.
-    older_from: u64,
+/// What an attempt to recover from one checkpoint works with.
+struct Sources<'a> {
+    superblock: &'a Superblock,
+    found: &'a [Found],
+    run_files: &'a RunFiles,
+    /// Memory that the index may take if there is no checkpoint.
+    rebuild_bytes: u64,
+}
+
+struct Recovered {
+    tables: Tables,
+    checkpoints: Checkpoints,
+    report: RecoveryReport,
+    replayed: log::Replayed,
 }
 
 pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
-    let Opening { disk, clock, rng, dir, expect, capacity, open_files, flush } = opening;
+    let Opening { disk, clock, rng, dir, expect, capacity, open_files, index_bytes, flush } = opening;
     let began = clock.monotonic();
     let superblock = layout::read_superblock(disk.as_ref(), &dir)?
         .ok_or_else(|| OpenError::NotFormatted { dir: dir.clone() })?;
@@ -61,35 +75,12 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
     let superblock = layout::read_superblock(disk.as_ref(), &dir)?.unwrap_or(superblock);
     let opener = Arc::new(Opener::new(Arc::clone(&disk), open_files));
     let found = segments::find(&opener, &layout, &superblock)?;
-    let loaded = load_checkpoints(disk.as_ref(), &layout, &superblock)?;
-
-    let mut report = RecoveryReport {
-        checkpoint: loaded.newest.as_ref().map(|(header, _)| header.number),
-        rebuilt: loaded.newest.is_none() && superblock.checkpoint > 0,
-        ..RecoveryReport::default()
-    };
-    let start = loaded.newest.as_ref().map_or(
-        LogPosition { segment: SegmentId(0), epoch: Epoch(0), offset: 0, next_record: 1, previous: 0 },
-        |(header, _)| header.position,
-    );
-    let mut tables = Tables::new(start);
-    let mut rows = Vec::new();
-    let checkpoints = Checkpoints {
-        generation: superblock.generation,
-        newest: report.checkpoint.unwrap_or(0).max(superblock.checkpoint),
-        newest_from: start.next_record,
-        older_from: loaded.older_from,
-        bytes: loaded.bytes,
-    };
-    if let Some((header, entries)) = loaded.newest {
-        tables.next_segment = header.next_segment;
-        rows = header.segments;
-        for (shard, entry) in entries {
-            tables.insert(shard, entry);
-        }
-    }
-    let replayed = log::replay(&found, start, &mut tables, &mut report)?;
-    segments::settle(&mut tables, found, &rows, &replayed, checkpoints.older_from, &superblock, &mut report);
+    let runs = index_numbers(disk.as_ref(), &layout, layout::RUN)?;
+    let run_files = RunFiles::new(&opener, &layout, &runs, width::memory(index_bytes / 4));
+    let is_limited = superblock.version >= FORMAT_VERSION_RUNS && superblock.checkpoint > 0;
+    let rebuild_bytes = if is_limited { index_bytes.saturating_mul(REBUILD_FACTOR) } else { u64::MAX };
+    let sources = Sources { superblock: &superblock, found: &found, run_files: &run_files, rebuild_bytes };
+    let Recovered { tables, checkpoints, mut report, replayed } = recover(disk.as_ref(), &layout, &sources)?;
     if flush {
         flush_what_was_read(disk.as_ref(), &layout, &tables, &replayed)?;
     }
@@ -103,6 +94,7 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
         Some(capacity) => capacity,
         None => disk.usage(&dir).map_err(at(FileOperation::MeasureSpace, &dir))?.total_bytes,
     };
+    report.next_record = tail.next_record;
     report.took = clock.monotonic().saturating_sub(began);
     log_report(&superblock, &report);
     let parts = Parts {
@@ -114,6 +106,8 @@ pub(crate) fn open(opening: Opening) -> Result<(Drive, Tail), OpenError> {
         clock,
         rng,
         tables,
+        run_files,
+        index_bytes,
         checkpoints,
         report,
         lock,
@@ -153,64 +147,82 @@ fn log_report(superblock: &Superblock, report: &RecoveryReport) {
     }
 }
 
-/// Tries the checkpoints from the newest on.
-fn load_checkpoints(disk: &dyn Disk, layout: &Layout, superblock: &Superblock) -> Result<Loaded, OpenError> {
-    let mut numbers = checkpoint_numbers(disk, layout)?;
-    numbers.sort_unstable_by(|a, b| b.cmp(a));
-    let mut loaded = Loaded { newest: None, bytes: 0, older_from: 1 };
-    for number in numbers {
-        let Some((bytes, header, entries)) = load_checkpoint(disk, layout, superblock, number)? else {
-            tracing::warn!(drive = %superblock.identity.drive, number, "a checkpoint failed verification");
-            continue;
-        };
-        match &loaded.newest {
-            None => {
-                loaded.bytes = bytes;
-                // Should no older one be found, this is all there is to fall back on.
-                loaded.older_from = if number > 1 { header.position.next_record } else { 1 };
-                loaded.newest = Some((header, entries));
+/// Tries the checkpoints from the newest on, and then the log alone.
+fn recover(disk: &dyn Disk, layout: &Layout, sources: &Sources<'_>) -> Result<Recovered, OpenError> {
+    let mut numbers = index_numbers(disk, layout, layout::CHECKPOINT)?;
+    numbers.sort_unstable();
+    loop {
+        let newest = checkpoints::newest(disk, layout, sources.superblock, &mut numbers)?;
+        let older = checkpoints::newest(disk, layout, sources.superblock, &mut numbers.clone())?;
+        let older = older.map(|older| Checkpoint { entries: Vec::new(), ..older });
+        let number = newest.as_ref().map(|newest| newest.header.number);
+        match recover_from(newest, older.as_ref(), sources)? {
+            Ok(recovered) => return Ok(recovered),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+                return Err(OpenError::IndexLost { dir: layout.root().to_owned() });
             }
-            Some(_) => {
-                loaded.older_from = header.position.next_record;
-                break;
+            Err(error) if number.is_none() || severity(&error) == Severity::NoResources => {
+                return Err(at(FileOperation::Read, &layout.index())(error));
+            }
+            Err(error) => {
+                let drive = sources.superblock.identity.drive;
+                tracing::warn!(%drive, number, %error, "cannot read the runs of a checkpoint");
             }
         }
     }
-    Ok(loaded)
 }
 
-type Checkpoint = (u64, CheckpointHeader, Vec<(ShardId, Entry)>);
-
-fn load_checkpoint(
-    disk: &dyn Disk,
-    layout: &Layout,
-    superblock: &Superblock,
-    number: u64,
-) -> Result<Option<Checkpoint>, OpenError> {
-    let path = layout.checkpoint(number);
-    let read = || -> io::Result<Vec<u8>> {
-        let file = disk.open(&path, OpenMode::Read)?;
-        let mut bytes = vec![0; width::memory(file.len()?)];
-        file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes)
+/// The inner error is one of the index.
+fn recover_from(
+    newest: Option<Checkpoint>,
+    older: Option<&Checkpoint>,
+    sources: &Sources<'_>,
+) -> Result<io::Result<Recovered>, OpenError> {
+    let Sources { superblock, found, run_files, rebuild_bytes } = *sources;
+    let number = newest.as_ref().map(|newest| newest.header.number);
+    let mut report = RecoveryReport {
+        checkpoint: number,
+        rebuilt: number.is_none() && superblock.checkpoint > 0,
+        ..RecoveryReport::default()
     };
-    let bytes = match read() {
-        Ok(bytes) => bytes,
-        Err(error) if severity(&error) == Severity::NoResources => {
-            return Err(at(FileOperation::Read, &path)(error));
-        }
-        // The one before it serves.
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot read a checkpoint");
-            return Ok(None);
-        }
+    let start = newest.as_ref().map_or(
+        LogPosition { segment: SegmentId(0), epoch: Epoch(0), offset: 0, next_record: 1, previous: 0 },
+        |newest| newest.header.position,
+    );
+    let list: RunList = newest.as_ref().and_then(|newest| newest.list.clone()).unwrap_or_default();
+    // Without an older checkpoint, the newest is all there is to fall back on.
+    let alone_from = if number > Some(1) { start.next_record } else { 1 };
+    let checkpoints = Checkpoints {
+        version: superblock.version,
+        generation: superblock.generation,
+        newest: number.unwrap_or(0).max(superblock.checkpoint),
+        newest_from: start.next_record,
+        older_from: older.map_or(alone_from, |older| older.header.position.next_record),
+        bytes: newest.as_ref().map_or(0, |newest| newest.bytes),
+        newest_runs: newest.as_ref().and_then(Checkpoint::run_numbers),
+        older_runs: older.and_then(Checkpoint::run_numbers),
+        shards: list.shards,
     };
-    let right =
-        |header: &CheckpointHeader| header.drive == superblock.identity.drive && header.number == number;
-    Ok(decode_checkpoint(&bytes)
-        .ok()
-        .filter(|(header, _)| right(header))
-        .map(|(header, entries)| (width::file(bytes.len()), header, entries)))
+    for run in older.iter().filter_map(|older| older.list.as_ref()).flat_map(|list| &list.runs) {
+        run_files.set_len(run.number, run.file_len());
+    }
+    let runs = match list.runs.iter().map(|info| Run::open(run_files, *info)).collect() {
+        Ok(runs) => runs,
+        Err(error) => return Ok(Err(error)),
+    };
+    let (mut tables, mut rows) =
+        (Tables::new(start, Index::of_runs(runs, list.shards), &list.weights), Vec::new());
+    if let Some(Checkpoint { header, entries, .. }) = newest {
+        (tables.next_segment, rows) = (header.next_segment, header.segments);
+        entries.into_iter().for_each(|(shard, entry)| tables.insert(shard, entry));
+    }
+    let bytes_max = if number.is_none() { rebuild_bytes } else { u64::MAX };
+    let known = segments::Known { rows: &rows, weights: &list.weights, keep_from: checkpoints.older_from };
+    let replayed = log::replay(found, start, &mut tables, &mut report, bytes_max)?;
+    Ok(replayed.and_then(|replayed| {
+        segments::settle(&mut tables, found, &known, &replayed, superblock, &mut report)?;
+        Ok(Recovered { tables, checkpoints, report, replayed })
+    }))
 }
 
 /// Whatever is reported from now on is durable: a process that was killed leaves writes that a power cut could still

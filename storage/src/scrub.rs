@@ -76,7 +76,7 @@ pub(crate) async fn scrub(
 }
 
 fn check_some(drive: &Drive, after: Option<ShardId>) -> Result<(Option<ShardId>, ScrubPage), StoreError> {
-    let ids = listing::ids(drive, after, SHARDS_AT_ONCE);
+    let ids = listing::ids(drive, after, SHARDS_AT_ONCE)?;
     let next = (ids.len() == SHARDS_AT_ONCE).then(|| ids.last().copied()).flatten();
     let mut page = ScrubPage::default();
     for shard in ids {
@@ -88,16 +88,14 @@ fn check_some(drive: &Drive, after: Option<ShardId>) -> Result<(Option<ShardId>,
 /// Verifies one shard into the page. `Overloaded` if the process could not read it.
 pub(crate) fn check(drive: &Drive, shard: ShardId, page: &mut ScrubPage) -> Result<(), StoreError> {
     for attempt in 1..=LOOKUPS_MAX {
-        let entry = drive.read_tables(|tables| tables.get(shard).cloned());
-        let Some(entry) = entry else { return Ok(()) };
+        let Some(entry) = drive.entry(shard)? else { return Ok(()) };
         let fault = match check_entry(drive, shard, &entry, page) {
             Ok(()) => return Ok(()),
             Err(fault) if fault.is_overload() => return Err(StoreError::Overloaded),
             Err(fault) => fault,
         };
         // Moved, replaced or deleted while it was read: that says nothing about the new place.
-        let unchanged =
-            drive.read_tables(|tables| tables.get(shard).is_some_and(|now| now.record == entry.record));
+        let unchanged = drive.entry(shard)?.is_some_and(|now| now.record == entry.record);
         if !unchanged && attempt < LOOKUPS_MAX {
             continue;
         }

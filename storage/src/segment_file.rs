@@ -35,6 +35,12 @@ impl Opener {
         &self.disk
     }
 
+    /// A handle for reads through the page cache.
+    pub(crate) fn cached(&self, slot: &Arc<Slot>, path: &Path) -> io::Result<Handle> {
+        let open = || Ok(OpenFile { file: self.disk.open(path, OpenMode::Read)?, io: Io::Cached });
+        self.handles.get_or_open(slot, open)
+    }
+
     /// A handle past the page cache, or through it where the file system has no direct I/O. That is said once.
     fn open(&self, path: &Path) -> io::Result<OpenFile> {
         if self.direct.load(Ordering::Relaxed) {
@@ -87,9 +93,7 @@ impl SegmentFile {
     }
 
     fn cached(&self) -> io::Result<Handle> {
-        let open =
-            || Ok(OpenFile { file: self.opener.disk.open(&self.path, OpenMode::Read)?, io: Io::Cached });
-        self.opener.handles.get_or_open(&self.cached, open)
+        self.opener.cached(&self.cached, &self.path)
     }
 
     /// The handle for writing, flushing and long reads; offsets, lengths and addresses must be aligned. A writer keeps

@@ -5,24 +5,26 @@
 //! The lock on the directory is held until the last job ended, so that a drive opened again never meets old writes.
 
 use crate::{
-    answers::{DriveUsage, RecoveryReport, ShardCopy, ShardLocation, UnitRead},
+    answers::{DriveUsage, IndexUsage, RecoveryReport, ShardCopy, ShardLocation, UnitRead},
     commit::Committer,
     error::{FileOperation, OpenError, StoreError},
     format::{DriveIdentity, RecordHeader},
     housekeeping::Housekeeper,
     layout::{self, FormatOptions},
+    listing,
     open_drive::OpenDrive,
     queue::{Queue, Work},
     reclaim::Reclaimed,
     recovery::{self, Opening},
     scrub::{self, ScrubLimits, ScrubPage},
     segment_file::Access,
-    sync::{Arc, Mutex, atomic::Ordering, give_way},
+    sync::{Arc, Mutex, atomic::Ordering, give_way, locked},
     workers::Workers,
     writer::ShardWriter,
 };
 use ashlar_runtime::{ByteBudget, Disk, Env};
 use ashlar_types::{ShardId, ShardMeta, ShardStat, limits::MIB};
+use futures_util::future::try_join_all;
 use std::{io, ops::Range, path::Path};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -37,6 +39,9 @@ const PIECE_THREADS: usize = 6;
 const QUEUE_BYTES: u64 = 32 * MIB;
 /// Ids that one delete record batch carries at most.
 const DELETES_MAX: u64 = 4096;
+/// Shards that one job of a read thread looks up, and such jobs of one call at a time: reads get their turn between.
+const LOOKUPS_PER_JOB: usize = 16;
+const LOOKUP_JOBS: usize = 4;
 
 /// Who looks after checkpoints, compaction and new segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +62,10 @@ pub struct DriveOptions {
     pub open_files: usize,
     /// Log bytes between two checkpoints: what an opening reads at most, roughly.
     pub checkpoint_bytes: u64,
+    /// Memory for the index besides its filters: a quarter caches pages, the rest holds changes.
+    pub index_bytes: u64,
+    /// Whether the next checkpoint raises the drive to format version 3. See [`DriveStore::upgrade`].
+    pub upgrades: bool,
     pub housekeeping: Housekeeping,
 }
 
@@ -67,6 +76,8 @@ impl Default for DriveOptions {
             readers: 8,
             open_files: 256,
             checkpoint_bytes: 64 * MIB,
+            index_bytes: 16 * MIB,
+            upgrades: false,
             housekeeping: Housekeeping::Background,
         }
     }
@@ -120,11 +131,13 @@ impl DriveStore {
             expect: Some(expect),
             capacity: options.capacity,
             open_files: options.open_files,
+            index_bytes: options.index_bytes,
             flush: true,
         };
         let opened = reads.run(move || recovery::open(opening)).map_err(|_| OpenError::Stopped)?;
         let (drive, tail) = opened.await.map_err(|_| OpenError::Stopped)??;
         let drive = Arc::new(drive);
+        drive.writes_runs.fetch_or(options.upgrades, Ordering::Relaxed);
         drive.measure();
         let queue = Arc::new(Queue::new());
         let housekeeper = Housekeeper::new(&drive, &queue, options.checkpoint_bytes);
@@ -176,6 +189,7 @@ impl DriveStore {
         let mut waiting = Vec::new();
         for shards in shards.chunks(each) {
             self.0.drive.check()?;
+            self.prefetch(shards).await?;
             // Deletes take no memory from the budget: they go on when it is used up, and are what gives space back.
             waiting.push(self.0.queue.push(Work::Delete(shards.to_vec()), None)?);
         }
@@ -191,7 +205,7 @@ impl DriveStore {
     /// Shards after `after` in the order of their ids. Fewer than `limit` means that there are no more. Shards
     /// whose description does not verify are left out, as if they were missing. Cancel-safe.
     pub async fn list(&self, after: Option<ShardId>, limit: usize) -> Result<Vec<ShardStat>, StoreError> {
-        self.0.read_job(move |drive| crate::listing::list(drive, after, limit)).await?
+        self.0.read_job(move |drive| listing::list(drive, after, limit)).await?
     }
 
     /// The same with the copy that each of them is, for [`Self::delete_copies`]. Cancel-safe.
@@ -200,7 +214,7 @@ impl DriveStore {
         after: Option<ShardId>,
         limit: usize,
     ) -> Result<Vec<(ShardStat, ShardCopy)>, StoreError> {
-        self.0.read_job(move |drive| crate::listing::copies(drive, after, limit)).await?
+        self.0.read_job(move |drive| listing::copies(drive, after, limit)).await?
     }
 
     /// Removes copies of shards; of those that have moved or were written anew since, nothing. Durable on return.
@@ -208,6 +222,7 @@ impl DriveStore {
         let each = (self.0.drive.batch_max() / RecordHeader::LEN as u64).min(DELETES_MAX);
         for copies in copies.chunks(usize::try_from(each).expect("bounded")) {
             self.0.drive.check()?;
+            self.prefetch(&copies.iter().map(|(shard, _)| *shard).collect::<Vec<_>>()).await?;
             let copies = copies.iter().map(|(shard, copy)| (*shard, copy.0)).collect();
             let outcome = self.0.queue.push(Work::DeleteCopies(copies), None)?;
             outcome.await.unwrap_or(Err(StoreError::Closed))?;
@@ -215,10 +230,34 @@ impl DriveStore {
         Ok(())
     }
 
-    /// Which of these shards the drive does not have, or knows to be damaged. Reads nothing.
-    pub fn lacking(&self, shards: &[ShardId]) -> Result<Vec<ShardId>, StoreError> {
+    /// Has the read threads bring the index pages of these shards into memory, so that writes do not wait while the
+    /// commit thread reads them one by one.
+    async fn prefetch(&self, shards: &[ShardId]) -> Result<(), StoreError> {
+        if self.0.drive.read_tables(|tables| tables.index.runs.is_empty()) {
+            return Ok(());
+        }
+        self.lacking(shards).await.map(drop)
+    }
+
+    /// Which of these shards the drive does not have, or knows to be damaged. Reads only the index. Cancel-safe.
+    pub async fn lacking(&self, shards: &[ShardId]) -> Result<Vec<ShardId>, StoreError> {
         self.0.check_open()?;
-        Ok(crate::listing::lacking(&self.0.drive, shards))
+        let mut lacking = Vec::new();
+        for shards in shards.chunks(LOOKUPS_PER_JOB * LOOKUP_JOBS) {
+            let jobs: Vec<_> =
+                shards.chunks(LOOKUPS_PER_JOB).map(|shards| self.lacking_of_few(shards)).collect();
+            lacking.extend(try_join_all(jobs).await?.into_iter().flatten());
+        }
+        Ok(lacking)
+    }
+
+    async fn lacking_of_few(&self, shards: &[ShardId]) -> Result<Vec<ShardId>, StoreError> {
+        if let Some(lacking) = listing::lacking(&self.0.drive, shards, Access::Warm)? {
+            return Ok(lacking);
+        }
+        let shards = shards.to_vec();
+        let read = self.0.read_job(move |drive| listing::lacking(drive, &shards, Access::Any));
+        Ok(read.await??.unwrap_or_default())
     }
 
     /// What the shard says of itself. Cancel-safe.
@@ -230,14 +269,19 @@ impl DriveStore {
         }
     }
 
-    /// Where the shard's payload is.
-    pub fn locate(&self, shard: ShardId) -> Option<ShardLocation> {
-        crate::listing::locate(&self.0.drive, shard)
+    /// [`Self::locate`] on a read thread. Cancel-safe.
+    pub async fn location(&self, shard: ShardId) -> Option<ShardLocation> {
+        self.0.read_job(move |drive| listing::locate(drive, shard)).await.ok()?
     }
 
-    /// Shards that were found damaged when the log was read: they can be deleted or put again.
+    /// Where the shard's payload is. Blocks.
+    pub fn locate(&self, shard: ShardId) -> Option<ShardLocation> {
+        listing::locate(&self.0.drive, shard)
+    }
+
+    /// Shards that were found damaged when the log was read: they can be deleted or put again. Blocks.
     pub fn damaged(&self) -> Vec<ShardId> {
-        crate::listing::damaged(&self.0.drive)
+        listing::damaged(&self.0.drive)
     }
 
     /// Says how many bytes the device has left for new shards, which its capacity does not know if others use it too.
@@ -286,10 +330,47 @@ impl DriveStore {
         &self.0.drive.report
     }
 
-    /// Writes a checkpoint of the index now, so that the next opening has little to read.
+    /// The number of the next record. It never falls, unless the device has lost writes.
+    pub fn next_record(&self) -> u64 {
+        self.0.drive.read_tables(|tables| tables.applied.next_record)
+    }
+
+    pub fn index_usage(&self) -> IndexUsage {
+        let drive = &self.0.drive;
+        let (runs, changes) =
+            drive.read_tables(|tables| (tables.index.runs.clone(), tables.index.changes_bytes()));
+        IndexUsage {
+            resident_bytes: if self.is_upgraded() { runs.resident_bytes() } else { changes },
+            file_bytes: drive.run_files.bytes() + locked(&drive.checkpoints).bytes,
+            runs: runs.len(),
+        }
+    }
+
+    /// Whether the index is on the drive.
+    pub fn is_upgraded(&self) -> bool {
+        locked(&self.0.drive.checkpoints).newest_runs.is_some()
+    }
+
+    /// Moves the index from memory to the drive, which raises it to format version 3: older builds refuse it from then
+    /// on. The drive stays in use, and a crash at any point loses nothing.
+    pub async fn upgrade(&self) -> Result<(), StoreError> {
+        self.0.drive.writes_runs.store(true, Ordering::Relaxed);
+        // The second replaces the last checkpoint of version 2, which every opening would read.
+        self.checkpoint().await?;
+        self.checkpoint().await
+    }
+
+    /// Does the merges that are due and writes a checkpoint of the index, so that the next opening has little to read.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
         let work = self.0.housekeeper.clone();
-        self.0.write_job(move |_| work.checkpoint()).await?
+        let job = move |_: &_| {
+            while work.tend_index()? {}
+            work.checkpoint()?;
+            // The new run's summaries are to be read.
+            work.notice();
+            Ok(())
+        };
+        self.0.write_job(job).await?
     }
 
     /// One pass of giving space back: moves what is live out of segments that are less than half live, punches holes
@@ -343,6 +424,7 @@ fn commit_all(mut committer: Committer, queue: &Queue, work: &Housekeeper) {
     let batch_max = committer.batch_max();
     while let Some(jobs) = queue.take(batch_max) {
         committer.commit(jobs, queue.len());
+        committer.limit_changes();
         work.notice();
         // Whoever was answered may have more: it then shares the next flush instead of waiting for it.
         give_way();

@@ -1,19 +1,20 @@
-//! What one drive holds, in memory: the index of shards and the table of segments.
+//! What one drive holds: the index of shards and the table of segments.
 //!
 //! Owns no file content. Changes only in steps that leave it consistent; the drive keeps it under one lock.
 //! Lifecycle of a segment: Spare -take-> Open -seal-> Sealed -(nothing live, nothing pending)-> Spare or unlinked
-//! Invariants (`verify` checks them in tests and after recovery):
+//! Invariants (`verify` and `Drive::verify_index` check them):
 //!  - a shard is here only if its record is durable;
 //!  - `live` of a segment is the sum of the records and extents in it that the index names;
 //!  - at most one extent segment and one log segment are open.
 
 use crate::{
-    format::{BLOCK, Entry, Epoch, Extent, LogPosition, SegmentId, SegmentKind},
-    segment_file::SegmentFile,
+    format::{BLOCK, Entry, Epoch, Extent, LogPosition, SegmentId, SegmentKind, Weight},
+    index::Index,
+    segment_file::{Access, SegmentFile},
     sync::Arc,
 };
 use ashlar_types::ShardId;
-use std::{collections::BTreeMap, ops::Bound};
+use std::{collections::BTreeMap, io};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
@@ -64,10 +65,18 @@ pub(crate) fn extent_weight(extent: &Extent) -> u64 {
     extent.len.next_multiple_of(BLOCK)
 }
 
+/// The live bytes that a shard adds to each segment.
+pub(crate) fn weights(entry: &Entry) -> impl Iterator<Item = (SegmentId, u64)> {
+    let extents = entry.extents.iter().map(|extent| (extent.segment, extent_weight(extent)));
+    std::iter::once((entry.segment, u64::from(entry.stored_len))).chain(extents)
+}
+
 #[derive(Debug)]
 pub(crate) struct Tables {
-    shards: BTreeMap<ShardId, Entry>,
+    pub(crate) index: Index,
     pub(crate) segments: BTreeMap<SegmentId, Segment>,
+    /// Live bytes of segments that are not in `segments`: of all while the drive is opened, later of lost ones.
+    absent: BTreeMap<SegmentId, u64>,
     /// Records before this are in the index.
     pub(crate) applied: LogPosition,
     pub(crate) next_segment: SegmentId,
@@ -84,7 +93,8 @@ pub(crate) struct Tables {
 struct Totals {
     sealed_bytes: u64,
     allocated: u64,
-    spares: u64,
+    log_spares: u64,
+    extent_spares: u64,
     open: [Option<SegmentId>; 2],
 }
 
@@ -98,12 +108,16 @@ pub(crate) struct Fill {
     pub(crate) spares: u64,
     /// Bytes that all segment files take on the device.
     pub(crate) allocated: u64,
+    /// Bytes of the present runs: what a merge of all needs besides.
+    pub(crate) runs: u64,
 }
 
 impl Tables {
-    pub(crate) fn new(applied: LogPosition) -> Self {
+    /// `weights`: of the entries in the index.
+    pub(crate) fn new(applied: LogPosition, index: Index, weights: &[Weight]) -> Self {
         Self {
-            shards: BTreeMap::new(),
+            index,
+            absent: weights.iter().map(|weight| (weight.segment, weight.live)).collect(),
             segments: BTreeMap::new(),
             applied,
             next_segment: SegmentId(1),
@@ -114,87 +128,93 @@ impl Tables {
         }
     }
 
-    // Shards.
+    // Shards. These see only what is in memory: see `Index::pull`.
 
     pub(crate) fn get(&self, shard: ShardId) -> Option<&Entry> {
-        self.shards.get(&shard)
-    }
-
-    pub(crate) fn len(&self) -> u64 {
-        self.shards.len() as u64
+        self.index.in_memory(shard).flatten()
     }
 
     pub(crate) fn live(&self) -> u64 {
         self.live
     }
 
+    /// Brings a shard into memory. Reads the device, so it is only for a drive that is being opened.
+    pub(crate) fn load(&mut self, shard: ShardId) -> io::Result<()> {
+        if self.index.in_memory(shard).is_none()
+            && let Some(entry) = self.index.runs.get(shard, Access::Any)?
+        {
+            self.index.pull(shard, entry);
+        }
+        Ok(())
+    }
+
     /// Records a put; an entry of a later record stays.
     pub(crate) fn insert(&mut self, shard: ShardId, entry: Entry) {
-        if self.shards.get(&shard).is_some_and(|present| present.record > entry.record) {
-            return;
-        }
-        self.weigh(&entry, u64::saturating_add);
-        if let Some(former) = self.shards.insert(shard, entry) {
-            self.release_entry(&former);
+        if self.get(shard).is_none_or(|present| present.record <= entry.record) {
+            self.set(shard, Some(entry));
         }
     }
 
     /// Records a delete; an entry of a later record stays.
     pub(crate) fn remove(&mut self, shard: ShardId, record: u64) {
-        if self.shards.get(&shard).is_some_and(|present| present.record < record)
-            && let Some(former) = self.shards.remove(&shard)
-        {
-            self.release_entry(&former);
+        if self.get(shard).is_some_and(|present| present.record < record) {
+            self.set(shard, None);
         }
     }
 
-    /// Marks a shard whose bytes are gone: it is listed as damaged, read as corrupt, and no longer weighs.
+    /// Marks a shard whose bytes are gone: it is listed as damaged, read as corrupt, and its extents no longer weigh.
     pub(crate) fn mark_lost(&mut self, shard: ShardId) {
-        let Some(mut entry) = self.shards.remove(&shard) else { return };
-        self.release_entry(&entry);
-        entry.damaged = true;
-        entry.extents = Box::default();
-        self.weigh(&entry, u64::saturating_add);
-        self.shards.insert(shard, entry);
+        if let Some(entry) = self.get(shard) {
+            self.set(shard, Some(Entry { damaged: true, extents: Box::default(), ..*entry }));
+        }
     }
 
-    fn release_entry(&mut self, entry: &Entry) {
-        let before = self.live;
-        self.weigh(entry, u64::saturating_sub);
-        self.released = self.released.wrapping_add(before - self.live);
+    fn set(&mut self, shard: ShardId, entry: Option<Entry>) {
+        if let Some(entry) = &entry {
+            self.weigh(entry, u64::saturating_add);
+        }
+        if let Some(former) = self.index.set(shard, entry) {
+            let before = self.live;
+            self.weigh(&former, u64::saturating_sub);
+            self.released = self.released.wrapping_add(before - self.live);
+        }
     }
 
     fn weigh(&mut self, entry: &Entry, change: fn(u64, u64) -> u64) {
-        let record = (entry.segment, u64::from(entry.stored_len));
-        let extents = entry.extents.iter().map(|extent| (extent.segment, extent_weight(extent)));
-        for (segment, bytes) in std::iter::once(record).chain(extents) {
-            if let Some(segment) = self.segments.get_mut(&segment) {
+        for (id, bytes) in weights(entry) {
+            if let Some(segment) = self.segments.get_mut(&id) {
                 segment.live = change(segment.live, bytes);
                 self.live = change(self.live, bytes);
+            } else {
+                let live = self.absent.entry(id).or_default();
+                *live = change(*live, bytes);
             }
         }
     }
 
-    /// Counts the live bytes again, after segments came to be known.
-    pub(crate) fn weigh_all(&mut self) {
-        self.live = 0;
-        for segment in self.segments.values_mut() {
-            segment.live = 0;
-        }
-        let shards = std::mem::take(&mut self.shards);
-        for entry in shards.values() {
-            self.weigh(entry, u64::saturating_add);
-        }
-        self.shards = shards;
-    }
-
-    /// Entries after `after`, in the order of their ids.
-    pub(crate) fn after(&self, after: Option<ShardId>) -> impl Iterator<Item = (&ShardId, &Entry)> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.shards.range((start, Bound::Unbounded))
+    /// Of the segments that the index references, in order.
+    pub(crate) fn weights(&self) -> Vec<Weight> {
+        let present = self.segments.iter().map(|(id, segment)| (*id, segment.live, segment.searched_dead));
+        let all = present.chain(self.absent.iter().map(|(id, live)| (*id, *live, 0)));
+        let mut weights: Vec<Weight> = all
+            .filter(|(_, live, _)| *live > 0)
+            .map(|(segment, live, searched_dead)| Weight { segment, live, searched_dead })
+            .collect();
+        weights.sort_unstable_by_key(|weight| weight.segment);
+        weights
     }
 
     // Segments.
+
+    /// Enters a segment that was found on the drive, with the live bytes that the index has in it.
+    pub(crate) fn add_found(&mut self, segment: Segment) {
+        let id = segment.file.id;
+        let live = self.absent.remove(&id).unwrap_or(0);
+        self.live = self.live.saturating_add(live);
+        // A log segment and an extent segment with one id were not both made by this store.
+        let live = live + self.segments.get(&id).map_or(0, |twin| twin.live);
+        self.segments.insert(id, Segment { live, ..segment });
+    }
 
     pub(crate) fn file(&self, segment: SegmentId) -> Option<(Arc<SegmentFile>, Epoch)> {
         self.segments.get(&segment).map(|segment| (Arc::clone(&segment.file), segment.epoch))
@@ -215,17 +235,17 @@ impl Tables {
         Some(Arc::clone(&spare.file))
     }
 
-    pub(crate) fn spares(&self, kind: SegmentKind) -> usize {
-        let spare = |segment: &&Segment| segment.kind == kind && segment.using == Use::Spare;
-        self.segments.values().filter(spare).count()
+    pub(crate) fn spares(&self, kind: SegmentKind) -> u64 {
+        match kind {
+            SegmentKind::Log => self.totals.log_spares,
+            SegmentKind::Extents => self.totals.extent_spares,
+        }
     }
 
     /// Whether no segment of the kind is ready though one is needed soon: for the log always, as every shard
     /// has a record, for extents once there are any.
     pub(crate) fn lacks_spare(&self, kind: SegmentKind) -> bool {
-        let uses =
-            |using: Use| self.segments.values().any(|segment| segment.kind == kind && segment.using == using);
-        !uses(Use::Spare) && (kind == SegmentKind::Log || uses(Use::Open))
+        self.spares(kind) == 0 && (kind == SegmentKind::Log || self.open_extents.is_some())
     }
 
     pub(crate) fn set_use(&mut self, id: SegmentId, using: Use) {
@@ -287,7 +307,8 @@ impl Tables {
             totals.allocated += segment.allocated;
             match segment.using {
                 Use::Sealed => totals.sealed_bytes += segment.written.saturating_sub(BLOCK),
-                Use::Spare => totals.spares += 1,
+                Use::Spare if segment.kind == SegmentKind::Log => totals.log_spares += 1,
+                Use::Spare => totals.extent_spares += 1,
                 Use::Open => {
                     if let Some(open) = open.next() {
                         *open = Some(*id);
@@ -300,8 +321,9 @@ impl Tables {
     }
 
     pub(crate) fn fill(&self, segment_bytes: u64) -> Fill {
-        let Totals { sealed_bytes, allocated, spares, open } = self.totals;
-        let mut fill = Fill { used: sealed_bytes, open_room: 0, spares, allocated };
+        let Totals { sealed_bytes, allocated, log_spares, extent_spares, open } = self.totals;
+        let (spares, runs) = (log_spares + extent_spares, self.index.runs.file_bytes());
+        let mut fill = Fill { used: sealed_bytes, open_room: 0, spares, allocated, runs };
         for id in open.into_iter().flatten() {
             let written = self.segments.get(&id).map_or(segment_bytes, |segment| segment.written);
             fill.used += written.saturating_sub(BLOCK);
@@ -312,18 +334,7 @@ impl Tables {
 
     /// What does not add up; for tests and after recovery.
     pub(crate) fn verify(&self) -> Result<(), String> {
-        let mut live: BTreeMap<SegmentId, u64> = BTreeMap::new();
-        for entry in self.shards.values() {
-            *live.entry(entry.segment).or_default() += u64::from(entry.stored_len);
-            for extent in &entry.extents {
-                *live.entry(extent.segment).or_default() += extent_weight(extent);
-            }
-        }
         for (id, segment) in &self.segments {
-            let expected = live.get(id).copied().unwrap_or(0);
-            if segment.live != expected {
-                return Err(format!("segment {id} counts {} live bytes, but has {expected}", segment.live));
-            }
             if segment.live + BLOCK > segment.written.max(BLOCK) {
                 return Err(format!("segment {id} has more live bytes than were written"));
             }

@@ -133,7 +133,7 @@ impl ShardClient {
         match self.route(drive, Size::Small)? {
             DriveRoute::Local(store) => {
                 let stat = store.stat(shard).await.map_err(shard_error)?;
-                let location = store.locate(shard).map(|location| Located {
+                let location = store.location(shard).await.map(|location| Located {
                     file: location.path.display().to_string(),
                     offset: location.offset,
                     len: location.len,
@@ -246,7 +246,7 @@ impl ShardIo for ShardClient {
 
     async fn lacking(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<Vec<ShardId>, ShardError> {
         match self.route(drive, Size::Small)? {
-            DriveRoute::Local(store) => store.lacking(&shards).map_err(shard_error),
+            DriveRoute::Local(store) => store.lacking(&shards).await.map_err(shard_error),
             DriveRoute::Remote(node, service) => {
                 let mut client = small_calls(service);
                 let shards = shards.into_iter().map(|shard| shard.encode().to_vec().into()).collect();

@@ -389,7 +389,7 @@ impl ShardServiceTrait for ShardService {
         let request = request.into_inner();
         let shards = request.shards.iter().map(|id| convert::shard_id(id)).collect::<Result<Vec<_>, _>>()?;
         let store = self.drives.get(DriveId(request.drive)).map_err(refuse)?;
-        let lacking = store.lacking(&shards).map_err(|error| refuse(shard_error(error)))?;
+        let lacking = store.lacking(&shards).await.map_err(|error| refuse(shard_error(error)))?;
         let shards = lacking.iter().map(|shard| shard.encode().to_vec().into()).collect();
         Ok(Response::new(wire::LackingReply { shards }))
     }
@@ -401,7 +401,7 @@ impl ShardServiceTrait for ShardService {
         let Some(stat) = store.stat(shard).await.map_err(|error| refuse(shard_error(error)))? else {
             return Ok(Response::new(wire::StatReply::default()));
         };
-        let location = store.locate(shard);
+        let location = store.location(shard).await;
         Ok(Response::new(wire::StatReply {
             stat: convert::encode(&stat),
             file: location.as_ref().map(|l| l.path.display().to_string()).unwrap_or_default(),

@@ -165,12 +165,12 @@ impl Entry {
 }
 
 impl CheckpointHeader {
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self, version: u32) -> Vec<u8> {
         let len = HEADER_LEN + ROW_LEN * self.segments.len() + CRC_LEN;
         let len_field = u32::try_from(len).expect("a drive has fewer than 2^26 segments");
         let mut out = Vec::with_capacity(len);
         out.extend(MAGIC);
-        out.extend(FORMAT_VERSION.to_le_bytes());
+        out.extend(version.to_le_bytes());
         out.extend(len_field.to_le_bytes());
         out.extend(self.drive.0.to_le_bytes());
         for field in [
@@ -198,7 +198,7 @@ impl CheckpointHeader {
     }
 
     /// Takes the header off the front, and gives its CRC field with it.
-    fn take(file: &mut Fields<'_>) -> Result<(Self, u64), DecodeError> {
+    pub(super) fn take(file: &mut Fields<'_>, expected: u32) -> Result<(Self, u64), DecodeError> {
         let mut fields = file.clone();
         fields.magic(MAGIC).ok_or(DecodeError::Damaged("it does not begin with the magic number"))?;
         let len = (fields.u32(), fields.u32());
@@ -206,7 +206,7 @@ impl CheckpointHeader {
         let bytes = usize::try_from(len).ok().and_then(|len| file.slice(len));
         let bytes = bytes.ok_or(DecodeError::Damaged("it is too short"))?;
         let content = verified(bytes).ok_or(DecodeError::Damaged("the header's checksum does not match"))?;
-        check_version(version)?;
+        check_version(version, expected..=expected)?;
         let crc = bytes.last_chunk::<CRC_LEN>().map_or(0, |crc| u64::from_le_bytes(*crc));
         let header = Self::fields(Fields(content));
         Ok((header.ok_or(DecodeError::Damaged("the header has an invalid value"))?, crc))
@@ -267,7 +267,7 @@ pub(crate) struct CheckpointWriter {
 
 impl CheckpointWriter {
     pub(crate) fn new(header: &CheckpointHeader) -> Self {
-        let header = header.encode();
+        let header = header.encode(FORMAT_VERSION);
         let mut chain = Crc64Nvme::new();
         chain.update(header.last_chunk::<CRC_LEN>().expect("the header ends with its CRC"));
         Self { header, block: vec![0; BLOCK_PREFIX], block_count: 0, count: 0, last: None, chain }
@@ -323,7 +323,7 @@ pub(crate) fn decode_checkpoint(
     bytes: &[u8],
 ) -> Result<(CheckpointHeader, Vec<(ShardId, Entry)>), DecodeError> {
     let mut file = Fields(bytes);
-    let (header, crc) = CheckpointHeader::take(&mut file)?;
+    let (header, crc) = CheckpointHeader::take(&mut file, FORMAT_VERSION)?;
     let mut chain = Crc64Nvme::new();
     chain.update(&crc.to_le_bytes());
     let mut entries = Vec::new();

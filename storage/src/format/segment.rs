@@ -110,7 +110,10 @@ impl SegmentHeader {
         let content = verified(bytes).ok_or(DecodeError::Damaged("its checksum does not match"))?;
         let mut fields = Fields(content);
         fields.magic(MAGIC).ok_or(DecodeError::Damaged("it is too short"))?;
-        check_version(fields.u32().ok_or(DecodeError::Damaged("it is too short"))?)?;
+        check_version(
+            fields.u32().ok_or(DecodeError::Damaged("it is too short"))?,
+            FORMAT_VERSION..=FORMAT_VERSION,
+        )?;
         Self::fields(fields).ok_or(DecodeError::Damaged("a field has an invalid value"))
     }
 

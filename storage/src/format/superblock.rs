@@ -1,7 +1,7 @@
 //! The superblock: whose drive this is, how long its segments are, and which checkpoint is whole.
 
 use super::{
-    BLOCK, DecodeError, FORMAT_VERSION, check_version,
+    BLOCK, DecodeError, FORMAT_VERSION, FORMAT_VERSION_RUNS, check_version,
     fields::{Fields, Sealed, verified},
     is_segment_len,
 };
@@ -22,6 +22,7 @@ pub struct DriveIdentity {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Superblock {
+    pub(crate) version: u32,
     pub(crate) identity: DriveIdentity,
     /// Raised by each write; of two valid superblocks the higher one counts.
     pub(crate) generation: u64,
@@ -34,7 +35,7 @@ impl Superblock {
     pub(crate) fn encode(&self) -> Vec<u8> {
         Sealed::<LEN>::new()
             .put(MAGIC)
-            .u32(FORMAT_VERSION)
+            .u32(self.version)
             .u32(LEN_FIELD)
             .u128(self.identity.cluster.0)
             .u128(self.identity.drive.0)
@@ -52,15 +53,17 @@ impl Superblock {
         let content = verified(bytes).ok_or(DecodeError::Damaged("its checksum does not match"))?;
         let mut fields = Fields(content);
         fields.magic(MAGIC).ok_or(DecodeError::Damaged("it is too short"))?;
-        check_version(fields.u32().ok_or(DecodeError::Damaged("it is too short"))?)?;
-        Self::fields(fields).ok_or(DecodeError::Damaged("a field has an invalid value"))
+        let version = fields.u32().ok_or(DecodeError::Damaged("it is too short"))?;
+        check_version(version, FORMAT_VERSION..=FORMAT_VERSION_RUNS)?;
+        Self::fields(fields, version).ok_or(DecodeError::Damaged("a field has an invalid value"))
     }
 
-    fn fields(mut fields: Fields<'_>) -> Option<Self> {
+    fn fields(mut fields: Fields<'_>, version: u32) -> Option<Self> {
         if fields.u32()? != LEN_FIELD {
             return None;
         }
         let superblock = Self {
+            version,
             identity: DriveIdentity { cluster: ClusterId(fields.u128()?), drive: DriveUuid(fields.u128()?) },
             generation: fields.u64()?,
             segment_bytes: fields.u64()?,

@@ -16,7 +16,10 @@ use crate::{
     tables::Tables,
     width,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 /// Record numbers left out behind an end of the log that could not be read: more than a segment holds.
 const UNREADABLE_GAP: u64 = 1 << 32;
@@ -39,14 +42,18 @@ struct Replay<'a> {
     tables: &'a mut Tables,
     report: &'a mut RecoveryReport,
     replayed: Replayed,
+    /// Why the index could not be read.
+    failure: Option<io::Error>,
 }
 
+/// The inner error is one of the index: `FileTooLarge` if its changes take more memory than `bytes_max`.
 pub(super) fn replay(
     found: &[Found],
     start: LogPosition,
     tables: &mut Tables,
     report: &mut RecoveryReport,
-) -> Result<Replayed, OpenError> {
+    bytes_max: u64,
+) -> Result<io::Result<Replayed>, OpenError> {
     let replayed = Replayed {
         position: start,
         read: BTreeSet::new(),
@@ -54,8 +61,8 @@ pub(super) fn replay(
         extents: BTreeMap::new(),
         end_unknown: false,
     };
-    let mut replay = Replay { tables, report, replayed };
-    loop {
+    let mut replay = Replay { tables, report, replayed, failure: None };
+    while replay.failure.is_none() {
         let current = replay.replayed.position.segment;
         // Used again since: the position was at the very end of the former use.
         let LogPosition { epoch, next_record, .. } = replay.replayed.position;
@@ -68,6 +75,9 @@ pub(super) fn replay(
             replay.replayed.read.insert(current);
             replay.segment(window);
         }
+        if replay.tables.index.changes_bytes() > bytes_max {
+            return Ok(Err(io::ErrorKind::FileTooLarge.into()));
+        }
         let Some(next) = next_segment(found, &replay.replayed) else {
             if let Some(window) = &mut window {
                 replay.end(window);
@@ -77,7 +87,7 @@ pub(super) fn replay(
         replay.enter(next, window.as_mut());
     }
     replay.tables.applied = replay.replayed.position;
-    Ok(replay.replayed)
+    Ok(replay.failure.map_or(Ok(replay.replayed), Err))
 }
 
 /// The segment with the lowest records at or after the position.
@@ -165,6 +175,9 @@ impl Replay<'_> {
         (segment, offset): (SegmentId, u64),
     ) {
         self.report.replayed_records += 1;
+        if self.failure.is_none() {
+            self.failure = self.tables.load(header.shard).err();
+        }
         if header.kind == RecordKind::Delete {
             self.tables.remove(header.shard, number);
             return;

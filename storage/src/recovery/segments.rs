@@ -6,7 +6,7 @@ use crate::{
     error::{FileOperation, OpenError, Severity, severity},
     format::{
         BLOCK, BatchHeader, Epoch, SegmentHeader, SegmentId, SegmentKind, SegmentRow, SegmentState,
-        Superblock,
+        Superblock, Weight,
     },
     layout::{Layout, at, names},
     segment_file::{Opener, SegmentFile},
@@ -149,16 +149,25 @@ fn understand(found: &mut Found, header: &[u8], batch: Option<BatchHeader>, supe
     }
 }
 
-/// Enters the segments into the tables, with what each is used for.
+/// What the checkpoints say about segments.
+pub(super) struct Known<'a> {
+    pub(super) rows: &'a [SegmentRow],
+    /// Of the entries in runs.
+    pub(super) weights: &'a [Weight],
+    /// The record from which the older one reads the log.
+    pub(super) keep_from: u64,
+}
+
+/// Enters the segments into the tables, with what each is used for. Fails if the index cannot be read.
 pub(super) fn settle(
     tables: &mut Tables,
-    found: Vec<Found>,
-    rows: &[SegmentRow],
+    found: &[Found],
+    known: &Known<'_>,
     replayed: &Replayed,
-    keep_from: u64,
     superblock: &Superblock,
     report: &mut RecoveryReport,
-) {
+) -> io::Result<()> {
+    let Known { rows, weights, keep_from } = *known;
     let rows: BTreeMap<SegmentId, &SegmentRow> = rows.iter().map(|row| (row.id, row)).collect();
     let mut firsts: Vec<u64> =
         found.iter().filter(|found| found.first_record > 0).map(|found| found.first_record).collect();
@@ -177,28 +186,30 @@ pub(super) fn settle(
             (false, None, Some(row)) => row.epoch,
         };
         let row = row.filter(|row| row.epoch == epoch);
-        let next_first = firsts.iter().find(|first| **first > found.first_record).copied();
+        let next_first = firsts.get(firsts.partition_point(|first| *first <= found.first_record)).copied();
+        let weight = weights.binary_search_by_key(&found.file.id, |weight| weight.segment).ok();
         let segment = Segment {
             kind: found.file.kind,
             epoch,
             using: Use::Sealed,
-            written: written(&found, row, epoch, replayed, superblock.segment_bytes),
+            written: written(found, row, epoch, replayed, superblock.segment_bytes),
             live: 0,
             pending: 0,
             end_record: next_first.unwrap_or(replayed.position.next_record),
             allocated: found.allocated,
             sealed_durably: row.is_some_and(|row| row.state == SegmentState::Sealed),
-            searched_dead: 0,
+            searched_dead: row.and(weight).map_or(0, |at| weights[at].searched_dead),
             dead_before: 0,
             stuck: false,
             file: Arc::clone(&found.file),
         };
         whole.insert(found.file.id, (found.len == superblock.segment_bytes, found.known, found.first_record));
-        tables.segments.insert(found.file.id, segment);
+        tables.add_found(segment);
     }
+    load_doubtful(tables, &rows, weights)?;
     let impossible = drop_impossible(tables, superblock.segment_bytes);
     trust_records(tables, &mut whole, superblock.segment_bytes);
-    tables.weigh_all();
+    load_doubtful(tables, &rows, weights)?;
     drop_lost(tables, report);
     report.lost.extend(impossible);
     choose_open(tables, &rows, replayed, &whole, superblock.segment_bytes);
@@ -218,6 +229,27 @@ pub(super) fn settle(
         segment.written = BLOCK;
     }
     tables.recount();
+    Ok(())
+}
+
+/// Brings into memory the entries of segments that are gone or have been used again since the checkpoint. All other
+/// entries in runs were checked before they got there, so the checks below look only at memory.
+fn load_doubtful(
+    tables: &mut Tables,
+    rows: &BTreeMap<SegmentId, &SegmentRow>,
+    weights: &[Weight],
+) -> io::Result<()> {
+    for Weight { segment: id, .. } in weights {
+        let then = rows.get(id).map(|row| (row.kind, row.epoch));
+        if then.is_some() && then == tables.segments.get(id).map(|segment| (segment.kind, segment.epoch)) {
+            continue;
+        }
+        let mut holders = tables.index.runs.holders(*id)?;
+        while let Some((shard, _)) = holders.next_shard()? {
+            tables.load(shard)?;
+        }
+    }
+    Ok(())
 }
 
 fn written(
@@ -251,7 +283,7 @@ fn trust_records(
     segment_bytes: u64,
 ) {
     let mut named: BTreeMap<SegmentId, (u64, Epoch)> = BTreeMap::new();
-    for (_, entry) in tables.after(None) {
+    for (_, entry) in tables.index.changed() {
         for extent in &entry.extents {
             let latest = named.entry(extent.segment).or_insert((entry.record, extent.epoch));
             *latest = (*latest).max((entry.record, extent.epoch));
@@ -276,7 +308,7 @@ fn drop_impossible(tables: &mut Tables, segment_bytes: u64) -> Vec<ShardId> {
     let is_kind = |id: SegmentId, kind: SegmentKind| {
         tables.segments.get(&id).is_none_or(|segment| segment.kind == kind)
     };
-    let impossible = tables.after(None).filter(|(_, entry)| {
+    let impossible = tables.index.changed().filter(|(_, entry)| {
         let record_fits =
             fits(entry.offset, entry.stored_len.into()) && is_kind(entry.segment, SegmentKind::Log);
         let extents_fit = entry.extents.iter().all(|extent| {
@@ -294,7 +326,7 @@ fn drop_impossible(tables: &mut Tables, segment_bytes: u64) -> Vec<ShardId> {
 /// Shards whose segments are gone or were used again are lost, and said to be.
 fn drop_lost(tables: &mut Tables, report: &mut RecoveryReport) {
     let mut lost: Vec<ShardId> = Vec::new();
-    for (shard, entry) in tables.after(None) {
+    for (shard, entry) in tables.index.changed() {
         let record_gone = !tables.segments.contains_key(&entry.segment);
         let extent_gone = entry.extents.iter().any(|extent| {
             tables.segments.get(&extent.segment).is_none_or(|segment| segment.epoch != extent.epoch)

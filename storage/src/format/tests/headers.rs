@@ -6,6 +6,7 @@ use ashlar_types::{ClusterId, DriveUuid};
 use proptest::prelude::*;
 
 const SUPERBLOCK: Superblock = Superblock {
+    version: 2,
     identity: DriveIdentity { cluster: ClusterId(0x0102), drive: DriveUuid(u128::MAX - 7) },
     generation: 0x0304,
     segment_bytes: 64 << 20,
@@ -138,12 +139,12 @@ fn every_truncation_of_a_header_is_noticed() {
 #[test]
 fn other_versions_are_told_from_damage() {
     let mut later = SUPERBLOCK.encode()[..80].to_vec();
-    later[8] = 3;
+    later[8] = 4;
     later.extend([9; 5000]);
     later.extend([0; 8]);
     assert!(matches!(Superblock::decode(&later), Err(DecodeError::Damaged(_))));
     reseal(&mut later);
-    assert_eq!(Superblock::decode(&later), Err(DecodeError::Newer(3)));
+    assert_eq!(Superblock::decode(&later), Err(DecodeError::Newer(4)));
 
     let first = sealed(
         "4153484c41525342 01000000 38000000
@@ -251,7 +252,7 @@ proptest! {
     ) {
         let segment_bytes = blocks * BLOCK;
         let identity = DriveIdentity { cluster: ClusterId(a), drive: DriveUuid(b) };
-        let superblock = Superblock { identity, generation: c, segment_bytes, checkpoint: d };
+        let superblock = Superblock { version: 2 + u32::from(c % 2 == 0), identity, generation: c, segment_bytes, checkpoint: d };
         prop_assert_eq!(Superblock::decode(&superblock.encode()), Ok(superblock));
         let kind = if log { SegmentKind::Log } else { SegmentKind::Extents };
         let (first_record, previous) = if log { (e >> 2, f) } else { (0, 0) };
