@@ -7,6 +7,7 @@ mod drive {
     mod emptying;
     mod faults;
     mod fixture;
+    mod index;
     mod log_damage;
     mod model;
     mod open_files;

@@ -33,7 +33,12 @@ pub(crate) fn format(disk: &SimDisk) -> Result<(), OpenError> {
 
 /// Nothing works on its own, so that a run repeats.
 pub(crate) fn on_request() -> DriveOptions {
-    DriveOptions { readers: 1, housekeeping: Housekeeping::OnRequest, ..DriveOptions::default() }
+    DriveOptions {
+        readers: 1,
+        housekeeping: Housekeeping::OnRequest,
+        upgrades: true,
+        ..DriveOptions::default()
+    }
 }
 
 /// A thread writes checkpoints and reclaims space, often.
@@ -43,7 +48,9 @@ pub(crate) fn in_background() -> DriveOptions {
         readers: 1,
         housekeeping: Housekeeping::Background,
         checkpoint_bytes,
-        ..DriveOptions::default()
+        // A few changes fill it, so that the commit thread writes checkpoints too.
+        index_bytes: 4 << 10,
+        ..on_request()
     }
 }
 

@@ -13,6 +13,8 @@ use ashlar_runtime::{
     SimDisk,
     disk::sim::{DiskImage, History, SimCache, Survivors},
 };
+use ashlar_storage::DriveOptions;
+use futures_util::future::join;
 
 /// Operations that run at once, at most.
 const CALLERS: u64 = 8;
@@ -111,12 +113,18 @@ pub(crate) fn formatted() -> Result<DiskImage, String> {
 async fn play(disk: &SimDisk, contents: &Contents, seed: u64, operations: u64) -> Result<(), String> {
     // A drive that keeps house by itself does so at moments that no test would choose.
     let options = if seed.is_multiple_of(3) { in_background() } else { on_request() };
+    // Every other drive begins with format version 2, and is upgraded halfway while its clients work.
+    let options = DriveOptions { upgrades: seed % 2 == 1, ..options };
     let mut client = Client::open(disk, options, seed, contents, Model::default()).await?;
     let mut workload = Workload::new(seed, 0);
     let mut done = 0;
     while done < operations {
         // Long waves make long batches, short ones many.
-        done += workload.wave(&client, CALLERS).await?;
+        let is_due = done >= operations / 2 && !client.store.is_upgraded();
+        let upgrade = async { if is_due { client.store.upgrade().await } else { Ok(()) } };
+        let (upgraded, wave) = join(upgrade, workload.wave(&client, CALLERS)).await;
+        upgraded.map_err(|error| format!("upgrade: {error}"))?;
+        done += wave?;
         match workload.dice.below(12) {
             0 => client = client.reopen(workload.dice.next()).await?,
             1..4 => drop(client.check().await?),

@@ -97,7 +97,8 @@ pub(crate) fn below(random: &Seeded, bound: u64) -> u64 {
 }
 
 pub(crate) async fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Result<DriveStore, OpenError> {
-    let options = DriveOptions { capacity: Some(1 << 30), readers: 2, ..DriveOptions::default() };
+    let options =
+        DriveOptions { capacity: Some(1 << 30), readers: 2, upgrades: true, ..DriveOptions::default() };
     DriveStore::open(&env(disk), dir, IDENTITY, options).await
 }
 

@@ -322,7 +322,7 @@ fn damage_checkpoint(drive: &SimDrive, name: &str, damage: &str) {
 #[tokio::test]
 async fn the_older_checkpoint_serves_when_the_newest_is_damaged() {
     let sound = two_checkpoints().await;
-    let names = sound.names("index");
+    let names = sound.checkpoints();
     let numbers: Vec<u64> = names.iter().map(|name| u64::from_str_radix(&name[6..22], 16).unwrap()).collect();
     for damage in ["missing", "short", "flipped", "zeros"] {
         let drive = sound.killed();
@@ -346,7 +346,7 @@ async fn without_checkpoints_the_index_is_made_from_the_log() {
     let sound = two_checkpoints().await;
     for damage in ["missing", "short", "flipped", "zeros"] {
         let drive = sound.killed();
-        for name in drive.names("index") {
+        for name in drive.checkpoints() {
             damage_checkpoint(&drive, &name, damage);
         }
         let store = drive.open().await;

@@ -186,7 +186,7 @@ fn of_version(superblock: &[u8], version: u32, len: usize) -> Vec<u8> {
 async fn drives_of_other_formats_are_told_and_left_alone() {
     let formatted = SimDrive::new(64 * K);
     let sound = formatted.file("superblock.a");
-    for (version, len) in [(3, 4096), (3, 512), (u32::MAX, 8192), (1, 4096)] {
+    for (version, len) in [(4, 4096), (4, 512), (u32::MAX, 8192), (1, 4096)] {
         for name in ["superblock.a", "superblock.b"] {
             let drive = formatted.killed();
             drive.truncate(name, 0);
@@ -199,7 +199,7 @@ async fn drives_of_other_formats_are_told_and_left_alone() {
                 DriveStore::identity(&disk, drive.dir()).unwrap_err(),
                 DriveStore::format(&disk, drive.dir(), IDENTITY, SMALL_SEGMENTS).unwrap_err(),
             ] {
-                let newer = matches!(error, OpenError::NewerFormat { supported: 2, .. });
+                let newer = matches!(error, OpenError::NewerFormat { supported: 3, .. });
                 assert_eq!(newer, version > 2, "version {version} in {name}: {error}");
                 let (OpenError::NewerFormat { found, .. } | OpenError::OlderFormat { found, .. }) = error
                 else {
@@ -364,6 +364,8 @@ async fn what_is_not_of_the_drive_is_left_alone() {
 async fn a_superblock_that_was_refused_is_written_again_and_not_over_the_other() {
     let drive = SimDrive::new(64 << 10);
     let store = drive.open().await;
+    // Two superblocks, because the first raises the format.
+    store.checkpoint().await.unwrap();
     put(&store, shard_id(1), &[unit(1, 100)]).await.unwrap();
     let sound = drive.file("superblock.b");
     drive.fail_once(Operation::Write, "superblock", 0, FaultKind::Enospc);

@@ -17,7 +17,10 @@ fn report(report: &RecoveryReport) -> RecoveryReport {
 #[tokio::test]
 async fn a_new_drive_has_nothing_to_recover() {
     let drive = SimDrive::new(64 * K);
-    assert_eq!(report(drive.open().await.recovery()), RecoveryReport::default());
+    assert_eq!(
+        report(drive.open().await.recovery()),
+        RecoveryReport { next_record: 1, ..RecoveryReport::default() }
+    );
 }
 
 #[tokio::test]
@@ -30,7 +33,7 @@ async fn after_a_clean_close_nothing_is_read_again() {
     put(&store, shard_id(40), &[unit(40, 50_000)]).await.unwrap();
     store.close().await;
     let store = drive.open().await;
-    let expected = RecoveryReport { checkpoint: Some(1), ..RecoveryReport::default() };
+    let expected = RecoveryReport { checkpoint: Some(1), next_record: 32, ..RecoveryReport::default() };
     assert_eq!(report(store.recovery()), expected);
     assert_eq!(store.usage().shards, 31);
     // Nothing happened, so there is nothing to write either.
@@ -74,8 +77,12 @@ async fn without_any_checkpoint_all_of_the_log_is_read() {
     }
     drop(store);
     let store = drive.open_after_drop().await;
-    let expected =
-        RecoveryReport { replayed_records: 100, replayed_bytes: 100 * 4096, ..RecoveryReport::default() };
+    let expected = RecoveryReport {
+        replayed_records: 100,
+        replayed_bytes: 100 * 4096,
+        next_record: 101,
+        ..RecoveryReport::default()
+    };
     assert_eq!(report(store.recovery()), expected);
     assert_eq!(get(&store, shard_id(99)).await.unwrap(), payload(&[unit(99, 1000)]));
 }
@@ -123,6 +130,7 @@ async fn damage_in_the_last_batch_cannot_be_told_from_a_torn_tail_and_is_said_to
     let expected = RecoveryReport {
         replayed_records: 2,
         replayed_bytes: 2 * 4096,
+        next_record: 3,
         torn_tail: true,
         ..RecoveryReport::default()
     };
@@ -142,7 +150,7 @@ async fn checkpoints_are_written_unasked_so_that_little_is_left_to_read() {
     drive.options.housekeeping = Housekeeping::Background;
     drive.options.checkpoint_bytes = 128 * K;
     let store = drive.open().await;
-    let checkpoints = || drive.names("index").iter().filter(|name| name.ends_with(".ckpt")).count();
+    let checkpoints = || drive.checkpoints().iter().filter(|name| name.ends_with(".ckpt")).count();
     for number in 0..200 {
         put(&store, shard_id(number % 50), &[unit(number.into(), 3000)]).await.unwrap();
     }
@@ -167,9 +175,9 @@ async fn the_newest_two_checkpoints_are_kept() {
         store.checkpoint().await.unwrap();
     }
     store.close().await;
-    assert_eq!(drive.names("index"), ["index/0000000000000005.ckpt", "index/0000000000000006.ckpt"]);
+    assert_eq!(drive.checkpoints(), ["index/0000000000000005.ckpt", "index/0000000000000006.ckpt"]);
     let offline: OfflineDrive = drive.offline();
-    assert_eq!((offline.superblock().checkpoint, offline.superblock().generation), (6, 8));
+    assert_eq!((offline.superblock().checkpoint, offline.superblock().generation), (6, 9));
 }
 
 #[tokio::test]
@@ -185,7 +193,7 @@ async fn a_draft_that_a_crash_left_is_in_nobodys_way() {
     put(&store, shard_id(2), &[unit(2, 10)]).await.unwrap();
     store.checkpoint().await.unwrap();
     store.reclaim().await.unwrap();
-    assert_eq!(drive.names("index"), ["index/0000000000000001.ckpt", "index/0000000000000002.ckpt"]);
+    assert_eq!(drive.checkpoints(), ["index/0000000000000001.ckpt", "index/0000000000000002.ckpt"]);
     assert!(!drive.names("log").contains(&"log/0000000000000009.seg".to_owned()), "a half-made segment");
     store.close().await;
     assert_eq!(get(&drive.open().await, shard_id(2)).await.unwrap(), payload(&[unit(2, 10)]));

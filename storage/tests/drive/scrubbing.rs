@@ -111,7 +111,7 @@ async fn planted_damage_is_found_and_named() {
         assert_eq!((&found.corrupt[..], found.shards), (&expected[..], 120));
     }
     // Shard 50 does not even say what it is: metadata has to know that it is not there.
-    assert_eq!(store.lacking(&[7, 50, 51].map(shard_id)).unwrap(), [shard_id(50)]);
+    assert_eq!(store.lacking(&[7, 50, 51].map(shard_id)).await.unwrap(), [shard_id(50)]);
     // A page begins behind its cursor.
     let rest = store.scrub(Some(shard_id(42)), ALL).await.unwrap();
     assert_eq!(rest.corrupt, expected[2..]);
@@ -130,7 +130,7 @@ async fn planted_damage_is_found_and_named() {
         put(&store, shard_id(number), &[unit(1, 5)]).await.unwrap();
     }
     assert!(scrub_all(&store, ALL).await.0.corrupt.is_empty(), "repaired");
-    assert_eq!(store.lacking(&[shard_id(50)]).unwrap(), []);
+    assert_eq!(store.lacking(&[shard_id(50)]).await.unwrap(), []);
 }
 
 #[tokio::test]

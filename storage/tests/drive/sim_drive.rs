@@ -40,6 +40,7 @@ impl SimDrive {
         let options = DriveOptions {
             capacity: Some(1 << 30),
             readers: 2,
+            upgrades: true,
             housekeeping: Housekeeping::OnRequest,
             ..DriveOptions::default()
         };
@@ -100,6 +101,11 @@ impl SimDrive {
     pub(crate) fn names(&self, inner: &str) -> Vec<String> {
         let names = self.disk.list_dir(&self.path(inner)).unwrap();
         names.into_iter().map(|name| format!("{inner}/{name}")).collect()
+    }
+
+    /// The same of `index`, without the runs.
+    pub(crate) fn checkpoints(&self) -> Vec<String> {
+        self.names("index").into_iter().filter(|name| !name.ends_with("run")).collect()
     }
 
     pub(crate) fn file(&self, name: &str) -> Vec<u8> {

@@ -37,7 +37,7 @@ fn read_superblock(bytes: &[u8]) -> Option<(u64, u64, u64)> {
     let sound = bytes.len() == BLOCK
         && bytes.starts_with(b"ASHLARSB")
         && is_sealed(bytes)
-        && number(bytes, 8, 4) == 2
+        && matches!(number(bytes, 8, 4), 2 | 3)
         && number(bytes, 12, 4) == 4096
         && (64 << 10..=1 << 30).contains(&segment_bytes)
         && segment_bytes.is_multiple_of(4096)
@@ -54,7 +54,7 @@ fn superblock(bytes: &[u8]) -> Result<(), String> {
     let of_other_version = read.len() >= 20
         && read.starts_with(b"ASHLARSB")
         && is_sealed(read)
-        && !matches!(number(bytes, 8, 4), 0 | 2);
+        && !matches!(number(bytes, 8, 4), 0 | 2 | 3);
     for other in [Some(other), None] {
         match &other {
             Some(other) => files.insert("superblock.b".to_owned(), other.clone()),

@@ -49,6 +49,7 @@ pub(crate) fn all() -> Vec<Oracle> {
         Oracle::new("slow flushes", scenarios::slow_flushes),
         Oracle::new("a delete beside compaction", scenarios::delete_beside_compaction),
         Oracle::new("damage in the middle of the log", scenarios::damage_in_the_middle),
+        Oracle::new("merged and damaged runs", scenarios::merged_and_damaged_runs),
     ];
     for base in ["Empty", "Aged", "Torn"] {
         for step in STEPS {

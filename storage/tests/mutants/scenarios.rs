@@ -151,10 +151,14 @@ pub(crate) fn damage_in_the_middle() -> Result<Counts, Objection> {
 }
 
 fn flipped(image: &DiskImage, offset: u64, bit: u64) -> io::Result<SimDisk> {
-    let disk = SimDisk::with_image(image.clone());
     let is_log = |path: &Path| path.components().any(|part| part.as_os_str() == "log");
     let path = image.files().into_iter().find(|path| is_log(path)).ok_or(io::ErrorKind::NotFound)?;
-    let file = disk.open(&path, OpenMode::ReadWrite)?;
+    flipped_in(image, &path, offset, bit)
+}
+
+fn flipped_in(image: &DiskImage, path: &Path, offset: u64, bit: u64) -> io::Result<SimDisk> {
+    let disk = SimDisk::with_image(image.clone());
+    let file = disk.open(path, OpenMode::ReadWrite)?;
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset + bit / 8)?;
     byte[0] ^= 1 << (bit % 8);
@@ -184,4 +188,33 @@ fn judge_damaged(
         }
     }
     Ok(())
+}
+
+/// Deletes in small runs are merged above a large run. After each step, any one file of the index may be damaged.
+pub(crate) fn merged_and_damaged_runs() -> Result<Counts, Objection> {
+    let (run, contents) = (run("merged and damaged runs"), Contents::default());
+    let mut counts = Counts { histories: 1, ..Counts::default() };
+    let played = formatted().and_then(|image| {
+        let disk = SimDisk::with_image(image);
+        block_on(async {
+            let client = Client::open(&disk, on_request(), 1, &contents, Model::default()).await?;
+            for number in 0..60 {
+                client.put(number, Round::new(u64::from(number), Class::Tiny)).await?;
+            }
+            client.checkpoint().await?;
+            for number in 0..6 {
+                client.delete(&[number], Round(100 + u64::from(number))).await?;
+                client.checkpoint().await?;
+                let image = disk.image();
+                for path in image.files().into_iter().filter(|path| path.starts_with("/drive/index")) {
+                    let damaged = flipped_in(&image, &path, 3, 1).map_err(|error| error.to_string())?;
+                    client.model().check(&recover(&damaged, &contents)?.found)?;
+                    counts.points += 1;
+                }
+            }
+            client.store.close().await;
+            Ok(())
+        })
+    });
+    played.map(|()| counts).map_err(|what| (run.failure(what), counts.points))
 }

@@ -3,7 +3,7 @@
 use super::oracles::{self, Oracle};
 use ashlar_storage::{Plant, plant};
 
-const PLANTS: [Plant; 9] = [
+const PLANTS: [Plant; 14] = [
     Plant::AckBeforeFlush,
     Plant::NoFlush,
     Plant::NoDirectorySync,
@@ -13,6 +13,11 @@ const PLANTS: [Plant; 9] = [
     Plant::DeleteLostInCompaction,
     Plant::StaleRecordAccepted,
     Plant::LargeBeforeItsData,
+    Plant::RunNotFlushed,
+    Plant::IndexNotVerified,
+    Plant::TombstoneIgnored,
+    Plant::TombstoneDroppedEarly,
+    Plant::OlderRunsRemoved,
 ];
 
 /// What an oracle says is wrong.

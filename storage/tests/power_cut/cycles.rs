@@ -119,8 +119,12 @@ impl Story {
     }
 
     async fn open(&self) -> Result<DriveStore, OpenError> {
-        let options =
-            || DriveOptions { readers: 2, checkpoint_bytes: CHECKPOINT_BYTES, ..DriveOptions::default() };
+        let options = || DriveOptions {
+            readers: 2,
+            checkpoint_bytes: CHECKPOINT_BYTES,
+            upgrades: true,
+            ..DriveOptions::default()
+        };
         let dir = drive_dir(&self.volume);
         let open = async {
             loop {

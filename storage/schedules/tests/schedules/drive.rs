@@ -38,7 +38,12 @@ pub(crate) struct Base {
 
 /// Nothing works on its own.
 pub(crate) fn on_request() -> DriveOptions {
-    DriveOptions { readers: 2, housekeeping: Housekeeping::OnRequest, ..DriveOptions::default() }
+    DriveOptions {
+        readers: 2,
+        housekeeping: Housekeeping::OnRequest,
+        upgrades: true,
+        ..DriveOptions::default()
+    }
 }
 
 /// A thread keeps house, and has something to do after every few batches.
@@ -143,7 +148,10 @@ fn show(disk: &SimDisk, history: &History) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let drive = OfflineDrive::open(&disk, Path::new(DIR)).unwrap();
     let report = drive.recovery();
-    assert!(report.damaged.is_empty() && report.lost.is_empty() && !report.rebuilt, "{report:?}");
+    assert!(
+        report.damaged.is_empty() && report.lost.is_empty() && !report.rebuilt && !report.inconsistent,
+        "{report:?}"
+    );
     let begun = history.begin();
     let held = held(&drive);
     for number in 0..NUMBERS {
