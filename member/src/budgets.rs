@@ -15,6 +15,9 @@ const BASE_BYTES: u64 = 160 * MIB;
 /// The minimum for the tables of all metadata groups. With less they write only small files.
 const TABLES_MIN: u64 = 24 * MIB;
 
+/// Memory beyond this has a share for the indexes of the drives. Below, they have only their minimum.
+const INDEXES_FROM: u64 = 512 * MIB;
+
 /// Memory for one entry in the Raft log's index.
 const LOG_ENTRY_BYTES: u64 = 80;
 
@@ -37,7 +40,7 @@ pub struct Budgets {
 impl Budgets {
     /// Divides what is left after the base. `docs/operations/memory.md` lists the shares.
     pub fn of(memory_limit: u64) -> Self {
-        let payload = memory_limit.saturating_sub(BASE_BYTES);
+        let payload = payload_bytes(memory_limit);
         let wide = connections_bytes(memory_limit) / 3 / ConnectionLimits::WIDE_BYTES;
         Self {
             requests: Memory {
@@ -63,16 +66,25 @@ impl Budgets {
     /// Entries that a leader can keep for a replica that is catching up: the quarter of the tables' share that their
     /// caches and buffers leave.
     pub fn kept_log_entries(memory_limit: u64) -> u64 {
-        tables_bytes(memory_limit.saturating_sub(BASE_BYTES)) / 4 / LOG_ENTRY_BYTES
+        tables_bytes(payload_bytes(memory_limit)) / 4 / LOG_ENTRY_BYTES
+    }
+
+    /// For recent changes and cached pages of the indexes of all drives.
+    pub fn drive_indexes(memory_limit: u64) -> u64 {
+        memory_limit.saturating_sub(INDEXES_FROM) / 24
     }
 
     pub fn tables(memory_limit: u64) -> FjallOptions {
-        FjallOptions::within(tables_bytes(memory_limit.saturating_sub(BASE_BYTES)))
+        FjallOptions::within(tables_bytes(payload_bytes(memory_limit)))
     }
 }
 
+fn payload_bytes(memory_limit: u64) -> u64 {
+    memory_limit.saturating_sub(BASE_BYTES + Budgets::drive_indexes(memory_limit))
+}
+
 fn connections_bytes(memory_limit: u64) -> u64 {
-    memory_limit.saturating_sub(BASE_BYTES) / 3
+    payload_bytes(memory_limit) / 3
 }
 
 fn tables_bytes(payload: u64) -> u64 {
@@ -91,9 +103,10 @@ mod tests {
             let connections = Budgets::client_connections(limit) * ConnectionLimits::OPEN_BYTES
                 + budgets.wide_connections as u64 * ConnectionLimits::WIDE_BYTES;
             // The minimum for tables is part of the base.
-            let tables = tables_bytes(limit - BASE_BYTES) - TABLES_MIN;
+            let tables = tables_bytes(payload_bytes(limit)) - TABLES_MIN;
             let sum = BASE_BYTES
                 + tables
+                + Budgets::drive_indexes(limit)
                 + budgets.requests.writes.limit()
                 + budgets.requests.gathering.limit()
                 + budgets.requests.reads.limit()

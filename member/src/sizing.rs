@@ -10,7 +10,9 @@ use std::num::{NonZeroU8, NonZeroU16, NonZeroU32, NonZeroUsize};
 const OPEN_FILES_UNKNOWN: u64 = 1024;
 /// Assumed where there is no limit: the default of `fs.nr_open`.
 const OPEN_FILES_MAX: u64 = 1 << 20;
-/// Open files are divided as if the node had at least so many drives, because drives can be added while it runs.
+/// For the index of each drive. Six drives with this much are part of the base of `memory_limit`.
+const INDEX_MIB_MIN: u64 = 2;
+/// Open files and the memory for indexes are divided as if the node had at least so many drives, because drives can be added while it runs.
 const DRIVES_MIN: usize = 24;
 
 /// The processors and open files that are available to this process.
@@ -44,6 +46,7 @@ pub struct Tuning {
     peer_connections: Option<NonZeroU8>,
     client_connections: Option<NonZeroU32>,
     drive_open_files: Option<NonZeroU32>,
+    drive_index_mib: Option<NonZeroU32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +65,8 @@ pub struct Sizing {
     pub client_connections: usize,
     /// Segment files that each drive keeps open.
     pub drive_open_files: usize,
+    /// For the recent changes and the cached pages of each drive's index.
+    pub drive_index_mib: usize,
 }
 
 impl Sizing {
@@ -74,6 +79,7 @@ impl Sizing {
         let peer_connections = u8::try_from((processors / 8).clamp(2, 8)).expect("at most 8");
         let clients = Budgets::client_connections(memory_limit).min(machine.open_files / 3).max(1);
         let drive_files = (machine.open_files / 4 / drives.max(DRIVES_MIN) as u64).max(4);
+        let index_mib = (Budgets::drive_indexes(memory_limit) >> 20) / drives.max(DRIVES_MIN) as u64;
         Self {
             machine: Machine { processors, ..machine },
             sha256_threads: threads(tuning.sha256_threads, (processors / 8).max(1)),
@@ -87,11 +93,12 @@ impl Sizing {
             peer_connections: tuning.peer_connections.map_or(peer_connections, NonZeroU8::get),
             client_connections: count(tuning.client_connections, clients),
             drive_open_files: count(tuning.drive_open_files, drive_files),
+            drive_index_mib: count(tuning.drive_index_mib, index_mib.max(INDEX_MIB_MIN)),
         }
     }
 
     /// The values by their keys in `tuning`.
-    pub fn values(&self) -> [(&'static str, usize); 8] {
+    pub fn values(&self) -> [(&'static str, usize); 9] {
         [
             ("processors", self.machine.processors),
             ("sha256_threads", self.sha256_threads),
@@ -101,6 +108,7 @@ impl Sizing {
             ("peer_connections", self.peer_connections.into()),
             ("client_connections", self.client_connections),
             ("drive_open_files", self.drive_open_files),
+            ("drive_index_mib", self.drive_index_mib),
         ]
     }
 }
@@ -110,7 +118,7 @@ mod tests {
     use super::*;
     use ashlar_types::limits::GIB;
 
-    fn values(processors: usize, memory_gib: u64, open_files: u64, tuning: &str) -> [usize; 8] {
+    fn values(processors: usize, memory_gib: u64, open_files: u64, tuning: &str) -> [usize; 9] {
         let tuning = toml::from_str(tuning).unwrap();
         let sizing = Sizing::new(Machine { processors, open_files }, memory_gib * GIB, 24, tuning);
         sizing.values().map(|(_, value)| value)
@@ -118,9 +126,9 @@ mod tests {
 
     #[test]
     fn counts_follow_the_machine() {
-        assert_eq!(values(2, 1, 1024, ""), [2, 1, 2, 2, 2, 2, 341, 10]);
-        assert_eq!(values(16, 16, 1 << 20, ""), [16, 2, 4, 4, 8, 2, 57_685, 10_922]);
-        assert_eq!(values(128, 128, 1 << 20, ""), [128, 16, 32, 32, 32, 8, 349_525, 10_922]);
+        assert_eq!(values(2, 1, 1024, ""), [2, 1, 2, 2, 2, 2, 341, 10, 2]);
+        assert_eq!(values(16, 16, 1 << 20, ""), [16, 2, 4, 4, 8, 2, 55_333, 10_922, 27]);
+        assert_eq!(values(128, 128, 1 << 20, ""), [128, 16, 32, 32, 32, 8, 349_525, 10_922, 226]);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use ashlar_proto::node::DriveCondition;
 use ashlar_runtime::{Env, sync};
 use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
 use ashlar_types::{DriveId, DriveUuid, ShardId};
+use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
@@ -161,7 +162,7 @@ impl Drives {
         self.read().added.clone()
     }
 
-    /// Opens every drive that it can. A damaged drive is skipped: its data exists on other drives, and the
+    /// Opens every drive that it can, all at the same time. A damaged drive is skipped: its data exists on other drives, and the
     /// cluster needs this node's metadata and remaining drives.
     pub async fn open(config: &Config, env: &Env, found: Recognised) -> Result<Self, StartError> {
         let Recognised { present, mut absent, new: _ } = found;
@@ -171,28 +172,29 @@ impl Drives {
             absent.values().filter(|drive| is_empty(drive)).map(|drive| drive.path.clone()).collect();
         let mut sharing = config.drives.clone();
         sharing.retain(|drive| !empty.contains(&Some(drive.path.clone())));
-        let (mut stores, mut locations) = (BTreeMap::new(), Vec::new());
+        let (mut stores, mut locations, mut opening) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let unusable =
+            |path: &Path, text| AbsentDrive { path: Some(path.to_owned()), why: Absence::Unusable(text) };
         for PresentDrive { id, identity, config: drive } in present {
             locations.push((id, Location::read(&*env.disk, id, &drive.path)));
-            let unusable =
-                |text| AbsentDrive { path: Some(drive.path.clone()), why: Absence::Unusable(text) };
-            let capacity = match capacity::of(&sharing, env, &drive) {
-                Ok(capacity) => capacity,
-                Err(error) => {
-                    absent.insert(id, unusable(with_causes(&error)));
-                    continue;
-                }
-            };
-            match DriveStore::open(env, &drive.path, identity, drive_options(&config.sizing, capacity)).await
-            {
-                Ok(store) => {
-                    Self::log_opened(id, &drive.path, identity.drive, &store);
-                    stores.insert(id, store);
-                }
+            match capacity::of(&sharing, env, &drive) {
+                Ok(capacity) => opening.push(async move {
+                    let opened =
+                        DriveStore::open(env, &drive.path, identity, drive_options(&config.sizing, capacity))
+                            .await;
+                    opened.iter().for_each(|store| Self::log_opened(id, &drive.path, identity.drive, store));
+                    (id, drive.path, opened)
+                }),
+                Err(error) => drop(absent.insert(id, unusable(&drive.path, with_causes(&error)))),
+            }
+        }
+        for (id, path, opened) in join_all(opening).await {
+            match opened {
+                Ok(store) => drop(stores.insert(id, store)),
                 Err(error) if recognise::can_do_without(&error) => {
-                    absent.insert(id, unusable(with_causes(&error)));
+                    absent.insert(id, unusable(&path, with_causes(&error)));
                 }
-                Err(source) => return Err(StartError::Drive { path: drive.path, source }),
+                Err(source) => return Err(StartError::Drive { path, source }),
             }
         }
         for (id, drive) in &absent {
@@ -304,9 +306,7 @@ impl Drives {
 
     /// Waits for the drives' workers.
     pub async fn close(&self) {
-        for (_, store) in self.iter() {
-            store.close().await;
-        }
+        join_all(self.iter().map(|(_, store)| store.close())).await;
     }
 
     /// Logs the drive's id, directory and uuid, and the result of its recovery.
@@ -338,6 +338,7 @@ pub(crate) fn drive_options(sizing: &Sizing, capacity: u64) -> DriveOptions {
         capacity: Some(capacity),
         readers: sizing.drive_read_threads,
         open_files: sizing.drive_open_files,
+        index_bytes: (sizing.drive_index_mib as u64) << 20,
         ..DriveOptions::default()
     }
 }

@@ -102,6 +102,7 @@ pub(super) fn can_do_without(error: &OpenError) -> bool {
         | OpenError::NotEmpty { .. }
         | OpenError::DamagedSuperblock { .. }
         | OpenError::SegmentLength { .. }
+        | OpenError::IndexLost { .. }
         | OpenError::Io { .. }
         | OpenError::Stopped => true,
         OpenError::AlreadyFormatted { .. }
