@@ -38,6 +38,7 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         restored::search::spec(),
         restored::check::spec(),
         levels::spec(),
+        drive_upgrade::spec(),
         policies::spec(),
         keys::spec(vault),
         work::spec(),
