@@ -61,6 +61,7 @@ pub(crate) use kept;
 
 // Written once, or replaced by what a command carries.
 impl Row for Sequence {}
+impl Row for u32 {}
 impl Row for BucketName {}
 impl Row for Vec<Blob> {}
 impl Row for ashlar_placement::ClusterMap {}

@@ -41,6 +41,7 @@ mod join;
 mod listing;
 mod outbox;
 mod overlay;
+mod pages;
 mod put;
 mod query;
 mod quota;

@@ -30,6 +30,8 @@ pub const WORK: &[u8] = b"work";
 pub const CHUNK_LAYOUTS: &[u8] = b"chunk/";
 /// Followed by a layout: how many chunks have it.
 pub const LAYOUT_COUNTS: &[u8] = b"layout/";
+/// Followed by a drive and a shard: that slot has a row in `Repair` and references this drive. From feature level 5 on.
+pub const QUEUED_ON: &[u8] = b"drive/";
 /// The only row of [`Table::Map`](ashlar_kv::Table::Map).
 pub const MAP: &[u8] = b"map";
 
@@ -89,6 +91,16 @@ pub fn version(bucket: BucketId, key: &ObjectKey, sequence: Sequence) -> Vec<u8>
     let mut row = escaped(bucket, key);
     row.extend_from_slice(&(!sequence.0).to_be_bytes());
     row
+}
+
+/// `Manifest`: a page of the manifest with this key.
+pub fn manifest_page(version: &[u8], number: u32) -> Vec<u8> {
+    [version, &[MANIFEST_PAGE], &number.to_be_bytes()].concat()
+}
+
+/// `Manifest`: the number of the page that has this blob.
+pub fn manifest_blob(version: &[u8], blob: BlobId) -> Vec<u8> {
+    [version, &[MANIFEST_BLOB], &blob.0.to_be_bytes()].concat()
 }
 
 /// `Uploads`, `Completed`; before the parts: the uploads of a key as they were begun.
@@ -160,6 +172,11 @@ pub fn layout_count(layout: &ashlar_placement::ChunkLayout) -> Vec<u8> {
     let mut row = [LAYOUT_COUNTS, &pg(layout.pg)].concat();
     row.extend(layout.drives.iter().flat_map(|drive| drive.map_or(0, |drive| drive.0).to_be_bytes()));
     row
+}
+
+/// `Meta`: what the rows of a drive in the index by drive begin with.
+pub fn queued_on(drive: DriveId) -> Vec<u8> {
+    [QUEUED_ON, &drive.0.to_be_bytes()].concat()
 }
 
 /// `Left`.
@@ -313,6 +330,8 @@ pub fn identity(kind: &[u8], name: &str) -> Vec<u8> {
     row
 }
 
+const MANIFEST_PAGE: u8 = 0;
+const MANIFEST_BLOB: u8 = 1;
 pub const OWNER_VERSION: u8 = 0;
 pub const OWNER_UPLOAD: u8 = 1;
 pub const DUE_COMPLETED: u8 = 1;

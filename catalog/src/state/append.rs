@@ -79,7 +79,7 @@ impl Apply<'_> {
         let keeps_manifest = object.stored == Stored::Manifest && self.work.is_some();
         object.stored = if keeps_manifest { Stored::Manifest } else { stored(&whole, object.crc64) };
         let Content { manifest, inline } = whole;
-        self.put_content(&place, record.sequence, object, ManifestRecord { manifest, ..content }, &inline);
+        self.put_content(&place, record.sequence, object, ManifestRecord { manifest, ..content }, &inline)?;
         let written = WrittenVersion {
             etag: object.etag.clone(),
             version_id: None,
@@ -112,7 +112,7 @@ impl Apply<'_> {
                 (ManifestRecord { manifest, ..ManifestRecord::default() }, self.inline_row(row)?)
             }
             Stored::Manifest => {
-                let content: ManifestRecord = self.promised(Table::Manifest, row)?;
+                let content = self.manifest(row)?;
                 let inline = if content.has_inline() { self.inline_row(row)? } else { Bytes::new() };
                 (content, inline)
             }

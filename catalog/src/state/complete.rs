@@ -102,7 +102,7 @@ impl Apply<'_> {
         }
         let sequence = place.next_sequence();
         let content = ManifestRecord { manifest, parts: infos, ..ManifestRecord::default() };
-        self.put_content(&place, sequence, &object, content, &inline.freeze());
+        self.put_content(&place, sequence, &object, content, &inline.freeze())?;
         let written =
             self.put_object(&mut place, current, sequence, complete.salt, object, Creation::CompleteUpload)?;
         self.put_counters(*bucket, &place.counts);

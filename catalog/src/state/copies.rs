@@ -37,7 +37,7 @@ impl ManifestRecord {
         Ok(Copies { restored: self.field(RESTORED)?, former: self.field(FORMER)? })
     }
 
-    fn field<T: Default + DeserializeOwned>(&self, tag: u32) -> Result<T, StateError> {
+    pub(super) fn field<T: Default + DeserializeOwned>(&self, tag: u32) -> Result<T, StateError> {
         let field = self.kept.get(tag).map(decode).transpose();
         Ok(field.map_err(|source| StateError::Row { table: Table::Manifest, source })?.unwrap_or_default())
     }

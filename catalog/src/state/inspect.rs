@@ -7,16 +7,14 @@ use super::{
 };
 use crate::{
     event::Event,
-    query::{ChunkAnswer, DueRow, OutboxPage, OutboxRow, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, DueRow, FoundChunk, OutboxPage, OutboxRow, ReversePosition, ReverseRow},
     tables::{
         self,
         record::{BucketRecord, FenceRecord, RepairRecord, ReverseRecord},
     },
 };
 use ashlar_kv::{KeyRange, Table};
-use ashlar_types::{
-    BucketId, ChunkId, ObjectKey, PgId, ShardOwner, SlotIndex, manifest::slot_numbers, service::BucketInfo,
-};
+use ashlar_types::{Blob, PgId, SlotIndex, manifest::slot_numbers, service::BucketInfo};
 use std::ops::ControlFlow;
 
 impl Reader<'_> {
@@ -40,27 +38,21 @@ impl Reader<'_> {
     }
 
     /// A chunk as its version or part names it now, with the slots that are to be repaired.
-    pub(super) fn chunk(
-        &self,
-        bucket: BucketId,
-        key: &ObjectKey,
-        owner: ShardOwner,
-        id: ChunkId,
-    ) -> Result<Option<ChunkAnswer>, StateError> {
-        let Some(mut named) = repair::named(self.kv, bucket, key, owner)? else { return Ok(None) };
-        let Some((blob, chunk)) = named.blob(id.blob).map(|blob| blob.clone()).and_then(|blob| {
-            let chunk = blob.chunks.get(usize::try_from(id.index).ok()?)?.clone();
-            Some((blob, chunk))
-        }) else {
+    pub(super) fn find_chunk(&self, row: ReverseRow) -> Result<Option<FoundChunk>, StateError> {
+        let ReversePosition { owner, chunk: id } = row.position;
+        let Some(mut named) = repair::named(self.kv, row.bucket, &row.key, owner, id.blob)? else {
             return Ok(None);
         };
+        let Some(chunk) = named.chunk(id).cloned() else { return Ok(None) };
+        let Some(&mut Blob { profile, len: blob_len, .. }) = named.blob(id.blob) else { return Ok(None) };
         let mut repairs = Vec::new();
         for (_, slot) in chunk.slots.iter().zip(slot_numbers()) {
             let slot = SlotIndex(slot);
             let row: Option<RepairRecord> = record(self.kv, Table::Repair, &tables::repair(id, slot))?;
             repairs.extend(row.map(|row| (slot, row.interval)));
         }
-        Ok(Some(ChunkAnswer { profile: blob.profile, blob_len: blob.len, chunk, repairs }))
+        let found = ChunkAnswer { profile, blob_len, chunk, repairs };
+        Ok(Some(FoundChunk { row, found, is_unpaged: named.unpaged().is_some() }))
     }
 
     pub(super) fn fence(&self, pg: PgId) -> Result<Option<FenceRecord>, StateError> {

@@ -1,8 +1,10 @@
 //! New versions, and what they do to the ones before them.
 
 use super::{
+    StateError,
     apply::{Applied, Apply},
     fence::Fenced,
+    pages,
     quota::Growth,
 };
 use crate::{
@@ -105,7 +107,7 @@ impl Apply<'_> {
             &object,
             ManifestRecord { manifest, ..ManifestRecord::default() },
             &inline,
-        );
+        )?;
         let written = self.put_object(&mut place, current, sequence, put.salt, object, Creation::Put)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))
@@ -315,8 +317,11 @@ impl Apply<'_> {
             Stored::Nothing => {}
             Stored::Inline => self.remove(Table::Inline, row),
             Stored::Manifest => {
-                let content: ManifestRecord = self.promised(Table::Manifest, &row)?;
+                let content = self.manifest(&row)?;
                 let copies = content.copies()?;
+                if content.may_be_long() {
+                    self.replace_pages(&row, &[])?;
+                }
                 self.remove(Table::Manifest, row.clone());
                 if content.has_inline() {
                     self.remove(Table::Inline, row);
@@ -343,7 +348,7 @@ impl Apply<'_> {
         object: &ObjectRecord,
         record: ManifestRecord,
         inline: &bytes::Bytes,
-    ) {
+    ) -> Result<(), StateError> {
         let row = tables::version(place.bucket, place.key, sequence);
         match object.stored {
             Stored::Nothing => {}
@@ -355,9 +360,18 @@ impl Apply<'_> {
                 for owner in object.owners(&record.manifest) {
                     self.put(Table::Owners, tables::owner(place.bucket, place.key, owner), &sequence);
                 }
+                if record.may_be_long() {
+                    return self.put_manifest(row, record);
+                }
                 self.tables.put_first(Table::Manifest, row, encode_row(&record));
             }
         }
+        Ok(())
+    }
+
+    /// The whole manifest of a version that has one.
+    pub(super) fn manifest(&self, row: &[u8]) -> Result<ManifestRecord, StateError> {
+        pages::whole(&self.tables, row)?.ok_or(StateError::MissingRow { table: Table::Manifest })
     }
 
     /// Rows of `Reverse` and `Repair` for blobs that are new in the tables.

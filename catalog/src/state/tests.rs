@@ -21,6 +21,7 @@ mod objects;
 mod outbox;
 mod outcomes;
 mod owners;
+mod pages;
 mod questions;
 mod replicas;
 mod seen;

@@ -15,6 +15,7 @@ use super::{
     copies::Copies,
     for_each,
     overlay::Overlay,
+    pages,
     query::{Reader, rows_max},
     record,
 };
@@ -78,7 +79,7 @@ fn subject(kv: &dyn KvRead, transfer: &Transfer) -> Result<Option<(Located, Mani
     let Some(found) = Located::find(kv, transfer.bucket, &transfer.key, transfer.sequence)? else {
         return Ok(None);
     };
-    Ok(Some((found, record(kv, Table::Manifest, &manifest_row(transfer))?.unwrap_or_default())))
+    Ok(Some((found, pages::whole(kv, &manifest_row(transfer))?.unwrap_or_default())))
 }
 
 impl Apply<'_> {
@@ -89,19 +90,21 @@ impl Apply<'_> {
     pub(super) fn transfer_blob(&mut self, command: &TransferBlob) -> Applied {
         let TransferBlob { transfer, entry: index, from, owner, content } = command;
         let fenced = self.fenced(content)?;
-        let (found, mut record) = subject(&self.tables, transfer)?.ok_or(Refusal::Conflict)?;
+        let found = Located::find(&self.tables, transfer.bucket, &transfer.key, transfer.sequence)?;
+        let (found, row) = (found.ok_or(Refusal::Conflict)?, manifest_row(transfer));
+        let (mut page, index) = pages::with_entry(&self.tables, &row, *index)?;
+        let record = &mut page.record;
         let place = self.place(transfer.bucket, &self.bucket(transfer.bucket)?, &transfer.key)?;
         let mut copies = record.copies()?;
-        let entry = usize::try_from(*index).ok().and_then(|index| record.manifest.entries.get_mut(index));
+        let entry = usize::try_from(index).ok().and_then(|index| record.manifest.entries.get_mut(index));
         let entry =
             entry.filter(|entry| found.object.owner(entry.part_number) == *owner).ok_or(Refusal::Conflict)?;
         if entry.blob().is_none_or(|blob| blob.id != *from) {
             return Err(Refusal::Conflict.into());
         }
         let [new] = &fenced.content.manifest.entries[..] else { return Err(Refusal::SizeMismatch.into()) };
-        if new.blob().is_none()
-            || (new.part_number, new.len, new.crc64) != (entry.part_number, entry.len, entry.crc64)
-        {
+        let added = new.blob().ok_or(Refusal::SizeMismatch)?.id;
+        if (new.part_number, new.len, new.crc64) != (entry.part_number, entry.len, entry.crc64) {
             return Err(Refusal::SizeMismatch.into());
         }
         match transfer.kind {
@@ -115,8 +118,8 @@ impl Apply<'_> {
             {
                 copies.former.push((self.now(), std::mem::replace(entry, new.clone())));
             }
-            TransferKind::Restore if found.is_restoring() && !copies.restored.contains_key(index) => {
-                copies.restored.insert(*index, new.clone());
+            TransferKind::Restore if found.is_restoring() && !copies.restored.contains_key(&index) => {
+                copies.restored.insert(index, new.clone());
             }
             TransferKind::Transition | TransferKind::Restore | TransferKind::Release => {
                 return Err(Refusal::Conflict.into());
@@ -124,7 +127,7 @@ impl Apply<'_> {
         }
         record.set_copies(&copies);
         self.name_content(&place, *owner, &fenced)?;
-        self.put(Table::Manifest, manifest_row(transfer), &record);
+        self.put_page(&row, page, added);
         Ok(Done::Nothing)
     }
 
@@ -162,7 +165,7 @@ impl Apply<'_> {
         if over > 0 {
             self.discard_copies(found, copies.former.drain(..over).map(|(_, entry)| entry))?;
             record.set_copies(&copies);
-            self.put(Table::Manifest, manifest_row(transfer), &record);
+            self.put_manifest(manifest_row(transfer), record)?;
         }
         Ok(())
     }
@@ -199,7 +202,7 @@ impl Apply<'_> {
         if until.is_none() && !copies.restored.is_empty() {
             self.discard_copies(&found, std::mem::take(&mut copies.restored).into_values())?;
             record.set_copies(&copies);
-            self.put(Table::Manifest, manifest_row(transfer), &record);
+            self.put_manifest(manifest_row(transfer), record)?;
         }
         found.object.metadata.archived =
             Some(until.map_or(Archived::Stored, |until| Archived::Restored { until }));

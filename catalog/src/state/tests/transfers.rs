@@ -25,7 +25,7 @@ fn archived(versioning: Versioning) -> Group {
     group
 }
 
-fn transition(group: &mut Group, class: &str) {
+pub(super) fn transition(group: &mut Group, class: &str) {
     let VersionAnswer::Found { sequence, .. } = group.get("k", None) else { return };
     let expiry =
         Expiry { key: key("k"), sequence, due: Timestamp(0), what: Expired::Transition(class.into()) };
@@ -33,7 +33,7 @@ fn transition(group: &mut Group, class: &str) {
     group.run(PartitionCommand::Age { bucket: BUCKET, step }).unwrap();
 }
 
-fn restore(group: &mut Group, days: u64) -> Outcome {
+pub(super) fn restore(group: &mut Group, days: u64) -> Outcome {
     let change = ObjectChange::Restore(RestoreTime { lasts_ms: days * DAY, step_ms: DAY });
     let change = ChangeVersion { bucket: BUCKET, key: key("k"), version: None, seen: None, change };
     group.run(PartitionCommand::ChangeVersion(Box::new(change)))
@@ -54,8 +54,9 @@ fn steps(group: &mut Group, transfer: Transfer) -> Vec<PartitionCommand> {
     };
     let mut steps = Vec::new();
     for (entry, owner, old) in entries {
-        let content =
+        let mut content =
             of_blob(&Blob { crc64: old.crc64, ..blob(group.fresh(), old.len, &[&[true, true, false]]) });
+        content.manifest.entries[0].part_number = old.part_number;
         let blob =
             TransferBlob { transfer: transfer.clone(), entry, from: old.blob().unwrap().id, owner, content };
         steps.push(PartitionCommand::TransferBlob(Box::new(blob)));
@@ -64,7 +65,7 @@ fn steps(group: &mut Group, transfer: Transfer) -> Vec<PartitionCommand> {
     steps
 }
 
-fn work_off(group: &mut Group, kind: TransferKind) {
+pub(super) fn work_off(group: &mut Group, kind: TransferKind) {
     for command in planned(group, kind) {
         let _may_be_early = group.run(command);
     }
