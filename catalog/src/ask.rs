@@ -97,6 +97,8 @@ questions! {
     SealedBuckets => SealedBuckets(Vec<service::BucketInfo>);
     Version { bucket: BucketId, key: ObjectKey, version: Option<VersionId>, content: ContentWanted }
         => Version(Box<query::VersionAnswer>);
+    Excerpt { bucket: BucketId, key: ObjectKey, version: Option<VersionId>, span: query::Span }
+        => Excerpt(Box<query::Excerpt>);
     List { bucket: BucketId, query: ListQuery } => List(ListPage);
     Versions { bucket: BucketId, query: VersionQuery } => Versions(VersionPage);
     Uploads { bucket: BucketId, query: UploadQuery } => Uploads(UploadPage);
@@ -123,6 +125,9 @@ questions! {
     Reverse { pg: PgId, after: Option<ReversePosition>, limit: u32 } => Reverse(Vec<query::ReverseRow>);
     Chunk { bucket: BucketId, key: ObjectKey, owner: ShardOwner, chunk: ChunkId }
         => Chunk(Option<Box<query::ChunkAnswer>>);
+    Chunks { rows: Vec<query::ReverseRow> } => Chunks(Vec<Option<query::ChunkAnswer>>);
+    PgChunks { pgs: Vec<PgId>, after: Option<ReversePosition>, limit: u32 } => PgChunks(query::PgPage);
+    DriveChunks { drive: DriveId, after: Option<ShardId>, limit: u32 } => DriveChunks(query::DrivePage);
     Fence { pg: PgId } => Fence(Option<Box<FenceRecord>>);
     Due { limit: u32 } => Due(Vec<query::DueRow>);
     Outbox { after: u64, limit: u32 } => Outbox(Box<query::OutboxPage>);

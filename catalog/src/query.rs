@@ -205,6 +205,71 @@ pub enum Query {
         after: String,
         limit: u32,
     },
+    /// `Chunk` for each of these.
+    Chunks {
+        rows: Vec<ReverseRow>,
+    },
+    /// The chunks of these placement groups, which ascend; of the first, those after a position.
+    PgChunks {
+        pgs: Vec<PgId>,
+        after: Option<ReversePosition>,
+        limit: u32,
+    },
+    /// The chunks with a slot that has a repair row and references this drive. Complete once the group is
+    /// [walked](Work::walked).
+    DriveChunks {
+        drive: DriveId,
+        after: Option<ShardId>,
+        limit: u32,
+    },
+    /// `Version` with the content that covers a span, and possibly no more.
+    Excerpt {
+        bucket: BucketId,
+        key: ObjectKey,
+        version: Option<VersionId>,
+        span: Span,
+    },
+}
+
+/// Bytes of a version, as its client counts them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Span {
+    /// Both inclusive.
+    Bytes {
+        first: u64,
+        last: u64,
+    },
+    Last(u64),
+    Part(u16),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Excerpt {
+    pub version: VersionAnswer,
+    /// The offset in the version at which the content and the parts begin; `None` if they are complete.
+    pub origin: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundChunk {
+    pub row: ReverseRow,
+    pub found: ChunkAnswer,
+    /// Its manifest is long but still one row. A step of the walk that mentions the chunk splits it into pages.
+    pub is_unpaged: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PgPage {
+    pub chunks: Vec<FoundChunk>,
+    /// `Ended` after the last of the placement groups that were asked for.
+    pub next: Walk,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrivePage {
+    pub chunks: Vec<FoundChunk>,
+    /// Ask again after this one; `None`: there are no more.
+    pub next: Option<ShardId>,
 }
 
 impl Query {
@@ -219,6 +284,7 @@ impl Query {
             | Self::BucketSettings { .. }
             | Self::BucketState { .. }
             | Self::Version { .. }
+            | Self::Excerpt { .. }
             | Self::Upload { .. }
             | Self::Initiator { .. }
             | Self::Counters { .. }
@@ -243,6 +309,9 @@ impl Query {
             | Self::Garbage { .. }
             | Self::SealedBuckets
             | Self::Reverse { .. }
+            | Self::Chunks { .. }
+            | Self::PgChunks { .. }
+            | Self::DriveChunks { .. }
             | Self::Due { .. }
             | Self::Outbox { .. }
             | Self::Work
@@ -313,6 +382,10 @@ pub enum Answer {
     /// `None` while some chunks are not counted, or if the layouts are too many.
     Layouts(Option<Layouts>),
     LeftShards(Vec<(ShardId, DriveId)>),
+    Chunks(Vec<Option<ChunkAnswer>>),
+    PgChunks(PgPage),
+    DriveChunks(DrivePage),
+    Excerpt(Box<Excerpt>),
 }
 
 /// Layouts, each with the number of chunks that have it.

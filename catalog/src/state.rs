@@ -24,6 +24,7 @@ mod apply;
 mod bucket;
 mod change;
 mod checksum;
+mod chunks;
 mod complete;
 mod copies;
 mod crowding;

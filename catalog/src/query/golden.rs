@@ -110,6 +110,18 @@ fn questions() -> Vec<(Query, &'static str)> {
             Query::BucketPage { owner: "o".into(), prefix: "p".into(), after: "a".into(), limit: 9 },
             "032a 016f 0170 0161 09",
         ),
+        (Query::Chunks { rows: vec![reverse_row()] }, "032b 01 0008 0703 ac02 016b"),
+        (Query::PgChunks { pgs: vec![PgId(4), PgId(5)], after: None, limit: 9 }, "032c 020405 00 09"),
+        (Query::DriveChunks { drive: DriveId(6), after: Some(SHARD), limit: 9 }, "032d 06 01070302 09"),
+        (
+            Query::Excerpt {
+                bucket: BUCKET,
+                key: key(),
+                version: None,
+                span: Span::Bytes { first: 1, last: 2 },
+            },
+            "032e ac02 016b 00 000102",
+        ),
     ]
 }
 
@@ -196,6 +208,19 @@ fn answers() -> Vec<(Answer, &'static str)> {
             "0327 01 01 09 02 0106 00 ac02",
         ),
         (Answer::LeftShards(vec![(SHARD, DriveId(6))]), "0328 01 070302 06"),
+        (Answer::Chunks(vec![None]), "0329 01 00"),
+        (
+            Answer::PgChunks(PgPage {
+                chunks: vec![FoundChunk { row: reverse_row(), found: chunk.clone(), is_unpaged: true }],
+                next: Walk::Begin,
+            }),
+            "032a 01 00080703ac02016b 02ac02090402010600010104 01 00",
+        ),
+        (Answer::DriveChunks(DrivePage { chunks: vec![], next: Some(SHARD) }), "032b 00 01070302"),
+        (
+            Answer::Excerpt(Box::new(Excerpt { version: VersionAnswer::NoSuchVersion, origin: Some(5) })),
+            "032c 02 0105",
+        ),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
@@ -205,6 +230,11 @@ fn answers() -> Vec<(Answer, &'static str)> {
             "03170001ac0203",
         ),
     ]
+}
+
+fn reverse_row() -> ReverseRow {
+    let position = ReversePosition { owner: ShardOwner::Version(VersionUid(8)), chunk: CHUNK };
+    ReverseRow { position, bucket: BUCKET, key: key() }
 }
 
 fn transfer() -> Transfer {
@@ -233,8 +263,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=42).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 43]);
+    assert_eq!(tags, (0..=46).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 47]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

@@ -11,7 +11,10 @@ use super::{
     work::COUNTED_AT_ONCE,
 };
 use crate::{
-    command::{ContentWrite, CrowdedChunk, CrowdedWrite, Done, FillSlot, Walk, WalkReverse, WrittenSlot},
+    command::{
+        ContentWrite, CrowdedChunk, CrowdedWrite, Done, FEATURE_LEVEL_GUARDS, FillSlot, Walk, WalkReverse,
+        WrittenSlot,
+    },
     encoding::Extensions,
     planted::{Plant, planted},
     query::RepairReason,
@@ -89,7 +92,12 @@ impl Apply<'_> {
 
     fn report_crowded(&mut self, found: &CrowdedChunk) -> Result<(), StateError> {
         let CrowdedChunk { bucket, key, owner, chunk: id, slots } = found;
-        let Some(mut named) = named(&self.tables, *bucket, key, *owner)? else { return Ok(()) };
+        let Some(mut named) = named(&self.tables, *bucket, key, *owner, id.blob)? else { return Ok(()) };
+        if self.group.feature_level >= FEATURE_LEVEL_GUARDS
+            && let Some(whole) = named.unpaged()
+        {
+            self.put_manifest(whole.row.clone(), whole.record.clone())?;
+        }
         let Some(chunk) = named.chunk(*id) else { return Ok(()) };
         for (slot, drive) in slots {
             if drive_of(chunk, *slot) == Some(*drive) {

@@ -1,11 +1,11 @@
 //! Answers from one view of the tables.
 
-use super::{StateError, decode, for_each, group_state, listing, record};
+use super::{StateError, decode, for_each, group_state, listing, pages, record};
 use crate::{
     encoding::Row,
     query::{
-        Answer, BucketPhase, BucketRow, BucketState, BucketStats, ContentWanted, Counters, PartsAnswer,
-        Query, VersionAnswer,
+        Answer, BucketPhase, BucketRow, BucketState, BucketStats, ContentWanted, Counters, Excerpt,
+        PartsAnswer, Query, ReversePosition, ReverseRow, Span, VersionAnswer,
     },
     tables::{
         self,
@@ -17,7 +17,7 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
 use ashlar_types::{
-    Archived, BucketId, Content, GroupId, ObjectKey, PartInfo, Sequence, UploadId, VersionId,
+    Archived, BucketId, Content, ExtentSource, GroupId, ObjectKey, PartInfo, UploadId, VersionId,
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -54,8 +54,14 @@ impl<'a> Reader<'a> {
             Query::Settings => Answer::Settings(self.settings()?),
             Query::BucketState { bucket } => Answer::BucketState(self.bucket_state(*bucket)?),
             Query::Version { bucket, key, version, content } => {
-                Answer::Version(Box::new(self.version(*bucket, key, *version, *content)?))
+                Answer::Version(Box::new(self.version(*bucket, key, *version, (*content, None))?.version))
             }
+            Query::Excerpt { bucket, key, version, span } => Answer::Excerpt(Box::new(self.version(
+                *bucket,
+                key,
+                *version,
+                (ContentWanted::Yes, Some(*span)),
+            )?)),
             Query::List { bucket, query } => match self.bucket(*bucket)? {
                 Some(_) => Answer::List(listing::objects(self.kv, *bucket, query)?),
                 None => Answer::NoSuchBucket,
@@ -95,7 +101,14 @@ impl<'a> Reader<'a> {
             Query::SealedBuckets => Answer::SealedBuckets(self.sealed_buckets()?),
             Query::Reverse { pg, after, limit } => Answer::Reverse(self.reverse(*pg, *after, *limit)?),
             Query::Chunk { bucket, key, owner, chunk } => {
-                Answer::Chunk(self.chunk(*bucket, key, *owner, *chunk)?.map(Box::new))
+                let position = ReversePosition { owner: *owner, chunk: *chunk };
+                let chunk = self.find_chunk(ReverseRow { position, bucket: *bucket, key: key.clone() })?;
+                Answer::Chunk(chunk.map(|chunk| Box::new(chunk.found)))
+            }
+            Query::Chunks { rows } => Answer::Chunks(self.chunks(rows)?),
+            Query::PgChunks { pgs, after, limit } => Answer::PgChunks(self.pg_chunks(pgs, *after, *limit)?),
+            Query::DriveChunks { drive, after, limit } => {
+                Answer::DriveChunks(self.drive_chunks(*drive, *after, *limit)?)
             }
             Query::Fence { pg } => Answer::Fence(self.fence(*pg)?.map(Box::new)),
             Query::Due { limit } => Answer::Due(self.due(*limit)?),
@@ -206,10 +219,11 @@ impl<'a> Reader<'a> {
         bucket: BucketId,
         key: &ObjectKey,
         version: Option<VersionId>,
-        wanted: ContentWanted,
-    ) -> Result<VersionAnswer, StateError> {
+        (wanted, span): (ContentWanted, Option<Span>),
+    ) -> Result<Excerpt, StateError> {
+        let absent = |version| Ok(Excerpt { version, origin: None });
         let Some(BucketRecord { versioning, .. }) = self.bucket(bucket)? else {
-            return Ok(VersionAnswer::NoSuchBucket);
+            return absent(VersionAnswer::NoSuchBucket);
         };
         let current: Option<VersionRecord> = self.record(Table::Current, &tables::object(bucket, key))?;
         let (found, is_latest) = match (current, version) {
@@ -217,54 +231,64 @@ impl<'a> Reader<'a> {
             (Some(current), Some(version)) if current.version_id == version => (current, true),
             (None, None) => {
                 let newest = newest_noncurrent(self.kv, bucket, key)?;
-                return Ok(VersionAnswer::NoSuchKey {
+                return absent(VersionAnswer::NoSuchKey {
                     delete_marker: newest.map(|marker| marker.version_id),
                 });
             }
             (current, Some(version)) => {
                 let Some(found) = noncurrent(self.kv, bucket, key, version)? else {
-                    return Ok(VersionAnswer::NoSuchVersion);
+                    return absent(VersionAnswer::NoSuchVersion);
                 };
                 let is_latest = current.is_none() && found.noncurrent_since.is_none();
                 (found, is_latest)
             }
         };
         let sequence = found.sequence;
-        let (content, parts) = match (wanted, found.object()) {
+        let (content, parts, origin) = match (wanted, found.object()) {
             (ContentWanted::Yes, Some(object)) => {
-                let (content, parts) = self.content(bucket, key, sequence, object)?;
-                (Some(content), parts)
+                let (content, parts, origin) =
+                    self.content(&tables::version(bucket, key, sequence), object, span)?;
+                (Some(content), parts, origin)
             }
-            (ContentWanted::Yes, None) | (ContentWanted::No, _) => (None, Vec::new()),
+            (ContentWanted::Yes, None) | (ContentWanted::No, _) => (None, Vec::new(), None),
         };
         let info = Box::new(found.into_info(key.clone(), is_latest));
-        Ok(VersionAnswer::Found { info, sequence, versioning, content, parts })
+        Ok(Excerpt { version: VersionAnswer::Found { info, sequence, versioning, content, parts }, origin })
     }
 
+    /// With its parts, and its [origin](Excerpt::origin).
     fn content(
         &self,
-        bucket: BucketId,
-        key: &ObjectKey,
-        sequence: Sequence,
+        row: &[u8],
         object: &ObjectRecord,
-    ) -> Result<(Content, Vec<PartInfo>), StateError> {
-        let row = tables::version(bucket, key, sequence);
+        span: Option<Span>,
+    ) -> Result<(Content, Vec<PartInfo>, Option<u64>), StateError> {
         let inline =
-            || self.kv.get(Table::Inline, &row)?.ok_or(StateError::MissingRow { table: Table::Inline });
-        Ok(match object.stored {
-            Stored::Nothing => (Content::default(), Vec::new()),
-            Stored::Inline => (Content { manifest: object.inline_manifest(), inline: inline()? }, Vec::new()),
-            Stored::Manifest => {
-                let mut record: ManifestRecord = self
-                    .record(Table::Manifest, &row)?
-                    .ok_or(StateError::MissingRow { table: Table::Manifest })?;
-                if object.metadata.archived.is_some_and(Archived::is_readable) {
-                    record.use_copies()?;
-                }
-                let inline = if record.has_inline() { inline()? } else { Bytes::new() };
-                (Content { manifest: record.manifest, inline }, record.parts)
+            || self.kv.get(Table::Inline, row)?.ok_or(StateError::MissingRow { table: Table::Inline });
+        // An object that was not uploaded in parts is its own part 1.
+        let span = span.filter(|span| object.upload.is_some() || !matches!(span, Span::Part(_)));
+        let (mut record, origin) = match (object.stored, span) {
+            (Stored::Nothing, _) => return Ok(Default::default()),
+            (Stored::Inline, _) => {
+                return Ok((
+                    Content { manifest: object.inline_manifest(), inline: inline()? },
+                    Vec::new(),
+                    None,
+                ));
             }
-        })
+            (Stored::Manifest, Some(span)) => {
+                pages::excerpt(self.kv, row, span, (object.size, object.metadata.seal.is_some()))?
+            }
+            (Stored::Manifest, None) => {
+                (pages::whole(self.kv, row)?.ok_or(StateError::MissingRow { table: Table::Manifest })?, None)
+            }
+        };
+        if object.metadata.archived.is_some_and(Archived::is_readable) {
+            record.use_copies()?;
+        }
+        let inline = if record.has_inline() { inline()? } else { Bytes::new() };
+        let inline = if origin.is_some() { needed_inline(&mut record, &inline) } else { inline };
+        Ok((Content { manifest: record.manifest, inline }, record.parts, origin))
     }
 
     fn parts(
@@ -312,6 +336,23 @@ impl<'a> Reader<'a> {
         })?;
         Ok(rows)
     }
+}
+
+/// The inline bytes of these entries, whose offsets are changed to match.
+fn needed_inline(record: &mut ManifestRecord, inline: &Bytes) -> Bytes {
+    // Offsets are not in the order of the entries: a salt is stored after the inline bytes that it precedes.
+    let places = record.manifest.entries.iter_mut().filter_map(|entry| match &mut entry.source {
+        ExtentSource::Inline { offset } => Some((offset, entry.len)),
+        ExtentSource::Blob { .. } => None,
+    });
+    let places: Vec<_> = places.collect();
+    let first = places.iter().map(|(offset, _)| **offset).min().unwrap_or(0);
+    let end = places.iter().map(|(offset, len)| len.saturating_add((**offset).into())).max().unwrap_or(0);
+    for (offset, _) in places {
+        *offset -= first;
+    }
+    let within = |at: u64| usize::try_from(at).map_or(inline.len(), |at| at.min(inline.len()));
+    inline.slice(within(first.into())..within(end))
 }
 
 pub(super) fn rows_max(limit: u32) -> usize {

@@ -9,6 +9,7 @@ use super::{
     apply::{Applied, Apply, Halt},
     copies::Copies,
     overlay::Overlay,
+    pages::{self, Page},
     record,
 };
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
     query::RepairReason,
     tables::{
         self,
-        record::{ManifestRecord, PartRecord, RepairRecord},
+        record::{PartRecord, RepairRecord},
     },
 };
 use ashlar_kv::{KvRead, Table};
@@ -28,14 +29,14 @@ use ashlar_types::{
 /// Where the chunk of a shard is named now.
 pub(super) enum Named {
     Part { row: Vec<u8>, part: Box<PartRecord> },
-    Version { row: Vec<u8>, content: ManifestRecord, copies: Copies },
+    Version { page: Page, copies: Copies },
 }
 
 impl Named {
     fn entries(&mut self) -> impl Iterator<Item = &mut ManifestEntry> {
         let (manifest, copies) = match self {
             Self::Part { part, .. } => (&mut part.content.manifest, None),
-            Self::Version { content, copies, .. } => (&mut content.manifest, Some(copies)),
+            Self::Version { page, copies } => (&mut page.record.manifest, Some(copies)),
         };
         manifest.entries.iter_mut().chain(copies.into_iter().flat_map(Copies::entries_mut))
     }
@@ -51,12 +52,20 @@ impl Named {
         self.blob(id.blob)?.chunks.get_mut(usize::try_from(id.index).ok()?)
     }
 
+    /// The manifest, if it is long and still one row.
+    pub(super) fn unpaged(&self) -> Option<&Page> {
+        match self {
+            Self::Version { page, .. } if page.number.is_none() && page.record.is_long() => Some(page),
+            Self::Version { .. } | Self::Part { .. } => None,
+        }
+    }
+
     fn write(self, tables: &mut Overlay<'_>) {
         match self {
             Self::Part { row, part } => tables.put_record(Table::Parts, row, &*part),
-            Self::Version { row, mut content, copies } => {
-                content.set_copies(&copies);
-                tables.put_record(Table::Manifest, row, &content);
+            Self::Version { mut page, copies } => {
+                page.record.set_copies(&copies);
+                tables.put_record(Table::Manifest, page.row, &page.record);
             }
         }
     }
@@ -71,7 +80,8 @@ impl Apply<'_> {
     /// `stays`: where the shard stands it stands well, so that a row to move it goes.
     fn fill(&mut self, fill: &FillSlot, stays: bool) -> Applied {
         let unwanted = || Halt::Refused(Refusal::NoSuchVersion);
-        let mut named = named(&self.tables, fill.bucket, &fill.key, fill.owner)?.ok_or_else(unwanted)?;
+        let mut named =
+            named(&self.tables, fill.bucket, &fill.key, fill.owner, fill.chunk.blob)?.ok_or_else(unwanted)?;
         let chunk = named.chunk(fill.chunk).ok_or_else(unwanted)?;
         if self.is_superseded(chunk.pg, fill.slot, fill.drive, fill.interval)? {
             return Err(unwanted());
@@ -135,9 +145,14 @@ impl Apply<'_> {
         owner: ShardOwner,
         slots: &[MissingSlot],
     ) -> Applied {
-        let mut named =
-            named(&self.tables, bucket, key, owner)?.ok_or(Halt::Refused(Refusal::NoSuchVersion))?;
+        let find = |tables: &Overlay<'_>, blob| {
+            named(tables, bucket, key, owner, blob)?.ok_or(Halt::Refused(Refusal::NoSuchVersion))
+        };
+        let mut named = find(&self.tables, slots.first().map_or(BlobId(0), |first| first.chunk.blob))?;
         for missing in slots {
+            if named.blob(missing.chunk.blob).is_none() {
+                named = find(&self.tables, missing.chunk.blob)?;
+            }
             let Some(chunk) = named.chunk(missing.chunk).filter(|chunk| chunk.pg == missing.pg) else {
                 continue;
             };
@@ -161,12 +176,13 @@ impl Apply<'_> {
     }
 }
 
-/// The part or the version that names the blobs of an owner.
+/// The part or the version that references the blobs of an owner; of a paged manifest, the page with this blob.
 pub(super) fn named(
     kv: &dyn KvRead,
     bucket: BucketId,
     key: &ObjectKey,
     owner: ShardOwner,
+    blob: BlobId,
 ) -> Result<Option<Named>, StateError> {
     if let ShardOwner::Part { upload, part_number } = owner {
         let row = tables::part(bucket, key, upload, part_number);
@@ -177,8 +193,6 @@ pub(super) fn named(
     let Some(sequence) = record::<Sequence>(kv, Table::Owners, &tables::owner(bucket, key, owner))? else {
         return Ok(None);
     };
-    let row = tables::version(bucket, key, sequence);
-    let content = record(kv, Table::Manifest, &row)?;
-    let content: ManifestRecord = content.ok_or(StateError::MissingRow { table: Table::Manifest })?;
-    Ok(Some(Named::Version { row, copies: content.copies()?, content }))
+    let page = pages::with_blob(kv, &tables::version(bucket, key, sequence), blob)?;
+    Ok(Some(Named::Version { copies: page.record.copies()?, page }))
 }

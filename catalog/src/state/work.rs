@@ -185,6 +185,14 @@ impl Apply<'_> {
             }
         };
         let before = if counts { Slots::of_chunk(&self.tables, &row)? } else { Slots::default() };
+        // The walk indexes a chunk even if its rows are not counted yet.
+        let is_indexed = self.group.feature_level >= FEATURE_LEVEL_GUARDS
+            && (counts || self.work.as_ref().is_some_and(|work| work.repairs_uncounted.is_some()));
+        if is_indexed
+            && let Some(RepairRecord { bad_drive: Some(drive), .. }) = self.record(Table::Repair, &row)?
+        {
+            self.remove(Table::Meta, [tables::queued_on(drive), row.clone()].concat());
+        }
         match repair {
             Some(repair) => self.put(Table::Repair, row.clone(), repair),
             None => self.remove(Table::Repair, row.clone()),
@@ -192,9 +200,8 @@ impl Apply<'_> {
         if counts && let Some(work) = &mut self.work {
             work.subtract(before);
             work.add(Slots::of_chunk(&self.tables, &row)?);
-            self.count_layout(id, chunk)?;
         }
-        Ok(())
+        if is_indexed { self.count_layout(id, chunk) } else { Ok(()) }
     }
 
     pub(super) fn put_garbage(&mut self, id: GarbageId, blobs: &GarbageRecord) {

@@ -4,7 +4,7 @@ use super::fixture::{Dump, dump};
 use crate::{
     encoding::{Extensions, Row, decode_row as decode},
     query::{Counters, RepairReason},
-    state::{ages::AgeRows, digest::Digests, garbage::left_shards},
+    state::{ages::AgeRows, digest::Digests, garbage::left_shards, pages::PageInfo},
     tables::{
         self,
         record::{
@@ -161,6 +161,18 @@ fn layouts(dump: &Dump, derived: &Derived) {
         );
         *expected.entry(layout).or_default() += 1;
     }
+    let has_layout = |row: &[u8]| {
+        dump.contains_key(&(Table::Meta, [tables::CHUNK_LAYOUTS, tables::repairs(row)].concat()))
+    };
+    let indexed = repairs.iter().filter(|(row, _)| has_layout(row));
+    let indexed: BTreeSet<_> = indexed
+        .filter_map(|(row, record)| Some([tables::queued_on(record.bad_drive?), row.clone()].concat()))
+        .collect();
+    assert_eq!(
+        meta(tables::QUEUED_ON).map(|((_, row), _)| row.clone()).collect::<BTreeSet<_>>(),
+        indexed,
+        "by drive"
+    );
     let counts = meta(tables::LAYOUT_COUNTS).map(|(_, value)| decode::<LayoutRecord>(value).unwrap());
     assert_eq!(
         counts.map(|count| (count.layout, count.chunks)).collect::<BTreeMap<_, _>>(),
@@ -254,7 +266,7 @@ fn content(dump: &Dump, derived: &mut Derived, bucket: BucketId, key: &ObjectKey
             derived.rows.entry(Table::Inline).or_default().insert(row);
         }
         Stored::Manifest => {
-            let record: ManifestRecord = decode(&dump[&(Table::Manifest, row.clone())]).unwrap();
+            let record = manifest(dump, derived, &row);
             assert_eq!(record.manifest.len(), object.size);
             check_inline(&record.manifest, inline_len.unwrap_or(0));
             for owner in object.owners(&record.manifest) {
@@ -290,6 +302,24 @@ fn content(dump: &Dump, derived: &mut Derived, bucket: BucketId, key: &ObjectKey
             }
         }
     }
+}
+
+/// Each page is as its head says, and each of its blobs has a row with its number.
+fn manifest(dump: &Dump, derived: &mut Derived, version: &[u8]) -> ManifestRecord {
+    let head: ManifestRecord = decode(&dump[&(Table::Manifest, version.to_vec())]).unwrap();
+    let (rows, mut pages) = (derived.rows.entry(Table::Manifest).or_default(), Vec::new());
+    for (info, number) in head.pages().unwrap().into_iter().zip(0..) {
+        let row = tables::manifest_page(version, number);
+        let page: ManifestRecord = decode(&dump[&(Table::Manifest, row.clone())]).unwrap();
+        assert_eq!(PageInfo::of(&page), info);
+        for row in page.blob_ids().unwrap().into_iter().map(|blob| tables::manifest_blob(version, blob)) {
+            assert_eq!(decode(&dump[&(Table::Manifest, row.clone())]), Ok(number));
+            rows.insert(row);
+        }
+        rows.insert(row);
+        pages.push(Ok(page));
+    }
+    if pages.is_empty() { head } else { head.join(pages.into_iter()).unwrap() }
 }
 
 /// Inline entries cover the inline bytes, each once, in order.

@@ -1,4 +1,5 @@
-//! The layouts of the chunks that have repair rows, counted in the apply. From feature level 5 on.
+//! The layouts of the chunks that have repair rows, counted in the apply, and the index of those rows by drive.
+//! From feature level 5 on.
 //!
 //! A rebuild queues millions of chunks, but they share a few layouts, so the margin of all of them can be computed every
 //! few seconds. A chunk whose rows are older than the level is counted when they change, or when the walk reaches it.
@@ -24,13 +25,16 @@ use std::ops::ControlFlow;
 const LAYOUTS_MAX: usize = 20_000;
 
 impl Apply<'_> {
-    /// Brings the counts up to date after the rows or the slots of a chunk have changed.
+    /// Brings the counts and the index by drive up to date after the rows or the slots of a chunk have changed.
     pub(in crate::state) fn count_layout(&mut self, id: ChunkId, chunk: &Chunk) -> Result<(), StateError> {
         if self.group.feature_level < FEATURE_LEVEL_GUARDS {
             return Ok(());
         }
         let range = KeyRange::prefix(tables::repairs(&tables::repair(id, SlotIndex(0))));
         let rows: Vec<(Vec<u8>, RepairRecord)> = self.rows(Table::Repair, &range)?;
+        for (row, drive) in rows.iter().filter_map(|(row, record)| Some((row, record.bad_drive?))) {
+            self.tables.put(Table::Meta, [&tables::queued_on(drive), &row[..]].concat(), Vec::new());
+        }
         let mut drives = chunk.slots.clone();
         for (row, _) in rows.iter().filter(|(_, record)| record.reason() == RepairReason::Missing) {
             let (_, slot) = tables::parse_repair(row).ok_or(StateError::Key { table: Table::Repair })?;
