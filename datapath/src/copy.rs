@@ -3,10 +3,9 @@
 use crate::{
     read::{body, data_key},
     store::{Core, ObjectStore},
-    version::{FoundVersion, find_version},
+    version::{FoundVersion, find_span, span_of},
     write::{Expected, Intake, NewVersion, put_version},
 };
-use ashlar_catalog::query::ContentWanted;
 use ashlar_types::{
     ByteRange, ChecksumAlgorithm, ObjectError, OpenWith, RangeRequest, VersionId, VersionInfo, Versioning,
     condition::ReadOutcome,
@@ -46,8 +45,8 @@ pub(crate) async fn open_source(
     source: CopySource,
     range: Option<RangeRequest>,
 ) -> Result<OpenSource, ObjectError> {
-    let found = find_version(core, &source.bucket, source.key, source.version, ContentWanted::Yes).await?;
-    let FoundVersion { info, versioning, content, parts: _ } = found;
+    let found = find_span(core, &source.bucket, source.key, source.version, range.map(span_of)).await?;
+    let FoundVersion { info, versioning, content, parts: _, origin } = found;
     let key = data_key(core, &info, &OpenWith::Request(source.customer_key))?;
     match source.condition.evaluate(&info.etag, info.last_modified) {
         ReadOutcome::Proceed => {}
@@ -63,7 +62,7 @@ pub(crate) async fn open_source(
         return Err(ObjectError::EntityTooLarge);
     }
     let content = content.ok_or(ObjectError::Internal("metadata returned a version without its content"))?;
-    let body = body(core, &source.bucket, &info, content, range, key.as_ref()).await?;
+    let body = body(core, &source.bucket, &info, (content, origin), range, key.as_ref()).await?;
     Ok(OpenSource {
         version_id: (versioning != Versioning::Unversioned).then_some(info.version_id),
         intake: Intake::from_read(body, range.len())?,

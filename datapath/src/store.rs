@@ -41,6 +41,8 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// Writes that may wait for their slots to be completed; of further ones the repair rows take care. A few KiB each.
 const INCOMPLETE_MAX: usize = 4096;
+/// Shared by all repairs of a node: enough for eight large objects at a time.
+pub(crate) const REPAIR_PERMITS: u32 = 128;
 /// Memory of rebuilt units that is kept for the next.
 const UNITS_IDLE: usize = 8 << 20;
 /// Jobs that may wait for a coding thread beyond those that run; more wait asynchronously, with their rows reserved.
@@ -66,6 +68,7 @@ pub(crate) struct Core {
     /// Places of writes that wait for missing slots, and of those being rebuilt.
     pub(crate) incomplete: Arc<Semaphore>,
     pub(crate) rebuilds: Semaphore,
+    pub(crate) repairs: Arc<Semaphore>,
     pub(crate) left_rows: Mutex<BTreeMap<GroupId, LeftRows>>,
     /// By group: held while a page of garbage is read and deleted.
     collecting: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
@@ -108,6 +111,7 @@ impl ObjectStore {
             rows,
             incomplete,
             rebuilds,
+            repairs: Arc::new(Semaphore::new(REPAIR_PERMITS as usize)),
             left_rows: Mutex::default(),
             collecting: Mutex::default(),
             keeps_all_shards: AtomicBool::new(false),

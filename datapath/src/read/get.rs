@@ -5,9 +5,9 @@ use crate::{
     seal::DataKey,
     store::{Core, ObjectStore},
     upkeep::give_way::Felt,
-    version::{FoundVersion, find_version},
+    version::{FoundVersion, find_span, find_version, span_of},
 };
-use ashlar_catalog::query::ContentWanted;
+use ashlar_catalog::query::{ContentWanted, Span};
 use ashlar_types::{
     ByteRange, Content, ObjectError, OpenWith, ReadStream, VersionInfo, Versioning,
     condition::ReadOutcome,
@@ -30,20 +30,20 @@ pub(crate) fn data_key(
     }
 }
 
-/// The bytes of a range, as their writer sent them.
+/// The bytes of a range, as their writer sent them. `origin`: see [`FoundVersion`].
 pub(crate) async fn body(
     core: &Arc<Core>,
     bucket: &BucketInfo,
     info: &VersionInfo,
-    content: Content,
+    (content, origin): (Content, Option<u64>),
     range: ByteRange,
     key: Option<&DataKey>,
 ) -> Result<ReadStream, ObjectError> {
     info.metadata.check_readable()?;
     match (&info.metadata.seal, key) {
-        (None, _) => open_stream(core, ReadPlan::new(bucket, info, content, range)?).await,
+        (None, _) => open_stream(core, ReadPlan::new(bucket, info, (content, origin), range)?).await,
         // Larger, and not for everybody: other reads need not carry it.
-        (Some(_), Some(key)) => Box::pin(open(core, bucket, info, content, range, key)).await,
+        (Some(_), Some(key)) => Box::pin(open(core, bucket, info, (content, origin), range, key)).await,
         (Some(_), None) => Err(ObjectError::KeyMissing),
     }
 }
@@ -54,11 +54,19 @@ impl ObjectStore {
     pub async fn get_object(&self, get: GetObject) -> Result<ObjectRead, ObjectError> {
         let core = &self.0;
         let needs_parts = matches!(get.selection, Selection::Part(_) | Selection::Parts);
-        let wanted = if get.head && !needs_parts { ContentWanted::No } else { ContentWanted::Yes };
+        let span = match get.selection {
+            Selection::Range(range) => Some(span_of(range)),
+            Selection::Part(number) => Some(Span::Part(number)),
+            Selection::Whole | Selection::Parts => None,
+        };
         let began = core.now();
-        let found = find_version(core, &get.bucket, get.key, get.version, wanted).await?;
+        let found = if get.head && !needs_parts {
+            find_version(core, &get.bucket, get.key, get.version, ContentWanted::No).await?
+        } else {
+            find_span(core, &get.bucket, get.key, get.version, span).await?
+        };
         core.felt(Felt::Lookup, began);
-        let FoundVersion { info, versioning, content, parts } = found;
+        let FoundVersion { info, versioning, content, parts, origin } = found;
         let show_version_id = versioning != Versioning::Unversioned;
         let not_modified = match get.condition.evaluate(&info.etag, info.last_modified) {
             ReadOutcome::Proceed => false,
@@ -78,14 +86,14 @@ impl ObjectStore {
             });
         }
         let manifest = content.as_ref().map(|content| &content.manifest);
-        let (range, part) = select(get.selection, &info, manifest, &parts)?;
+        let (range, part) = select(get.selection, &info, manifest, &parts, origin.unwrap_or(0))?;
         let key = data_key(core, &info, &get.key_of_bytes)?;
         let body = if get.head {
             None
         } else {
             let content =
                 content.ok_or(ObjectError::Internal("metadata returned a version without its content"))?;
-            Some(body(core, &get.bucket, &info, content, range, key.as_ref()).await?)
+            Some(body(core, &get.bucket, &info, (content, origin), range, key.as_ref()).await?)
         };
         let parts = if get.selection == Selection::Parts { parts } else { Vec::new() };
         Ok(ObjectRead { info, show_version_id, range, not_modified, part, parts, body })

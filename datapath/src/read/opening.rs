@@ -38,16 +38,16 @@ pub(crate) async fn open(
     core: &Arc<Core>,
     bucket: &BucketInfo,
     info: &VersionInfo,
-    content: Content,
+    (content, origin): (Content, Option<u64>),
     range: ByteRange,
     key: &DataKey,
 ) -> Result<ReadStream, ObjectError> {
     if range.is_empty() {
         return Ok(Box::pin(stream::empty()));
     }
-    let pieces = pieces(info, &content, range, key)?;
+    let pieces = pieces(info, (&content, origin), range, key)?;
     let kept = kept(&pieces, range).ok_or(ObjectError::Internal("a range matches no encrypted piece"))?;
-    let kept = open_stream(core, ReadPlan::of_sealed(bucket, info, content, kept)?).await?;
+    let kept = open_stream(core, ReadPlan::of_stored(bucket, info, content, kept)?).await?;
     let mut opening = Opening { kept, waiting: Bytes::new(), pieces, range };
     let first = opening.next().await?;
     let rest = stream::unfold(Some(opening), async |opening| {
@@ -75,11 +75,11 @@ pub(crate) fn plain_part(parts: &[PartInfo], part_number: u16) -> Option<ByteRan
 /// The pieces that a range touches. Each has two entries in the manifest: its salt, and its segments.
 fn pieces(
     info: &VersionInfo,
-    content: &Content,
+    (content, origin): (&Content, Option<u64>),
     range: ByteRange,
     key: &DataKey,
 ) -> Result<VecDeque<Piece>, ObjectError> {
-    let (mut start, mut kept_at, mut pieces) = (0, 0, VecDeque::new());
+    let (mut start, mut kept_at, mut pieces) = (origin.unwrap_or(0), 0, VecDeque::new());
     for entries in content.manifest.entries.chunks(2) {
         let [salt @ ManifestEntry { len: SALT_LEN, source: ExtentSource::Inline { offset }, .. }, segments] =
             entries
@@ -94,7 +94,7 @@ fn pieces(
         start = plain.end;
         kept_at += SALT_LEN + segments.len;
     }
-    if start != info.size {
+    if origin.map_or(start != info.size, |origin| range.start < origin || range.end > start) {
         return Err(ObjectError::Internal(
             "the lengths of the encrypted pieces do not match the version's size",
         ));

@@ -37,14 +37,17 @@ impl ReadPlan {
     pub(crate) fn new(
         bucket: &BucketInfo,
         info: &VersionInfo,
-        content: Content,
+        (content, origin): (Content, Option<u64>),
         range: ByteRange,
     ) -> Result<Self, ObjectError> {
-        Self::of(bucket, info, content, range, info.size)
+        let Some(origin) = origin else { return Self::of(bucket, info, content, range, info.size) };
+        // An empty range may lie anywhere. Any other that the content does not cover is refused.
+        let start = if range.is_empty() { 0 } else { range.start.wrapping_sub(origin) };
+        Self::of_stored(bucket, info, content, ByteRange { start, end: start.saturating_add(range.len()) })
     }
 
-    /// `range`: of the bytes that are kept of an encrypted version.
-    pub(crate) fn of_sealed(
+    /// `range`: of the bytes of `content`, which may be encrypted or a part of the version.
+    pub(crate) fn of_stored(
         bucket: &BucketInfo,
         info: &VersionInfo,
         content: Content,

@@ -3,12 +3,13 @@
 use super::opening::plain_part;
 use ashlar_types::{ByteRange, Manifest, ObjectError, PartInfo, VersionInfo, service::Selection};
 
-/// `manifest` and `parts` matter for `Selection::Part` only.
+/// `manifest` and `parts` matter for `Selection::Part` only, and begin at the offset `origin` of the version.
 pub(crate) fn select(
     selection: Selection,
     info: &VersionInfo,
     manifest: Option<&Manifest>,
     parts: &[PartInfo],
+    origin: u64,
 ) -> Result<(ByteRange, Option<PartInfo>), ObjectError> {
     match selection {
         Selection::Whole | Selection::Parts => Ok((ByteRange::whole(info.size), None)),
@@ -32,6 +33,7 @@ pub(crate) fn select(
                 Some(_) => plain_part(parts, part_number),
                 None => part_range(manifest, part_number),
             };
+            let range = range.map(|range| ByteRange { start: origin + range.start, end: origin + range.end });
             let range = range.or(is_empty.then_some(nothing));
             Ok((range.ok_or(absent)?, part))
         }
@@ -92,7 +94,7 @@ mod tests {
         let manifest = parts(&[(2, 10), (5, 20), (5, 1), (9, 3)]);
         let info = info(34, Some(3));
         let range = |part| {
-            select(Selection::Part(part), &info, Some(&manifest), &[])
+            select(Selection::Part(part), &info, Some(&manifest), &[], 0)
                 .map(|(range, _)| (range.start, range.end))
         };
         assert_eq!(range(2), Ok((0, 10)));
@@ -112,21 +114,21 @@ mod tests {
         };
         let parts = [empty.clone()];
         let (info, manifest) = (info(0, Some(1)), Manifest { entries: Vec::new() });
-        let (range, part) = select(Selection::Part(1), &info, Some(&manifest), &parts).unwrap();
+        let (range, part) = select(Selection::Part(1), &info, Some(&manifest), &parts, 0).unwrap();
         assert_eq!((range.len(), part), (0, Some(empty)));
-        assert!(select(Selection::Part(2), &info, Some(&manifest), &parts).is_err());
+        assert!(select(Selection::Part(2), &info, Some(&manifest), &parts, 0).is_err());
     }
 
     #[test]
     fn an_object_without_parts_has_part_1_alone() {
         let info = info(7, None);
-        assert_eq!(select(Selection::Part(1), &info, None, &[]).unwrap().0, ByteRange::whole(7));
-        assert!(select(Selection::Part(2), &info, None, &[]).is_err());
+        assert_eq!(select(Selection::Part(1), &info, None, &[], 0).unwrap().0, ByteRange::whole(7));
+        assert!(select(Selection::Part(2), &info, None, &[], 0).is_err());
     }
 
     #[test]
     fn a_range_past_the_end_is_refused() {
         let beyond = Selection::Range(RangeRequest::From(7));
-        assert_eq!(select(beyond, &info(7, None), None, &[]), Err(ObjectError::InvalidRange));
+        assert_eq!(select(beyond, &info(7, None), None, &[], 0), Err(ObjectError::InvalidRange));
     }
 }

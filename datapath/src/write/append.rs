@@ -33,7 +33,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         }
         found => found?,
     };
-    let FoundVersion { info, versioning, content, parts: _ } = found;
+    let FoundVersion { info, versioning, content, .. } = found;
     let key = data_key(core, info.metadata.seal.as_ref(), &put.seal)?;
     if info.metadata.archived.is_some() {
         return Err(ObjectError::NotAppendable("An archived object cannot be appended to."));

@@ -10,6 +10,7 @@ mod cluster;
 mod contract;
 mod crowding;
 mod garbage;
+mod large;
 mod memory;
 mod metadata;
 mod moving;

@@ -42,6 +42,8 @@ pub struct Metadata {
     pub proposals: watch::Sender<Vec<Command>>,
     /// What the next question is answered: as things were before the last change.
     pub earlier: Mutex<Option<Answer>>,
+    /// The encoded length of each answer so far.
+    pub answers: Mutex<Vec<usize>>,
 }
 
 impl Metadata {
@@ -54,6 +56,7 @@ impl Metadata {
             trouble: watch::Sender::new(Trouble::None),
             proposals: watch::Sender::new(Vec::new()),
             earlier: Mutex::default(),
+            answers: Mutex::default(),
         }
     }
 
@@ -168,6 +171,8 @@ impl MetadataApi for Metadata {
             return Err(MetadataError::Unavailable { group, reason: "planned" });
         }
         let earlier = self.earlier.lock().unwrap().take();
-        Ok(earlier.unwrap_or_else(|| self.state.query(&query).unwrap()))
+        let answer = earlier.unwrap_or_else(|| self.state.query(&query).unwrap());
+        self.answers.lock().unwrap().push(ashlar_catalog::encoding::encode(&answer).len());
+        Ok(answer)
     }
 }

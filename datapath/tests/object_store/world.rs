@@ -92,6 +92,16 @@ fn map(profile: Profile, drives: u32) -> ClusterMap {
 }
 
 impl World {
+    /// The first page of repair rows, on this node alone.
+    pub async fn repair(
+        &self,
+        at_once: usize,
+        lacking: impl std::ops::RangeBounds<usize> + Send,
+    ) -> ashlar_datapath::Repaired {
+        let page = self.store.repair_page(GROUP, None, 1, lacking).await.unwrap();
+        self.store.repair(GROUP, page.rows.into_iter().map(|(_, row)| row).collect(), at_once).await
+    }
+
     pub fn new(choice: Choice) -> Self {
         let map = map(choice.profile, choice.drives);
         let drives = Drives::new(map.drives.keys().copied());
