@@ -38,6 +38,6 @@ pub use upkeep::{
     garbage::{EARLY_GRACE, GarbagePass, HoldsTaken},
     give_way::Background,
     reconcile::Compared,
-    repair::RepairPage,
-    standing::{Floors, Standing},
+    repair::{RepairPage, Repaired},
+    standing::{EPOCHS_OF_ONE_HISTORY, Floors, Standing},
 };

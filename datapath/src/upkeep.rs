@@ -4,6 +4,7 @@
 
 mod beyond_repair;
 pub(crate) mod census;
+mod chunks;
 mod course;
 pub(crate) mod crowding;
 pub(crate) mod damaged;

@@ -3,19 +3,17 @@
 //! The chunks with repair rows come first, then the others of the placement groups that the caller is concerned about.
 
 use super::{
-    crowding::{QUESTIONS, next_chunks},
+    chunks::{look_up, next_chunks},
     repair,
 };
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
-    ask,
     command::Walk,
-    query::{ChunkAnswer, RepairReason, RepairRow},
+    query::{ChunkAnswer, RepairReason, RepairRow, ReversePosition, ReverseRow},
 };
 use ashlar_types::{
     BucketId, ChunkId, DriveId, GroupId, MissingSlot, ObjectError, ObjectKey, PgId, ShardOwner, SlotIndex,
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
 /// The position at which the census of a group continues.
@@ -44,10 +42,7 @@ pub struct CountedChunk {
 
 /// A chunk to look up, with its slots that have a `Missing` row; `None` if it has no rows.
 struct Wanted {
-    bucket: BucketId,
-    key: ObjectKey,
-    owner: ShardOwner,
-    chunk: ChunkId,
+    row: ReverseRow,
     missing: Option<Vec<SlotIndex>>,
 }
 
@@ -60,23 +55,23 @@ impl ObjectStore {
         is_concerned: &(dyn Fn(PgId) -> bool + Sync),
     ) -> Result<(Vec<CountedChunk>, Option<CensusAt>), ObjectError> {
         let core = &self.0;
-        let (wanted, next) = match from {
-            CensusAt::Queued { after } => queued(&repair::page(core, group, after).await?),
-            CensusAt::Others(walk) => {
-                let (rows, next) = next_chunks(core, &core.map(), group, walk, is_concerned).await?;
-                let wanted = rows.into_iter().map(|row| Wanted {
-                    bucket: row.bucket,
-                    key: row.key,
-                    owner: row.position.owner,
-                    chunk: row.position.chunk,
-                    missing: None,
-                });
-                (wanted.collect(), (next != Walk::Ended).then_some(CensusAt::Others(next)))
+        match from {
+            CensusAt::Queued { after } => {
+                let (wanted, next) = queued(&repair::page(core, group, after, repair::PAGE).await?);
+                let found =
+                    look_up(core, group, wanted.iter().map(|wanted| wanted.row.clone()).collect()).await?;
+                let counted =
+                    wanted.into_iter().zip(found).filter_map(|(wanted, found)| count(core, wanted, found?));
+                Ok((counted.collect(), next))
             }
-        };
-        let counted = stream::iter(wanted).map(|wanted| count(core, group, wanted)).buffered(QUESTIONS);
-        let counted: Vec<Option<CountedChunk>> = counted.try_collect().await?;
-        Ok((counted.into_iter().flatten().collect(), next))
+            CensusAt::Others(walk) => {
+                let (chunks, next) = next_chunks(core, &core.map(), group, walk, is_concerned).await?;
+                let counted = chunks
+                    .into_iter()
+                    .filter_map(|chunk| count(core, Wanted { row: chunk.row, missing: None }, chunk.found));
+                Ok((counted.collect(), (next != Walk::Ended).then_some(CensusAt::Others(next))))
+            }
+        }
     }
 }
 
@@ -90,27 +85,25 @@ fn queued(rows: &[(RepairReason, RepairRow)]) -> (Vec<Wanted>, Option<CensusAt>)
             CensusAt::Queued { after: chunks.last().and_then(|rows| rows.last()).map(|(_, row)| row.slot) };
     }
     let wanted = chunks.into_iter().filter_map(|rows| {
-        let RepairRow { slot, bucket, key, owner } = rows.first()?.1.clone();
+        let row = repair::chunk_of(&rows.first()?.1);
         let missing =
             rows.iter().filter(|(reason, _)| *reason == RepairReason::Missing).map(|(_, row)| row.slot.slot);
-        Some(Wanted { bucket, key, owner, chunk: slot.chunk, missing: Some(missing.collect()) })
+        Some(Wanted { row, missing: Some(missing.collect()) })
     });
     (wanted.collect(), Some(next))
 }
 
-/// `None`: the chunk no longer exists, or has rows and was counted with them.
-async fn count(core: &Core, group: GroupId, wanted: Wanted) -> Result<Option<CountedChunk>, ObjectError> {
-    let Wanted { bucket, key, owner, chunk, missing } = wanted;
-    let Some(found) = core.ask(group, ask::Chunk { bucket, key: key.clone(), owner, chunk }).await? else {
-        return Ok(None);
-    };
-    let ChunkAnswer { profile, chunk: placed, repairs, .. } = *found;
-    let Some(missing) = missing.or_else(|| repairs.is_empty().then(Vec::new)) else { return Ok(None) };
+/// `None`: the chunk has rows and was counted with them.
+fn count(core: &Core, wanted: Wanted, found: ChunkAnswer) -> Option<CountedChunk> {
+    let Wanted { row: ReverseRow { position: ReversePosition { owner, chunk }, bucket, key }, missing } =
+        wanted;
+    let ChunkAnswer { profile, chunk: placed, repairs, .. } = found;
+    let missing = missing.or_else(|| repairs.is_empty().then(Vec::new))?;
     let is_bad =
         |slot: SlotIndex| missing.contains(&slot) && repairs.iter().any(|(queued, _)| *queued == slot);
     let slots = placed.slots.iter().zip(0_u8..);
     let drives =
         slots.filter(|(_, slot)| !is_bad(SlotIndex(*slot))).filter_map(|(drive, _)| *drive).collect();
     let needed = core.map().profiles.get(&profile).map_or(usize::MAX, |profile| usize::from(profile.k()));
-    Ok(Some(CountedChunk { bucket, key, owner, chunk, needed, slots: placed.slots.len(), drives }))
+    Some(CountedChunk { bucket, key, owner, chunk, needed, slots: placed.slots.len(), drives })
 }

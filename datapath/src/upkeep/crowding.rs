@@ -1,27 +1,20 @@
 //! Crowding walk: scans each group's reverse index once and queues crowded shards to be moved. It covers
-//! chunks that were written before crowded slots had repair rows.
+//! chunks that were written before crowded slots had repair rows. It also has long manifests split into pages.
 //!
 //! The position is stored in the group, so a new leader resumes the walk. The caller must first make sure
 //! that no gateway still writes with an older cluster map: chunks that such a gateway writes behind the walk
 //! would never be checked.
 
-use crate::store::{Core, ObjectStore};
+use super::chunks::next_chunks;
+use crate::store::ObjectStore;
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, FEATURE_LEVEL_GUARDS, PartitionCommand, Walk, WalkReverse},
-    query::{ChunkAnswer, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, FoundChunk, GroupState, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, crowded_slots, stranded_slots, stray_slots};
-use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, Profile, SlotIndex};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, Profile, SlotIndex};
 use std::collections::BTreeSet;
-
-/// Chunks checked in one step.
-const STEP_CHUNKS: u32 = 256;
-/// Placement groups checked in one step; most of them may be empty.
-const STEP_PGS: usize = 64;
-/// Concurrent chunk queries.
-pub(crate) const QUESTIONS: usize = 16;
 
 /// How a step of the walk ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +34,10 @@ impl ObjectStore {
         Ok(state.walk == Walk::Ended && state.counted)
     }
 
+    pub async fn group_state(&self, group: GroupId) -> Result<GroupState, ObjectError> {
+        self.0.ask(group, ask::GroupState).await
+    }
+
     /// One bounded step of a group's walk. Only for groups that have reached
     /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
     pub async fn walk_crowded(&self, group: GroupId) -> Result<WalkStep, ObjectError> {
@@ -52,61 +49,26 @@ impl ObjectStore {
         let map = core.map();
         let (rows, to) = next_chunks(core, &map, group, state.walk, |_| true).await?;
         let chunks = rows.len();
-        let checked = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
-        let crowded = checked.try_filter_map(async |found| Ok(found)).try_collect().await?;
+        let crowded = rows.into_iter().filter_map(|chunk| judge(&map, chunk)).collect();
         let step = WalkReverse { crowded, from: state.walk, to };
         core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         Ok(WalkStep::More { chunks })
     }
 }
 
-/// The next chunks of the `wanted` placement groups after a position, and the position that follows them.
-pub(crate) async fn next_chunks(
-    core: &Core,
-    map: &ClusterMap,
-    group: GroupId,
-    walk: Walk,
-    wanted: impl Fn(PgId) -> bool,
-) -> Result<(Vec<ReverseRow>, Walk), ObjectError> {
-    let (first, mut after) = match walk {
-        Walk::Begin => (PgId(0), None),
-        Walk::At { pg, after } => (pg, after),
-        Walk::Ended => return Ok((Vec::new(), Walk::Ended)),
-    };
-    let mut rows: Vec<ReverseRow> = Vec::new();
-    for (pg, checked) in map.pgs.range(first..).map(|(pg, _)| *pg).filter(|pg| wanted(*pg)).zip(0..) {
-        // A placement group that was not started yet has no position.
-        let from = after.take().filter(|_| pg == first);
-        let limit = STEP_CHUNKS.saturating_sub(u32::try_from(rows.len()).unwrap_or(u32::MAX));
-        if limit == 0 || checked == STEP_PGS {
-            return Ok((rows, Walk::At { pg, after: from }));
-        }
-        let question = ask::Reverse { pg, after: from, limit };
-        let page = core.ask(group, question).await?;
-        let last: Option<ReversePosition> = page.last().map(|row| row.position);
-        let is_full = u32::try_from(page.len()).is_ok_and(|found| found >= limit);
-        rows.extend(page);
-        if is_full {
-            return Ok((rows, Walk::At { pg, after: last }));
-        }
-    }
-    Ok((rows, Walk::Ended))
-}
-
-/// `None`: the chunk is where its placement group wants it, or no longer exists.
-async fn judge(
-    core: &Core,
-    map: &ClusterMap,
-    group: GroupId,
-    row: ReverseRow,
-) -> Result<Option<CrowdedChunk>, ObjectError> {
-    let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let Some(found) = core.ask(group, question).await? else { return Ok(None) };
+/// `None`: the group has nothing to do for this chunk.
+fn judge(map: &ClusterMap, FoundChunk { row, found, is_unpaged }: FoundChunk) -> Option<CrowdedChunk> {
+    let ReverseRow { position: ReversePosition { owner, chunk }, bucket, key } = row;
     let slots = crowded(map, &found);
-    // The group counts the layout of a chunk that the walk mentions.
+    // The group counts the layout of a chunk that the walk mentions, and indexes its rows by drive.
     let is_uncounted = map.feature_level >= FEATURE_LEVEL_GUARDS && !found.repairs.is_empty();
-    Ok((!slots.is_empty() || is_uncounted).then_some(CrowdedChunk { bucket, key, owner, chunk: id, slots }))
+    (!slots.is_empty() || is_uncounted || is_unpaged).then_some(CrowdedChunk {
+        bucket,
+        key,
+        owner,
+        chunk,
+        slots,
+    })
 }
 
 /// Slots that must move, each with its current drive.

@@ -1,6 +1,6 @@
 //! Scrub results: queues shards for repair that a drive found damaged before any reader did.
 
-use super::{crowding::next_chunks, reconcile::queue};
+use super::{chunks::next_chunks, reconcile::queue};
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
@@ -45,7 +45,7 @@ impl ObjectStore {
             while at != Walk::Ended {
                 let began = core.now();
                 let (rows, next) = next_chunks(core, &map, group, at, has_slot).await?;
-                for row in rows {
+                for row in rows.into_iter().map(|chunk| chunk.row) {
                     let chunk = row.position.chunk;
                     let [first, last] = [0, u8::MAX].map(|slot| ShardId { chunk, slot: SlotIndex(slot) });
                     for shard in shards.range(first..=last) {

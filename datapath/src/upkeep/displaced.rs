@@ -6,17 +6,18 @@
 
 use super::{
     beyond_repair::is_beyond_repair,
-    crowding::{QUESTIONS, next_chunks, strays},
+    chunks::{QUESTIONS, STEP_CHUNKS, next_chunks},
+    crowding::strays,
 };
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{ReversePosition, ReverseRow},
+    query::{DrivePage, FoundChunk, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, displaced_slots};
 use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, ShardId, SlotIndex};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use std::collections::BTreeSet;
 
 /// Displaced shards found in a range of chunks.
@@ -50,33 +51,52 @@ impl ObjectStore {
     ) -> Result<(Displaced, Walk), ObjectError> {
         let core = &self.0;
         let map = core.map();
-        let (rows, next) = next_chunks(core, &map, group, from, wanted).await?;
-        let checked = stream::iter(rows).map(|row| judge(core, &map, group, row)).buffered(QUESTIONS);
-        let (mut found, mut queued) = (Displaced::default(), Vec::new());
-        let mut checked = std::pin::pin!(checked);
-        while let Some((displaced, row)) = checked.try_next().await? {
-            found.add(displaced);
-            queued.extend(row);
-        }
-        if !queued.is_empty() {
-            // This does not advance the group's own walk.
-            let step = WalkReverse { crowded: queued, from: Walk::Ended, to: Walk::Ended };
-            core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
-        }
-        Ok((found, next))
+        let (chunks, next) = next_chunks(core, &map, group, from, wanted).await?;
+        Ok((queue(core, &map, group, chunks).await?, next))
+    }
+
+    /// The same for the chunks that the index by drive lists: all that have a shard on a drive outside their placement
+    /// group, once the group is walked. Only from feature level 5 on. `None`: there are no more.
+    pub async fn queue_displaced_on(
+        &self,
+        group: GroupId,
+        drive: DriveId,
+        after: Option<ShardId>,
+    ) -> Result<(Displaced, Option<ShardId>), ObjectError> {
+        let (core, map) = (&self.0, self.0.map());
+        let DrivePage { chunks, next } =
+            core.ask(group, ask::DriveChunks { drive, after, limit: STEP_CHUNKS }).await?;
+        Ok((queue(core, &map, group, chunks).await?, next))
     }
 }
 
-/// The displaced shards of a chunk, and a row for those that have none yet.
-async fn judge(
+async fn queue(
     core: &Core,
     map: &ClusterMap,
     group: GroupId,
-    row: ReverseRow,
-) -> Result<(Displaced, Option<CrowdedChunk>), ObjectError> {
-    let ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key } = row;
-    let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id };
-    let Some(found) = core.ask(group, question).await? else { return Ok((Displaced::default(), None)) };
+    chunks: Vec<FoundChunk>,
+) -> Result<Displaced, ObjectError> {
+    let checked = stream::iter(chunks).map(|chunk| judge(core, map, chunk)).buffered(QUESTIONS);
+    let (mut found, mut queued) = (Displaced::default(), Vec::new());
+    for (displaced, row) in checked.collect::<Vec<_>>().await {
+        found.add(displaced);
+        queued.extend(row);
+    }
+    if !queued.is_empty() {
+        // This does not advance the group's own walk.
+        let step = WalkReverse { crowded: queued, from: Walk::Ended, to: Walk::Ended };
+        core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
+    }
+    Ok(found)
+}
+
+/// The displaced shards of a chunk, and a row for those that have none yet.
+async fn judge(core: &Core, map: &ClusterMap, chunk: FoundChunk) -> (Displaced, Option<CrowdedChunk>) {
+    let FoundChunk {
+        row: ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key },
+        found,
+        ..
+    } = chunk;
     let chunk = &found.chunk;
     let drive_of = |slot: SlotIndex| Some((slot, chunk.slots.get(usize::from(slot.0)).copied().flatten()?));
     let leaving = (0..=u8::MAX).map(SlotIndex).take(chunk.slots.len()).filter_map(drive_of);
@@ -105,7 +125,7 @@ async fn judge(
     slots.dedup();
     slots.retain(|(slot, _)| found.repairs.iter().all(|(queued, _)| queued != slot));
     let row = CrowdedChunk { bucket, key, owner, chunk: id, slots };
-    Ok((displaced, Some(row).filter(|row| !row.slots.is_empty())))
+    (displaced, Some(row).filter(|row| !row.slots.is_empty()))
 }
 
 /// Whether another shard of the chunk is on the drive that the slot moves to. The move must be able to end without

@@ -5,16 +5,16 @@
 //! drive lost silently, and shards that were written to a crowded failure domain by a node that crashed
 //! before it reported them. For the opposite case, shards that no object references, see `standing`.
 
-use super::crowding::{QUESTIONS, crowded, next_chunks};
+use super::{chunks::next_chunks, crowding::crowded};
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{ChunkAnswer, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, FoundChunk, ReversePosition, ReverseRow},
 };
 use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Totals of one reconciliation step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,26 +31,42 @@ impl Compared {
     }
 }
 
-struct CheckedChunk {
-    row: ReverseRow,
-    found: ChunkAnswer,
-}
-
 impl ObjectStore {
     /// Checks up to a few hundred chunks of a group, starting at `from`, and returns where the next step
     /// starts. Drives that do not respond are skipped. Only for groups that have reached
     /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
     pub async fn compare(&self, group: GroupId, from: Walk) -> Result<(Compared, Walk), ObjectError> {
+        self.compare_some(group, from, None).await
+    }
+
+    /// The same for these drives and their placement groups alone. Fails if one of them cannot be checked.
+    pub async fn compare_drives(
+        &self,
+        group: GroupId,
+        from: Walk,
+        drives: &BTreeSet<DriveId>,
+    ) -> Result<(Compared, Walk), ObjectError> {
+        self.compare_some(group, from, Some(drives)).await
+    }
+
+    async fn compare_some(
+        &self,
+        group: GroupId,
+        from: Walk,
+        only: Option<&BTreeSet<DriveId>>,
+    ) -> Result<(Compared, Walk), ObjectError> {
         let core = &self.0;
         let map = core.map();
-        let (rows, next) = next_chunks(core, &map, group, from, |_| true).await?;
-        let checked = stream::iter(rows).map(|row| fetch_chunk(core, group, row)).buffered(QUESTIONS);
-        let checked: Vec<CheckedChunk> =
-            checked.try_filter_map(async |found| Ok(found)).try_collect().await?;
+        let wanted = |pg| {
+            let slots = map.pgs.get(&pg).into_iter().flat_map(|pg| &pg.slots);
+            let mut drives = slots.flat_map(|slot| [slot.current, slot.next]).flatten();
+            only.is_none_or(|only| drives.any(|drive| only.contains(&drive)))
+        };
+        let (checked, next) = next_chunks(core, &map, group, from, wanted).await?;
         let mut compared = Compared { chunks: checked.len() as u64, queued: 0 };
         let close: Vec<CrowdedChunk> = checked
             .iter()
-            .filter_map(|CheckedChunk { row, found }| {
+            .filter_map(|FoundChunk { row, found, .. }| {
                 let mut slots = crowded(&map, found);
                 slots.retain(|(slot, _)| !is_queued(found, *slot));
                 let ReverseRow { position: ReversePosition { owner, chunk }, bucket, key } = row.clone();
@@ -63,7 +79,7 @@ impl ObjectStore {
             let step = WalkReverse { crowded: close, from: Walk::Ended, to: Walk::Ended };
             core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         }
-        for (drive, shard) in lacking(core, &checked).await {
+        for (drive, shard) in lacking(core, &checked, only).await? {
             let Some(chunk) = checked.iter().find(|chunk| chunk.row.position.chunk == shard.chunk) else {
                 continue;
             };
@@ -77,40 +93,38 @@ fn is_queued(found: &ChunkAnswer, slot: SlotIndex) -> bool {
     found.repairs.iter().any(|(queued, _)| *queued == slot)
 }
 
-async fn fetch_chunk(
-    core: &Core,
-    group: GroupId,
-    row: ReverseRow,
-) -> Result<Option<CheckedChunk>, ObjectError> {
-    let ReversePosition { owner, chunk } = row.position;
-    let question = ask::Chunk { bucket: row.bucket, key: row.key.clone(), owner, chunk };
-    let found = core.ask(group, question).await?;
-    Ok(found.map(|found| CheckedChunk { row, found: *found }))
-}
-
 /// Shards that metadata places on a drive which reports that it does not have them.
-async fn lacking(core: &Core, checked: &[CheckedChunk]) -> Vec<(DriveId, ShardId)> {
+async fn lacking(
+    core: &Core,
+    checked: &[FoundChunk],
+    only: Option<&BTreeSet<DriveId>>,
+) -> Result<Vec<(DriveId, ShardId)>, ObjectError> {
+    let is_asked =
+        |drive: &DriveId| only.map_or_else(|| core.shards.answers(*drive), |only| only.contains(drive));
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
-    for CheckedChunk { row, found } in checked {
+    for FoundChunk { row, found, .. } in checked {
         for (drive, slot) in found.chunk.slots.iter().zip((0..).map(SlotIndex)) {
-            if let Some(drive) = drive.filter(|drive| core.shards.answers(*drive) && !is_queued(found, slot))
-            {
+            if let Some(drive) = drive.filter(|drive| is_asked(drive) && !is_queued(found, slot)) {
                 by_drive.entry(drive).or_default().push(ShardId { chunk: row.position.chunk, slot });
             }
         }
     }
+    let asked = by_drive
+        .into_iter()
+        .map(|(drive, shards)| async move { (drive, core.shards.lacking(drive, shards).await) });
     let mut lacking = Vec::new();
-    for (drive, shards) in by_drive {
-        match core.shards.lacking(drive, shards).await {
+    for (drive, answer) in join_all(asked).await {
+        match answer {
             Ok(shards) => lacking.extend(shards.into_iter().map(|shard| (drive, shard))),
-            Err(error) => tracing::debug!(
-                %drive,
-                %error,
-                "cannot check a drive for missing shards; skipping it"
-            ),
+            Err(_) if only.is_some() => {
+                return Err(ObjectError::Unavailable("a drive to be checked does not respond"));
+            }
+            Err(error) => {
+                tracing::debug!(%drive, %error, "cannot check a drive for missing shards; skipping it")
+            }
         }
     }
-    lacking
+    Ok(lacking)
 }
 
 /// Queues a lost shard for repair. `false`: metadata no longer places it on this drive, or it is already

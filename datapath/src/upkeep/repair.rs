@@ -1,97 +1,127 @@
 //! Repair: rebuilds missing or damaged shards from the rest of their chunk, and moves misplaced ones.
 //!
 //! The gateway that wrote an object tries to complete it for some minutes. What it cannot complete, and what
-//! readers find damaged, is queued in the repair rows of the object's group; the group's leader processes
-//! them. A shard goes to the slot's own drive or, if it cannot wait for that one, to another. Two
+//! readers find damaged, is queued in the repair rows of the object's group. The group's leader reads
+//! them, and any node can process them. A shard goes to the slot's own drive or, if it cannot wait for that one, to another. Two
 //! concurrent repairs of a slot are harmless: metadata records the first.
 
 use super::{
+    chunks::look_up,
     course::{Course, course},
     fills::{Filled, Place, allow_return, delete_unwanted, fill, placed},
 };
 use crate::{
-    store::{Core, ObjectStore},
+    store::{Core, ObjectStore, REPAIR_PERMITS},
     write::{Rebuild, Source, Target, rebuild},
 };
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, FEATURE_LEVEL_UPKEEP, PartitionCommand, Walk, WalkReverse, WrittenSlot},
-    query::{ChunkAnswer, RepairReason, RepairRow},
+    query::{ChunkAnswer, RepairReason, RepairRow, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, Slot};
 use ashlar_types::{Blob, DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::{StreamExt, stream};
-use std::{ops::RangeBounds, sync::Arc, time::Duration};
-use tokio::sync::Semaphore;
+use std::{collections::VecDeque, ops::RangeBounds, sync::Arc, time::Duration};
+use tokio::sync::OwnedSemaphorePermit;
 
-/// Rows of one page.
+/// Rows of one page for each node that works on it, and at most.
 pub(super) const PAGE: u32 = 256;
+const PAGE_MAX: u32 = 32 * PAGE;
+/// Rows whose chunks are looked up together.
+const LOOKUPS: usize = 64;
 /// No further chunk of a page is begun after this time.
 const PAGE_TIME: Duration = Duration::from_secs(5);
-/// The most slots per page for which another drive is sought because their own accepts no shards. The search
+/// The most slots per [`PAGE`] rows for which another drive is sought because their own accepts no shards. The search
 /// reads metadata and often finds nothing.
 const ELSEWHERE_MAX: usize = 16;
-/// Permits that the repair of a large object takes. A smaller one takes a permit per `TURN_BYTES`.
-const TURNS: u8 = 16;
+/// Turns that the repair of a large object takes. A smaller one takes a turn per `TURN_BYTES`.
+const TURNS: u32 = 16;
 const TURN_BYTES: u64 = 64 << 10;
 /// Slots recorded in metadata by one command.
 const FILLS_MAX: usize = 256;
 const NOT_REBUILT: ObjectError =
     ObjectError::Unavailable("too few other shards are readable, or the target drive is busy");
 
-/// Result of processing one page of repair rows.
+/// A page of repair rows.
 #[derive(Clone, Debug, Default)]
 pub struct RepairPage {
-    /// Slots that were repaired.
-    pub repaired: usize,
-    /// Slots whose drive accepts shards, but that could not be repaired, and the reason for one of them.
-    pub failed: usize,
-    pub failure: Option<ObjectError>,
+    /// Those to process, each with the drive that gets its shard, if that accepts shards.
+    pub rows: Vec<(Option<DriveId>, (RepairReason, RepairRow))>,
     /// Rows of the page, whatever their chunks lack, whose good shards wait for space on their drive.
     pub without_space: usize,
     /// The row after which the next page begins; none: there are no more rows.
     pub next: Option<MissingSlot>,
 }
 
+/// Result of processing repair rows.
+#[derive(Clone, Debug, Default)]
+pub struct Repaired {
+    /// Slots that were repaired.
+    pub repaired: usize,
+    /// Slots whose drive accepts shards, but that could not be repaired, and the reason for one of them.
+    pub failed: usize,
+    pub failure: Option<ObjectError>,
+    /// Rows at the end for which there was no time.
+    pub left: usize,
+}
+
 impl ObjectStore {
-    /// Processes one page of a group's repair rows, `at_once` large objects at a time. Only chunks that are
-    /// `lacking` so many shards are processed, so that callers can put the most endangered first; 0 selects those
-    /// whose shards only have to move. Rows that cannot be repaired now remain.
-    pub async fn repair(
+    /// Reads a page of a group's repair rows for so many nodes, on the group's leader. Only chunks that are `lacking` so
+    /// many shards are selected, so that callers can put the most endangered first; 0 selects those whose shards only
+    /// have to move.
+    pub async fn repair_page(
         &self,
         group: GroupId,
         after: Option<MissingSlot>,
-        at_once: usize,
+        nodes: u32,
         lacking: impl RangeBounds<usize> + Send,
     ) -> Result<RepairPage, ObjectError> {
-        let core = &self.0;
-        let rows = page(core, group, after).await?;
-        let last = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == PAGE as usize);
+        let (core, limit) = (&self.0, PAGE.saturating_mul(nodes).clamp(PAGE, PAGE_MAX));
+        let rows = page(core, group, after, limit).await?;
+        let next = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == limit as usize);
         let hopeful = select(core, &rows, lacking);
         let map = core.map();
         let home = |(_, row): &(RepairReason, RepairRow)| {
             Some((ShardId { chunk: row.slot.chunk, slot: row.slot.slot }, placed(&map, row.slot)?))
         };
         allow_return(core, group, hopeful.iter().filter_map(home).collect()).await?;
-        let mut hopeful = hopeful.into_iter().peekable();
-        let (end, mut started) = (core.now() + PAGE_TIME, None);
-        // A page that takes long ends early, between two chunks, so that more urgent work need not wait for it.
-        let in_time = std::iter::from_fn(|| {
-            let goes_on = |(_, row): &(RepairReason, RepairRow)| {
-                started.is_none_or(|started: MissingSlot| started.chunk == row.slot.chunk || core.now() < end)
-            };
-            let (reason, row) = hopeful.next_if(goes_on)?;
-            started = Some(row.slot);
-            Some((reason, row))
-        });
         let waiting = rows
             .iter()
             .filter(|(reason, row)| *reason == RepairReason::Crowded && is_place_full(core, row.slot));
-        let mut result = RepairPage { without_space: waiting.count(), ..RepairPage::default() };
-        let turns = Semaphore::new(at_once.max(1) * usize::from(TURNS));
-        let made = stream::iter(in_time)
-            .map(|(reason, row)| repair(core, &turns, group, reason, row))
-            .buffer_unordered(at_once.max(1) * usize::from(TURNS))
+        let receiver =
+            |row: &RepairRow| placed(&map, row.slot).filter(|drive| core.shards.takes_shards(*drive));
+        let selected = hopeful.into_iter().map(|row| (receiver(&row.1), row));
+        Ok(RepairPage { rows: selected.collect(), without_space: waiting.count(), next })
+    }
+
+    /// Processes rows of a page in order, for some seconds. All calls on this node together work on `at_once` large
+    /// objects at a time. Rows that cannot be repaired now remain.
+    pub async fn repair(
+        &self,
+        group: GroupId,
+        rows: Vec<(RepairReason, RepairRow)>,
+        at_once: usize,
+    ) -> Repaired {
+        let core = &self.0;
+        let mut queue = Queue {
+            core,
+            group,
+            permits_per_turn: REPAIR_PERMITS
+                / TURNS
+                / u32::try_from(at_once).unwrap_or(1).clamp(1, REPAIR_PERMITS / TURNS),
+            end: core.now() + PAGE_TIME,
+            rows: rows.into(),
+            found: VecDeque::new(),
+            last: None,
+            failure: None,
+        };
+        let mut result = Repaired::default();
+        let begun = stream::unfold(&mut queue, |queue| async move { Some((queue.next().await?, queue)) });
+        let made = begun
+            .boxed()
+            .map(|begun| repair(core, group, begun))
+            .buffer_unordered(REPAIR_PERMITS as usize)
             .filter_map(|made| {
                 std::future::ready(made.unwrap_or_else(|error| {
                     (result.failed, result.failure) = (result.failed + 1, Some(error));
@@ -105,8 +135,65 @@ impl ObjectStore {
             .buffer_unordered(2)
             .fold(0, |sum, repaired| std::future::ready(sum + repaired))
             .await;
-        Ok(RepairPage { repaired, next: if hopeful.peek().is_some() { started } else { last }, ..result })
+        match queue.failure {
+            None => Repaired { repaired, left: queue.rows.len(), ..result },
+            failure => Repaired { repaired, failed: result.failed + queue.rows.len(), failure, left: 0 },
+        }
     }
+}
+
+/// The rows of one call that have not been begun.
+struct Queue<'a> {
+    core: &'a Core,
+    group: GroupId,
+    permits_per_turn: u32,
+    end: Duration,
+    rows: VecDeque<(RepairReason, RepairRow)>,
+    /// The chunks of the first rows.
+    found: VecDeque<Option<ChunkAnswer>>,
+    /// The row that was begun last.
+    last: Option<MissingSlot>,
+    failure: Option<ObjectError>,
+}
+
+/// A row whose turn has come.
+struct Begun {
+    reason: RepairReason,
+    row: RepairRow,
+    found: ChunkAnswer,
+    turn: OwnedSemaphorePermit,
+}
+
+impl Queue<'_> {
+    /// Ends early, between two chunks, when the time is over, so that more urgent work need not wait.
+    async fn next(&mut self) -> Option<Begun> {
+        loop {
+            if self.found.is_empty() {
+                let chunks = self.rows.iter().take(LOOKUPS).map(|(_, row)| chunk_of(row)).collect();
+                let found = look_up(self.core, self.group, chunks).await;
+                self.found = found.map_err(|error| self.failure = Some(error)).ok()?.into();
+            }
+            let Some(found) = self.found.pop_front()? else {
+                // The chunk has been deleted since, together with its row.
+                self.last = self.rows.pop_front().map(|(_, row)| row.slot);
+                continue;
+            };
+            let permits = turns_of(found.blob_len) * self.permits_per_turn;
+            let turn = Arc::clone(&self.core.repairs).acquire_many_owned(permits).await.ok()?;
+            let chunk = self.rows.front()?.1.slot.chunk;
+            if self.last.is_some_and(|last| last.chunk != chunk) && self.core.now() >= self.end {
+                return None;
+            }
+            let (reason, row) = self.rows.pop_front()?;
+            self.last = Some(row.slot);
+            return Some(Begun { reason, row, found, turn });
+        }
+    }
+}
+
+pub(super) fn chunk_of(row: &RepairRow) -> ReverseRow {
+    let position = ReversePosition { owner: row.owner, chunk: row.slot.chunk };
+    ReverseRow { position, bucket: row.bucket, key: row.key.clone() }
 }
 
 /// The rows of the chunks that lack so many shards, without those that no drive can take.
@@ -131,7 +218,7 @@ fn select(
             return is_any_leaving && is_place_full(core, row.slot);
         }
         elsewhere += 1;
-        elsewhere <= ELSEWHERE_MAX
+        elsewhere <= ELSEWHERE_MAX * rows.len().div_ceil(PAGE as usize)
     };
     wanted.flatten().filter(is_hopeful).cloned().collect()
 }
@@ -194,12 +281,13 @@ pub(super) async fn page(
     core: &Core,
     group: GroupId,
     after: Option<MissingSlot>,
+    limit: u32,
 ) -> Result<Vec<(RepairReason, RepairRow)>, ObjectError> {
     if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
-        let query = ask::RepairsByReason { after, limit: PAGE };
+        let query = ask::RepairsByReason { after, limit };
         return core.ask(group, query).await;
     }
-    let rows = core.ask(group, ask::Repairs { after, limit: PAGE }).await?;
+    let rows = core.ask(group, ask::Repairs { after, limit }).await?;
     Ok(rows.into_iter().map(|row| (RepairReason::Missing, row)).collect())
 }
 
@@ -221,19 +309,11 @@ pub(crate) fn may_stand(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> 
 }
 
 /// `None`: the slot has to wait for a drive or for another slot, or needs no repair any more.
-async fn repair(
-    core: &Arc<Core>,
-    turns: &Semaphore,
-    group: GroupId,
-    reason: RepairReason,
-    row: RepairRow,
-) -> Result<Option<Rebuilt>, ObjectError> {
+async fn repair(core: &Arc<Core>, group: GroupId, begun: Begun) -> Result<Option<Rebuilt>, ObjectError> {
+    let Begun { reason, row, found, turn: _turn } = begun;
     let RepairRow { slot, bucket, key, owner } = &row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
-    let query = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: slot.chunk };
-    // The chunk may have been deleted since, together with its row.
-    let Some(found) = core.ask(group, query).await? else { return Ok(None) };
     let stands = found.chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
     // The new shard carries this write epoch, so that the orphan sweep does not delete it.
     let request = core.begin(group).await?;
@@ -280,7 +360,7 @@ async fn repair(
             }
         },
     };
-    let ChunkAnswer { profile, blob_len, chunk, repairs: _ } = *found;
+    let ChunkAnswer { profile, blob_len, chunk, repairs: _ } = found;
     let count = usize::try_from(slot.chunk.index).unwrap_or(usize::MAX).saturating_add(1);
     let blob = Blob {
         id: slot.chunk.blob,
@@ -291,7 +371,6 @@ async fn repair(
         write_epoch: request.write_epoch,
         chunks: vec![chunk; count],
     };
-    let _turn = turns.acquire_many(turns_of(blob_len)).await;
     let began = core.now();
     let rebuilt = rebuild(core, &target, &blob, slot, source).await;
     // The permits are held while resting, so that fewer repairs run.
@@ -307,5 +386,5 @@ async fn repair(
 
 /// Many small shards are repaired with the permits of one large one.
 fn turns_of(len: u64) -> u32 {
-    u32::try_from(len / TURN_BYTES).unwrap_or(u32::MAX).clamp(1, u32::from(TURNS))
+    u32::try_from(len / TURN_BYTES).unwrap_or(u32::MAX).clamp(1, TURNS)
 }

@@ -5,17 +5,19 @@
 //! floor is refused. So the floor is read first, then the primary rows: a shard that is older than the floor
 //! and unreferenced will never be referenced.
 
+use super::chunks::{QUESTIONS, look_up};
 use crate::{read::candidates, store::ObjectStore};
 use ashlar_catalog::{
     ask,
-    query::{ChunkAnswer, ContentWanted, GroupState, VersionAnswer},
+    query::{ChunkAnswer, ContentWanted, GroupState, ReversePosition, ReverseRow, VersionAnswer},
 };
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ShardMeta, Timestamp};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// After a restore or a recovery, write epochs continue this much higher. An older shard may be the only
 /// remaining copy of its data.
-const EPOCHS_OF_ONE_HISTORY: u64 = 1 << 19;
+pub const EPOCHS_OF_ONE_HISTORY: u64 = 1 << 19;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
@@ -60,6 +62,40 @@ impl ObjectStore {
         }
         let rows = core.ask(GroupId::SYSTEM, ask::BucketRows).await?;
         Ok(Floors { groups, buckets: rows.iter().map(|row| row.info.id).collect() })
+    }
+
+    /// [`Self::standing`] for a range of a drive's shards, with one query for each group. Only those that it does not
+    /// show as referenced are checked one by one.
+    pub async fn standings(
+        &self,
+        drive: DriveId,
+        shards: &[ShardMeta],
+        floors: &Floors,
+    ) -> Result<Vec<Standing>, ObjectError> {
+        let (core, mut referenced) = (&self.0, BTreeSet::new());
+        for &group in floors.groups.keys() {
+            let of_group: Vec<&ShardMeta> = shards.iter().filter(|shard| shard.group == group).collect();
+            let rows = of_group.iter().map(|ShardMeta { id, owner, bucket, key, .. }| ReverseRow {
+                position: ReversePosition { owner: *owner, chunk: id.chunk },
+                bucket: *bucket,
+                key: key.clone(),
+            });
+            let rows = rows.collect();
+            for (found, ShardMeta { id, .. }) in look_up(core, group, rows).await?.into_iter().zip(of_group) {
+                let places = found.map(|found| candidates(&core.map(), &found.chunk, usize::from(id.slot.0)));
+                referenced.extend(places.filter(|places| places.contains(&drive)).map(|_| *id));
+            }
+        }
+        let referenced = &referenced;
+        let judged = stream::iter(0..shards.len()).map(|at| async move {
+            let shard = &shards[at];
+            if referenced.contains(&shard.id) {
+                Ok(Standing::Named)
+            } else {
+                self.standing(drive, shard, floors).await
+            }
+        });
+        judged.buffered(QUESTIONS).try_collect().await
     }
 
     /// Decides whether any object needs this drive's copy of a shard.

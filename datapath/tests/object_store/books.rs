@@ -42,7 +42,7 @@ async fn shards_that_drives_have_lost_without_a_word_are_made_again() {
     world.drives.fault(DriveId(2), |faults| faults.down = true);
     assert_eq!(compare(&world).await.queued, lost.len() as u64);
     assert_eq!(compare(&world).await.queued, 0, "each is queued once");
-    assert_eq!(world.store.repair(GROUP, None, 4, ..).await.unwrap().repaired, lost.len());
+    assert_eq!(world.repair(4, ..).await.repaired, lost.len());
     assert_eq!(world.drives.shards().len(), before.len());
     assert!(world.repairs().is_empty());
 }
@@ -67,7 +67,7 @@ async fn shards_that_do_not_say_whose_they_are_are_found_by_their_number() {
             .iter()
             .all(|row| damaged.contains(&ShardId { chunk: row.slot.chunk, slot: row.slot.slot }))
     );
-    assert_eq!(world.store.repair(GROUP, None, 4, ..).await.unwrap().repaired, 5);
+    assert_eq!(world.repair(4, ..).await.repaired, 5);
 }
 
 #[tokio::test]

@@ -149,7 +149,7 @@ async fn a_slot_whose_place_another_one_has_taken_sends_that_home_first() {
     let walk = WalkReverse { crowded, from: Walk::Ended, to: Walk::Ended };
     world.metadata.apply(None, PartitionCommand::WalkReverse(Box::new(walk))).unwrap();
     for repaired in [0, 1, 1, 0] {
-        assert_eq!(world.store.repair(GROUP, None, 1, ..).await.unwrap().repaired, repaired);
+        assert_eq!(world.repair(1, ..).await.repaired, repaired);
         // A slot comes back to a drive once its old shard there is gone.
         world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
     }

@@ -64,7 +64,7 @@ async fn emptied(state: DriveState) {
         // Written while slots move.
         let key = format!("late-{rounds}");
         world.put(&key, &objects[0].1).await.unwrap();
-        world.store.repair(GROUP, None, 2, ..).await.unwrap();
+        world.repair(2, ..).await;
         rounds += 1;
         assert!(rounds < 100, "{found:?}");
     }
@@ -137,7 +137,7 @@ async fn an_upload_that_began_before_a_drive_was_drained_does_not_count_on_it() 
     assert_eq!(forgotten(&world, "long"), []);
     // A shard in the place of another one goes after that.
     for _ in 0..4 {
-        world.store.repair(GROUP, None, 2, ..).await.unwrap();
+        world.repair(2, ..).await;
         world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
     }
     world.drives.fault(LEFT, |faults| faults.down = true);
@@ -174,7 +174,7 @@ async fn a_drive_that_is_kept_after_all_leaves_no_rows() {
     });
     for _ in 0..20 {
         let found = look(&world).await;
-        world.store.repair(GROUP, None, 2, ..).await.unwrap();
+        world.repair(2, ..).await;
         // A slot comes back to a drive once its old shard there is gone.
         world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
         go_on(&world, &found);
@@ -194,9 +194,7 @@ async fn the_shards_of_a_dead_drive_count_as_lacking_and_those_of_a_draining_one
         world.drives.fault(LEFT, |faults| faults.down = state == DriveState::Out);
         go_on(&world, &Displaced::default());
         assert!(look(&world).await.shards > 0);
-        let repaired = async |lacking: usize| {
-            world.store.repair(GROUP, None, 2, lacking..=lacking).await.unwrap().repaired
-        };
+        let repaired = async |lacking: usize| world.repair(2, lacking..=lacking).await.repaired;
         assert_eq!(repaired(1 - lacking).await, 0, "{state:?}");
         assert!(repaired(lacking).await > 0, "{state:?}");
     }

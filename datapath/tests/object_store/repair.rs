@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::StoredShard,
-    world::{Choice, GROUP, World, profile, settle},
+    world::{Choice, World, profile, settle},
 };
 use ashlar_catalog::command::{FencePg, PartitionCommand, SupersededSlot};
 use ashlar_types::Interval;
@@ -21,12 +21,12 @@ async fn a_shard_that_a_reader_missed_is_made_again() {
         settle().await;
     }
 
-    let page = world.store.repair(GROUP, None, 2, ..).await.unwrap();
-    assert_eq!((page.repaired, page.next), (1, None));
+    let page = world.repair(2, ..).await;
+    assert_eq!((page.repaired, page.left), (1, 0));
     assert!(world.repairs().is_empty());
     let again = world.drives.shards().into_iter().filter(|(_, found)| *found == shard).collect::<Vec<_>>();
     assert_eq!(again, [(drive, shard)], "in its place");
-    assert_eq!(world.store.repair(GROUP, None, 2, ..).await.unwrap().repaired, 0);
+    assert_eq!(world.repair(2, ..).await.repaired, 0);
     // The new shard is as good as the one before: two others may go.
     for (at, other) in
         shards.into_iter().filter(|(_, other)| other.chunk == shard.chunk && *other != shard).take(2)
@@ -46,7 +46,7 @@ async fn a_shard_that_is_made_again_is_the_one_that_was_lost() {
             let before = world.drives.shard(drive, shard).unwrap();
             assert!(world.store.report_damaged(drive, before.meta.clone()).await.unwrap());
             world.drives.remove(drive, shard);
-            assert_eq!(world.store.repair(GROUP, None, 2, ..).await.unwrap().repaired, 1);
+            assert_eq!(world.repair(2, ..).await.repaired, 1);
             let after = world.drives.shard(drive, shard).unwrap();
             let units = |stored: StoredShard| -> Vec<_> {
                 stored.units.into_iter().map(|unit| (unit.bytes, unit.sum)).collect()
@@ -72,7 +72,7 @@ async fn a_repair_in_vain_deletes_no_shard_that_an_object_counts_on() {
         superseded: vec![SupersededSlot { slot: shard.slot, drive }],
     };
     world.metadata.apply(None, PartitionCommand::FencePg(fence)).unwrap();
-    assert_eq!(world.store.repair(GROUP, None, 2, ..).await.unwrap().repaired, 0);
+    assert_eq!(world.repair(2, ..).await.repaired, 0);
     assert!(world.drives.shard(drive, shard).is_some());
 }
 
@@ -93,11 +93,11 @@ async fn objects_that_miss_most_are_repaired_first() {
         assert!(world.store.report_damaged(*drive, meta).await.unwrap());
         world.drives.remove(*drive, *shard);
     }
-    assert_eq!(world.store.repair(GROUP, None, 2, 2..).await.unwrap().repaired, 2);
+    assert_eq!(world.repair(2, 2..).await.repaired, 2);
     let mut left: Vec<_> = world.repairs().iter().map(|row| row.key.as_str().to_owned()).collect();
     left.sort_unstable();
     assert_eq!(left, ["a", "c"]);
-    assert_eq!(world.store.repair(GROUP, None, 2, ..).await.unwrap().repaired, 2);
+    assert_eq!(world.repair(2, ..).await.repaired, 2);
 }
 
 #[tokio::test]
@@ -107,6 +107,6 @@ async fn rebalance_leaves_chunks_that_lack_a_shard_to_repair() {
     let (drive, shard) = world.drives.shards()[0];
     assert!(world.store.report_damaged(drive, world.drives.shard(drive, shard).unwrap().meta).await.unwrap());
     world.drives.remove(drive, shard);
-    assert_eq!(world.store.repair(GROUP, None, 2, 0..=0).await.unwrap().repaired, 0);
-    assert_eq!(world.store.repair(GROUP, None, 2, 1..).await.unwrap().repaired, 1);
+    assert_eq!(world.repair(2, 0..=0).await.repaired, 0);
+    assert_eq!(world.repair(2, 1..).await.repaired, 1);
 }

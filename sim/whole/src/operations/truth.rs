@@ -79,10 +79,9 @@ impl Sample {
         };
         let shards: Vec<ShardId> = objects.values().flat_map(shards).collect();
         for (drive, store) in running.drives.iter().filter(|(drive, _)| plugged.contains(drive)) {
-            let Ok(lacking) = store.lacking(&shards) else { continue };
-            let lacking: BTreeSet<ShardId> = lacking.into_iter().collect();
-            self.held
-                .extend(shards.iter().filter(|shard| !lacking.contains(shard)).map(|shard| (*shard, drive)));
+            let damaged = store.damaged();
+            let is_held = |shard: &&ShardId| store.locate(**shard).is_some() && !damaged.contains(shard);
+            self.held.extend(shards.iter().filter(is_held).map(|shard| (*shard, drive)));
             self.nodes.insert(drive, node);
         }
         let replicas = running.metadata_node.status();
