@@ -3,6 +3,7 @@
 //! [`runner`] is the one engine, and [`all`] lists the jobs that it runs. To add one, implement [`runner::Job`] in
 //! a file of its own, give it a [`runner::Spec`], and add that to the list and to `docs/operations/background.md`.
 
+mod abandoned;
 pub mod all;
 pub mod backup_grace;
 mod bucket_cleanup;
@@ -21,6 +22,7 @@ mod log_delivery;
 mod metadata_copy;
 mod metrics;
 mod monitor;
+mod move_scan;
 mod older_maps;
 pub mod orphans;
 mod packed;

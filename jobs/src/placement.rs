@@ -5,21 +5,22 @@
 //! begin (map) -> fence (all groups) -> scan for shards that have not followed (all groups) -> end (map)
 //!                                        '- queues them; repair and rebalance work them off
 //! ```
-//! Everything that must survive is in the map and in the groups: a new leader scans again, and each step may be
-//! repeated. A group without a majority delays the end of moves, not the rebuild of shards.
+//! Everything that must survive is in the map and in the groups: a new leader finishes the scan from its stored
+//! position and then scans again, and each step may be repeated.
+//! A group without a majority delays the end of moves, not the rebuild of shards.
 
 use crate::{
+    abandoned::{self, Abandoned},
     context::Context,
+    move_scan::MoveScan,
     older_maps::OlderMaps,
-    runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Scope, Spec, Step, Urgency},
+    packed::{pack, unpack},
+    records,
+    runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Record, Scope, Spec, Step, Urgency},
     space,
 };
 use ashlar_catalog::command::{
-    Command, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
-};
-use ashlar_datapath::{
-    Displaced,
-    planted::{Plant, planted},
+    Command, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
 };
 use ashlar_member::{
     cluster::{error::ChangeError, hold::Hold},
@@ -30,8 +31,9 @@ use ashlar_placement::{
 };
 use ashlar_types::{DriveId, FailureDomain, GroupId, Interval, MapEpoch, PgId, SlotIndex};
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
@@ -41,6 +43,11 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// After a scan the job waits as long as the scan took, up to this.
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(300);
 const DEADLINE: Duration = Duration::from_secs(10);
+/// Between two writes of a scan's position. A shorter scan stores none.
+const STORE_INTERVAL: Duration = Duration::from_secs(30);
+/// Fences that are proposed to a group at a time.
+const FENCES_AT_ONCE: usize = 64;
+const NAME: &str = "placement";
 
 pub(crate) fn spec() -> Spec<Context> {
     let purpose =
@@ -49,7 +56,7 @@ pub(crate) fn spec() -> Spec<Context> {
         pacing: Pacing::Scan,
         pausing: Pausing::Never,
         retry_max: INTERVAL,
-        ..Spec::new("placement", purpose, "shards", Scope::SystemLeader, |_, _, _| Placement::default())
+        ..Spec::new(NAME, purpose, "shards", Scope::SystemLeader, |_, _, _| Placement::default())
     }
 }
 
@@ -68,6 +75,10 @@ struct Placement {
     leaving: BTreeSet<DriveId>,
     older_maps: OlderMaps,
     scan: Option<Scan>,
+    /// When the map was last checked for moves to begin.
+    checked: Duration,
+    /// Until when no scan begins, unless the map is newer than this.
+    rest: Option<(MapEpoch, Duration)>,
     /// Shards that the last complete scan found.
     left: u64,
 }
@@ -79,10 +90,12 @@ struct Inputs {
     moves: Moves,
     /// Every shard is on a drive of its placement group, or missing.
     is_placed: bool,
+    /// The moves that may be given up, because that is recorded.
+    abandoned: Abandoned,
 }
 
 impl Inputs {
-    fn of(member: &Member) -> Self {
+    fn of(member: &Member, abandoned: Abandoned) -> Self {
         let (map, health) = (member.map.borrow().clone(), &member.health);
         let is_placed = |group: &GroupId| {
             health.exposure(*group).is_some()
@@ -90,6 +103,7 @@ impl Inputs {
         };
         let is_narrow = map.profiles.values().any(|profile| profile.domain == FailureDomain::Drive);
         Self {
+            abandoned,
             space: space::of(member, &map),
             moves: if member.restore_hold() == Hold::No { Moves::All } else { Moves::Rebuilds },
             is_placed: is_narrow
@@ -99,7 +113,10 @@ impl Inputs {
 
     fn begin_moves(&self, map: &mut ClusterMap) {
         // Groups of an older level have no rows for shards that move.
-        if map.phase == Phase::Ready && map.feature_level >= FEATURE_LEVEL_UPKEEP {
+        if map.phase == Phase::Ready
+            && map.feature_level >= FEATURE_LEVEL_UPKEEP
+            && abandoned::due(map).is_subset(&self.abandoned)
+        {
             begin_moves_within(map, &self.space, self.moves);
             if self.is_placed && map.margin_domain() != FailureDomain::Drive {
                 widen_domains(map);
@@ -108,47 +125,77 @@ impl Inputs {
     }
 }
 
-/// One scan of all groups, with what was true when it began.
-struct Scan {
+/// What the map asks for at one moment.
+struct Wanted {
     map: Arc<ClusterMap>,
-    began: Duration,
+    groups: Vec<GroupId>,
     moving: BTreeMap<PgId, Interval>,
+    abandoned: Abandoned,
     to_empty: BTreeSet<DriveId>,
-    no_older_maps: bool,
-    /// The first is being scanned, from `at` on.
-    groups: VecDeque<GroupId>,
-    at: Walk,
-    found: Displaced,
-    /// A group was not scanned to its end, so nothing may be concluded from what was found.
-    scan_failure: Option<String>,
     fence_failure: Option<String>,
 }
+
+/// One scan of all groups, with what was true when it began.
+struct Scan {
+    wanted: Wanted,
+    /// The moves that all groups were fenced for.
+    fenced: Vec<(PgId, Interval)>,
+    no_older_maps: bool,
+    began: Duration,
+    stored: Duration,
+    /// It began at the position of another leader's, so it proves nothing.
+    is_resumed: bool,
+    parts: MoveScan,
+}
+
+/// The map that a scan began with, and how far each group is.
+type Position = Option<(MapEpoch, BTreeMap<GroupId, Walk>)>;
 
 #[async_trait]
 impl Job<Context> for Placement {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
-        let scan = match self.scan.take() {
-            Some(scan) => Some(scan),
-            None => self.begin(context).await?,
-        };
-        let Some(mut scan) = scan else {
+        if self.scan.is_none() || context.now() >= self.checked + INTERVAL {
+            self.checked = context.now();
+            match (self.begin(context).await?, &mut self.scan) {
+                (Some(wanted), Some(scan)) => scan.parts.cover(&wanted.groups, &wanted.moving),
+                (Some(wanted), None)
+                    if self
+                        .rest
+                        .is_some_and(|(epoch, until)| epoch == wanted.map.epoch && context.now() < until) =>
+                {
+                    return Ok(Step::Idle { again: INTERVAL });
+                }
+                (Some(wanted), None) => self.scan = Some(self.new_scan(context, wanted).await),
+                (None, _) => {}
+            }
+        }
+        if let Some(scan) = &mut self.scan {
+            scan.parts.step(context).await?;
+            if !scan.parts.is_done() {
+                scan.store_if_due(context).await;
+                return Ok(Step::More);
+            }
+        }
+        let Some(scan) = self.scan.take() else {
             batch.done = std::mem::take(&mut self.left);
             return Ok(Step::Passed { again: INTERVAL });
         };
-        scan.step(&context.member).await;
-        if !scan.groups.is_empty() {
-            self.scan = Some(scan);
-            return Ok(Step::More);
+        if stored_position(context).is_some() {
+            store_position(context, None).await?;
         }
-        if let Some(failure) = scan.scan_failure {
+        if let Some(failure) = scan.parts.failure {
             return Err(failure.into());
         }
-        let shards = scan.found.shards;
+        if scan.is_resumed {
+            return Ok(Step::More);
+        }
+        let shards = scan.parts.found.shards;
         batch.done = std::mem::replace(&mut self.left, shards).saturating_sub(shards);
-        tracing::info!(shards, placement_groups = scan.moving.len(), "shards left to rebuild or move");
+        tracing::info!(shards, placement_groups = scan.wanted.moving.len(), "shards left to rebuild or move");
         self.end(&context.member, &scan).await?;
-        let again = context.now().saturating_sub(scan.began).clamp(INTERVAL, SCAN_PAUSE_MAX);
-        scan.fence_failure.map_or(Ok(Step::Passed { again }), |failure| Err(failure.into()))
+        let pause = context.now().saturating_sub(scan.began).clamp(INTERVAL, SCAN_PAUSE_MAX);
+        self.rest = Some((scan.wanted.map.epoch, context.now() + pause));
+        scan.wanted.fence_failure.map_or(Ok(Step::Passed { again: INTERVAL }), |failure| Err(failure.into()))
     }
 
     fn urgency(&self, _: &Context) -> Urgency {
@@ -157,47 +204,64 @@ impl Job<Context> for Placement {
 
     fn backlog(&self, _: &Context) -> Backlog {
         match &self.scan {
-            Some(scan) if scan.found.shards > self.left => Backlog::at_least(scan.found.shards),
+            Some(scan) if scan.parts.found.shards > self.left => Backlog::at_least(scan.parts.found.shards),
             Some(_) | None => Backlog::exactly(self.left),
         }
     }
 }
 
+fn stored_position(context: &Context) -> Position {
+    unpack(&records::cached_setting(&context.member, NAME, 0)?.position)
+}
+
+async fn store_position(context: &Context, position: Position) -> Result<(), JobError> {
+    records::store_setting(
+        &context.member,
+        NAME,
+        0,
+        &Record { position: pack(&position), ..Record::default() },
+    )
+    .await
+}
+
 impl Scan {
-    /// One page of the first group. A group that fails holds up no other.
-    async fn step(&mut self, member: &Member) {
-        if planted(Plant::MovedUnseen) {
-            self.groups.clear();
-        }
-        let Some(&group) = self.groups.front() else { return };
-        let wanted = |pg: PgId| !self.to_empty.is_empty() || self.moving.contains_key(&pg);
-        match member.store.queue_displaced(group, self.at, wanted).await {
-            Ok((displaced, next)) => {
-                self.found.add(displaced);
-                self.at = next;
+    async fn store_if_due(&mut self, context: &Context) {
+        if context.now() >= self.stored + STORE_INTERVAL && context.level() >= FEATURE_LEVEL_GUARDS {
+            self.stored = context.now();
+            if let Err(error) =
+                store_position(context, Some((self.wanted.map.epoch, self.parts.positions()))).await
+            {
+                tracing::debug!(%error, "cannot store the position of a scan; a new leader would repeat more of it");
             }
-            Err(error) => {
-                self.scan_failure =
-                    Some(format!("cannot scan group {group} for shards to relocate: {error}"));
-                self.at = Walk::Ended;
-            }
-        }
-        if self.at == Walk::Ended {
-            self.groups.pop_front();
-            self.at = Walk::Begin;
         }
     }
 }
 
 impl Placement {
+    async fn new_scan(&mut self, context: &Context, wanted: Wanted) -> Scan {
+        let (Wanted { map, groups, moving, to_empty, .. }, began) = (&wanted, context.now());
+        let is_fenced = |(pg, interval): &(PgId, Interval)| {
+            groups.iter().all(|group| self.fenced.contains(&(*group, *pg, *interval)))
+        };
+        let fenced = moving.iter().map(|(pg, interval)| (*pg, *interval)).filter(is_fenced).collect();
+        let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(&context.member).await;
+        let to_empty = to_empty.iter().map(|drive| (*drive, !is_placed_on(map, *drive))).collect();
+        let mut parts = MoveScan::new(context, groups, (moving, &wanted.abandoned), &to_empty).await;
+        let resumed = stored_position(context).filter(|(epoch, _)| *epoch == map.epoch);
+        resumed.iter().for_each(|(_, positions)| parts.resume(positions));
+        Scan { fenced, no_older_maps, began, stored: began, is_resumed: resumed.is_some(), parts, wanted }
+    }
+
     /// Begins and fences the moves that the map calls for. `None`: there is nothing to scan for.
-    async fn begin(&mut self, context: &Context) -> Result<Option<Scan>, ChangeError> {
-        let (member, began) = (&context.member, context.now());
+    async fn begin(&mut self, context: &Context) -> Result<Option<Wanted>, JobError> {
+        let member = &context.member;
         self.count_lost(context).await?;
-        // Separate statements: borrowing the map twice deadlocks if a writer comes in between.
-        let epoch = member.map.borrow().epoch;
-        let inputs = Inputs::of(member);
+        let before = Arc::clone(&member.map.borrow());
+        let (epoch, inputs) = (before.epoch, Inputs::of(member, abandoned::due(&before)));
         if self.settled.as_ref().is_none_or(|settled| (settled.0, &settled.1) != (epoch, &inputs)) {
+            for given_up in &inputs.abandoned {
+                abandoned::set(member, *given_up, true).await?;
+            }
             let begin = |map: &mut ClusterMap| {
                 inputs.begin_moves(map);
                 Ok::<_, ChangeError>(())
@@ -222,46 +286,36 @@ impl Placement {
         if map.feature_level < FEATURE_LEVEL_UPKEEP || (moving.is_empty() && to_empty.is_empty()) {
             return Ok(None);
         }
-        let groups: VecDeque<GroupId> =
+        let groups: Vec<GroupId> =
             map.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM).collect();
         let fence_failure = self.fence(member, &map, &groups, &moving).await;
-        let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(member).await;
-        let (at, found) = (Walk::Begin, Displaced::default());
-        Ok(Some(Scan {
-            map,
-            began,
-            moving,
-            to_empty,
-            no_older_maps,
-            groups,
-            at,
-            found,
-            scan_failure: None,
-            fence_failure,
-        }))
+        let abandoned = if to_empty.is_empty() { Abandoned::new() } else { abandoned::load(member).await? };
+        Ok(Some(Wanted { map, groups, moving, abandoned, to_empty, fence_failure }))
     }
 
     /// Ends the moves, and takes out the drives, for which a complete scan has found nothing.
     async fn end(&mut self, member: &Member, scan: &Scan) -> Result<(), ChangeError> {
-        let Scan { map, found, no_older_maps, .. } = scan;
-        let is_fenced = |pg: PgId, interval: Interval| {
-            let mut holding = map.groups.keys().filter(|group| **group != GroupId::SYSTEM);
-            holding.all(|group| self.fenced.contains(&(*group, pg, interval)))
-        };
-        let moving = scan.moving.iter().map(|(pg, interval)| (*pg, *interval));
+        let Scan {
+            wanted: Wanted { map, to_empty, .. }, parts: MoveScan { found, .. }, no_older_maps, ..
+        } = scan;
         let done: Vec<(PgId, Interval)> =
-            moving.filter(|(pg, interval)| !found.pgs.contains(pg) && is_fenced(*pg, *interval)).collect();
+            scan.fenced.iter().copied().filter(|(pg, _)| !found.pgs.contains(pg)).collect();
+        for &(pg, interval) in scan.wanted.abandoned.iter().filter(|_| *no_older_maps) {
+            if map.pgs.get(&pg).is_none_or(|pg| pg.interval > interval) {
+                abandoned::set(member, (pg, interval), false).await?;
+            }
+        }
         // A removed drive was down, so no write by an older map has put a shard on it.
         let is_safe_from_writes =
             |drive: DriveId| *no_older_maps || (map.is_removed(drive) && !member.health.answers(map, drive));
         let is_empty = |drive: &DriveId| {
             is_safe_from_writes(*drive) && !found.drives.contains(drive) && !is_placed_on(map, *drive)
         };
-        let emptied: Vec<DriveId> = scan.to_empty.iter().copied().filter(is_empty).collect();
+        let emptied: Vec<DriveId> = to_empty.iter().copied().filter(is_empty).collect();
         if done.is_empty() && emptied.is_empty() {
             return Ok(());
         }
-        let inputs = Inputs::of(member);
+        let inputs = Inputs::of(member, Abandoned::new());
         let end = |map: &mut ClusterMap| {
             for (pg, interval) in &done {
                 end_moves(map, *pg, *interval);
@@ -340,30 +394,51 @@ impl Placement {
         &mut self,
         member: &Member,
         map: &ClusterMap,
-        groups: &VecDeque<GroupId>,
+        groups: &[GroupId],
         moving: &BTreeMap<PgId, Interval>,
     ) -> Option<String> {
         self.fenced.retain(|(_, pg, interval)| moving.get(pg) == Some(interval));
-        let mut failure = None;
-        for &group in groups {
-            for (pg, interval) in moving {
-                if self.fenced.contains(&(group, *pg, *interval)) {
-                    continue;
-                }
-                let Some(fence) = fence(map, *pg) else { continue };
-                let command = Command::Partition(PartitionCommand::FencePg(fence));
-                match member.metadata.propose(group, None, command, DEADLINE).await {
-                    Ok(Ok(_)) => drop(self.fenced.insert((group, *pg, *interval))),
-                    Ok(Err(refusal)) => failure = Some(format!("group {group} refused a fence: {refusal:?}")),
-                    Err(error) => {
-                        failure = Some(format!("moves cannot end until group {group} is fenced: {error}"));
-                        break;
-                    }
-                }
-            }
+        let fencing = groups.iter().map(|&group| {
+            let unfenced =
+                moving.iter().filter(|(pg, interval)| !self.fenced.contains(&(group, **pg, **interval)));
+            fence_group(member, group, unfenced.filter_map(|(pg, _)| fence(map, *pg)).collect())
+        });
+        let (fencing, mut failure): (Vec<_>, _) = (fencing.collect(), None);
+        for (fenced, why_not) in join_all(fencing).await {
+            self.fenced.extend(fenced);
+            failure = failure.or(why_not);
         }
         failure
     }
+}
+
+/// Returns the fences that the group has committed, and why it has not committed all.
+async fn fence_group(
+    member: &Member,
+    group: GroupId,
+    fences: Vec<FencePg>,
+) -> (Vec<(GroupId, PgId, Interval)>, Option<String>) {
+    let (mut fenced, mut failure) = (Vec::new(), None);
+    for fences in fences.chunks(FENCES_AT_ONCE) {
+        let command = |fence: &FencePg| Command::Partition(PartitionCommand::FencePg(fence.clone()));
+        let proposals: Vec<_> = fences
+            .iter()
+            .map(|fence| member.metadata.propose(group, None, command(fence), DEADLINE))
+            .collect();
+        for (outcome, fence) in join_all(proposals).await.into_iter().zip(fences) {
+            match outcome {
+                Ok(Ok(_)) => fenced.push((group, fence.pg, fence.interval)),
+                Ok(Err(refusal)) => failure = Some(format!("group {group} refused a fence: {refusal:?}")),
+                Err(error) => {
+                    failure = Some(format!("moves cannot end until group {group} is fenced: {error}"))
+                }
+            }
+        }
+        if failure.is_some() {
+            break;
+        }
+    }
+    (fenced, failure)
 }
 
 fn fence(map: &ClusterMap, pg: PgId) -> Option<FencePg> {

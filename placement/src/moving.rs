@@ -13,6 +13,7 @@ use ashlar_types::{Chunk, DriveId, Interval, PgId, SlotIndex};
 use std::collections::BTreeSet;
 
 /// Slots that may be under way at a time, those of lost drives not counted: a move that was begun is hard to take back.
+/// A cluster with more drives may move one slot for each, so that all its nodes have work.
 const MOVING_MAX: usize = 64;
 
 impl ClusterMap {
@@ -85,7 +86,7 @@ pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> 
         // What is there moves one by one, and not while something of the group is missing.
         let is_busy =
             pg.slots.iter().any(|slot| slot.next.is_some() || slot.current.is_none_or(|at| map.is_lost(at)));
-        if !is_lost && (is_busy || moving >= MOVING_MAX || moves == Moves::Rebuilds) {
+        if !is_lost && (is_busy || moving >= MOVING_MAX.max(map.drives.len()) || moves == Moves::Rebuilds) {
             continue;
         }
         change(map, id, |pg| {
