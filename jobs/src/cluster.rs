@@ -4,13 +4,14 @@
 use crate::{
     context::Context,
     runner::{Host, Pause, Runner, merge},
+    sharing,
 };
 use ashlar_member::{member::Member, text::counted, tls::Outlook, warning::Warning};
 use ashlar_placement::NodeState;
 use ashlar_proto::{
     admin as wire,
     node::{
-        JobReport, JobReportRequest,
+        JobReport, JobReportRequest, WorkReply, WorkRequest,
         job_service_client::JobServiceClient,
         job_service_server::{JobService as JobServiceTrait, JobServiceServer},
     },
@@ -43,20 +44,25 @@ impl JobService {
     pub fn serve(&self, runner: &Arc<Runner<Context>>) {
         self.0.get_or_init(|| Arc::downgrade(runner));
     }
+
+    fn runner(&self) -> Result<Arc<Runner<Context>>, Status> {
+        self.0.get().and_then(Weak::upgrade).ok_or_else(|| Status::unavailable("the node is starting"))
+    }
 }
 
 #[async_trait]
 impl JobServiceTrait for JobService {
     async fn report(&self, request: Request<JobReportRequest>) -> Result<Response<JobReport>, Status> {
-        let runner = self
-            .0
-            .get()
-            .and_then(Weak::upgrade)
-            .ok_or_else(|| Status::unavailable("the node is starting"))?;
+        let runner = self.runner()?;
         let jobs = own_rows(&runner, request.get_ref()).await;
         Ok(Response::new(JobReport {
             jobs: wire::JobsReply { jobs, ..Default::default() }.encode_to_vec().into(),
         }))
+    }
+
+    async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkReply>, Status> {
+        let runner = self.runner()?;
+        sharing::serve(runner.host(), request.into_inner()).await.map(Response::new)
     }
 }
 

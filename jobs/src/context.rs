@@ -10,6 +10,10 @@ use std::{
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
+use tokio::sync::Semaphore;
+
+/// The most objects that a node rewrites at a time.
+pub(crate) const TRANSFER_PERMITS: usize = 8;
 
 pub struct Context {
     pub member: Arc<Member>,
@@ -21,6 +25,8 @@ pub struct Context {
     pub progress: Progress,
     pub(crate) conditions: Mutex<Conditions>,
     pub(crate) scrub_file: ScrubFile,
+    /// Shared by the transitions of all groups that run on this node.
+    pub(crate) transitions: Semaphore,
 }
 
 /// Facts about all drives of the cluster. The monitor computes them once a second, so that not every group does.
@@ -48,6 +54,7 @@ impl Context {
             copies: DriveCopies::default(),
             progress: Progress::default(),
             conditions: Mutex::default(),
+            transitions: Semaphore::new(TRANSFER_PERMITS),
         }
     }
 

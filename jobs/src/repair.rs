@@ -1,4 +1,5 @@
-//! Repair and rebalance: work off the repair rows of the groups that this node leads.
+//! Repair and rebalance: work off the repair rows of the groups that this node leads. Each shard is written by
+//! the node that receives it.
 //!
 //! `repair` takes the chunks that lack a shard, `rebalance` those whose good shards only have to move. The rows are
 //! not ordered by urgency, so repair keeps one scan for each number of lacking shards, and always continues the
@@ -7,6 +8,7 @@
 use crate::{
     context::Context,
     runner::{Backlog, Batch, Job, JobError, Pausing, Record, Scope, Spec, Step, Urgency},
+    sharing::{Rows, share, workers},
 };
 use ashlar_member::{config::Times, text::counted};
 use ashlar_types::{GroupId, MissingSlot, ObjectError};
@@ -45,10 +47,10 @@ struct Scan {
     after: Option<MissingSlot>,
     not_before: Duration,
     took: Duration,
-    repaired: usize,
-    failed: usize,
+    repaired: u64,
+    failed: u64,
     without_space: usize,
-    failure: Option<ObjectError>,
+    failure: Option<String>,
 }
 
 impl Scan {
@@ -61,12 +63,27 @@ impl Scan {
         batch: &mut Batch,
     ) -> Result<Option<Self>, ObjectError> {
         let began = context.now();
-        let page = context.member.store.repair(group, self.after, context.at_once(), lacking).await?;
-        batch.done = page.repaired as u64;
+        let (workers, map) = (workers(context), context.member.map.borrow().clone());
+        let nodes = u32::try_from(workers.len()).unwrap_or(u32::MAX);
+        let page = context.member.store.repair_page(group, self.after, nodes, lacking).await?;
+        let slots: Vec<MissingSlot> = page.rows.iter().map(|(_, (_, row))| row.slot).collect();
+        let rows = page.rows.into_iter().map(|(drive, row)| {
+            let receiver = drive.and_then(|drive| map.drives.get(&drive)).map(|drive| drive.node);
+            (receiver.filter(|node| workers.contains(node)).unwrap_or(context.member.identity.node), row)
+        });
+        let rows = rows.collect();
+        let shared = share(context, group, rows, Rows::Repairs).await;
+        batch.done = shared.done;
         self.took += context.now().saturating_sub(began);
-        (self.repaired, self.failed) = (self.repaired + page.repaired, self.failed + page.failed);
-        self.failure = page.failure.or(self.failure.take());
+        (self.repaired, self.failed) = (self.repaired + shared.done, self.failed + shared.failed);
+        self.failure = shared.failure.or(self.failure.take());
         self.without_space += page.without_space;
+        if let Some(left) = shared.first_left {
+            // The rows of a chunk stay together, because they tell how many shards it lacks.
+            self.after =
+                slots[..left].iter().rfind(|slot| slot.chunk != slots[left].chunk).copied().or(self.after);
+            return Ok(None);
+        }
         self.after = page.next;
         Ok(page.next.is_none().then(|| std::mem::take(self)))
     }
@@ -75,10 +92,12 @@ impl Scan {
     fn again(self, context: &Context, verb: &str) -> Result<Duration, JobError> {
         match self.failure {
             _ if self.repaired > 0 => Ok(SOON),
-            Some(error) => {
-                Err(format!("cannot {verb} {} {}: {error}", self.failed, counted(self.failed, "shard"))
-                    .into())
-            }
+            Some(error) => Err(format!(
+                "cannot {verb} {} {}: {error}",
+                self.failed,
+                counted(usize::try_from(self.failed).unwrap_or(usize::MAX), "shard")
+            )
+            .into()),
             None => Ok(context.member.times.repair),
         }
     }
