@@ -42,6 +42,7 @@ mod stories {
     pub(crate) mod renumbered;
     pub(crate) mod replaced_drive;
     pub(crate) mod restored;
+    pub(crate) mod returned_drive;
     pub(crate) mod rights;
     pub(crate) mod service_manager;
     pub(crate) mod short_of_space;
@@ -94,6 +95,7 @@ ashlar_cluster_tests::stories! {
     a_cluster_grows_and_shrinks_under_a_writer: grown,
     a_destroyed_drive_is_replaced_with_one_command: destroyed_drive,
     a_lost_drive_is_replaced_while_its_node_runs: replaced_drive,
+    a_restart_reconciles_nothing_and_a_drive_that_lost_writes_is_reconciled_at_once: returned_drive,
     a_decaying_drive_is_read_again_and_made_good: verified,
     acknowledged_writes_survive_a_power_cut: power_cut,
     a_store_is_measured_and_left_as_it_was: measured,

@@ -3,8 +3,8 @@
 use crate::{
     bucket_cleanup,
     context::Context,
-    garbage, keys, levels, lifecycle, log_delivery, metadata_copy, monitor, orphans, placement, policies,
-    reconcile, repair, restored, rewrap,
+    drive_reconcile, drive_upgrade, drive_watch, garbage, keys, levels, lifecycle, log_delivery,
+    metadata_copy, monitor, orphans, placement, policies, reconcile, repair, restored, rewrap,
     runner::{Runner, Spec},
     scrub, transfers, work,
 };
@@ -24,6 +24,8 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         placement::spec(),
         scrub::spec(&times),
         reconcile::spec(&times),
+        drive_reconcile::spec(),
+        drive_watch::spec(),
         orphans::spec(&times),
         garbage::spec(),
         lifecycle::spec(&times),

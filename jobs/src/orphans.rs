@@ -31,9 +31,16 @@ const LIMIT_MAX: u64 = 10_000;
 
 pub(crate) fn spec(times: &Times) -> Spec<Context> {
     let purpose = "deletes shards that no object references, weekly";
-    let make = |_: &Context, drive, record: &Record| {
+    let make = |context: &Context, drive, record: &Record| {
         let position: Position = unpack(&record.position);
-        Orphans { drive: DriveId(drive), floors: None, has_to_warn: position.were_too_many, position }
+        let is_rebuilt =
+            context.member.drives.get(DriveId(drive)).is_ok_and(|store| store.recovery().rebuilt);
+        Orphans {
+            drive: DriveId(drive),
+            floors: None,
+            is_due: position.were_too_many || is_rebuilt,
+            position,
+        }
     };
     Spec {
         schedule: Schedule::Every(times.books),
@@ -63,7 +70,8 @@ struct Orphans {
     /// Read before the shards that they judge.
     floors: Option<Floors>,
     /// The warning about too many orphans is not stored: a pass after a restart raises it again if it still holds.
-    has_to_warn: bool,
+    /// A pass is also due at once after the index was rebuilt, because deleted shards may have reappeared.
+    is_due: bool,
 }
 
 #[async_trait]
@@ -111,8 +119,7 @@ impl Job<Context> for Orphans {
     fn is_triggered(&mut self, context: &Context) -> bool {
         let Position { earlier, ended, .. } = &self.position;
         let member = &context.member;
-        self.has_to_warn
-            || (!earlier.is_empty() && member.env.clock.wall() >= ended.plus(member.times.unnamed))
+        self.is_due || (!earlier.is_empty() && member.env.clock.wall() >= ended.plus(member.times.unnamed))
     }
 
     fn position(&self) -> serde_json::Value {
@@ -131,7 +138,7 @@ impl Orphans {
         }
         self.position =
             Position { earlier, ended: member.env.clock.wall(), were_too_many, ..Position::default() };
-        self.has_to_warn = false;
+        self.is_due = false;
     }
 }
 

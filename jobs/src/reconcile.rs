@@ -1,18 +1,23 @@
 //! Reconcile: the leader of each group checks that the drives have every shard that the group references, and queues
-//! what is missing for repair. It runs weekly, and after a drive has come back.
+//! what is missing for repair. It runs weekly. Below feature level 5 it also runs after any drive has come back; from
+//! then on `drive_reconcile` checks only the drives that may have lost shards.
 
 use crate::{
     context::Context,
     packed::{pack, unpack},
+    records,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Schedule, Scope, Spec, Step},
 };
-use ashlar_catalog::command::{FEATURE_LEVEL_UPKEEP, Walk};
+use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP, Walk};
+use ashlar_catalog::query::GroupState;
+use ashlar_datapath::EPOCHS_OF_ONE_HISTORY;
 use ashlar_member::config::Times;
 use ashlar_types::GroupId;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+const NAME: &str = "reconcile";
 /// Between two passes at least, however often drives come back.
 const GAP: Duration = Duration::from_secs(5);
 
@@ -29,7 +34,7 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
         pacing: Pacing::Scan,
         // All groups store theirs in group 0, so not more often than needed.
         store_every: (times.books / 20).min(Duration::from_secs(300)),
-        ..Spec::new("reconcile", purpose, "chunks", Scope::LedGroup, make)
+        ..Spec::new(NAME, purpose, "chunks", Scope::LedGroup, make)
     }
 }
 
@@ -38,6 +43,23 @@ struct Position {
     at: Walk,
     chunks: u64,
     queued: u64,
+    /// The history in which this pass began, and the last complete one.
+    history: History,
+    checked_history: History,
+}
+
+/// Of the cluster map and of a group. Each is 0 until a restore or recovery, and then changes with every one.
+type History = (u64, u64);
+
+fn history(context: &Context, group: &GroupState) -> History {
+    (context.member.history(), group.write_epoch.0 / EPOCHS_OF_ONE_HISTORY)
+}
+
+/// Whether the group has been reconciled since the last restore or recovery, if there was one. That puts back the map
+/// and the groups from different moments, so until then a shard can be outside its placement group without a repair row.
+pub(crate) fn is_current(context: &Context, group: GroupId, state: &GroupState) -> bool {
+    let record = records::cached_setting(&context.member, NAME, group.0).unwrap_or_default();
+    unpack::<Position>(&record.position).checked_history == history(context, state)
 }
 
 struct Reconcile {
@@ -58,12 +80,16 @@ impl Job<Context> for Reconcile {
         if context.level() < FEATURE_LEVEL_UPKEEP {
             return Ok(Step::Idle { again: GAP });
         }
+        if position.at == Walk::Begin {
+            position.history = history(context, &context.member.store.group_state(group).await?);
+        }
         let (compared, next) = context.member.store.compare(group, position.at).await?;
         batch.done = compared.chunks;
         *position = Position {
             at: next,
             chunks: position.chunks + compared.chunks,
             queued: position.queued + compared.queued,
+            ..*position
         };
         if let Walk::At { pg, .. } = next {
             // Chunks are spread evenly over the placement groups.
@@ -73,7 +99,8 @@ impl Job<Context> for Reconcile {
             self.left = estimate.map_or(Backlog::at_least(1), Backlog::exactly);
             return Ok(Step::More);
         }
-        let Position { chunks, queued, .. } = std::mem::take(position);
+        let Position { chunks, queued, history, .. } = std::mem::take(position);
+        position.checked_history = history;
         self.left = Backlog::default();
         if queued > 0 {
             tracing::warn!(%group, chunks, shards = queued, "reconcile found missing or misplaced shards; repairing them");
@@ -86,6 +113,9 @@ impl Job<Context> for Reconcile {
     }
 
     fn is_triggered(&mut self, context: &Context) -> bool {
+        if context.level() >= FEATURE_LEVEL_GUARDS {
+            self.returns = context.conditions().returns;
+        }
         context.conditions().returns != self.returns
     }
 

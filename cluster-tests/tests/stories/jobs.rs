@@ -82,7 +82,11 @@ async fn refused(cluster: &Cluster, args: &[&str], words: &str) -> Result<()> {
 }
 
 /// The job's row as node 2 shows it, once it is as wanted.
-async fn job_when(cluster: &Cluster, name: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+pub(super) async fn job_when(
+    cluster: &Cluster,
+    name: &str,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> Result<Value> {
     until(&format!("job {name} to change"), WITHIN, async || {
         let table = admin(cluster, 2, &["jobs"]).await?;
         let jobs = table["jobs"].as_array().context("no jobs")?;

@@ -4,13 +4,10 @@ use crate::context::Context;
 use ashlar_datapath::{Floors, ShardError, Standing};
 use ashlar_member::cluster::hold::UNTIL_CONFIRMED;
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
-use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat, Timestamp};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use ashlar_types::{DriveId, ObjectError, ShardId, Timestamp};
 use std::collections::BTreeMap;
 
 const PAGE: usize = 256;
-/// Shards looked up at a time.
-const QUESTIONS: usize = 16;
 
 /// The shards of a drive, by whether the metadata references them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,14 +95,11 @@ impl Context {
     ) -> Result<Page, CheckError> {
         let copies = store.copies(after, PAGE).await?;
         let next = copies.last().map(|(stat, _)| stat.meta.id).filter(|_| copies.len() == PAGE);
-        let judged = stream::iter(copies).map(async |(stat, copy): (ShardStat, ShardCopy)| {
-            let standing = self.member.store.standing(drive, &stat.meta, floors).await?;
-            Ok::<_, ObjectError>((stat, copy, standing))
-        });
-        let judged: Vec<_> = judged.buffered(QUESTIONS).try_collect().await?;
+        let shards: Vec<_> = copies.iter().map(|(stat, _)| stat.meta.clone()).collect();
+        let standings = self.member.store.standings(drive, &shards, floors).await?;
         let mut page =
             Page { books: Tally::default(), unnamed: Vec::new(), before_restore: Vec::new(), next };
-        for (stat, copy, standing) in judged {
+        for ((stat, copy), standing) in copies.into_iter().zip(standings) {
             *page.books.shards.entry(standing).or_default() += 1;
             *page.books.bytes.entry(standing).or_default() += stat.len;
             if standing == Standing::BeforeRestore {

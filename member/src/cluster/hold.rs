@@ -56,6 +56,11 @@ pub fn group_setting(group: GroupId) -> String {
 }
 
 impl Member {
+    /// The number of restores and recoveries of group 0 that led to this node's map.
+    pub fn history(&self) -> u64 {
+        history_of(self.map.borrow().epoch)
+    }
+
     pub fn restore_hold(&self) -> Hold {
         let map = self.map.borrow();
         if map.feature_level < FEATURE_LEVEL_SETTINGS {

@@ -111,6 +111,15 @@ impl Upkeep {
         sync::read(&self.0).as_ref()?.get(name).cloned()
     }
 
+    /// The settings whose names begin with `prefix`, by the rest of their names.
+    pub fn below(&self, prefix: &str) -> Vec<(String, String)> {
+        let settings = sync::read(&self.0);
+        let later = settings.iter().flat_map(|settings| settings.range(prefix.to_owned()..));
+        later
+            .map_while(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
+            .collect()
+    }
+
     pub fn replace(&self, settings: BTreeMap<String, String>, history: u64) {
         *sync::write(&self.0) = Some(settings);
         *sync::write(&self.1) = Some(history);
