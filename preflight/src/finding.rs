@@ -60,6 +60,7 @@ checks! {
     Clock "clock",
     ClockSource "clock-source",
     Memory "memory",
+    Sizing "sizing",
     OpenFiles "open-files",
     FileSize "file-size",
     Port "port",

@@ -4,3 +4,4 @@ pub mod device;
 pub mod machine;
 pub mod peer;
 pub mod place;
+pub mod sizing;

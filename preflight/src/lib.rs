@@ -23,6 +23,7 @@ pub mod judge;
 pub mod machine;
 pub mod peer;
 pub mod place;
+pub mod plan;
 pub mod port;
 pub mod report;
 pub mod system;
@@ -66,6 +67,7 @@ pub async fn run(env: &Env, system: &System, request: &Request, progress: &mut d
         findings.extend(judge::device::judge(place));
     }
     findings.extend(judge::device::shared(&places));
+    findings.extend(judge::sizing::judge(&places, machine.memory, request.memory_limit_bytes));
     findings.extend(ports.iter().map(Port::judge));
     findings.extend(peers.iter().flat_map(judge::peer::judge));
     Report {
