@@ -47,6 +47,7 @@ mod maintenance;
 mod object;
 mod objects;
 mod passphrase;
+mod plan;
 mod policy;
 mod preflight;
 mod restore;
@@ -88,6 +89,11 @@ enum Command {
     ///
     /// Exit code 0: it is suitable. 1: a check failed. 2: usage error.
     Preflight(preflight::Preflight),
+    /// Estimate usable capacity, memory, metadata disk and rebuild times of a cluster.
+    ///
+    /// Needs no cluster. It assumes objects of one size without old versions, and drives that are faster than the
+    /// network. Exit code 1 if the objects do not fit.
+    Plan(plan::Plan),
     /// Create a cluster, join nodes to it and change its settings.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
@@ -186,6 +192,7 @@ fn run(command: Command) -> Running {
             succeeding(server.run())
         }
         Command::Preflight(preflight) => Box::pin(preflight.run()),
+        Command::Plan(plan) => succeeding(ready(plan.run())),
         Command::Cluster(cluster) => succeeding(cluster.run()),
         Command::Status(status) => Box::pin(status.run()),
         Command::Upgrade(upgrade) => Box::pin(upgrade.run()),

@@ -1,0 +1,249 @@
+//! `ashlar plan`: estimates capacity, hardware and rebuild times of a cluster that need not exist yet.
+
+use super::print_json;
+use anyhow::{Context, ensure};
+use ashlar_member::{
+    cluster::forming::GROUPS_DEFAULT,
+    size::{parse_size, show_size},
+};
+use ashlar_placement::{
+    ClusterMap, Drive, DriveState, Labels, Node, NodeState, default_profile, voter_count,
+};
+use ashlar_preflight::plan::{Cluster, Plan as Estimate, Rebuild};
+use ashlar_types::{ClusterId, DriveId, DriveUuid, FailureDomain, NodeId, Profile};
+use clap::{Args, value_parser};
+use serde::Serialize;
+
+/// No default profile has more slots, so further nodes or drives do not change it.
+const SLOTS_MAX: u32 = 12;
+/// Larger totals do not fit the numbers of the output.
+const BYTES_MAX: u128 = 1 << 63;
+
+#[derive(Args)]
+pub(super) struct Plan {
+    /// The number of nodes.
+    #[arg(long, value_parser = value_parser!(u32).range(1..=10_000))]
+    nodes: u32,
+    /// The number of drives in each node.
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
+    drives: u32,
+    /// The size of each drive, for example 30TB.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    drive_size: u64,
+    /// The erasure coding profile, for example 8+4. Default: what `cluster bootstrap` chooses.
+    #[arg(long, value_name = "K+M", value_parser = profile)]
+    profile: Option<Profile>,
+    /// The number of objects, for example 1000000, 1e9 or 250M. Default: as many as fill the drives.
+    #[arg(long, value_name = "COUNT", value_parser = count)]
+    objects: Option<u64>,
+    /// Their average size.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "1MiB")]
+    object_size: u64,
+    /// The number of buckets that hold most of them. Each bucket is in one metadata group.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
+    buckets: u32,
+    /// The number of metadata groups, as given to `cluster bootstrap`.
+    #[arg(long, default_value_t = GROUPS_DEFAULT, value_parser = value_parser!(u32).range(1..=1024))]
+    groups: u32,
+    /// The network bandwidth of each node, in Gbit/s.
+    #[arg(long, value_name = "GBIT", default_value_t = 25, value_parser = value_parser!(u32).range(1..))]
+    network: u32,
+    /// Print one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Document {
+    profile: String,
+    metadata_voters: u32,
+    #[serde(flatten)]
+    estimate: Estimate,
+}
+
+fn profile(text: &str) -> Result<Profile, String> {
+    let numbers =
+        text.split_once('+').and_then(|(k, m)| Some((k.trim().parse().ok()?, m.trim().parse().ok()?)));
+    let (k, m) = numbers.ok_or("a profile must have the form k+m, for example 4+2")?;
+    Profile::new(k, m, FailureDomain::Node).map_err(|error| error.to_string())
+}
+
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
+fn count(text: &str) -> Result<u64, String> {
+    let text = text.trim().to_ascii_lowercase().replace([',', '_'], "");
+    let suffixes = [("k", 1e3), ("m", 1e6), ("b", 1e9), ("g", 1e9), ("", 1.0)];
+    let number = suffixes
+        .into_iter()
+        .find_map(|(suffix, factor)| Some(text.strip_suffix(suffix)?.trim().parse::<f64>().ok()? * factor));
+    let number = number.filter(|number| (1.0..=1e15).contains(number));
+    number
+        .map(|number| number.round() as u64)
+        .ok_or("expected a number from 1 to 1e15, such as 1000000, 1e9 or 250M".into())
+}
+
+impl Plan {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let cluster = self.cluster()?;
+        let (estimate, profile) = (cluster.plan(), format!("{}+{}", cluster.k, cluster.m));
+        if self.json {
+            print_json(&Document { profile, metadata_voters: cluster.voters, estimate })?;
+        } else {
+            print(&cluster, &profile, &estimate);
+        }
+        ensure!(
+            estimate.fill_percent <= 100,
+            "the objects do not fit: they need {} % of the usable capacity; add nodes or drives",
+            estimate.fill_percent
+        );
+        Ok(())
+    }
+
+    fn cluster(&self) -> anyhow::Result<Cluster> {
+        let drives = self.nodes * self.drives;
+        ensure!(
+            self.drive_size >= 1 << 20,
+            "--drive-size is only {}; give a unit, such as 30TB",
+            show_size(self.drive_size)
+        );
+        ensure!(self.object_size > 0, "--object-size must be at least 1 byte");
+        ensure!(
+            u128::from(drives) * u128::from(self.drive_size) < BYTES_MAX,
+            "the drives together exceed 8 EiB"
+        );
+        let profile =
+            self.profile.or_else(|| self.default_profile()).context("no profile fits these drives")?;
+        let (k, m) = (profile.k(), profile.m());
+        ensure!(
+            drives >= profile.slots().into(),
+            "the profile {k}+{m} needs {} drives, but there are {drives}",
+            profile.slots()
+        );
+        let cluster = Cluster {
+            nodes: self.nodes,
+            drives_per_node: self.drives,
+            drive_bytes: self.drive_size,
+            k,
+            m,
+            voters: voter_count(m, self.nodes.try_into()?).try_into()?,
+            groups: self.groups.min(self.buckets),
+            objects: self.objects,
+            object_bytes: self.object_size,
+            network_bits_per_second: u64::from(self.network) * 1_000_000_000,
+        };
+        ensure!(
+            self.objects.is_some() || !cluster.is_inline(),
+            "objects of {} are stored in the metadata and never fill the drives; give their number with --objects",
+            show_size(self.object_size)
+        );
+        Ok(cluster)
+    }
+
+    fn default_profile(&self) -> Option<Profile> {
+        let node = Node {
+            rpc: String::new(),
+            s3: String::new(),
+            labels: Labels::default(),
+            state: NodeState::Member,
+        };
+        let mut map = ClusterMap::forming(ClusterId(0), node.clone());
+        for id in 1..=self.nodes.min(SLOTS_MAX) {
+            map.nodes.insert(NodeId(id), node.clone());
+            for number in (id * SLOTS_MAX..).take(self.drives.min(SLOTS_MAX).try_into().ok()?) {
+                let (uuid, capacity_bytes) = (DriveUuid(number.into()), self.drive_size);
+                map.drives.insert(
+                    DriveId(number),
+                    Drive { uuid, node: NodeId(id), capacity_bytes, state: DriveState::In },
+                );
+            }
+        }
+        default_profile(&map)
+    }
+}
+
+fn print(cluster: &Cluster, profile: &str, plan: &Estimate) {
+    let rebuild = |rebuild: Option<Rebuild>| match rebuild {
+        Some(Rebuild { idle_seconds, busy_seconds }) => {
+            format!("{} when idle, up to {} beside busy clients", time(idle_seconds), time(busy_seconds))
+        }
+        None => "not possible: too little parity, or too few drives are left".into(),
+    };
+    println!(
+        "profile          {profile}, metadata on {} of {} nodes for each bucket",
+        cluster.voters, cluster.nodes
+    );
+    println!("usable capacity  {} of {} raw", show_size(plan.usable_bytes), show_size(plan.raw_bytes));
+    println!(
+        "objects          {} of {}: drives {} % full",
+        plan.objects,
+        show_size(cluster.object_bytes),
+        plan.fill_percent
+    );
+    println!(
+        "memory           {} for each node: {} memory_limit, {} drive indexes, {} metadata filters, and the system",
+        show_size(plan.node_memory_bytes),
+        show_size(plan.memory_limit_bytes),
+        show_size(plan.index_memory_bytes),
+        show_size(plan.metadata_memory_bytes)
+    );
+    println!("metadata disk    {} for each node", show_size(plan.node_metadata_disk_bytes));
+    println!("rebuild a drive  {}", rebuild(plan.drive_rebuild));
+    println!("rebuild a node   {}", rebuild(plan.node_rebuild));
+    println!();
+    println!("These are estimates from costs measured on a small machine. See --help for what they assume.");
+}
+
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds.div_ceil(60)),
+        7200..172_800 => format!("{} h", seconds.div_ceil(3600)),
+        _ => format!("{} days", seconds.div_ceil(86_400)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        plan: Plan,
+    }
+
+    fn cluster(words: &str) -> Result<Cluster, String> {
+        let line = Line::try_parse_from(format!("plan --drive-size 30TB {words}").split(' '));
+        line.map_err(|error| error.to_string())?.plan.cluster().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_defaults_are_those_of_bootstrap() {
+        for (words, expected) in
+            [("100 --drives 24", (8, 4, 7)), ("3 --drives 2", (2, 2, 3)), ("1 --drives 6", (4, 2, 1))]
+        {
+            let cluster = cluster(&format!("--nodes {words}")).unwrap();
+            assert_eq!((cluster.k, cluster.m, cluster.voters), expected);
+        }
+    }
+
+    #[test]
+    fn counts_are_read_as_people_write_them() {
+        for text in ["1000000000", "1,000,000,000", "1e9", "1000M", "1B", " 1 g"] {
+            assert_eq!(count(text), Ok(1_000_000_000), "{text}");
+        }
+        assert!(["", "0", "-5", "many", "nan", "inf", "1e30"].iter().all(|text| count(text).is_err()));
+    }
+
+    #[test]
+    fn what_cannot_be_planned_names_the_cause() {
+        for (words, cause) in [
+            ("--nodes 3 --drives 2 --profile 8+4", "needs 12 drives, but there are 6"),
+            ("--nodes 3 --drives 2 --profile 8", "the form k+m"),
+            ("--nodes 3 --drives 2 --object-size 4KiB", "give their number with --objects"),
+            ("--nodes 10000 --drives 1000", "exceed 8 EiB"),
+        ] {
+            assert!(cluster(words).unwrap_err().contains(cause), "{words}");
+        }
+    }
+}
