@@ -183,7 +183,7 @@ impl Replica {
         if self.is_frozen() || self.is_ahead() {
             return Err(Refused::NotLeader(None));
         }
-        let applied = self.applied();
+        let applied = self.applied().or(self.applied_at_start);
         let index = self.reads.index().await?;
         // What was applied anywhere before the question is committed at the leader that answers.
         if applied.is_some_and(|applied| applied > index) {

@@ -148,6 +148,8 @@ pub(crate) struct Replica {
     ahead: AtomicBool,
     /// Its tables stopped because the device was full.
     starved: Arc<AtomicBool>,
+    /// What it had applied when it opened. Openraft reports nothing until its task has run for the first time.
+    pub(super) applied_at_start: Option<u64>,
     seen: Mutex<Seen>,
     pub(super) catch_up: Arc<CatchUp>,
     metrics: GroupMetrics,

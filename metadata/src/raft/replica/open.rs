@@ -62,6 +62,9 @@ impl Replica {
         if machine.applied_index() < purged {
             return Err(ReplicaError::TablesBehind);
         }
+        // `Raft::new` applies what the log knows to be committed.
+        let committed = log.clone().read_committed().await?.map(|id| id.index);
+        let applied_at_start = machine.applied_index().max(committed);
         let (opened, starved) = (entries(machine.applied_index()), machine.starved());
         let catch_up = Arc::new(CatchUp::new(&shared.settings));
         let machine = machine.waits_for(Arc::clone(&catch_up)).watched_by(watched);
@@ -110,6 +113,7 @@ impl Replica {
             suspect: AtomicBool::new(false),
             ahead: AtomicBool::new(false),
             starved,
+            applied_at_start,
             seen: Mutex::new(Seen { opened, ..Seen::default() }),
             catch_up,
             metrics: GroupMetrics::new(id.node, group),
