@@ -24,7 +24,7 @@ pub(crate) fn due(map: &ClusterMap) -> Abandoned {
         .collect()
 }
 
-/// From this node's replica, so at least as new as a map that was read before.
+/// Reads the records from this node's replica, so they are at least as new as a map that was read before.
 pub(crate) async fn load(member: &Member) -> Result<Abandoned, MetadataError> {
     let settings = member.metadata.ask_local(ask::Settings, DEADLINE).await?;
     let parse = |name: &String| {

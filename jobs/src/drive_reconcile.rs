@@ -43,7 +43,7 @@ type Requests = BTreeMap<DriveId, u64>;
 #[derive(Default, Serialize, Deserialize)]
 struct Position {
     done: Requests,
-    /// Of the pass in progress.
+    /// The requests that the current pass serves.
     running: Requests,
     at: Walk,
 }

@@ -54,7 +54,7 @@ type Suspects = BTreeMap<(ShardId, u64), Timestamp>;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Position {
-    /// Of the pass in progress.
+    /// The last shard that the current pass has checked.
     after: Option<ShardId>,
     checked: u64,
     found: Suspects,

@@ -125,7 +125,7 @@ impl Inputs {
     }
 }
 
-/// What the map asks for at one moment.
+/// The moves that one version of the cluster map requires.
 struct Wanted {
     map: Arc<ClusterMap>,
     groups: Vec<GroupId>,

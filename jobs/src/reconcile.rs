@@ -48,7 +48,7 @@ struct Position {
     checked_history: History,
 }
 
-/// Of the cluster map and of a group. Each is 0 until a restore or recovery, and then changes with every one.
+/// Restore counters of the cluster map and of a group. Each starts at 0 and changes with every restore or recovery.
 type History = (u64, u64);
 
 fn history(context: &Context, group: &GroupState) -> History {

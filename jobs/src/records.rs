@@ -31,7 +31,7 @@ pub(crate) fn in_settings(settings: &BTreeMap<String, String>, job: &str, instan
     serde_json::from_str(settings.get(&setting(job, instance))?).ok()
 }
 
-/// From this node's copy of the settings, which may be a few seconds old.
+/// A job's record, from this node's copy of the settings, which may be a few seconds old.
 pub(crate) fn cached_setting(member: &Member, job: &str, instance: u32) -> Option<Record> {
     serde_json::from_str(&member.upkeep.get(&setting(job, instance))?).ok()
 }

@@ -29,7 +29,7 @@ pub(crate) enum Rows {
     Transfers(Vec<Transfer>),
 }
 
-/// What all nodes together did with a page.
+/// The result of one page, summed over all nodes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shared {
     pub(crate) done: u64,

@@ -6,8 +6,8 @@
 //! ```text
 //! changes -freeze-> frozen -a checkpoint writes them-> newest run -merged with older ones-> run
 //! ```
-//! A shard is changed only while it is in memory: whoever changes one that may be in a run first looks it up and
-//! [pulls](Index::pull) it in. So each change knows the entry that it replaces, and the sums stay exact.
+//! An entry is changed only in memory. If it may be in a run, the caller first looks it up and
+//! [loads](Index::pull) it. So each change knows the entry that it replaces, and the sums stay exact.
 
 mod cache;
 mod cursor;

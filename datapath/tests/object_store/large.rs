@@ -1,4 +1,4 @@
-//! What requests and background work read from the metadata when objects are long or many.
+//! Metadata reads of requests and background work when objects are long or many.
 
 use crate::{
     sealed::{customer, opening},

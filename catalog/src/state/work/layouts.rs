@@ -1,5 +1,5 @@
 //! The layouts of the chunks that have repair rows, counted in the apply, and the index of those rows by drive.
-//! From feature level 5 on.
+//! Both exist from feature level 5 on.
 //!
 //! A rebuild queues millions of chunks, but they share a few layouts, so the margin of all of them can be computed every
 //! few seconds. A chunk whose rows are older than the level is counted when they change, or when the walk reaches it.
