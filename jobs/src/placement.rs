@@ -231,7 +231,7 @@ impl Scan {
             if let Err(error) =
                 store_position(context, Some((self.wanted.map.epoch, self.parts.positions()))).await
             {
-                tracing::debug!(%error, "cannot store the position of a scan; a new leader would repeat more of it");
+                tracing::warn!(%error, "cannot store the position of a scan; a new leader would repeat more of it");
             }
         }
     }
