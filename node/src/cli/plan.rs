@@ -189,7 +189,7 @@ fn print(cluster: &Cluster, profile: &str, plan: &Estimate) {
     println!("rebuild a drive  {}", rebuild(plan.drive_rebuild));
     println!("rebuild a node   {}", rebuild(plan.node_rebuild));
     println!();
-    println!("These are estimates from costs measured on a small machine. See --help for what they assume.");
+    println!("These are estimates from measured and calculated costs. See --help for what they assume.");
 }
 
 fn time(seconds: u64) -> String {
