@@ -26,7 +26,7 @@ use ashlar_hashing::Lanes;
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
-    sync::{self, RwLock, lock},
+    sync::{ReadMostly, lock},
 };
 use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX};
 use std::{
@@ -75,7 +75,7 @@ pub(crate) struct Core {
     /// See [`ObjectStore::keep_all_shards`].
     pub(crate) keeps_all_shards: AtomicBool,
     /// See [`ObjectStore::set_inline_max`].
-    inline_max: RwLock<BTreeMap<GroupId, u64>>,
+    inline_max: ReadMostly<BTreeMap<GroupId, u64>>,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -115,7 +115,7 @@ impl ObjectStore {
             left_rows: Mutex::default(),
             collecting: Mutex::default(),
             keeps_all_shards: AtomicBool::new(false),
-            inline_max: RwLock::default(),
+            inline_max: ReadMostly::default(),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -136,7 +136,7 @@ impl ObjectStore {
 
     /// The size up to which each group stores objects in its metadata, at most [`INLINE_MAX`], which is also the default.
     pub fn set_inline_max(&self, by_group: BTreeMap<GroupId, u64>) {
-        *sync::write(&self.0.inline_max) = by_group;
+        *self.0.inline_max.write() = by_group;
     }
 
     /// Percent of its time that background work may take for the clients of this node: 100 while there are none.
@@ -157,7 +157,7 @@ impl ObjectStore {
 
 impl Core {
     pub(crate) fn inline_max(&self, group: GroupId) -> u64 {
-        sync::read(&self.inline_max).get(&group).map_or(INLINE_MAX, |max| INLINE_MAX.min(*max))
+        self.inline_max.read().get(&group).map_or(INLINE_MAX, |max| INLINE_MAX.min(*max))
     }
 
     pub(crate) fn map(&self) -> Arc<ClusterMap> {

@@ -18,10 +18,7 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{
-    Env, RngExt,
-    sync::{Mutex, lock},
-};
+use ashlar_runtime::{Env, RngExt, sync::ReadMostly};
 use ashlar_types::{GroupId, NodeId, RequestId, SessionId, WriteEpoch};
 use async_trait::async_trait;
 use attempt::{Ask, AskPropose, AskQuery};
@@ -41,6 +38,9 @@ const BEGIN_LIMIT: Duration = Duration::from_secs(10);
 /// suspended must not begin under an epoch that has expired meanwhile.
 const EPOCH_FRESH: Duration = Duration::from_secs(60);
 
+/// Answers renew an unchanged write epoch no more often, so that most of them take no exclusive lock.
+const EPOCH_RENEWAL: Duration = Duration::from_secs(1);
+
 /// Cheap to share; all clones of the `Arc` are one session.
 #[derive(Debug)]
 pub struct MetadataClient(Arc<Inner>);
@@ -51,7 +51,7 @@ struct Inner {
     map: watch::Receiver<Arc<ClusterMap>>,
     session: SessionId,
     sequence: AtomicU64,
-    known: Mutex<BTreeMap<GroupId, Known>>,
+    known: ReadMostly<BTreeMap<GroupId, Known>>,
 }
 
 /// What earlier replies told about a group.
@@ -77,7 +77,7 @@ impl MetadataClient {
     pub fn new(node: Arc<MetadataNode>) -> Arc<Self> {
         let session = SessionId(node.env().rng.u128());
         let map = node.watch_map();
-        let (sequence, known) = (AtomicU64::new(0), Mutex::default());
+        let (sequence, known) = (AtomicU64::new(0), ReadMostly::default());
         Arc::new(Self(Arc::new(Inner { node, map, session, sequence, known })))
     }
 
@@ -172,15 +172,22 @@ impl Inner {
     }
 
     fn known(&self, group: GroupId) -> Known {
-        lock(&self.known).get(&group).copied().unwrap_or_default()
+        self.known.read().get(&group).copied().unwrap_or_default()
     }
 
     fn learn(&self, group: GroupId, change: impl FnOnce(&mut Known)) {
-        change(lock(&self.known).entry(group).or_default());
+        change(self.known.write().entry(group).or_default());
     }
 
     fn answered<A: Ask>(&self, group: GroupId, target: NodeId, write_epoch: WriteEpoch) {
-        let at = self.env().clock.monotonic();
+        let (at, known) = (self.env().clock.monotonic(), self.known(group));
+        let is_current = |heard: Heard| heard.epoch >= write_epoch && at < heard.at + EPOCH_RENEWAL;
+        if known.write_epoch.is_some_and(is_current)
+            && known.silent_since.is_none()
+            && (!A::CHANGES || known.leader == Some(target))
+        {
+            return;
+        }
         self.learn(group, |known| {
             if A::CHANGES {
                 known.leader = Some(target);

@@ -52,7 +52,7 @@ use ashlar_proto::metadata::metadata_service_server::MetadataServiceServer;
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Peers, Routes};
 use ashlar_runtime::{
     Env, Pool, TaskHandle, TaskSet,
-    sync::{Mutex, lock},
+    sync::{Mutex, ReadMostly, lock},
 };
 use ashlar_types::{ClusterId, GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::BoxFuture;
@@ -195,7 +195,7 @@ pub struct MetadataNode {
     config: MetadataConfig,
     shared: Shared,
     map: watch::Sender<Arc<ClusterMap>>,
-    replicas: Mutex<BTreeMap<GroupId, Arc<Replica>>>,
+    replicas: ReadMostly<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that are here and cannot be open.
     closed: Mutex<BTreeMap<GroupId, Closed>>,
     /// Groups whose tables are being replaced now.
@@ -295,7 +295,7 @@ impl MetadataNode {
             config,
             shared,
             map,
-            replicas: Mutex::default(),
+            replicas: ReadMostly::default(),
             closed: Mutex::default(),
             reinstalling: Mutex::default(),
             jobs: TaskSet::new(),
@@ -355,7 +355,8 @@ impl MetadataNode {
     }
 
     pub fn status(&self) -> Vec<GroupStatus> {
-        let mut status: Vec<GroupStatus> = self.replicas().values().map(|replica| replica.status()).collect();
+        let mut status: Vec<GroupStatus> =
+            self.replicas.read().values().map(|replica| replica.status()).collect();
         let closed = lock(&self.closed);
         status.extend(
             closed.iter().map(|(group, closed)| GroupStatus::closed(*group, closed.id, closed.condition)),
@@ -421,7 +422,7 @@ impl MetadataNode {
         }
         self.jobs.join_all().await;
         let _changing = self.changing.lock().await;
-        let replicas = std::mem::take(&mut *self.replicas());
+        let replicas = std::mem::take(&mut *self.replicas.write());
         for replica in replicas.into_values() {
             match how {
                 Stop::Orderly => replica.shut_down().await,
@@ -454,11 +455,7 @@ impl MetadataNode {
     }
 
     pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Replica>> {
-        self.replicas().get(&group).cloned()
-    }
-
-    fn replicas(&self) -> ashlar_runtime::sync::MutexGuard<'_, BTreeMap<GroupId, Arc<Replica>>> {
-        lock(&self.replicas)
+        self.replicas.read().get(&group).cloned()
     }
 }
 

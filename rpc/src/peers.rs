@@ -19,10 +19,7 @@ use crate::{
     },
     window::SendWindow,
 };
-use ashlar_runtime::{
-    Env, Tasks,
-    sync::{self, lock},
-};
+use ashlar_runtime::{Env, Tasks, sync::ReadMostly};
 use ashlar_types::{DriveId, NodeId};
 use bytes::Bytes;
 use hyper::rt::Executor;
@@ -126,11 +123,11 @@ struct Shared {
     identity: RpcIdentity,
     refusals: Arc<Refusals>,
     epochs: OnceLock<MapEpochs>,
-    channels: sync::Mutex<BTreeMap<(String, Class), Channel>>,
-    links: sync::Mutex<BTreeMap<Target, Arc<Link>>>,
+    channels: ReadMostly<BTreeMap<(String, Class), Channel>>,
+    links: ReadMostly<BTreeMap<Target, Arc<Link>>>,
     /// Nodes that are somewhere else than they are asked for.
-    moved: sync::Mutex<BTreeMap<Target, Arc<str>>>,
-    windows: sync::Mutex<BTreeMap<DriveId, Arc<SendWindow>>>,
+    moved: ReadMostly<BTreeMap<Target, Arc<str>>>,
+    windows: ReadMostly<BTreeMap<DriveId, Arc<SendWindow>>>,
     bulk_connections: AtomicU8,
     next_bulk: AtomicU8,
     next_fetch: AtomicU8,
@@ -143,10 +140,10 @@ impl Peers {
             env,
             identity,
             epochs: OnceLock::new(),
-            channels: sync::Mutex::default(),
-            links: sync::Mutex::default(),
-            moved: sync::Mutex::default(),
-            windows: sync::Mutex::default(),
+            channels: ReadMostly::default(),
+            links: ReadMostly::default(),
+            moved: ReadMostly::default(),
+            windows: ReadMostly::default(),
             bulk_connections: AtomicU8::new(BULK_CONNECTIONS),
             next_bulk: AtomicU8::new(0),
             next_fetch: AtomicU8::new(0),
@@ -181,14 +178,17 @@ impl Peers {
             Class::Bulk(number) => (Class::Bulk(number % connections), WINDOWS),
             Class::Fetch(number) => (Class::Fetch(number % connections), FETCH_WINDOWS),
         };
-        let mut channels = lock(&self.0.channels);
-        channels.entry((address.to_owned(), class)).or_insert_with(|| self.open(address, windows)).clone()
+        let key = (address.to_owned(), class);
+        if let Some(channel) = self.0.channels.read().get(&key) {
+            return channel.clone();
+        }
+        self.0.channels.write().entry(key).or_insert_with(|| self.open(address, windows)).clone()
     }
 
     /// For generated clients: `MetadataServiceClient::new(peers.service(target, Class::Small))`.
     pub fn service(&self, target: impl Into<Target>, class: Class) -> PeerService {
         let mut target = target.into();
-        if let Some(address) = lock(&self.0.moved).get(&target) {
+        if let Some(address) = self.0.moved.read().get(&target) {
             target.address = Arc::clone(address);
         }
         PeerService { channel: self.channel(&target.address, class), stamp: self.stamp(), target }
@@ -196,13 +196,13 @@ impl Peers {
 
     /// A node was found elsewhere: whatever is for it at the address that it is known by goes there from now on.
     pub fn found(&self, target: Target, address: &str) {
-        lock(&self.0.moved).insert(target.clone(), address.into());
-        lock(&self.0.links).remove(&target);
+        self.0.moved.write().insert(target.clone(), address.into());
+        self.0.links.write().remove(&target);
     }
 
     /// Forgets where nodes were found that are known by another address since.
     pub fn keep_found(&self, is_known: impl Fn(NodeId, &str) -> bool) {
-        let mut moved = lock(&self.0.moved);
+        let mut moved = self.0.moved.write();
         moved.retain(|target, _| target.node.is_some_and(|node| is_known(node, &target.address)));
     }
 
@@ -234,11 +234,14 @@ impl Peers {
     }
 
     fn link(&self, target: &Target) -> Arc<Link> {
-        let mut links = lock(&self.0.links);
-        if let Some(link) = links.get(target)
-            && !link.has_ended()
-        {
-            return Arc::clone(link);
+        let live =
+            |links: &BTreeMap<Target, Arc<Link>>| links.get(target).filter(|link| !link.has_ended()).cloned();
+        if let Some(link) = live(&self.0.links.read()) {
+            return link;
+        }
+        let mut links = self.0.links.write();
+        if let Some(link) = live(&links) {
+            return link;
         }
         let service = self.service(target, Class::Small);
         let refusals = Arc::clone(&self.0.refusals);
@@ -259,7 +262,10 @@ impl Peers {
 
     /// The window that all streams of this node to a drive of another node share.
     pub fn send_window(&self, drive: DriveId) -> Arc<SendWindow> {
-        Arc::clone(lock(&self.0.windows).entry(drive).or_default())
+        if let Some(window) = self.0.windows.read().get(&drive) {
+            return Arc::clone(window);
+        }
+        Arc::clone(self.0.windows.write().entry(drive).or_default())
     }
 
     /// For clients made from a channel: `XClient::with_interceptor(peers.channel(..), peers.stamp())`.
@@ -269,8 +275,8 @@ impl Peers {
 
     /// Forgets the connections to an address that nobody uses any more.
     pub fn forget(&self, address: &str) {
-        lock(&self.0.channels).retain(|(known, _), _| known != address);
-        lock(&self.0.links).retain(|known, _| *known.address != *address);
+        self.0.channels.write().retain(|(known, _), _| known != address);
+        self.0.links.write().retain(|known, _| *known.address != *address);
     }
 
     fn open(&self, address: &str, windows: Windows) -> Channel {

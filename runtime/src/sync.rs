@@ -4,6 +4,8 @@
 //! [`lock`], [`read`], [`write()`] and [`Condvar`] also serve threads that a simulation schedules, see
 //! `task::schedule`.
 
+mod sharded;
+
 use crate::task::schedule::scheduled;
 use std::{
     fmt,
@@ -14,6 +16,7 @@ use std::{
     task::Waker,
 };
 
+pub use self::sharded::{ReadMostly, Striped};
 pub use std::sync::{Arc, Mutex, MutexGuard, RwLock, atomic};
 
 /// Locks a mutex and ignores poisoning. In a simulation it yields to the scheduler while the mutex is held,

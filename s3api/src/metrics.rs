@@ -1,11 +1,11 @@
 //! Metrics of the S3 front end. Label values come from the operation table and from statuses, never from clients.
 
 use crate::table::{Operation, TABLE};
-use ashlar_runtime::sync::lock;
+use ashlar_runtime::sync::ReadMostly;
 use metrics::{Counter, Histogram, counter, gauge, histogram};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -59,7 +59,7 @@ struct OfOperation {
     received: Counter,
     sent: Counter,
     /// By status.
-    requests: Mutex<BTreeMap<u16, Counter>>,
+    requests: ReadMostly<BTreeMap<u16, Counter>>,
 }
 
 impl RequestMetrics {
@@ -74,12 +74,15 @@ impl RequestMetrics {
             seconds: histogram!(SECONDS, "node" => Arc::clone(&self.node), "operation" => name),
             received: counter!(RECEIVED, "node" => Arc::clone(&self.node), "operation" => name),
             sent: counter!(SENT, "node" => Arc::clone(&self.node), "operation" => name),
-            requests: Mutex::default(),
+            requests: ReadMostly::default(),
         });
         of_operation.seconds.record(duration.as_secs_f64());
         of_operation.received.increment(bytes.received);
         of_operation.sent.increment(bytes.sent);
-        let mut requests = lock(&of_operation.requests);
+        if let Some(of_status) = of_operation.requests.read().get(&status) {
+            return of_status.increment(1);
+        }
+        let mut requests = of_operation.requests.write();
         let of_status = requests.entry(status).or_insert_with(|| {
             let status = status.to_string();
             counter!(REQUESTS, "node" => Arc::clone(&self.node), "operation" => name, "status" => status)

@@ -5,7 +5,11 @@
 //! rests less and less. A floor ensures that the work finishes. The cause of the latency is not considered: a
 //! busy node leaves more to its clients.
 
-use ashlar_runtime::sync::{Mutex, lock};
+use ashlar_runtime::sync::{
+    Mutex, Striped,
+    atomic::{AtomicU64, Ordering},
+    lock,
+};
 use std::{collections::VecDeque, time::Duration};
 
 /// The operator's settings for the throttle.
@@ -39,7 +43,19 @@ const STEP: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(crate) struct GiveWay(Mutex<State>);
+pub(crate) struct GiveWay {
+    state: Mutex<State>,
+    /// A copy of [`State::used`], so that only the first sample of a second takes the lock.
+    used: AtomicU64,
+    /// Of the current second, by kind.
+    samples: Striped<Mutex<[Samples; KINDS]>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Samples {
+    sum: Duration,
+    count: u32,
+}
 
 #[derive(Debug)]
 struct State {
@@ -56,8 +72,6 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Kind {
-    sum: Duration,
-    count: u32,
     /// By minute, the newest last.
     best: VecDeque<(u64, Duration)>,
 }
@@ -72,7 +86,8 @@ impl Default for GiveWay {
     fn default() -> Self {
         let limits = Background::default();
         let kinds = Default::default();
-        Self(Mutex::new(State { limits, kinds, second: 0, used: None, share: WHOLE, others: WHOLE }))
+        let state = Mutex::new(State { limits, kinds, second: 0, used: None, share: WHOLE, others: WHOLE });
+        Self { state, used: AtomicU64::new(u64::MAX), samples: Striped::default() }
     }
 }
 
@@ -85,23 +100,26 @@ impl GiveWay {
     }
 
     pub(crate) fn felt(&self, kind: Felt, latency: Duration, now: Duration) {
-        self.with(|state| {
-            state.advance(now);
-            if state.used.is_none_or(|used| used + IDLE_SECONDS < state.second) {
-                // Clients have priority until their latency has been measured.
-                state.share = state.limits.floor.clamp(1, WHOLE);
-            }
-            state.used = Some(state.second);
-            let kind = &mut state.kinds[kind as usize];
-            kind.sum += latency;
-            kind.count += 1;
-        });
+        if self.used.load(Ordering::Relaxed) != now.as_secs() {
+            self.with(|state| {
+                state.advance(now, &self.samples);
+                if state.used.is_none_or(|used| used + IDLE_SECONDS < state.second) {
+                    // Clients have priority until their latency has been measured.
+                    state.share = state.limits.floor.clamp(1, WHOLE);
+                }
+                state.used = Some(state.second);
+                self.used.store(state.second, Ordering::Relaxed);
+            });
+        }
+        let samples = &mut lock(self.samples.local())[kind as usize];
+        samples.sum += latency;
+        samples.count += 1;
     }
 
     /// Percent of its time that background work may take for the clients of this node.
     pub(crate) fn own_share(&self, now: Duration) -> u32 {
         self.with(|state| {
-            state.advance(now);
+            state.advance(now, &self.samples);
             let is_idle = state.used.is_none_or(|used| used + IDLE_SECONDS < state.second);
             if is_idle { WHOLE } else { state.share }
         })
@@ -120,19 +138,27 @@ impl GiveWay {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
-        f(&mut lock(&self.0))
+        f(&mut lock(&self.state))
     }
 }
 
 impl State {
     /// Adjusts the share by the second that has just ended.
-    fn advance(&mut self, now: Duration) {
+    fn advance(&mut self, now: Duration, samples: &Striped<Mutex<[Samples; KINDS]>>) {
         if now.as_secs() == self.second {
             return;
         }
         let minute = self.second / 60;
         self.second = now.as_secs();
-        let worst = self.kinds.iter_mut().filter_map(|kind| kind.judge(minute)).max();
+        let mut totals = [Samples::default(); KINDS];
+        for stripe in samples.iter() {
+            for (total, part) in totals.iter_mut().zip(std::mem::take(&mut *lock(stripe))) {
+                total.sum += part.sum;
+                total.count += part.count;
+            }
+        }
+        let worst =
+            self.kinds.iter_mut().zip(totals).filter_map(|(kind, total)| kind.judge(minute, total)).max();
         let Some(worst) = worst else { return };
         let floor = self.limits.floor.clamp(1, WHOLE);
         self.share = if worst > u128::from(self.limits.latency) {
@@ -145,8 +171,7 @@ impl State {
 
 impl Kind {
     /// Client latency in the second that has just ended, in percent of the best.
-    fn judge(&mut self, minute: u64) -> Option<u128> {
-        let (sum, count) = (std::mem::take(&mut self.sum), std::mem::take(&mut self.count));
+    fn judge(&mut self, minute: u64, Samples { sum, count }: Samples) -> Option<u128> {
         if count < SAMPLES_MIN {
             return None;
         }

@@ -93,7 +93,7 @@ impl MetadataNode {
         restart: Restart,
     ) -> Result<ReplicaId, ReplicaError> {
         let _changing = self.changing.lock().await;
-        let open = self.replicas().remove(&group).ok_or(ReplicaError::Lost)?;
+        let open = self.replicas.write().remove(&group).ok_or(ReplicaError::Lost)?;
         let (old, new) = (open.id, ReplicaId { node: open.id.node, incarnation });
         lock(&self.closed).insert(group, Closed::new(old, Condition::Failed));
         open.shut_down().await;
@@ -146,7 +146,7 @@ impl MetadataNode {
             return;
         }
         let _changing = self.changing.lock().await;
-        let Some(open) = self.replicas().remove(&group) else { return };
+        let Some(open) = self.replicas.write().remove(&group) else { return };
         tracing::error!(
             %group, incarnation = %open.id.incarnation,
             "the cluster was restored or recovered without this replica; discarding changes that only it has"

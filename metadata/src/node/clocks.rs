@@ -52,7 +52,7 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
 
 async fn pass(node: &MetadataNode, settings: ClockSettings, handed_over: &mut BTreeMap<GroupId, Duration>) {
     let Some(me) = node.node() else { return };
-    let replicas: Vec<_> = node.replicas().values().cloned().collect();
+    let replicas: Vec<_> = node.replicas.read().values().cloned().collect();
     replicas.iter().for_each(|replica| replica.end_quiet());
     join_all(fellow_voters(node, &replicas, me).into_iter().map(|voter| ask(node, voter))).await;
     let now = node.shared.env.clock.monotonic();
@@ -74,7 +74,7 @@ async fn pass(node: &MetadataNode, settings: ClockSettings, handed_over: &mut BT
 /// Whether a leader here would have to hand over.
 pub(super) fn is_off(node: &MetadataNode) -> bool {
     let Some(me) = node.node() else { return false };
-    let replicas: Vec<_> = node.replicas().values().cloned().collect();
+    let replicas: Vec<_> = node.replicas.read().values().cloned().collect();
     replicas.iter().any(|replica| replica.voter_clocks().outside(me, node.config.clock))
 }
 

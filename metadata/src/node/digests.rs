@@ -125,7 +125,7 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
 async fn pass(node: &Arc<MetadataNode>, due: &mut BTreeMap<GroupId, Duration>) {
     let now = node.shared.env.clock.monotonic();
     let led: Vec<Arc<Replica>> =
-        node.replicas().values().filter(|replica| replica.leads()).map(Arc::clone).collect();
+        node.replicas.read().values().filter(|replica| replica.leads()).map(Arc::clone).collect();
     let groups: BTreeSet<GroupId> = led.iter().map(|replica| replica.group).collect();
     due.retain(|group, _| groups.contains(group));
     let interval = node.config.digests.interval;
@@ -311,7 +311,8 @@ pub(super) async fn rescan(node: Weak<MetadataNode>) {
             () = env.clock.sleep(settings.rescan_interval) => {}
             () = super::stopped(&mut stopping) => return,
         }
-        let Some(replicas) = node.upgrade().map(|node| node.replicas().values().cloned().collect::<Vec<_>>())
+        let Some(replicas) =
+            node.upgrade().map(|node| node.replicas.read().values().cloned().collect::<Vec<_>>())
         else {
             return;
         };

@@ -93,7 +93,7 @@ impl MetadataNode {
             replica.freeze();
         }
         tracing::info!(%group, node = %id.node, incarnation = %id.incarnation, "opened a metadata replica");
-        self.replicas().insert(group, Arc::new(replica));
+        self.replicas.write().insert(group, Arc::new(replica));
         Ok(())
     }
 
@@ -128,7 +128,7 @@ impl MetadataNode {
             History::Unknown => return Err(ReplicaError::NotSure),
             History::Voted => return lost(),
         }
-        let older = self.replicas().remove(&group);
+        let older = self.replicas.write().remove(&group);
         if let Some(older) = older {
             older.shut_down().await;
         }
@@ -147,7 +147,7 @@ impl MetadataNode {
     pub(super) async fn retire(&self, group: GroupId, id: ReplicaId) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         let open = {
-            let mut replicas = self.replicas();
+            let mut replicas = self.replicas.write();
             let meant = replicas.get(&group).is_some_and(|open| open.id == id);
             if meant { replicas.remove(&group) } else { None }
         };
@@ -167,7 +167,7 @@ impl MetadataNode {
         let (group, id) = (replica.group, replica.id);
         let _changing = self.changing.lock().await;
         let open = {
-            let mut replicas = self.replicas();
+            let mut replicas = self.replicas.write();
             let is_it = replicas.get(&group).is_some_and(|open| open.id == id);
             if is_it { replicas.remove(&group) } else { None }
         };
@@ -212,12 +212,17 @@ impl MetadataNode {
         }
         let log = self.shared.log.get();
         let log_starved = log.stats().starved;
-        let stopped: Vec<_> =
-            self.replicas().values().filter(|replica| log_starved || replica.is_starved()).cloned().collect();
+        let stopped: Vec<_> = self
+            .replicas
+            .read()
+            .values()
+            .filter(|replica| log_starved || replica.is_starved())
+            .cloned()
+            .collect();
         for replica in stopped {
             let (group, id) = (replica.group, replica.id);
             lock(&self.closed).insert(group, Closed { id, condition: Condition::Failed, starved: true });
-            self.replicas().remove(&group);
+            self.replicas.write().remove(&group);
             replica.shut_down().await;
         }
         if log_starved {

@@ -130,7 +130,7 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
             Some((replica.group, tenure))
         }
     });
-    let replicas: Vec<_> = node.replicas().values().cloned().collect();
+    let replicas: Vec<_> = node.replicas.read().values().cloned().collect();
     for replica in replicas {
         replica.tend();
         if replica.is_ahead() {
@@ -190,7 +190,7 @@ async fn tend_closed(node: &Arc<MetadataNode>) {
 
 /// Ends replicas here that the map does not list and whose groups do not count on them any more.
 async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId) {
-    let open = node.replicas().values().map(|replica| (replica.group, replica.id)).collect::<Vec<_>>();
+    let open = node.replicas.read().values().map(|replica| (replica.group, replica.id)).collect::<Vec<_>>();
     let closed = lock(&node.closed).iter().map(|(group, closed)| (*group, closed.id)).collect::<Vec<_>>();
     for (id, replica) in open.into_iter().chain(closed) {
         let Some(group) = map.groups.get(&id) else { continue };
@@ -218,7 +218,7 @@ fn unlisted_leaders<'m>(
     map: &'m ClusterMap,
     me: NodeId,
 ) -> Vec<(Arc<Replica>, &'m Group)> {
-    let replicas = node.replicas();
+    let replicas = node.replicas.read();
     let unlisted = replicas.values().filter_map(|replica| {
         let group = map.groups.get(&replica.group).filter(|group| listed(group, me).is_none())?;
         replica.leads().then(|| (Arc::clone(replica), group))

@@ -113,7 +113,7 @@ async fn close(node: &MetadataNode, group: GroupId, id: ReplicaId) -> bool {
     if !matches!(marking.await, Ok(Ok(()))) {
         return false;
     }
-    let open = node.replicas().remove(&group);
+    let open = node.replicas.write().remove(&group);
     lock(&node.closed).insert(group, Closed::new(id, Condition::Reinstalling));
     if let Some(open) = open {
         open.shut_down().await;

@@ -2,11 +2,14 @@
 //! bytes of a row.
 
 use super::{ALIGN, AlignedBuf};
-use crate::sync::lock;
+use crate::sync::{Striped, lock};
 use std::{
     collections::BTreeMap,
     ops::{Deref, DerefMut},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 /// Buffers of like lengths replace each other: four sizes between two powers of two, so that at most a quarter more is taken than asked for.
@@ -19,13 +22,9 @@ pub struct BufPool(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     idle_max_bytes: usize,
-    idle: Mutex<Idle>,
-}
-
-#[derive(Debug, Default)]
-struct Idle {
-    by_capacity: BTreeMap<usize, Vec<AlignedBuf>>,
-    bytes: usize,
+    idle_bytes: AtomicUsize,
+    /// By capacity. A buffer goes to the stripe of the thread that drops it.
+    idle: Striped<Mutex<BTreeMap<usize, Vec<AlignedBuf>>>>,
 }
 
 /// Aligned bytes of a pool; they go back when it is dropped. What they were before is still in them.
@@ -40,37 +39,23 @@ pub struct PooledBuf {
 impl BufPool {
     /// Keeps at most this many bytes that nobody uses.
     pub fn new(idle_max_bytes: usize) -> Self {
-        Self(Arc::new(Shared { idle_max_bytes, idle: Mutex::default() }))
+        Self(Arc::new(Shared { idle_max_bytes, idle_bytes: AtomicUsize::new(0), idle: Striped::default() }))
     }
 
     /// A buffer of `len` bytes with anything in them.
     pub fn take(&self, len: usize) -> PooledBuf {
         let capacity = capacity_for(len);
-        let kept = self.idle().take(capacity);
+        let kept = self.0.idle.iter().find_map(|idle| lock(idle).get_mut(&capacity)?.pop());
+        if kept.is_some() {
+            self.0.idle_bytes.fetch_sub(capacity, Ordering::Relaxed);
+        }
         let buf = kept.unwrap_or_else(|| AlignedBuf::zeroed(capacity));
         PooledBuf { buf, len, pool: self.clone() }
     }
 
     /// Kept and unused.
     pub fn idle_bytes(&self) -> usize {
-        self.idle().bytes
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Idle> {
-        lock(&self.0.idle)
-    }
-}
-
-impl Idle {
-    fn take(&mut self, capacity: usize) -> Option<AlignedBuf> {
-        let buf = self.by_capacity.get_mut(&capacity)?.pop()?;
-        self.bytes -= buf.len();
-        Some(buf)
-    }
-
-    fn keep(&mut self, buf: AlignedBuf) {
-        self.bytes += buf.len();
-        self.by_capacity.entry(buf.len()).or_default().push(buf);
+        self.0.idle_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -103,9 +88,10 @@ impl AsRef<[u8]> for PooledBuf {
 impl Drop for PooledBuf {
     fn drop(&mut self) {
         let buf = std::mem::take(&mut self.buf);
-        let mut idle = self.pool.idle();
-        if idle.bytes + buf.len() <= self.pool.0.idle_max_bytes {
-            idle.keep(buf);
+        let Shared { idle_max_bytes, idle_bytes, idle } = &*self.pool.0;
+        let with_it = |bytes: usize| Some(bytes + buf.len()).filter(|bytes| bytes <= idle_max_bytes);
+        if idle_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with_it).is_ok() {
+            lock(idle.local()).entry(buf.len()).or_default().push(buf);
         }
     }
 }
@@ -125,6 +111,15 @@ mod tests {
         assert_eq!((again.as_ptr(), again.len(), again[0]), (memory, 99_000, 7));
         assert_eq!(pool.idle_bytes(), 0);
         assert_ne!(pool.take(100_000).as_ptr(), memory, "in use");
+    }
+
+    #[test]
+    fn a_buffer_that_another_thread_dropped_is_used_again() {
+        let pool = BufPool::new(1 << 20);
+        let mut first = pool.take(100_000);
+        first.fill(7);
+        std::thread::scope(|scope| drop(scope.spawn(|| drop(first))));
+        assert_eq!(pool.take(100_000)[0], 7);
     }
 
     #[test]

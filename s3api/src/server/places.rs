@@ -8,7 +8,7 @@ use crate::config::ConnectionLimits;
 use crate::metrics;
 use ashlar_runtime::{
     Clock, ClockExt,
-    sync::{lock, unpoisoned},
+    sync::{Striped, lock, unpoisoned},
 };
 use std::{
     collections::BTreeMap,
@@ -33,6 +33,8 @@ pub(super) struct ConnectionPermits {
     open_max: usize,
     wide: Arc<Semaphore>,
     state: Mutex<State>,
+    /// Every request changes these, and not `state`.
+    resting: Striped<Mutex<Idle>>,
     /// A place was given back, or a connection began to rest.
     changed: Notify,
     /// A newcomer waits and no connection rests: the next response that is made ends its connection.
@@ -42,10 +44,14 @@ pub(super) struct ConnectionPermits {
 #[derive(Default)]
 struct State {
     taken: usize,
-    next_id: u64,
-    /// By the time since when they rest.
-    resting: BTreeMap<(Duration, u64), Arc<Notify>>,
     warned: Option<Duration>,
+}
+
+#[derive(Default)]
+struct Idle {
+    next_id: u64,
+    /// By the time since when they are idle.
+    connections: BTreeMap<(Duration, u64), Arc<Notify>>,
 }
 
 impl ConnectionPermits {
@@ -56,6 +62,7 @@ impl ConnectionPermits {
             open_max: limits.open_max.max(1),
             wide: Arc::new(Semaphore::new(limits.wide_max)),
             state: Mutex::default(),
+            resting: Striped::default(),
             changed: Notify::new(),
             is_wanted: AtomicBool::new(false),
         })
@@ -91,10 +98,10 @@ impl ConnectionPermits {
 
     fn call(&self, state: &mut State) {
         let now = self.clock.monotonic();
-        let first = state.resting.first_entry().filter(|entry| entry.key().0 + REST_MIN <= now);
-        let is_called = first.is_some();
-        if let Some(first) = first {
-            first.remove().notify_one();
+        let longest = self.take_longest_idle(now);
+        let is_called = longest.is_some();
+        if let Some(longest) = longest {
+            longest.notify_one();
             metrics::idle_connection_closed(&self.node);
         }
         self.is_wanted.store(!is_called, Ordering::Relaxed);
@@ -113,6 +120,21 @@ impl ConnectionPermits {
                     "client connection limit reached and all connections are busy; new ones wait for a \
                      request to finish; raise `memory_limit` or the open file limit to allow more"
                 );
+            }
+        }
+    }
+
+    fn take_longest_idle(&self, now: Duration) -> Option<Arc<Notify>> {
+        loop {
+            let firsts = self
+                .resting
+                .iter()
+                .filter_map(|idle| Some((*lock(idle).connections.first_key_value()?.0, idle)));
+            let (key, idle) =
+                firsts.min_by_key(|(key, _)| *key).filter(|(key, _)| key.0 + REST_MIN <= now)?;
+            // It may have received a request since.
+            if let Some(called) = lock(idle).connections.remove(&key) {
+                return Some(called);
             }
         }
     }
@@ -146,15 +168,16 @@ impl ConnectionPermit {
     /// Nothing is asked on the connection since then, until the answer is dropped.
     pub(super) fn rest(&self, since: Duration) -> Resting<'_> {
         let called = Arc::new(Notify::new());
-        let mut state = self.places.state();
-        state.next_id += 1;
-        let key = (since, state.next_id);
-        state.resting.insert(key, Arc::clone(&called));
-        drop(state);
+        let stripe = self.places.resting.local();
+        let mut idle = lock(stripe);
+        idle.next_id += 1;
+        let key = (since, idle.next_id);
+        idle.connections.insert(key, Arc::clone(&called));
+        drop(idle);
         if self.places.is_wanted.load(Ordering::Relaxed) {
             self.places.changed.notify_one();
         }
-        Resting { places: &self.places, key, called }
+        Resting { stripe, key, called }
     }
 
     /// Whether a newcomer waits for a place and this connection is the one to give it, after its response.
@@ -173,7 +196,7 @@ impl Drop for ConnectionPermit {
 }
 
 pub(super) struct Resting<'a> {
-    places: &'a ConnectionPermits,
+    stripe: &'a Mutex<Idle>,
     key: (Duration, u64),
     called: Arc<Notify>,
 }
@@ -187,6 +210,6 @@ impl Resting<'_> {
 
 impl Drop for Resting<'_> {
     fn drop(&mut self) {
-        self.places.state().resting.remove(&self.key);
+        lock(self.stripe).connections.remove(&self.key);
     }
 }
