@@ -208,9 +208,17 @@ impl StateMachine {
     /// From one snapshot of the tables.
     pub fn query(&self, query: &Query) -> Result<Answer, StateError> {
         self.remembered.answer(query, || {
-            let snapshot = self.kv.snapshot()?;
+            let snapshot = if query.scans() { self.kv.snapshot() } else { self.kv.caching_snapshot() }?;
             Reader::new(self.group, &*snapshot).answer(query)
         })
+    }
+
+    /// The same without waiting for a disk. `None`: only [`Self::query`] can answer, or say why not.
+    pub fn query_cached(&self, query: &Query) -> Option<Answer> {
+        if query.scans() {
+            return None;
+        }
+        self.remembered.answer(query, || Reader::new(self.group, &*self.kv.cached()?).answer(query)).ok()
     }
 
     pub fn group_state(&self) -> GroupState {

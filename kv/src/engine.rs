@@ -45,6 +45,17 @@ pub trait Kv: KvRead {
     /// A view that does not change. Keeps replaced data alive: not to be held for longer than a query.
     fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError>;
 
+    /// A snapshot that never waits for a disk: a read that might fails with [`KvError::NotCached`] instead. The default
+    /// suits an engine that has all rows in memory.
+    fn cached(&self) -> Result<Box<dyn KvRead>, KvError> {
+        self.snapshot()
+    }
+
+    /// A snapshot that keeps the rows it gets for [`Self::cached`].
+    fn caching_snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
+        self.snapshot()
+    }
+
     /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError>;
 }

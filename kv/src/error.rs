@@ -2,7 +2,7 @@
 
 use crate::{KEY_LEN_MAX, Table};
 
-/// Every error is final for the store that returned it: restart from what is durable.
+/// Every error but `NotCached` is final for the store that returned it: restart from what is durable.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     #[error("the key-value engine failed")]
@@ -21,6 +21,9 @@ pub enum KvError {
     KeyTooLong { table: Table, len: usize },
     #[error("the key-value store failed earlier and accepts no more requests")]
     Failed,
+    /// Only from [`Kv::cached`](crate::Kv::cached).
+    #[error("a row is not in the cache")]
+    NotCached,
 }
 
 impl KvError {
@@ -28,7 +31,7 @@ impl KvError {
     pub fn is_of_the_disk(&self) -> bool {
         match self {
             Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,
-            Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } => false,
+            Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } | Self::NotCached => false,
             Self::Io { source, .. } => source.kind() != std::io::ErrorKind::NotFound,
         }
     }

@@ -14,15 +14,17 @@
 //!
 //! Of the engine's data only batches, gets, ranges, snapshots and persist are used. The first error poisons the store,
 //! snapshots of it included. `generation` is one database, `journal` looks at what a crash left of one, `removed` makes
-//! removed rows visible to scans that count them, `memory` is what the stores of a node share.
+//! removed rows visible to scans that count them, `rows` caches lookups, `memory` is what the stores of a node
+//! share.
 
 mod generation;
 mod journal;
 mod memory;
 mod pins;
 mod removed;
+mod rows;
 
-use self::{generation::Generation, memory::Shared, pins::Pin};
+use self::{generation::Generation, memory::Shared, pins::Pin, rows::Version};
 use super::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
 use ashlar_runtime::sync::{
     self, Arc, RwLock,
@@ -39,7 +41,7 @@ use std::{
 /// Memory of all stores that are opened with one [`FjallMemory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FjallOptions {
-    /// Block cache, in bytes, indexes and filters of table files included but for those of the youngest.
+    /// A quarter is for rows. The rest is for blocks, with the indexes and filters of all table files but the youngest.
     pub cache_bytes: u64,
     /// Rows that are not in table files yet, in bytes as the engine counts them; what they take is up to twice as much.
     pub write_buffer_bytes: u64,
@@ -98,7 +100,7 @@ impl FjallMemory {
     }
 
     pub fn cached_bytes(&self) -> u64 {
-        self.0.cache.size()
+        self.0.cache.size() + self.0.rows.bytes()
     }
 }
 
@@ -148,6 +150,13 @@ impl FjallKv {
         Arc::clone(&sync::read(&self.generation))
     }
 
+    fn view(&self, caches: bool) -> Result<Box<dyn KvRead>, KvError> {
+        let generation = self.generation();
+        let caches = caches.then(|| generation.rows.version());
+        let (view, pin) = generation.snapshot()?;
+        Ok(Box::new(FjallSnapshot { view, _pin: pin, generation, caches }))
+    }
+
     fn check(&self) -> Result<(), KvError> {
         if self.failed.load(Ordering::Acquire) { Err(KvError::Failed) } else { Ok(()) }
     }
@@ -186,11 +195,34 @@ struct FjallSnapshot {
     view: Snapshot,
     _pin: Pin,
     generation: Arc<Generation>,
+    /// If it caches the rows that it gets: the version from before the view was taken.
+    caches: Option<Version>,
+}
+
+/// See [`Kv::cached`].
+struct CachedView {
+    generation: Arc<Generation>,
+    version: Version,
+}
+
+impl KvRead for CachedView {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        self.generation.check()?;
+        self.generation.rows.get(self.version, table, key)
+    }
+
+    fn scan(&self, _: Table, _: &KeyRange, _: Direction, _: &mut Visit<'_>) -> Result<(), KvError> {
+        Err(KvError::NotCached)
+    }
 }
 
 impl KvRead for FjallSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        self.generation.get(&self.view, table, key)
+        let value = self.generation.get(&self.view, table, key)?;
+        if let Some(version) = self.caches {
+            self.generation.rows.add(version, table, key, value.clone());
+        }
+        Ok(value)
     }
 
     fn scan(
@@ -250,9 +282,16 @@ impl Kv for FjallKv {
     }
 
     fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
+        self.view(false)
+    }
+
+    fn cached(&self) -> Result<Box<dyn KvRead>, KvError> {
         let generation = self.generation();
-        let (view, pin) = generation.snapshot()?;
-        Ok(Box::new(FjallSnapshot { view, _pin: pin, generation }))
+        Ok(Box::new(CachedView { version: generation.rows.version(), generation }))
+    }
+
+    fn caching_snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
+        self.view(true)
     }
 
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {

@@ -159,7 +159,7 @@ impl MetadataApi for MetadataClient {
     }
 
     async fn local_system(&self, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {
-        match self.0.local_system(&query)? {
+        match self.0.local_system(&query).await? {
             Some(answer) => Ok(answer),
             None => self.query(GroupId::SYSTEM, query, deadline).await,
         }

@@ -108,7 +108,7 @@ pub struct MetadataConfig {
     pub ballast: bool,
     /// Told of every step of Raft that others count on, for a simulation to judge. Default none.
     pub watch: Option<RaftWatch>,
-    /// Threads for applies and log reads, and for queries that scan. Default 2 each.
+    /// Threads for applies and log reads, for queries that scan, and for lookups. Default 2 each.
     pub threads: usize,
 }
 
@@ -251,6 +251,7 @@ impl MetadataNode {
         };
         let apply_pool = Pool::new(&env.tasks, "metadata-apply", config.threads, POOL_QUEUE);
         let query_pool = Pool::new(&env.tasks, "metadata-query", config.threads, POOL_QUEUE);
+        let lookup_pool = Pool::new(&env.tasks, "metadata-lookup", config.threads, POOL_QUEUE);
         let (dir_lock, found) = {
             let (disk, dir) = (Arc::clone(&env.disk), config.dir.clone());
             let opening = apply_pool.run(move || {
@@ -278,6 +279,7 @@ impl MetadataNode {
             book: AddressBook(known),
             apply_pool,
             query_pool,
+            lookup_pool,
             settings: config.raft.clone(),
             ticks: Ticks::begin(config.raft.tick),
             log: CurrentLog::new(log),

@@ -6,6 +6,7 @@ use super::{
     memory::Shared,
     pins::{Pin, Pins},
     removed,
+    rows::Rows,
 };
 use ashlar_runtime::sync::{
     Arc,
@@ -46,6 +47,7 @@ pub(super) struct Generation {
     /// Both `None` only while dropping.
     open: Option<(Keyspace, Database)>,
     pins: Arc<Pins>,
+    pub(super) rows: Rows,
     /// Of the whole store.
     failed: Arc<AtomicBool>,
     /// Its files go with it.
@@ -101,6 +103,7 @@ impl Generation {
             shared: Arc::clone(shared),
             open: Some((keyspace, database)),
             pins: Arc::default(),
+            rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
             abandoned: AtomicBool::new(false),
         });
@@ -187,6 +190,10 @@ impl Generation {
         let bytes =
             batch.changes.iter().map(|change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len));
         self.pins.add_written(bytes.sum::<usize>() as u64);
+        self.rows.write(batch, |batch| self.commit(batch))
+    }
+
+    fn commit(&self, batch: Batch) -> Result<(), KvError> {
         let mut out = self.database().batch();
         for change in batch.changes {
             let key = stored_key(change.table, &change.key);

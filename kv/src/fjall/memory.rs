@@ -5,7 +5,7 @@
 //! quarter past the budget waits. So an idle group gives its buffer back, and dozens of groups need no more than one that is
 //! busy.
 
-use super::{FjallOptions, generation::Generation};
+use super::{FjallOptions, generation::Generation, rows::RowCache};
 use ashlar_runtime::sync::{Arc, Mutex, MutexGuard, lock};
 use lsm_tree::Cache;
 use std::{
@@ -19,6 +19,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 pub(super) struct Shared {
     pub(super) options: FjallOptions,
     pub(super) cache: Arc<Cache>,
+    pub(super) rows: Arc<RowCache>,
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Never told: waiting on it is waiting for a while.
     pause: Condvar,
@@ -28,7 +29,8 @@ impl Shared {
     pub(super) fn new(options: FjallOptions) -> Self {
         Self {
             options,
-            cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes)),
+            cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes / 4 * 3)),
+            rows: Arc::new(RowCache::new(options.cache_bytes / 4)),
             stores: Mutex::default(),
             pause: Condvar::new(),
         }

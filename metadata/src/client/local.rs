@@ -13,7 +13,7 @@ use ashlar_types::GroupId;
 
 impl Inner {
     /// `None`: the question has to be asked linearizably.
-    pub(super) fn local_system(&self, query: &Query) -> Result<Option<Answer>, MetadataError> {
+    pub(super) async fn local_system(&self, query: &Query) -> Result<Option<Answer>, MetadataError> {
         let group = GroupId::SYSTEM;
         if !names_one(query) {
             return Ok(None);
@@ -22,10 +22,8 @@ impl Inner {
         if !replica.is_recent(self.node.contact_limit()) {
             return Ok(None);
         }
-        let answer = replica.state().query(query).map_err(|error| {
-            tracing::error!(%group, %error, "a metadata query failed in the key-value engine");
-            MetadataError::Failed("the tables could not be read")
-        })?;
+        let answer = replica.query_local(query).await;
+        let answer = answer.map_err(|_| MetadataError::Failed("the tables could not be read"))?;
         Ok(is_there(&answer).then_some(answer))
     }
 }

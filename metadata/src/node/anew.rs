@@ -218,6 +218,7 @@ pub async fn restore(
         peers: Peers::new(env.clone(), RpcIdentity::unformed()),
         book: AddressBook(known),
         apply_pool: pool.clone(),
+        lookup_pool: pool.clone(),
         query_pool: pool,
         settings: config.raft.clone(),
         ticks: Ticks::begin(config.raft.tick),

@@ -191,13 +191,17 @@ impl Replica {
             return Err(Refused::NotLeader(None));
         }
         self.covers(index).await?;
-        let answer = if query.scans() {
-            let state = Arc::clone(&self.state);
-            self.shared.query_pool.run(move || state.query(&query)).await
-        } else {
-            Ok(self.state.query(&query))
-        };
-        match answer {
+        self.query_local(&query).await
+    }
+
+    /// From the tables as they are. Only a cached answer is read on the calling thread.
+    pub(crate) async fn query_local(&self, query: &Query) -> Result<Answer, Refused> {
+        if let Some(answer) = self.state.query_cached(query) {
+            return Ok(answer);
+        }
+        let pool = if query.scans() { &self.shared.query_pool } else { &self.shared.lookup_pool };
+        let (state, query) = (Arc::clone(&self.state), query.clone());
+        match pool.run(move || state.query(&query)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => {
                 tracing::error!(

@@ -73,6 +73,8 @@ pub(crate) struct Shared {
     pub(crate) apply_pool: Pool,
     /// Queries that may scan.
     pub(crate) query_pool: Pool,
+    /// Other queries that miss the cache. They never wait behind a listing.
+    pub(crate) lookup_pool: Pool,
     pub(crate) settings: RaftSettings,
     pub(crate) ticks: Ticks,
     pub(crate) log: CurrentLog,
