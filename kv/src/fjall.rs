@@ -50,12 +50,12 @@ pub struct FjallOptions {
 }
 
 impl FjallOptions {
-    /// Divides three quarters of a budget. Of the write buffers' share the engine's own structures take as much again.
+    /// Divides a budget. Of the write buffers' share the engine's own structures take as much again.
     /// 16 stores with full buffers of 16 MiB take 256 MiB; the rest of a large budget goes to the cache.
     pub fn within(bytes: u64) -> Self {
         let write_buffer_bytes = (bytes / 4).min(256 << 20);
         Self {
-            cache_bytes: bytes / 4 * 3 - 2 * write_buffer_bytes,
+            cache_bytes: bytes - 2 * write_buffer_bytes,
             write_buffer_bytes,
             memtable_bytes: (write_buffer_bytes / 4).clamp(1 << 20, 16 << 20),
         }

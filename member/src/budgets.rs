@@ -18,9 +18,6 @@ const TABLES_MIN: u64 = 24 * MIB;
 /// Memory beyond this has a share for the indexes of the drives. Below, they have only their minimum.
 const INDEXES_FROM: u64 = 512 * MIB;
 
-/// Memory for one entry in the Raft log's index.
-const LOG_ENTRY_BYTES: u64 = 80;
-
 /// Shared by all nodes of the process.
 #[derive(Clone, Debug)]
 pub struct Budgets {
@@ -61,12 +58,6 @@ impl Budgets {
     /// Two thirds of the memory for connections are for all of them, a third for wide buffers.
     pub fn client_connections(memory_limit: u64) -> u64 {
         connections_bytes(memory_limit) * 2 / 3 / ConnectionLimits::OPEN_BYTES
-    }
-
-    /// Entries that a leader can keep for a replica that is catching up: the quarter of the tables' share that their
-    /// caches and buffers leave.
-    pub fn kept_log_entries(memory_limit: u64) -> u64 {
-        tables_bytes(payload_bytes(memory_limit)) / 4 / LOG_ENTRY_BYTES
     }
 
     /// For recent changes and cached pages of the indexes of all drives.

@@ -25,6 +25,7 @@ mod commit;
 mod format;
 mod maker;
 mod node_log;
+mod overflow;
 mod recovery;
 mod replica;
 mod segment;

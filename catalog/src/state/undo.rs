@@ -29,6 +29,18 @@ pub struct Spill {
     pub after_bytes: usize,
     /// Makes an empty temporary file.
     pub file: Arc<dyn Fn() -> io::Result<Box<dyn DiskFile>> + Send + Sync>,
+    /// The free space on the device of those files.
+    pub free_bytes: Arc<dyn Fn() -> io::Result<u64> + Send + Sync>,
+}
+
+impl Spill {
+    /// Appends to a temporary file of `len` bytes, unless that would make it longer than the space that stays free.
+    pub fn append(&self, file: &dyn DiskFile, len: u64, bytes: &[u8]) -> io::Result<()> {
+        if len + 2 * bytes.len() as u64 > (self.free_bytes)()? {
+            return Err(io::Error::other("it would take more than half of the free space"));
+        }
+        file.write_all_at(bytes, len)
+    }
 }
 
 /// The side that batches write to.
@@ -82,7 +94,7 @@ impl Undo {
         for ((table, key), value) in std::mem::take(&mut self.values) {
             encode(&mut run, table, &key, value.as_deref());
         }
-        file.write_all_at(&run, self.file_len)?;
+        spill.append(&**file, self.file_len, &run)?;
         let end = self.file_len + run.len() as u64;
         self.new_runs.push(self.file_len..end);
         (self.file_len, self.bytes) = (end, 0);

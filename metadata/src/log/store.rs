@@ -1,9 +1,12 @@
 //! The log of one replica as openraft sees it.
 
+mod overflowing;
+
 use super::{
     commit::Shared,
     format::{Kind, Record, ReplicaKey, memory},
     node_log::{LogOptions, Owner},
+    overflow::{Block, Overflow},
     segment::SegmentFile,
     slots::RecordLocation,
     state::Done,
@@ -28,7 +31,7 @@ use openraft::{
 use std::{
     fmt, io,
     ops::{Bound, Range, RangeBounds, RangeInclusive},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 use tokio::sync::oneshot;
 
@@ -49,6 +52,11 @@ struct Handle {
     before_purge: Mutex<Option<BeforePurge>>,
     /// Makes the state machine durable for a purge.
     purger: Mutex<Option<TaskHandle>>,
+    /// Changed only while the state of the log is locked.
+    overflow: Mutex<Overflow>,
+    /// Moves entries there.
+    mover: Mutex<Option<TaskHandle>>,
+    has_move_failed: AtomicBool,
     watched: OnceLock<Watched>,
 }
 
@@ -69,6 +77,7 @@ impl Drop for Handle {
 /// Where an entry is read from.
 enum Source {
     Memory(Arc<RaftEntry>),
+    Overflow { block: Block, range: Range<u64> },
     File { file: Arc<SegmentFile>, place: RecordLocation, id: LogId },
 }
 
@@ -81,9 +90,19 @@ impl LogStore {
         options: LogOptions,
         before_purge: BeforePurge,
     ) -> Self {
-        let before_purge = Mutex::new(Some(before_purge));
-        let (purger, watched) = (Mutex::default(), OnceLock::new());
-        Self(Arc::new(Handle { owner, key, tasks, pool, options, before_purge, purger, watched }))
+        Self(Arc::new(Handle {
+            owner,
+            key,
+            tasks,
+            pool,
+            options,
+            before_purge: Mutex::new(Some(before_purge)),
+            purger: Mutex::default(),
+            overflow: Mutex::default(),
+            mover: Mutex::default(),
+            has_move_failed: AtomicBool::new(false),
+            watched: OnceLock::new(),
+        }))
     }
 
     /// Its steps are told from here on.
@@ -102,9 +121,9 @@ impl LogStore {
 
     /// Makes durable what is queued and lets go of the replica, which may be opened again. Every later call fails.
     pub async fn close(&self) {
-        let purger = lock(&self.0.purger).take();
-        if let Some(purger) = purger {
-            purger.join().await;
+        let tasks = [&self.0.mover, &self.0.purger].map(|task| lock(task).take());
+        for task in tasks.into_iter().flatten() {
+            task.join().await;
         }
         *lock(&self.0.before_purge) = None;
         let (answer, answered) = oneshot::channel();
@@ -138,8 +157,17 @@ impl LogStore {
             let mut state = self.shared().lock();
             let kept_from = state.replica(self.0.key)?.purged().map_or(0, |purged| purged.index + 1);
             let Some(replica) = state.replicas.get(&self.0.key) else { return Ok(Vec::new()) };
-            let mut bytes = 0;
-            for slot in replica.slots.range(range.start.max(kept_from)..range.end) {
+            let overflow = lock(&self.0.overflow);
+            let (mut next, mut bytes) = (range.start, 0);
+            while next < range.end.min(kept_from)
+                && let Some(block) = overflow.block_of(next)
+            {
+                // Only a read without a limit takes more than one block, or entries after it.
+                next = if limit == usize::MAX { block.end() } else { range.end };
+                sources.push(Source::Overflow { block, range: range.clone() });
+                in_file = true;
+            }
+            for slot in replica.slots.range(next.max(kept_from)..range.end) {
                 let len = slot.len as usize;
                 if bytes > 0 && bytes + len > limit {
                     break;
@@ -222,13 +250,14 @@ fn load(sources: Vec<Source>, shared: &Shared, key: ReplicaKey) -> io::Result<Ve
     while let Some(source) = sources.next() {
         match source {
             Source::Memory(entry) => entries.push(RaftEntry::clone(&entry)),
+            Source::Overflow { block, range } => entries.extend(block.read(&range)?),
             Source::File { file, place, id } => {
                 let mut window = Window::new(&file);
                 entries.push(read_entry(&mut window, shared, key, place, id)?);
                 // Those that follow in the same segment are likely near.
                 let near = |source: &Source| match source {
                     Source::File { place: next, .. } => next.used == place.used,
-                    Source::Memory(_) => false,
+                    Source::Memory(_) | Source::Overflow { .. } => false,
                 };
                 while let Some(Source::File { place, id, .. }) = sources.next_if(near) {
                     entries.push(read_entry(&mut window, shared, key, place, id)?);
@@ -373,6 +402,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         let leaves_none = {
             let mut state = self.shared().lock();
             let replica = state.replica(self.0.key)?;
+            lock(&self.0.overflow).purge(log_id.index);
             if replica.purged() >= Some(log_id) {
                 return Ok(());
             }

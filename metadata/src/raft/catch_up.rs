@@ -3,8 +3,8 @@
 //! A member that lacks more than the log keeps is sent a snapshot, and then the entries after it. Were these purged in
 //! the meantime, it would need another snapshot, and under load another one after that. So while a member that is far
 //! behind makes progress, or receives or installs a snapshot, the leader makes no new snapshot, without which nothing is
-//! purged. If the log's index outgrows its memory all the same, proposals are throttled until the member has caught up
-//! or has stopped making progress.
+//! purged. Older entries are moved to a temporary file, see `log::overflow`. If there is no space for that, proposals are
+//! throttled until the member has caught up or has stopped making progress.
 
 use super::RaftSettings;
 use ashlar_runtime::sync::{Arc, Mutex, lock};
@@ -39,6 +39,7 @@ struct Member {
 /// What a leader knows of its log and its members.
 pub(crate) struct Progress {
     pub(crate) last: u64,
+    /// Entries that take no memory any more.
     pub(crate) purged: u64,
     pub(crate) members: BTreeMap<u64, Option<u64>>,
     /// Whether the disk has space for more log. If not, a member whose install hangs is not waited for.

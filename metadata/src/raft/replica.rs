@@ -19,7 +19,7 @@ use super::{
     runtime::{Runtime, Ticks},
     sending::Sending,
     settings::RaftSettings,
-    spool::{Spool, Way},
+    spool::{Spool, Way, spill},
     status::{Condition, GroupStatus, LastEntry, Role},
     types::{RaftTypes, replica},
     watch::RaftWatch,
@@ -209,17 +209,22 @@ impl Replica {
     /// From time to time: looks after members that are being brought up, and shows how the replica is.
     pub(crate) fn tend(&self) {
         let now = self.shared.env.clock.monotonic();
+        let first = self.log.first_indexed();
         let progress = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.replication.as_ref().map(|members| Progress {
                 last: entries(metrics.last_log_index),
                 has_room: !self.shared.room.is_short(),
-                purged: entries(metrics.purged.map(|id| id.index)),
+                purged: first,
                 members: members.iter().map(|(id, matched)| (*id, matched.map(|id| id.index))).collect(),
             })
         };
         self.catch_up.observe(now, progress.as_ref());
+        let (applied, limit) = (self.applied().unwrap_or(0), self.shared.settings.overflow_entries);
+        if self.catch_up.holds() && applied.saturating_sub(first) > limit {
+            self.log.overflow(applied - limit / 2, spill(&self.shared.env, &self.dir));
+        }
         self.status();
     }
 

@@ -19,7 +19,10 @@ pub struct RaftSettings {
     pub snapshot_entries: u64,
     /// Entries kept in the log behind a snapshot, for followers that are a little late. Default 5 000.
     pub kept_entries: u64,
-    /// Entries kept for a member that is sent a snapshot; proposals become slow beyond them. Default 200 000.
+    /// When more entries are kept for a member that is catching up, all but half as many are moved to a temporary file.
+    /// Default 40 000.
+    pub overflow_entries: u64,
+    /// Proposals are throttled beyond so many kept entries that could not be moved there. Default 200 000.
     pub pinned_entries: u64,
     /// The log is not kept for a member that has made no progress for so long. Default 60 s.
     pub catch_up_stall: Duration,
@@ -42,6 +45,7 @@ impl Default for RaftSettings {
             election_max: Duration::from_millis(1000),
             snapshot_entries: 20_000,
             kept_entries: 5_000,
+            overflow_entries: 40_000,
             pinned_entries: 200_000,
             catch_up_stall: Duration::from_secs(60),
             purge_entries: 1_000,

@@ -14,13 +14,17 @@ const SPILL_BYTES: usize = 4 << 20;
 
 /// Temporary files in the directory of a replica, which lose their names at once.
 pub(crate) fn spill(env: &Env, dir: &Path) -> Spill {
+    let free_bytes = {
+        let (disk, dir) = (Arc::clone(&env.disk), dir.to_owned());
+        move || Ok(disk.usage(&dir)?.available_bytes)
+    };
     let (disk, rng, dir) = (Arc::clone(&env.disk), Arc::clone(&env.rng), dir.to_owned());
     let file = move || {
         let path = dir.join(format!("{}{:016x}", Way::Out.prefix(), rng.u64()));
         let file = disk.open(&path, OpenMode::CreateNew)?;
         disk.unlink(&path).map(|()| file)
     };
-    Spill { after_bytes: SPILL_BYTES, file: Arc::new(file) }
+    Spill { after_bytes: SPILL_BYTES, file: Arc::new(file), free_bytes: Arc::new(free_bytes) }
 }
 
 /// Where a snapshot goes.

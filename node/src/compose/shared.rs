@@ -107,10 +107,8 @@ impl Shared {
         if let Some(address) = self.twin(&identity, &start, newest_map.as_ref()).await {
             return Err(StartError::Twin { node: identity.node, address });
         }
-        let mut metadata =
+        let metadata =
             MetadataConfig::new(data_dir.join("metadata")).with_tables(self.budgets.tables.clone());
-        metadata.raft.pinned_entries =
-            metadata.raft.pinned_entries.max(Budgets::kept_log_entries(self.config.memory_limit));
         if newest_map.as_ref().is_some_and(|map| is_removed(map, identity.node)) {
             return Err(StartError::Removed { node: identity.node });
         }

@@ -450,6 +450,7 @@ impl Host {
         config.raft.tick = Duration::ZERO;
         config.raft.snapshot_entries = settings.snapshot_entries;
         config.raft.kept_entries = settings.snapshot_entries / 5;
+        config.raft.overflow_entries = settings.snapshot_entries / 2;
         config.raft.purge_entries = 10;
         // Small, so that segments are used again and lagging replicas are moved out of them.
         config.log.segment_bytes = settings.segment_bytes;

@@ -399,6 +399,7 @@ impl Machine {
         config.raft.tick = Duration::ZERO;
         config.raft.snapshot_entries = 500;
         config.raft.kept_entries = 100;
+        config.raft.overflow_entries = 200;
         config.log.segment_bytes = 1 << 20;
         config.log.first_segment_bytes = 512 << 10;
         config.log.cache_bytes = 64 << 10;

@@ -10,7 +10,7 @@ use ashlar_kv::{Batch, FjallMemory, FjallOptions, Kv, MemKv, Table};
 use ashlar_runtime::{Disk, OpenMode, SimDisk, sync::Arc};
 use bytes::Bytes;
 use proptest::{collection::vec, prelude::*};
-use std::{collections::BTreeMap, convert::Infallible, io, path::Path};
+use std::{collections::BTreeMap, convert::Infallible, path::Path};
 
 const TABLES: [Table; 3] = [Table::Current, Table::Inline, Table::Left];
 const SPILL: &str = "/spill";
@@ -44,7 +44,11 @@ fn fill(state: &StateMachine, value: u8) {
 fn spilling(kv: Arc<dyn Kv>, disk: &SimDisk, after_bytes: usize) -> StateMachine {
     let disk = disk.clone();
     let file = Arc::new(move || disk.open(Path::new(SPILL), OpenMode::CreateNew));
-    StateMachine::open(GROUP, kv).unwrap().with_spill(Spill { after_bytes, file })
+    StateMachine::open(GROUP, kv).unwrap().with_spill(Spill {
+        after_bytes,
+        file,
+        free_bytes: Arc::new(|| Ok(u64::MAX)),
+    })
 }
 
 /// The rows of a snapshot, with `between` called before each piece.
@@ -114,11 +118,16 @@ fn writes_beside_a_snapshot_and_a_scrub_are_not_kept_in_memory() {
 #[test]
 fn a_snapshot_fails_alone_if_its_temporary_file_does() {
     let failure = |snapshot| read(snapshot, || ()).map(drop).unwrap_err().to_string();
-    let no_space = Spill { after_bytes: 1, file: Arc::new(|| Err(io::ErrorKind::StorageFull.into())) };
-    let state = StateMachine::open(GROUP, Arc::new(MemKv::new())).unwrap().with_spill(no_space);
-    let snapshot = state.snapshot().unwrap();
-    fill(&state, 1);
-    assert!(failure(snapshot).contains("cannot write to a temporary file"));
+    let failure_with = |mode, free_bytes| {
+        let file = Arc::new(move || SimDisk::new().open(Path::new(SPILL), mode));
+        let spill = Spill { after_bytes: 1, file, free_bytes: Arc::new(move || Ok(free_bytes)) };
+        let state = StateMachine::open(GROUP, Arc::new(MemKv::new())).unwrap().with_spill(spill);
+        let snapshot = state.snapshot().unwrap();
+        fill(&state, 1);
+        failure(snapshot)
+    };
+    assert!(failure_with(OpenMode::ReadWrite, u64::MAX).contains("cannot write to a temporary file"));
+    assert!(failure_with(OpenMode::CreateNew, 100).contains("more than half of the free space"));
 
     for offset in 0..50 {
         let disk = SimDisk::new();

@@ -29,6 +29,7 @@ fn wait_at_gate() {
 fn gated(config: &mut MetadataConfig) {
     (config.raft.snapshot_entries, config.raft.kept_entries, config.raft.purge_entries) = (50, 5, 10);
     (config.raft.catch_up_stall, config.threads) = (STALL, 1);
+    (config.raft.overflow_entries, config.raft.pinned_entries) = (20, 100);
     config.open_kv = Arc::new(|dir: &Path| {
         let kv = FjallKv::open(dir, FjallOptions::default())?;
         Ok(if dir.ends_with(format!("group-{GROUP}/kv")) {
@@ -67,6 +68,12 @@ async fn one_snapshot_is_enough_however_long_its_install_takes() {
         write(1).await;
     }
     write(120).await;
+    until("the leader's log has only the latest entries", async || {
+        let leader = cluster.member(cluster.leader(GROUP).await.0).status(GROUP)?;
+        // Entries have more than 100 bytes, and over 120 are kept.
+        (leader.log_bytes? < 100 * 120).then_some(())
+    })
+    .await;
     // Group 0 needs the only apply thread of the node.
     cluster.update_map(|_| ()).await;
     cluster.settle(ashlar_types::GroupId::SYSTEM).await;
