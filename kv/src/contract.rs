@@ -42,8 +42,13 @@ struct OnDisk {
 }
 
 /// Small enough that a test reaches table files.
-const SMALL: FjallOptions =
-    FjallOptions { cache_bytes: 1 << 20, write_buffer_bytes: 1 << 20, memtable_bytes: 16 << 10 };
+const SMALL: FjallOptions = FjallOptions {
+    cache_bytes: 1 << 20,
+    write_buffer_bytes: 1 << 20,
+    memtable_bytes: 16 << 10,
+    open_files: 64,
+    workers: 1,
+};
 
 impl Subject for OnDisk {
     fn make() -> Self {

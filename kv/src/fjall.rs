@@ -47,6 +47,10 @@ pub struct FjallOptions {
     pub write_buffer_bytes: u64,
     /// One store writes its buffer out when it has this many bytes, even if there is room. Settled when a store is made.
     pub memtable_bytes: u64,
+    /// Table files that each store keeps open.
+    pub open_files: usize,
+    /// Threads of each store that flush and compact.
+    pub workers: usize,
 }
 
 impl FjallOptions {
@@ -58,6 +62,8 @@ impl FjallOptions {
             cache_bytes: bytes - 2 * write_buffer_bytes,
             write_buffer_bytes,
             memtable_bytes: (write_buffer_bytes / 4).clamp(1 << 20, 16 << 20),
+            open_files: 64,
+            workers: 1,
         }
     }
 }

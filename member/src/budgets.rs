@@ -55,6 +55,11 @@ impl Budgets {
         }
     }
 
+    #[must_use]
+    pub fn with_tables(self, options: FjallOptions) -> Self {
+        Self { tables: FjallMemory::new(options), ..self }
+    }
+
     /// Two thirds of the memory for connections are for all of them, a third for wide buffers.
     pub fn client_connections(memory_limit: u64) -> u64 {
         connections_bytes(memory_limit) * 2 / 3 / ConnectionLimits::OPEN_BYTES

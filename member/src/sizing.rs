@@ -2,7 +2,9 @@
 //! the rule.
 
 use crate::budgets::Budgets;
+use ashlar_kv::FjallOptions;
 use ashlar_preflight::system::{System, limits::Limit};
+use ashlar_types::limits::MIB;
 use serde::Deserialize;
 use std::num::{NonZeroU8, NonZeroU16, NonZeroU32, NonZeroUsize};
 
@@ -47,6 +49,9 @@ pub struct Tuning {
     client_connections: Option<NonZeroU32>,
     drive_open_files: Option<NonZeroU32>,
     drive_index_mib: Option<NonZeroU32>,
+    table_cache_mib: Option<NonZeroU32>,
+    table_open_files: Option<NonZeroU32>,
+    table_threads: Option<NonZeroU8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +62,7 @@ pub struct Sizing {
     pub sha256_threads: usize,
     /// For MD5, and as many for other checksums and reconstruction.
     pub coding_threads: usize,
-    /// For applying Raft entries, and as many for listings.
+    /// For applying Raft entries, and as many for listings and for lookups.
     pub metadata_threads: usize,
     pub drive_read_threads: usize,
     /// To each other node for writing shards, and as many for reading them.
@@ -67,6 +72,11 @@ pub struct Sizing {
     pub drive_open_files: usize,
     /// For the recent changes and the cached pages of each drive's index.
     pub drive_index_mib: usize,
+    /// The cache of all metadata tables.
+    pub table_cache_mib: usize,
+    /// Table files that each metadata replica keeps open, and its threads for flushes and compactions.
+    pub table_open_files: usize,
+    pub table_threads: usize,
 }
 
 impl Sizing {
@@ -94,11 +104,23 @@ impl Sizing {
             client_connections: count(tuning.client_connections, clients),
             drive_open_files: count(tuning.drive_open_files, drive_files),
             drive_index_mib: count(tuning.drive_index_mib, index_mib.max(INDEX_MIB_MIN)),
+            table_cache_mib: count(tuning.table_cache_mib, Budgets::tables(memory_limit).cache_bytes >> 20),
+            table_open_files: count(tuning.table_open_files, (machine.open_files / 256).max(16)),
+            table_threads: threads(tuning.table_threads, (processors / 16).clamp(1, 4)),
+        }
+    }
+
+    pub fn tables(&self, memory_limit: u64) -> FjallOptions {
+        FjallOptions {
+            cache_bytes: self.table_cache_mib as u64 * MIB,
+            open_files: self.table_open_files,
+            workers: self.table_threads,
+            ..Budgets::tables(memory_limit)
         }
     }
 
     /// The values by their keys in `tuning`.
-    pub fn values(&self) -> [(&'static str, usize); 9] {
+    pub fn values(&self) -> [(&'static str, usize); 12] {
         [
             ("processors", self.machine.processors),
             ("sha256_threads", self.sha256_threads),
@@ -109,6 +131,9 @@ impl Sizing {
             ("client_connections", self.client_connections),
             ("drive_open_files", self.drive_open_files),
             ("drive_index_mib", self.drive_index_mib),
+            ("table_cache_mib", self.table_cache_mib),
+            ("table_open_files", self.table_open_files),
+            ("table_threads", self.table_threads),
         ]
     }
 }
@@ -118,7 +143,7 @@ mod tests {
     use super::*;
     use ashlar_types::limits::GIB;
 
-    fn values(processors: usize, memory_gib: u64, open_files: u64, tuning: &str) -> [usize; 9] {
+    fn values(processors: usize, memory_gib: u64, open_files: u64, tuning: &str) -> [usize; 12] {
         let tuning = toml::from_str(tuning).unwrap();
         let sizing = Sizing::new(Machine { processors, open_files }, memory_gib * GIB, 24, tuning);
         sizing.values().map(|(_, value)| value)
@@ -126,9 +151,12 @@ mod tests {
 
     #[test]
     fn counts_follow_the_machine() {
-        assert_eq!(values(2, 1, 1024, ""), [2, 1, 2, 2, 2, 2, 341, 10, 2]);
-        assert_eq!(values(16, 16, 1 << 20, ""), [16, 2, 4, 4, 8, 2, 55_333, 10_922, 27]);
-        assert_eq!(values(128, 128, 1 << 20, ""), [128, 16, 32, 32, 32, 8, 349_525, 10_922, 226]);
+        assert_eq!(values(2, 1, 1024, ""), [2, 1, 2, 2, 2, 2, 341, 10, 2, 35, 16, 1]);
+        assert_eq!(values(16, 16, 1 << 20, ""), [16, 2, 4, 4, 8, 2, 55_333, 10_922, 27, 784, 4096, 1]);
+        assert_eq!(
+            values(128, 128, 1 << 20, ""),
+            [128, 16, 32, 32, 32, 8, 349_525, 10_922, 226, 9944, 4096, 4]
+        );
     }
 
     #[test]

@@ -25,7 +25,13 @@ fn the_write_buffers_of_all_stores_together_stay_within_their_budget() {
         most
     }
     let budget = 2 << 20;
-    let options = FjallOptions { cache_bytes: 1 << 20, write_buffer_bytes: budget, memtable_bytes: 64 << 20 };
+    let options = FjallOptions {
+        cache_bytes: 1 << 20,
+        write_buffer_bytes: budget,
+        memtable_bytes: 64 << 20,
+        open_files: 64,
+        workers: 1,
+    };
     let most = most_buffered(options);
     assert!(most <= budget + budget / 4 + 2 * BATCH as u64, "{most}");
     // Nothing else holds them down.

@@ -18,10 +18,6 @@ use fjall::{
 };
 use std::{fs, ops::Bound, path::PathBuf};
 
-/// Flushes and compacts in turn; a group writes far less than one thread can compact.
-const WORKERS: usize = 1;
-/// Table files kept open.
-const OPEN_FILES: usize = 64;
 /// The smallest that the engine takes: it bounds what an open has to replay.
 const JOURNAL_BYTES: u64 = 64 << 20;
 /// A writer waits beyond these. The engine does so too, at 4 and 30, but its wait does not end when the thread that would
@@ -78,9 +74,9 @@ impl Generation {
             }
         }
         let mut config = Database::builder(&path)
-            .max_cached_files(Some(OPEN_FILES))
+            .max_cached_files(Some(shared.options.open_files))
             .max_journaling_size(JOURNAL_BYTES)
-            .worker_threads(WORKERS)
+            .worker_threads(shared.options.workers)
             .with_compaction_filter_factories(std::sync::Arc::new(|keyspace| {
                 (keyspace == KEYSPACE).then(|| std::sync::Arc::new(removed::Drops) as _)
             }))

@@ -20,11 +20,21 @@ pub(crate) const FAILED: &str = "failed ";
 pub(crate) const PROCESS: &str = "process ";
 
 /// Small, so that a second of writing reaches table files and merges them.
-pub(crate) const OPTIONS: FjallOptions =
-    FjallOptions { cache_bytes: 1 << 20, write_buffer_bytes: 4 << 20, memtable_bytes: 64 << 10 };
+pub(crate) const OPTIONS: FjallOptions = FjallOptions {
+    cache_bytes: 1 << 20,
+    write_buffer_bytes: 4 << 20,
+    memtable_bytes: 64 << 10,
+    open_files: 64,
+    workers: 1,
+};
 /// Nothing reaches table files, which the engine flushes on its own.
-const UNFLUSHED: FjallOptions =
-    FjallOptions { cache_bytes: 1 << 20, write_buffer_bytes: 1 << 30, memtable_bytes: 1 << 30 };
+const UNFLUSHED: FjallOptions = FjallOptions {
+    cache_bytes: 1 << 20,
+    write_buffer_bytes: 1 << 30,
+    memtable_bytes: 1 << 30,
+    open_files: 64,
+    workers: 1,
+};
 
 /// What the process says of its flushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

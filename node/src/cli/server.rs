@@ -40,7 +40,7 @@ impl Server {
         }
         let manager = ServiceManager::of_process(&env);
         manager.starting().await;
-        let budgets = Budgets::of(config.memory_limit);
+        let budgets = Budgets::of(config.memory_limit).with_tables(config.sizing.tables(config.memory_limit));
         let node = Node::start(config, env.clone(), budgets).await?;
         let signals = Signals::take(Hangup::Reload)?;
         if let Some(path) = &self.ready_file {
@@ -84,10 +84,8 @@ impl Server {
 
 /// The report of `--check`: the limits and thread counts that the node would use, by configuration key.
 fn sizes(config: &Config) -> String {
-    let cache = size(Budgets::tables(config.memory_limit).cache_bytes);
-    let memory = format!("{}, of which {cache} is the metadata cache", size(config.memory_limit));
     let machine = [
-        ("memory_limit".to_owned(), memory),
+        ("memory_limit".to_owned(), size(config.memory_limit)),
         ("open file limit".to_owned(), config.sizing.machine.open_files.to_string()),
     ];
     let tuning = config.sizing.values().map(|(key, value)| (format!("tuning.{key}"), value.to_string()));
