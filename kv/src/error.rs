@@ -1,8 +1,10 @@
 //! Errors of the key-value engine.
 
 use crate::{KEY_LEN_MAX, Table};
+use ashlar_runtime::disk::is_out_of_files;
 
-/// Every error but `NotCached` is final for the store that returned it: restart from what is durable.
+/// An error is final for the store that returned it: restart from what is durable. The exceptions are `NotCached`, and
+/// a read that could not open a file because of the open file limit.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     #[error("the key-value engine failed")]
@@ -29,6 +31,9 @@ pub enum KvError {
 impl KvError {
     /// The disk returned an I/O error, so the stored data may be intact. For other errors it cannot be used.
     pub fn is_of_the_disk(&self) -> bool {
+        if is_out_of_files(self) {
+            return true;
+        }
         match self {
             Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,
             Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } | Self::NotCached => false,

@@ -11,7 +11,7 @@
 //!  - a snapshot never changes, whatever is written, persisted or replaced after it was taken;
 //!  - no key is longer than [`KEY_LEN_MAX`]: reads with longer keys find nothing, and a batch with one is an error;
 //!  - a replacement is seen and survives as a whole or not at all;
-//!  - after an error every later call fails: what the engine holds is then unknown, and only a restart, which
+//!  - after an error (see [`KvError`]) every later call fails: what the engine holds is then unknown, and only a restart, which
 //!    reads what is durable, may trust it again.
 
 mod batch;

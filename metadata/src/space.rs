@@ -1,6 +1,9 @@
-//! Whether the device of the metadata directory has space, for log and replicas to know.
+//! Whether the device of the metadata directory has space, and the process has file handles, for log and replicas to know.
 
-use ashlar_runtime::sync::{Mutex, lock};
+use ashlar_runtime::{
+    disk::{io_causes, is_out_of_files},
+    sync::{Mutex, lock},
+};
 use std::{
     error::Error,
     io,
@@ -17,6 +20,8 @@ pub(crate) struct Room {
     short: AtomicBool,
     /// When it was short last, by the monotonic clock.
     last_short: Mutex<Option<Duration>>,
+    /// When the process last could not open a file.
+    last_out_of_files: Mutex<Option<Duration>>,
 }
 
 impl Room {
@@ -28,6 +33,19 @@ impl Room {
     pub(crate) fn was_short(&self, now: Duration) -> bool {
         let last = *lock(&self.last_short);
         last.is_some_and(|last| now.saturating_sub(last) <= LATELY)
+    }
+
+    pub(crate) fn was_out_of_files(&self, now: Duration) -> bool {
+        lock(&self.last_out_of_files).is_some_and(|last| now.saturating_sub(last) <= LATELY)
+    }
+
+    pub(crate) fn set_out_of_files(&self, now: Duration) {
+        if !self.was_out_of_files(now) {
+            tracing::error!(
+                "too many open files; metadata replicas may stop until files can be opened again"
+            );
+        }
+        *lock(&self.last_out_of_files) = Some(now);
     }
 
     pub(crate) fn set(&self, short: bool, now: Duration) {
@@ -47,20 +65,11 @@ impl Room {
     }
 }
 
-/// Whether a call failed because the device was full.
-pub(crate) fn lacks_space(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        cause = match error.downcast_ref::<io::Error>() {
-            Some(io) if matches!(io.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-                return true;
-            }
-            // `source` would pass over the error that it carries.
-            Some(io) => io.get_ref().map(|carried| carried as &(dyn Error + 'static)),
-            None => error.source(),
-        };
-    }
-    false
+/// Whether a call failed because the device was full, or at the open file limit. It may succeed later.
+pub(crate) fn lacks_resources(error: &(dyn Error + 'static)) -> bool {
+    let is_full =
+        |cause: &io::Error| matches!(cause.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    io_causes(error).any(is_full) || is_out_of_files(error)
 }
 
 #[cfg(test)]
@@ -75,8 +84,8 @@ mod tests {
             let kv = KvError::Io { step: "write", source: kind.into() };
             io::Error::other(StateError::Kv(kv))
         };
-        assert!(lacks_space(&of(io::ErrorKind::StorageFull)));
-        assert!(lacks_space(&of(io::ErrorKind::QuotaExceeded)));
-        assert!(!lacks_space(&of(io::ErrorKind::PermissionDenied)));
+        assert!(lacks_resources(&of(io::ErrorKind::StorageFull)));
+        assert!(lacks_resources(&of(io::ErrorKind::QuotaExceeded)));
+        assert!(!lacks_resources(&of(io::ErrorKind::PermissionDenied)));
     }
 }

@@ -5,13 +5,28 @@
 //! stop trusting the file and never retry.
 
 use crate::buf::ALIGN;
-use std::{fmt::Debug, io, path::Path};
+use std::{error::Error, fmt::Debug, io, path::Path};
 
 mod real;
 pub mod sim;
 
 pub use real::RealDisk;
 pub use sim::SimDisk;
+
+/// The I/O errors among an error and its causes.
+pub fn io_causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a io::Error> {
+    let causes = std::iter::successors(Some(error), |error| match error.downcast_ref::<io::Error>() {
+        // `source` would pass over the error that it carries.
+        Some(io) => io.get_ref().map(|carried| carried as &(dyn Error + 'static)),
+        None => (*error).source(),
+    });
+    causes.filter_map(|cause| cause.downcast_ref())
+}
+
+/// Whether a call failed at the open file limit of the process or of the system.
+pub fn is_out_of_files(error: &(dyn Error + 'static)) -> bool {
+    io_causes(error).any(|cause| matches!(cause.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)))
+}
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,9 +8,12 @@ use super::{
     removed,
     rows::Rows,
 };
-use ashlar_runtime::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use ashlar_runtime::{
+    disk::is_out_of_files,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 use bytes::Bytes;
 use fjall::{
@@ -137,6 +140,14 @@ impl Generation {
         })
     }
 
+    /// A read that had no file handle has changed nothing, and says nothing about the data.
+    fn settle_read<T>(&self, result: fjall::Result<T>) -> Result<T, KvError> {
+        match result {
+            Err(error) if is_out_of_files(&error) => Err(KvError::Engine(error)),
+            result => self.settle(result),
+        }
+    }
+
     pub(super) fn write_buffer_bytes(&self) -> u64 {
         self.database().write_buffer_size()
     }
@@ -223,7 +234,7 @@ impl Generation {
         if key.len() > KEY_LEN_MAX {
             return Ok(None);
         }
-        let found = self.settle(self.keyspace().get(stored_key(table, key)))?;
+        let found = self.settle_read(self.keyspace().get(stored_key(table, key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
 
@@ -232,7 +243,7 @@ impl Generation {
         if key.len() > KEY_LEN_MAX {
             return Ok(None);
         }
-        let found = self.settle(view.get(self.keyspace(), stored_key(table, key)))?;
+        let found = self.settle_read(view.get(self.keyspace(), stored_key(table, key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
 
@@ -251,7 +262,7 @@ impl Generation {
                 Direction::Backward => rows.next_back(),
             };
             let Some(row) = row else { return Ok(()) };
-            let (key, stored) = self.settle(row.into_inner())?;
+            let (key, stored) = self.settle_read(row.into_inner())?;
             if removed::value(table, &stored).is_some_and(|value| visit(&key[1..], value).is_break()) {
                 return Ok(());
             }
@@ -268,7 +279,7 @@ impl Generation {
         visit: &mut Visit<'_>,
     ) -> Result<Option<Bytes>, KvError> {
         for row in self.range(view, table, range)?.into_iter().flatten() {
-            let (key, stored) = self.settle(row.into_inner())?;
+            let (key, stored) = self.settle_read(row.into_inner())?;
             match removed::value(table, &stored) {
                 Some(value) if visit(&key[1..], value).is_break() => return Ok(None),
                 Some(_) => {}

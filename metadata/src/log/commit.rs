@@ -9,7 +9,7 @@ use super::{
     state::{Move, State, Take},
     window::Window,
 };
-use crate::space::lacks_space;
+use crate::space::lacks_resources;
 use ashlar_catalog::planted::{Plant, planted};
 use ashlar_runtime::{
     AlignedBuf, Clock,
@@ -151,8 +151,8 @@ async fn make_room(shared: &Shared, len: u64) -> io::Result<()> {
         }
         shared.make.notify_one();
         made.await;
-        if let Some(kind) = shared.lock().space.take_refusal() {
-            return Err(kind.into());
+        if let Some(error) = shared.lock().space.take_refusal() {
+            return Err(error);
         }
     }
 }
@@ -197,7 +197,7 @@ fn fail(shared: &Shared, error: &io::Error) {
     );
     let waiting = {
         let mut state = shared.lock();
-        state.starved = lacks_space(error);
+        state.starved = lacks_resources(error);
         state.fail(FAILED)
     };
     for done in waiting {

@@ -42,7 +42,7 @@ pub(super) async fn run(shared: &Shared) {
                 Ok(file) => state.space.delivered(Arc::new(file)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot create a Raft log segment");
-                    state.space.refused(error.kind());
+                    state.space.refused(error);
                 }
             }
             drop(state);

@@ -61,7 +61,7 @@ pub(super) struct Space {
     /// Length of the segment that is to be made.
     wanted: Option<u64>,
     /// Why the last one could not be.
-    refusal: Option<io::ErrorKind>,
+    refusal: Option<io::Error>,
 }
 
 impl Space {
@@ -223,12 +223,12 @@ impl Space {
     }
 
     /// The segment cannot be made. Whoever has no room without it is told; else it is tried again when there is none.
-    pub(super) fn refused(&mut self, kind: io::ErrorKind) {
+    pub(super) fn refused(&mut self, error: io::Error) {
         self.wanted = None;
-        self.refusal = Some(kind);
+        self.refusal = Some(error);
     }
 
-    pub(super) fn take_refusal(&mut self) -> Option<io::ErrorKind> {
+    pub(super) fn take_refusal(&mut self) -> Option<io::Error> {
         self.refusal.take()
     }
 

@@ -13,7 +13,7 @@ use crate::{
         replica::{Replica, ReplicaError},
         status::Condition,
     },
-    space::lacks_space,
+    space::lacks_resources,
 };
 use ashlar_catalog::{
     planted::{Plant, planted},
@@ -56,7 +56,7 @@ impl MetadataNode {
             let Err(source) = opened else { continue };
             let condition = condition_after(&source);
             tracing::error!(%group, ?condition, error = %chain(&source), "cannot open a metadata replica");
-            let starved = condition == Condition::Failed && lacks_space(&source);
+            let starved = condition == Condition::Failed && lacks_resources(&source);
             lock(&self.closed).insert(group, Closed { id, condition, starved });
             if group == GroupId::SYSTEM && !self.recall_map().await {
                 return Err(StartError::Replica { group, source });
@@ -199,11 +199,12 @@ impl MetadataNode {
 impl MetadataNode {
     /// Whether this node's replica of a group is not there for want of space.
     pub(crate) fn is_starved(&self, group: GroupId) -> bool {
-        self.replica(group).is_some_and(|replica| replica.is_starved())
-            || lock(&self.closed).get(&group).is_some_and(|closed| closed.starved)
+        let is_starved = self.replica(group).is_some_and(|replica| replica.is_starved())
+            || lock(&self.closed).get(&group).is_some_and(|closed| closed.starved);
+        is_starved && !self.shared.room.was_out_of_files(self.shared.env.clock.monotonic())
     }
 
-    /// Opens the replicas anew that stopped, or could not be opened, for want of space; with them the log, if it was that.
+    /// Reopens the replicas that stopped, or could not be opened, for lack of space or file handles, and the log if it did.
     /// What is on disk then is what a restart would find.
     pub(super) async fn reopen_starved(&self) {
         let _changing = self.changing.lock().await;

@@ -10,7 +10,7 @@
 //! ```
 
 use super::MetadataNode;
-use ashlar_runtime::{Disk, DiskUsage, OpenMode};
+use ashlar_runtime::{Disk, DiskUsage, OpenMode, disk::is_out_of_files};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -98,6 +98,12 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
     let (disk, dir): (_, PathBuf) = (Arc::clone(&node.shared.env.disk), node.config.dir.clone());
     let (has_ballast, before) = (node.config.ballast, *seen);
     let looking = node.shared.apply_pool.run(move || {
+        // The engine's own threads fail without a cause, so the open file limit is probed here.
+        if let Err(error) = disk.open(&dir.join("lock"), OpenMode::Read)
+            && is_out_of_files(&error)
+        {
+            return Err(error);
+        }
         let DiskUsage { total_bytes, available_bytes, device: _ } = disk.usage(&dir)?;
         let marks = Marks::of(total_bytes);
         let trimmed = if has_ballast { trim(&*disk, &dir, marks, [before, available_bytes]) } else { Ok(()) };
@@ -108,8 +114,12 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
             trimmed,
         ))
     });
+    let looked = looking.await;
+    if matches!(&looked, Ok(Err(error)) if is_out_of_files(error)) {
+        node.shared.room.set_out_of_files(node.shared.env.clock.monotonic());
+    }
     // A device that cannot be asked says nothing of its space.
-    let Ok(Ok((marks, available, trimmed))) = looking.await else { return false };
+    let Ok(Ok((marks, available, trimmed))) = looked else { return false };
     if !std::mem::replace(ballast_fails, trimmed.is_err())
         && let Err(error) = trimmed
     {

@@ -11,7 +11,7 @@ use super::{
     types::{LogId, RaftTypes, SnapshotMeta, StoredMembership},
     watch::Watched,
 };
-use crate::space::lacks_space;
+use crate::space::lacks_resources;
 use ashlar_catalog::{
     command::Done,
     encoding::{decode, encode},
@@ -116,7 +116,7 @@ impl Machine {
         let state = Arc::clone(&self.state);
         let done = pool.run(move || call(&state)).await.map_err(failed)?;
         done.inspect_err(|error| {
-            if lacks_space(error) {
+            if lacks_resources(error) {
                 self.starved.store(true, Ordering::Relaxed);
             }
         })

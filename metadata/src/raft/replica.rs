@@ -184,9 +184,10 @@ impl Replica {
         self.suspect.store(true, Ordering::Relaxed);
     }
 
-    /// Stopped, and for want of space as far as can be told.
+    /// Stopped, and for lack of space or file handles as far as can be told.
     pub(crate) fn is_starved(&self) -> bool {
-        let lately = || self.shared.room.was_short(self.shared.env.clock.monotonic());
+        let (room, now) = (&self.shared.room, self.shared.env.clock.monotonic());
+        let lately = || room.was_short(now) || room.was_out_of_files(now);
         self.status().role == Role::Stopped && (self.starved.load(Ordering::Relaxed) || lately())
     }
 

@@ -1,4 +1,4 @@
-//! Stories of devices that are full for a moment.
+//! Stories of devices that are full for a moment, and of a process at its open file limit.
 
 use crate::groups::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, until, versions};
 use crate::groups::hooked::Hooked;
@@ -10,18 +10,21 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicI32, Ordering},
     },
 };
 
-/// Of all nodes.
-static FULL: AtomicBool = AtomicBool::new(false);
+const EMFILE: i32 = 24;
+const ENOSPC: i32 = 28;
+
+/// The error of all writes of all nodes, or 0.
+static ERRNO: AtomicI32 = AtomicI32::new(0);
 
 fn fail_if_full() -> Result<(), KvError> {
-    if FULL.load(Ordering::SeqCst) {
-        return Err(KvError::Io { step: "write", source: io::ErrorKind::StorageFull.into() });
+    match ERRNO.load(Ordering::SeqCst) {
+        0 => Ok(()),
+        errno => Err(KvError::Io { step: "write", source: io::Error::from_raw_os_error(errno) }),
     }
-    Ok(())
 }
 
 fn filled(config: &mut MetadataConfig) {
@@ -32,29 +35,31 @@ fn filled(config: &mut MetadataConfig) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_that_found_no_space_are_opened_again() {
+async fn replicas_that_found_no_space_or_file_handle_are_opened_again() {
     let cluster = Cluster::of_three(filled).await;
     let client = Arc::clone(&cluster.member(1).client);
     make_bucket(&client).await;
     partition(&client, put("before", 1)).await.unwrap();
 
-    FULL.store(true, Ordering::SeqCst);
-    let emptied = async {
-        // Without them nothing is committed, so that the third may never meet the full device.
-        let mut stopped = BTreeSet::new();
-        until("a majority of the replicas has stopped", async || {
-            let failed = |member: &&Member| {
-                member.status(GROUP).is_some_and(|status| status.condition == Condition::Failed)
-            };
-            stopped.extend(cluster.live().filter(failed).map(|member| member.number));
-            (stopped.len() >= 2).then_some(())
-        })
-        .await;
-        FULL.store(false, Ordering::SeqCst);
-    };
-    let (stored, ()) = tokio::join!(partition(&client, put("meanwhile", 2)), emptied);
-    stored.unwrap();
-    partition(&client, put("after", 3)).await.unwrap();
-    cluster.settle(GROUP).await;
-    assert_eq!(versions(&client).await, 3);
+    for (errno, uid) in [(ENOSPC, 2), (EMFILE, 4)] {
+        ERRNO.store(errno, Ordering::SeqCst);
+        let emptied = async {
+            // Without them nothing is committed, so that the third may never meet the full device.
+            let mut stopped = BTreeSet::new();
+            until("a majority of the replicas has stopped", async || {
+                let failed = |member: &&Member| {
+                    member.status(GROUP).is_some_and(|status| status.condition == Condition::Failed)
+                };
+                stopped.extend(cluster.live().filter(failed).map(|member| member.number));
+                (stopped.len() >= 2).then_some(())
+            })
+            .await;
+            ERRNO.store(0, Ordering::SeqCst);
+        };
+        let (stored, ()) = tokio::join!(partition(&client, put("meanwhile", uid)), emptied);
+        stored.unwrap();
+        partition(&client, put("after", uid + 1)).await.unwrap();
+        cluster.settle(GROUP).await;
+    }
+    assert_eq!(versions(&client).await, 5);
 }
