@@ -42,6 +42,7 @@ mod join;
 mod listing;
 mod outbox;
 mod overlay;
+mod owners;
 mod pages;
 mod put;
 mod query;
@@ -74,8 +75,8 @@ pub use crate::tables::record::FLOOR_DISTANCE;
 
 pub use self::anew::Restart;
 use self::{
-    apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, query::Reader, recent::Recent,
-    remembered::Remembered, scans::Scans,
+    apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, owners::Owners, query::Reader,
+    recent::Recent, remembered::Remembered, scans::Scans,
 };
 
 use crate::{
@@ -101,6 +102,7 @@ pub struct StateMachine {
     applying: Mutex<Applying>,
     cached: RwLock<Cached>,
     remembered: Remembered,
+    owners: Owners,
     /// Used only while `applying` is held.
     gaps: Mutex<Gaps>,
     scans: Scans,
@@ -163,6 +165,7 @@ impl StateMachine {
             applying: Mutex::default(),
             cached: RwLock::new(cached),
             remembered: Remembered::default(),
+            owners: Owners::default(),
             gaps: Mutex::default(),
             scans: Scans::default(),
             spill: None,
@@ -209,7 +212,7 @@ impl StateMachine {
     pub fn query(&self, query: &Query) -> Result<Answer, StateError> {
         self.remembered.answer(query, || {
             let snapshot = if query.scans() { self.kv.snapshot() } else { self.kv.caching_snapshot() }?;
-            Reader::new(self.group, &*snapshot).answer(query)
+            Reader::new(self.group, &*snapshot).answer(self, query)
         })
     }
 
@@ -218,7 +221,9 @@ impl StateMachine {
         if query.scans() {
             return None;
         }
-        self.remembered.answer(query, || Reader::new(self.group, &*self.kv.cached()?).answer(query)).ok()
+        self.remembered
+            .answer(query, || Reader::new(self.group, &*self.kv.cached()?).answer(self, query))
+            .ok()
     }
 
     pub fn group_state(&self) -> GroupState {

@@ -1,6 +1,6 @@
 //! Answers from one view of the tables.
 
-use super::{StateError, decode, for_each, group_state, listing, pages, record};
+use super::{StateError, StateMachine, decode, for_each, group_state, listing, pages, record};
 use crate::{
     encoding::Row,
     query::{
@@ -35,7 +35,7 @@ impl<'a> Reader<'a> {
         Self { id, kv }
     }
 
-    pub(super) fn answer(&self, query: &Query) -> Result<Answer, StateError> {
+    pub(super) fn answer(&self, state: &StateMachine, query: &Query) -> Result<Answer, StateError> {
         Ok(match query {
             Query::Map => Answer::Map(self.record(Table::Map, tables::MAP)?.map(Box::new)),
             Query::Bucket { name } => {
@@ -47,7 +47,7 @@ impl<'a> Reader<'a> {
             Query::BucketRows => Answer::Buckets(self.directory(|_| true)?),
             Query::BucketById { bucket } => Answer::Bucket(self.bucket_by_id(*bucket)?),
             Query::BucketPage { owner, prefix, after, limit } => {
-                Answer::Buckets(self.bucket_page(owner, prefix, after, *limit)?)
+                Answer::Buckets(state.owners.page(&*state.kv, owner, (prefix, after), *limit)?)
             }
             Query::AccessKey { id } => Answer::AccessKey(self.access_key(id)?),
             Query::Users => Answer::Users(self.users()?),
@@ -189,29 +189,6 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         self.record(Table::Directory, &tables::directory_name(&name))
-    }
-
-    fn bucket_page(
-        &self,
-        owner: &str,
-        prefix: &str,
-        after: &str,
-        limit: u32,
-    ) -> Result<Vec<BucketRow>, StateError> {
-        let mut range = KeyRange::prefix(&[tables::DIRECTORY_NAMES, prefix.as_bytes()].concat());
-        range.from = range.from.max([tables::DIRECTORY_NAMES, after.as_bytes(), &[0]].concat());
-        let mut rows = Vec::new();
-        for_each(self.kv, Table::Directory, &range, |_, value| {
-            if rows.len() as u64 >= limit.into() {
-                return Ok(ControlFlow::Break(()));
-            }
-            let row: BucketRow = decode(Table::Directory, value)?;
-            if row.phase == BucketPhase::Active && row.info.owner == owner {
-                rows.push(row);
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(rows)
     }
 
     fn version(

@@ -41,9 +41,11 @@ impl StateMachine {
         let mut scans = lock(&self.scans);
         scans.retain(|scan| scan.strong_count() > 0);
         let live = || scans.iter().filter_map(Weak::upgrade);
-        let written =
-            live().try_for_each(|scan| scan.before(&*self.kv, &batch)).and_then(|()| self.kv.write(batch));
-        Ok(written.inspect_err(|_| live().for_each(|scan| scan.invalidate()))?)
+        let written = live()
+            .try_for_each(|scan| scan.before(&*self.kv, &batch))
+            .map_err(StateError::Kv)
+            .and_then(|()| self.owners.write(&*self.kv, batch));
+        written.inspect_err(|_| live().for_each(|scan| scan.invalidate()))
     }
 
     pub(super) fn replace_tables(
@@ -52,6 +54,6 @@ impl StateMachine {
     ) -> Result<(), KvError> {
         let scans = lock(&self.scans);
         scans.iter().filter_map(Weak::upgrade).for_each(|scan| scan.invalidate());
-        replace()
+        self.owners.replace(replace)
     }
 }

@@ -465,17 +465,32 @@ fn buckets_are_found_by_id_and_listed_in_pages() {
         assert_eq!(group.query(Query::BucketById { bucket: info.id }), by_name);
     }
     group.system(reserve("bad", "me")).unwrap();
-    let page = |prefix: &str, after: &str, limit| {
+    let page = |group: &Group, prefix: &str, after: &str, limit| {
         let query =
             Query::BucketPage { owner: "me".into(), prefix: prefix.into(), after: after.into(), limit };
         let Answer::Buckets(rows) = group.query(query) else { panic!("another answer") };
         rows.into_iter().map(|row| row.info.name.to_string()).collect::<Vec<_>>()
     };
-    assert_eq!(page("", "", 2), ["aaa", "baa"]);
-    assert_eq!(page("", "baa", 9), ["baaa", "bac", "caa"]);
-    assert_eq!(page("baa", "aaa", 9), ["baa", "baaa"]);
-    assert_eq!(page("ba", "baaa", 9), ["bac"]);
-    assert!(page("a", "c", 9).is_empty() && page("", "", 0).is_empty());
+    assert_eq!(page(&group, "", "", 2), ["aaa", "baa"]);
+    assert_eq!(page(&group, "", "baa", 9), ["baaa", "bac", "caa"]);
+    assert_eq!(page(&group, "baa", "aaa", 9), ["baa", "baaa"]);
+    assert_eq!(page(&group, "ba", "baaa", 9), ["bac"]);
+    assert!(page(&group, "a", "c", 9).is_empty() && page(&group, "", "", 0).is_empty());
+
+    let mut snapshot = group.state.snapshot().unwrap();
+    let pieces: Vec<_> = std::iter::from_fn(|| snapshot.next_piece().transpose()).collect();
+    let Ok(Done::Bucket(info)) = group.system(reserve("cab", "me")) else { panic!("not reserved") };
+    assert_eq!(page(&group, "c", "", 9), ["caa"]);
+    group.system(SystemCommand::ActivateBucket { bucket: info.id }).unwrap();
+    assert_eq!(page(&group, "c", "", 9), ["caa", "cab"]);
+    let Answer::Bucket(Some(row)) = group.query(Query::Bucket { name: BucketName::parse("caa").unwrap() })
+    else {
+        panic!("no bucket")
+    };
+    group.system(SystemCommand::RemoveBucket { bucket: row.info.id }).unwrap();
+    assert_eq!(page(&group, "c", "", 9), ["cab"]);
+    group.state.install(&mut pieces.into_iter()).unwrap();
+    assert_eq!(page(&group, "c", "", 9), ["caa"]);
 }
 
 #[test]
