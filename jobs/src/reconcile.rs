@@ -28,6 +28,7 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
         position: unpack(&record.position),
         returns: context.conditions().returns,
         left: Backlog::default(),
+        skipped: 0,
     };
     Spec {
         schedule: Schedule::Every(times.books),
@@ -68,6 +69,8 @@ struct Reconcile {
     /// How often drives had come back when the last pass began.
     returns: u64,
     left: Backlog,
+    /// Shards of this pass whose drives did not respond.
+    skipped: u64,
 }
 
 #[async_trait]
@@ -85,6 +88,7 @@ impl Job<Context> for Reconcile {
         }
         let (compared, next) = context.member.store.compare(group, position.at).await?;
         batch.done = compared.chunks;
+        self.skipped += compared.skipped;
         *position = Position {
             at: next,
             chunks: position.chunks + compared.chunks,
@@ -104,6 +108,13 @@ impl Job<Context> for Reconcile {
         self.left = Backlog::default();
         if queued > 0 {
             tracing::warn!(%group, chunks, shards = queued, "reconcile found missing or misplaced shards; repairing them");
+        }
+        let shards = std::mem::take(&mut self.skipped);
+        if shards > 0 {
+            tracing::warn!(
+                %group, shards,
+                "reconcile skipped shards on drives that did not respond; `ashlar jobs run reconcile` checks them again"
+            );
         }
         Ok(Step::Passed { again: GAP })
     }

@@ -22,12 +22,15 @@ pub struct Compared {
     pub chunks: u64,
     /// Slots that had no repair row and have one now.
     pub queued: u64,
+    /// Shards that were not checked, because their drives did not respond.
+    pub skipped: u64,
 }
 
 impl Compared {
     pub fn add(&mut self, other: Self) {
         self.chunks += other.chunks;
         self.queued += other.queued;
+        self.skipped += other.skipped;
     }
 }
 
@@ -63,7 +66,7 @@ impl ObjectStore {
             only.is_none_or(|only| drives.any(|drive| only.contains(&drive)))
         };
         let (checked, next) = next_chunks(core, &map, group, from, wanted).await?;
-        let mut compared = Compared { chunks: checked.len() as u64, queued: 0 };
+        let mut compared = Compared { chunks: checked.len() as u64, ..Compared::default() };
         let close: Vec<CrowdedChunk> = checked
             .iter()
             .filter_map(|FoundChunk { row, found, .. }| {
@@ -79,7 +82,7 @@ impl ObjectStore {
             let step = WalkReverse { crowded: close, from: Walk::Ended, to: Walk::Ended };
             core.propose(group, None, PartitionCommand::WalkReverse(Box::new(step))).await?;
         }
-        for (drive, shard) in lacking(core, &checked, only).await? {
+        for (drive, shard) in lacking(core, &checked, only, &mut compared.skipped).await? {
             let Some(chunk) = checked.iter().find(|chunk| chunk.row.position.chunk == shard.chunk) else {
                 continue;
             };
@@ -98,9 +101,9 @@ async fn lacking(
     core: &Core,
     checked: &[FoundChunk],
     only: Option<&BTreeSet<DriveId>>,
+    skipped: &mut u64,
 ) -> Result<Vec<(DriveId, ShardId)>, ObjectError> {
-    let is_asked =
-        |drive: &DriveId| only.map_or_else(|| core.shards.answers(*drive), |only| only.contains(drive));
+    let is_asked = |drive: &DriveId| only.is_none_or(|only| only.contains(drive));
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
     for FoundChunk { row, found, .. } in checked {
         for (drive, slot) in found.chunk.slots.iter().zip((0..).map(SlotIndex)) {
@@ -109,18 +112,21 @@ async fn lacking(
             }
         }
     }
-    let asked = by_drive
-        .into_iter()
-        .map(|(drive, shards)| async move { (drive, core.shards.lacking(drive, shards).await) });
+    let is_down = |drive: &DriveId, _: &mut Vec<ShardId>| only.is_none() && !core.shards.answers(*drive);
+    *skipped += by_drive.extract_if(.., is_down).map(|(_, shards)| shards.len() as u64).sum::<u64>();
+    let asked = by_drive.into_iter().map(|(drive, shards)| async move {
+        (drive, shards.len(), core.shards.lacking(drive, shards).await)
+    });
     let mut lacking = Vec::new();
-    for (drive, answer) in join_all(asked).await {
+    for (drive, count, answer) in join_all(asked).await {
         match answer {
             Ok(shards) => lacking.extend(shards.into_iter().map(|shard| (drive, shard))),
             Err(_) if only.is_some() => {
                 return Err(ObjectError::Unavailable("a drive to be checked does not respond"));
             }
             Err(error) => {
-                tracing::debug!(%drive, %error, "cannot check a drive for missing shards; skipping it")
+                tracing::debug!(%drive, %error, "cannot check a drive for missing shards; skipping it");
+                *skipped += count as u64;
             }
         }
     }

@@ -33,14 +33,15 @@ async fn shards_that_drives_have_lost_without_a_word_are_made_again() {
     for number in 0..30 {
         world.put(&number.to_string(), &world.bytes(30_000)).await.unwrap();
     }
-    assert_eq!(compare(&world).await, Compared { chunks: 90, queued: 0 });
+    assert_eq!(compare(&world).await, Compared { chunks: 90, queued: 0, skipped: 0 });
     let before = world.drives.shards();
     // All that one drive had, and some of another that does not answer now.
     let lost: Vec<(DriveId, ShardId)> = before.iter().copied().filter(|(drive, _)| drive.0 == 1).collect();
     assert!(lost.len() > 5);
     lost.iter().for_each(|(drive, shard)| world.drives.remove(*drive, *shard));
     world.drives.fault(DriveId(2), |faults| faults.down = true);
-    assert_eq!(compare(&world).await.queued, lost.len() as u64);
+    let skipped = before.iter().filter(|(drive, _)| drive.0 == 2).count() as u64;
+    assert_eq!(compare(&world).await, Compared { chunks: 90, queued: lost.len() as u64, skipped });
     assert_eq!(compare(&world).await.queued, 0, "each is queued once");
     assert_eq!(world.repair(4, ..).await.repaired, lost.len());
     assert_eq!(world.drives.shards().len(), before.len());
