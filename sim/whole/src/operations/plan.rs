@@ -122,7 +122,8 @@ impl Plan {
     pub fn case(name: &str) -> Option<Self> {
         let replace = |machine| [Focus(machine), PullDrive, ReplaceDrive, Rest];
         let (shape, steps) = match name {
-            "replace-drive" => (THREE, vec![PullDrive, ReplaceDrive]),
+            // A new cluster claims no margin until its shards are counted, which can outlast the rebuild.
+            "replace-drive" => (THREE, vec![Rest, PullDrive, ReplaceDrive]),
             "wrong-clock" => (THREE, vec![Focus(1), WrongClock]),
             "outage-after-growth" => {
                 (SHAPES[1], vec![Join, Join, Rest, Focus(2), Outage(8), Wait(10), Focus(1), CheckedRestart])
