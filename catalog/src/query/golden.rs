@@ -1,8 +1,12 @@
 //! Bytes of one question of each kind, and of the answers that are new for each: nodes of different releases ask each other.
 
 use super::*;
+use crate::command::{Looked, Walk};
 use crate::encoding::{DecodeError, FORMAT_VERSION, decode, encode};
-use ashlar_types::{BlobId, DriveId, VersionUid};
+use ashlar_types::{
+    BlobId, Chunk, Interval, ProfileId, SlotIndex, StorageClass, VersionUid, WriteEpoch, service::Quota,
+};
+use std::collections::BTreeMap;
 
 const BUCKET: BucketId = BucketId(300);
 const UPLOAD: UploadId = UploadId { sequence: Sequence(5), salt: 6 };
