@@ -9,8 +9,8 @@ const ONE_ROUND: &[&str] = &["1"];
 const KILLED: [(&str, &[&str], u64, &str); 3] = [
     ("AckAtK", ONE_ROUND, 1, "was acknowledged with"),
     ("SharedNames", ONE_ROUND, 1, "does not get whole"),
-    // The cluster becomes whole later all the same, so only the oracle of margins sees the false claim.
-    ("MovedUnseen", &["--operator", "--case", "replace-drive"], 1, "but the margin is lower"),
+    // The cluster becomes whole later all the same, so only the oracle of `status` sees the false claim.
+    ("MovedUnseen", &["--operator", "--case", "drain-after-replace"], 1, "but shards are missing"),
 ];
 /// What a seed means changes with the product: so many more are tried.
 const MORE: u64 = 4;
