@@ -3,7 +3,7 @@
 //! Decides what counts as damage and what as a harmless note, and words the advice for each.
 
 use ashlar_runtime::Clock;
-use ashlar_storage::{OfflineDrive, RecoveryReport, SegmentUse, VerifyProgress, VerifyReport};
+use ashlar_storage::{OfflineDrive, SegmentUse, VerifyProgress, VerifyReport};
 use ashlar_types::ShardId;
 use serde::Serialize;
 use std::{path::Path, time::Duration};
@@ -39,6 +39,7 @@ pub struct Inspection {
 
 /// The result of replaying the log into the index.
 #[derive(Clone, Debug, Serialize)]
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent finding in the JSON document")]
 pub struct Recovery {
     pub took_us: u64,
     /// The checkpoint that the replay started from.
@@ -49,6 +50,10 @@ pub struct Recovery {
     pub damaged: Vec<Region>,
     pub lost: Vec<String>,
     pub rebuilt: bool,
+    /// The index is unreadable or does not add up.
+    pub inconsistent: bool,
+    /// A part of the index was read from its second copy.
+    pub damaged_index_copy: bool,
 }
 
 /// A region of a log segment that fails its checksums.
@@ -133,7 +138,7 @@ impl Inspection {
             segment_bytes: superblock.segment_bytes,
             generation: superblock.generation,
             checkpoint: superblock.checkpoint,
-            recovery: Recovery::of(drive.recovery()),
+            recovery: Recovery::of(drive),
             shards: usage.shards,
             live_bytes: usage.live,
             dead_bytes: usage.dead,
@@ -192,6 +197,19 @@ impl Inspection {
     fn find_damage(&self) -> Vec<String> {
         let mut damage = Vec::new();
         let recovery = &self.recovery;
+        if recovery.inconsistent {
+            damage.push(
+                "the shard index is unusable, so shards cannot be listed or verified. Delete the files in \
+                 `index/` to rebuild it from the log, or replace the drive"
+                    .into(),
+            );
+        } else if recovery.damaged_index_copy {
+            damage.push(
+                "one of the two copies of a part of the shard index is damaged. Nothing is lost, and the node \
+                 rewrites the file; check the device"
+                    .into(),
+            );
+        }
         if recovery.rebuilt {
             damage.push(
                 "all index checkpoints are damaged, so the index was rebuilt from the whole log. No live \
@@ -260,7 +278,8 @@ impl Inspection {
 }
 
 impl Recovery {
-    fn of(report: &RecoveryReport) -> Self {
+    fn of(drive: &OfflineDrive) -> Self {
+        let report = drive.recovery();
         let region = |region: &ashlar_storage::DamagedRegion| Region {
             segment: segment_name(region.segment),
             offset: region.offset,
@@ -275,6 +294,8 @@ impl Recovery {
             damaged: report.damaged.iter().map(region).collect(),
             lost: report.lost.iter().map(ShardId::to_string).collect(),
             rebuilt: report.rebuilt,
+            inconsistent: report.inconsistent,
+            damaged_index_copy: drive.has_damaged_index_copy(),
         }
     }
 }

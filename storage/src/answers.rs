@@ -77,7 +77,7 @@ pub struct RecoveryReport {
     /// No checkpoint verified though there had been some: the index was made from all of the log, and deleted shards
     /// may have come back.
     pub rebuilt: bool,
-    /// The sums over the segments do not add up: something else than this store wrote to the drive.
+    /// The index is unreadable or does not add up: it is damaged, or another program wrote to the drive.
     pub inconsistent: bool,
 }
 

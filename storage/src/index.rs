@@ -18,6 +18,7 @@ mod writer;
 
 pub(crate) use cursor::Merged;
 pub(crate) use files::RunFiles;
+pub use run::INDEX_DAMAGED;
 pub(crate) use run::Run;
 pub(crate) use runs::Runs;
 pub(crate) use writer::RunWriter;

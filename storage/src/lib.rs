@@ -47,6 +47,7 @@ pub use answers::{
 };
 pub use error::{DriveFailure, FileOperation, OpenError, StoreError};
 pub use format::DriveIdentity;
+pub use index::INDEX_DAMAGED;
 pub use layout::FormatOptions;
 pub use offline::{OfflineDrive, SegmentReport, SegmentUse, SuperblockReport, VerifyProgress, VerifyReport};
 #[cfg(debug_assertions)]

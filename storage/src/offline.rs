@@ -122,6 +122,11 @@ impl OfflineDrive {
         &self.drive.report
     }
 
+    /// Whether a part of the index had to be read from its second copy.
+    pub fn has_damaged_index_copy(&self) -> bool {
+        self.drive.read_tables(|tables| tables.index.runs.iter().any(|run| run.is_damaged()))
+    }
+
     /// With the size of the device as capacity: what the drive may use is in the configuration of its node.
     pub fn usage(&self) -> DriveUsage {
         self.drive.usage()

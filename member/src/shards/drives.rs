@@ -234,10 +234,15 @@ impl Drives {
                         .into(),
                 )),
                 DriveState::Ok => notes.get(&id).cloned(),
-                DriveState::Failed { reason } => Some((
-                    format!("it no longer accepts writes: {reason}"),
-                    "check the kernel log and the device, then restart the node or replace the drive".into(),
-                )),
+                DriveState::Failed { reason } => {
+                    let to_do = if reason.contains(ashlar_storage::INDEX_DAMAGED) {
+                        "replace the drive; or stop the node and delete the files in the drive's `index/` \
+                         to rebuild the index"
+                    } else {
+                        "check the kernel log and the device, then restart the node or replace the drive"
+                    };
+                    Some((format!("it no longer accepts writes: {reason}"), to_do.into()))
+                }
             },
         });
         let hanging = self.read().hanging.clone();

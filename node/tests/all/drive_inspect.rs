@@ -294,6 +294,25 @@ async fn damage_in_the_middle_of_the_log_is_told_without_reading_shards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn damage_in_one_copy_of_the_index_and_in_both_is_reported() {
+    let _turn = TURN.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let store = filled(dir.path()).await;
+    store.upgrade().await.unwrap();
+    store.close().await;
+    assert_eq!(json(dir.path(), &[]).1, Some(0));
+    let mut files = std::fs::read_dir(dir.path().join("index")).unwrap().map(|entry| entry.unwrap().path());
+    let run = files.find(|path| path.extension().unwrap() == "run").unwrap();
+    // The only section takes one block, and its copy the next.
+    for (offset, finding) in [(30, "one of the two copies"), (4096 + 30, "the shard index is unusable")] {
+        flip(&run, offset);
+        let (report, code) = json(dir.path(), &["--verify"]);
+        assert_eq!(code, Some(1), "{report}");
+        assert!(report["damage"][0].as_str().unwrap().starts_with(finding), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_torn_tail_is_a_remark_and_no_damage() {
     let _turn = TURN.lock().await;
     let (dir, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -31,8 +31,11 @@ pub(crate) struct Run {
     is_damaged: AtomicBool,
 }
 
+/// Part of the reason of a drive that failed because its index does not verify.
+pub const INDEX_DAMAGED: &str = "the shard index is damaged";
+
 pub(super) fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the shard index is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, INDEX_DAMAGED)
 }
 
 impl Run {
@@ -165,7 +168,7 @@ impl Run {
                     if !self.is_damaged.swap(true, Ordering::Relaxed) {
                         tracing::warn!(
                             path = %self.file.path.display(), offset, %error,
-                            "a part of the shard index is damaged; using its second copy and rewriting the file"
+                            "a part of the shard index is damaged; reading its second copy"
                         );
                     }
                     read(offset + stride)?
