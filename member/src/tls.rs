@@ -65,6 +65,13 @@ impl Certificates {
         Ok(Self { authority, key, issued })
     }
 
+    /// Whether both certificates are undamaged and belong to their keys.
+    pub fn is_intact(&self) -> bool {
+        let authority = &self.authority;
+        authority.has_issued(authority.certificate(), authority.key())
+            && authority.has_issued(&self.issued.certificate, &self.key)
+    }
+
     pub fn credentials(&self) -> Credentials {
         Credentials {
             authority: self.authority.certificate().to_vec(),
@@ -328,5 +335,29 @@ mod tests {
         let shown = format!("{first:?} {:?}", first.credentials());
         let seed = format!("{:?}", first.key.seed());
         assert!(!shown.contains(&seed[1..20]), "{shown}");
+    }
+
+    #[test]
+    fn any_damage_to_a_certificate_or_key_is_noticed() {
+        let intact = Certificates::first(&Env::real(), CLUSTER, NODE).unwrap();
+        assert!(intact.is_intact());
+        let flips = |bytes: &[u8]| {
+            let flip = |at: usize| [&bytes[..at], &[bytes[at] ^ 1], &bytes[at + 1..]].concat();
+            (0..bytes.len()).map(flip).collect::<Vec<_>>()
+        };
+        let with_authority = |key: &NodeKey, certificate| Certificates {
+            authority: Authority::restore(CLUSTER, key.clone(), certificate),
+            ..intact.clone()
+        };
+        for certificate in flips(intact.authority.certificate()) {
+            assert!(!with_authority(intact.authority.key(), certificate).is_intact());
+        }
+        for certificate in flips(&intact.issued.certificate) {
+            let issued = Issued { certificate, ..intact.issued.clone() };
+            assert!(!Certificates { issued, ..intact.clone() }.is_intact());
+        }
+        let other = NodeKey::from_seed([1; 32]).unwrap();
+        assert!(!with_authority(&other, intact.authority.certificate().to_vec()).is_intact());
+        assert!(!Certificates { key: other, ..intact.clone() }.is_intact());
     }
 }

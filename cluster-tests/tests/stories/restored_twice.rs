@@ -96,12 +96,14 @@ async fn verify(story: &Story, backup: &Path) -> Result<()> {
     bytes[middle] ^= 1;
     fs::write(&tables, bytes)?;
     fs::remove_file(copy.join("tls.json"))?;
+    fs::write(copy.join("roster.json"), "x")?;
     let error = offline(&["backup", "verify", text(&copy)?])
         .await
         .err()
         .context("a damaged backup passed")?
         .to_string();
-    ensure!(error.contains("does not match its digest") && error.contains("tls.json is missing"), "{error}");
+    let problems = ["does not match its digest", "tls.json is missing", "roster.json is damaged"];
+    ensure!(problems.iter().all(|problem| error.contains(problem)), "{error}");
     Ok(())
 }
 

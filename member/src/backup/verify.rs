@@ -2,7 +2,11 @@
 
 use super::{BackupError, Manifest};
 use crate::{
-    cluster::{entry::Entry, identity::Identity},
+    cluster::{
+        entry::Entry,
+        identity::Identity,
+        roster::{self, Roster},
+    },
     text::with_causes,
     tls::Certificates,
 };
@@ -39,10 +43,11 @@ pub fn verify(
         });
     };
     match Identity::load(disk, dir) {
-        Ok(Some(identity)) => Certificates::load(disk, dir, identity.cluster)
-            .err()
-            .iter()
-            .for_each(|error| report("tls.json", error)),
+        Ok(Some(identity)) => match Certificates::load(disk, dir, identity.cluster) {
+            Ok(certificates) if certificates.is_intact() => {}
+            Ok(_) => report("tls.json", &std::io::Error::other("tls.json has a damaged certificate or key")),
+            Err(error) => report("tls.json", &error),
+        },
         Ok(None) => report("node.json", &std::io::Error::other("node.json is missing")),
         Err(error) => report("node.json", &error),
     }
@@ -53,6 +58,10 @@ pub fn verify(
             problems.extend(lacking.map(|id| format!("backup.json lacks metadata group {id}")));
         }
         Err(error) => report("entry", &error),
+    }
+    // A restore works without it, and backups from before feature level 5 have none.
+    if names.iter().any(|name| name == roster::FILE) && Roster::load(disk, dir).is_none() {
+        problems.push(format!("{} is damaged", roster::FILE));
     }
     Ok((manifest, problems))
 }

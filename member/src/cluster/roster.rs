@@ -91,14 +91,16 @@ impl Roster {
     /// All rosters of the cluster in these directories together. One that cannot be read is skipped: there are many.
     pub fn gather<'a>(disk: &dyn Disk, cluster: ClusterId, dirs: impl IntoIterator<Item = &'a Path>) -> Self {
         let mut all = Self::empty(cluster);
-        let load = |dir: &Path| {
-            let file = disk.open(&dir.join(FILE), OpenMode::Read).ok()?;
-            let mut bytes = vec![0; usize::try_from(file.len().ok()?.min(LEN_MAX)).ok()?];
-            file.read_exact_at(&mut bytes, 0).ok()?;
-            serde_json::from_slice::<Self>(&bytes).ok()
-        };
-        dirs.into_iter().filter_map(load).for_each(|found| all.merge(found));
+        dirs.into_iter().filter_map(|dir| Self::load(disk, dir)).for_each(|found| all.merge(found));
         all
+    }
+
+    /// `None`: it is missing or damaged.
+    pub fn load(disk: &dyn Disk, dir: &Path) -> Option<Self> {
+        let file = disk.open(&dir.join(FILE), OpenMode::Read).ok()?;
+        let mut bytes = vec![0; usize::try_from(file.len().ok()?.min(LEN_MAX)).ok()?];
+        file.read_exact_at(&mut bytes, 0).ok()?;
+        serde_json::from_slice(&bytes).ok()
     }
 
     /// Where both have an entry, the newer one counts. A removal is never undone.

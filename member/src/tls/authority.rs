@@ -7,7 +7,7 @@ use ashlar_runtime::Rng;
 use ashlar_types::{ClusterId, NodeId, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SignatureAlgorithm,
+    KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SignatureAlgorithm, SigningKey,
 };
 use std::{fmt, time::Duration};
 use time::OffsetDateTime;
@@ -16,6 +16,8 @@ use time::OffsetDateTime;
 const AUTHORITY_LIFE: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// What precedes the 32 bytes of a private key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+/// What precedes the 64 bytes of the signature at the end of a certificate: its algorithm and length.
+const SIGNATURE_HEAD: [u8; 10] = [0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x41, 0];
 
 /// A private key; never shown.
 #[derive(Clone, PartialEq, Eq)]
@@ -107,6 +109,23 @@ impl Authority {
 
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)
+    }
+
+    /// Whether this authority signed the certificate for this key. Ed25519 signatures are deterministic, so signing
+    /// it again must give the same bytes.
+    pub(super) fn has_issued(&self, certificate: &[u8], key: &NodeKey) -> bool {
+        let check = || {
+            let (rest, signature) = certificate.split_last_chunk::<64>()?;
+            let ([0x30, 0x82, high, low], signed) =
+                rest.strip_suffix(&SIGNATURE_HEAD)?.split_first_chunk()?
+            else {
+                return None;
+            };
+            let is_whole = usize::from(u16::from_be_bytes([*high, *low])) + 4 == certificate.len();
+            let has_key = signed.windows(key.public.len()).any(|bytes| bytes == key.public);
+            Some(is_whole && has_key && pair(&self.key.seed).ok()?.sign(signed).ok()? == signature)
+        };
+        check() == Some(true)
     }
 
     /// A certificate for the holder of a key.
