@@ -481,7 +481,7 @@ mod tests {
             (GOOD.replace("127.0.0.1:9100", "0.0.0.0:9100"), "rpc_advertise"),
             (GOOD.replace("127.0.0.1:9100", "[::]:9100"), "rpc_advertise"),
             (format!("{GOOD}\ntuning = {{ md5_threads = 4 }}"), "coding_threads"),
-            (format!("{GOOD}\ntuning = {{ coding_threads = 0 }}"), "nonzero"),
+            (format!("{GOOD}\ntuning = {{ coding_threads = 0 }}"), "from 1 to 255"),
             (format!("{GOOD}\nrpc_peers = [\"n1\"]"), "rpc_peers"),
             (format!("{GOOD}\ns3_advertise = \"n1:9000\""), "s3_advertise"),
         ] {

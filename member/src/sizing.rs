@@ -1,13 +1,14 @@
 //! Thread counts, connection counts and cache sizes, derived from the machine. `docs/operations/sizing.md` states
 //! the rule.
 
-use crate::budgets::Budgets;
+use crate::{budgets::Budgets, size::show_size};
 use ashlar_kv::FjallOptions;
 use ashlar_preflight::system::{System, limits::Limit};
 use ashlar_types::limits::MIB;
 use serde::Deserialize;
-use std::num::{NonZeroU8, NonZeroU16, NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 
+const OPEN_FILES_MIN: u64 = 1024;
 /// Assumed where the limit cannot be read: the default of Linux.
 const OPEN_FILES_UNKNOWN: u64 = 1024;
 /// Assumed where there is no limit: the default of `fs.nr_open`.
@@ -36,22 +37,39 @@ impl Machine {
     }
 }
 
+/// A value in `tuning`, from 1 to `MAX`.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "i64")]
+struct Count<const MAX: usize>(usize);
+
+type Threads = Count<255>;
+type Large = Count<{ u32::MAX as usize }>;
+
+impl<const MAX: usize> TryFrom<i64> for Count<MAX> {
+    type Error = String;
+
+    fn try_from(value: i64) -> Result<Self, String> {
+        let count = usize::try_from(value).ok().filter(|count| (1..=MAX).contains(count));
+        count.map(Self).ok_or_else(|| format!("expected a number from 1 to {MAX}"))
+    }
+}
+
 /// The `tuning` table of `node.toml`: each key replaces the result of the rule.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tuning {
-    processors: Option<NonZeroU16>,
-    sha256_threads: Option<NonZeroU8>,
-    coding_threads: Option<NonZeroU8>,
-    metadata_threads: Option<NonZeroU8>,
-    drive_read_threads: Option<NonZeroU8>,
-    peer_connections: Option<NonZeroU8>,
-    client_connections: Option<NonZeroU32>,
-    drive_open_files: Option<NonZeroU32>,
-    drive_index_mib: Option<NonZeroU32>,
-    table_cache_mib: Option<NonZeroU32>,
-    table_open_files: Option<NonZeroU32>,
-    table_threads: Option<NonZeroU8>,
+    processors: Option<Count<65_535>>,
+    sha256_threads: Option<Threads>,
+    coding_threads: Option<Threads>,
+    metadata_threads: Option<Threads>,
+    drive_read_threads: Option<Threads>,
+    peer_connections: Option<Threads>,
+    client_connections: Option<Large>,
+    drive_open_files: Option<Large>,
+    drive_index_mib: Option<Large>,
+    table_cache_mib: Option<Large>,
+    table_open_files: Option<Large>,
+    table_threads: Option<Threads>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,12 +99,12 @@ pub struct Sizing {
 
 impl Sizing {
     pub fn new(machine: Machine, memory_limit: u64, drives: usize, tuning: Tuning) -> Self {
-        let processors = tuning.processors.map_or(machine.processors, |count| count.get().into());
-        let threads = |given: Option<NonZeroU8>, rule: usize| given.map_or(rule, |count| count.get().into());
-        let count = |given: Option<NonZeroU32>, rule: u64| {
-            usize::try_from(given.map_or(rule, |count| count.get().into())).unwrap_or(usize::MAX)
+        let processors = tuning.processors.map_or(machine.processors, |count| count.0);
+        let threads = |given: Option<Threads>, rule: usize| given.map_or(rule, |count| count.0);
+        let count = |given: Option<Large>, rule: u64| {
+            given.map_or(usize::try_from(rule).unwrap_or(usize::MAX), |count| count.0)
         };
-        let peer_connections = u8::try_from((processors / 8).clamp(2, 8)).expect("at most 8");
+        let peer_connections = threads(tuning.peer_connections, (processors / 8).clamp(2, 8));
         let clients = Budgets::client_connections(memory_limit).min(machine.open_files / 3).max(1);
         let drive_files = (machine.open_files / 4 / drives.max(DRIVES_MIN) as u64).max(4);
         let index_mib = (Budgets::drive_indexes(memory_limit) >> 20) / drives.max(DRIVES_MIN) as u64;
@@ -100,7 +118,7 @@ impl Sizing {
                 tuning.drive_read_threads,
                 processors.clamp(2, 8).max(processors / 4).min(32),
             ),
-            peer_connections: tuning.peer_connections.map_or(peer_connections, NonZeroU8::get),
+            peer_connections: u8::try_from(peer_connections).expect("at most 255"),
             client_connections: count(tuning.client_connections, clients),
             drive_open_files: count(tuning.drive_open_files, drive_files),
             drive_index_mib: count(tuning.drive_index_mib, index_mib.max(INDEX_MIB_MIN)),
@@ -117,6 +135,34 @@ impl Sizing {
             workers: self.table_threads,
             ..Budgets::tables(memory_limit)
         }
+    }
+
+    /// Where the node would need more than the machine has. `memory` is that of the machine or cgroup.
+    pub fn warnings(&self, memory_limit: u64, drives: usize, memory: Option<u64>) -> Vec<String> {
+        let (mut warnings, limit, drives) = (Vec::new(), self.machine.open_files, drives as u64);
+        let files = self.client_connections as u64 + drives * self.drive_open_files as u64;
+        if limit < OPEN_FILES_MIN {
+            warnings
+                .push(format!("the open file limit is {limit}, but a node needs {OPEN_FILES_MIN}; raise it"));
+        } else if files + self.table_open_files as u64 > limit {
+            warnings.push(format!(
+                "client_connections, drive_open_files and table_open_files together exceed the open file limit \
+                 of {limit}; lower them in `tuning`, or raise the limit"
+            ));
+        }
+        let caches =
+            |sizing: &Self| (drives * sizing.drive_index_mib as u64 + sizing.table_cache_mib as u64) * MIB;
+        let rule = Self::new(self.machine, memory_limit, 0, Tuning::default());
+        let needed = memory_limit.saturating_add(caches(self).saturating_sub(caches(&rule)));
+        if let Some(memory) = memory.filter(|memory| needed > *memory) {
+            warnings.push(format!(
+                "memory_limit, drive_index_mib and table_cache_mib allow {}, but there are only {} of memory; \
+                 lower them",
+                show_size(needed),
+                show_size(memory)
+            ));
+        }
+        warnings
     }
 
     /// The values by their keys in `tuning`.
@@ -157,6 +203,21 @@ mod tests {
             values(128, 128, 1 << 20, ""),
             [128, 16, 32, 32, 32, 8, 349_525, 10_922, 226, 9944, 4096, 4]
         );
+    }
+
+    #[test]
+    fn counts_that_the_machine_cannot_serve_get_a_warning() {
+        let warnings = |open_files, tuning: &str| {
+            let sizing =
+                Sizing::new(Machine { processors: 2, open_files }, GIB, 24, toml::from_str(tuning).unwrap());
+            sizing.warnings(GIB, 24, Some(4 * GIB)).join("\n")
+        };
+        assert_eq!(warnings(1024, "table_cache_mib = 2000"), "");
+        assert!(warnings(1023, "").contains("a node needs 1024"));
+        assert!(warnings(1024, "drive_open_files = 30").contains("exceed the open file limit"));
+        assert!(warnings(1024, "drive_index_mib = 200").contains("only 4.0 GiB of memory"));
+        let refused = toml::from_str::<Tuning>("sha256_threads = 256").unwrap_err();
+        assert_eq!(refused.message(), "expected a number from 1 to 255");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use ashlar_member::{budgets::Budgets, cluster::identity::Identity, config::Config};
+use ashlar_preflight::system::System;
 use ashlar_runtime::Env;
 use clap::Args;
 use std::{path::PathBuf, sync::Arc};
@@ -32,11 +33,19 @@ impl Server {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let config = Config::load(&self.config)?;
         let env = Env::real();
+        let memory = System::real().memory().usable_bytes();
+        let warnings = config.sizing.warnings(config.memory_limit, config.drives.len(), memory);
         if self.check {
             check(&config, &env)?;
             println!("{} is valid", self.config.display());
             print_text(&sizes(&config))?;
+            for warning in warnings {
+                eprintln!("warning: {warning}");
+            }
             return Ok(());
+        }
+        for warning in warnings {
+            tracing::warn!(warning, "the configuration does not fit this machine");
         }
         let manager = ServiceManager::of_process(&env);
         manager.starting().await;
