@@ -34,6 +34,8 @@ pub mod units;
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     pub drives: Vec<PathBuf>,
+    /// The sum of their configured capacities, if each has one.
+    pub capacity_bytes: Option<u64>,
     pub data_dir: Option<PathBuf>,
     /// Key of the configuration, and address.
     pub listeners: Vec<(&'static str, SocketAddr)>,
@@ -67,7 +69,12 @@ pub async fn run(env: &Env, system: &System, request: &Request, progress: &mut d
         findings.extend(judge::device::judge(place));
     }
     findings.extend(judge::device::shared(&places));
-    findings.extend(judge::sizing::judge(&places, machine.memory, request.memory_limit_bytes));
+    findings.extend(judge::sizing::judge(
+        &places,
+        request.capacity_bytes,
+        machine.memory,
+        request.memory_limit_bytes,
+    ));
     findings.extend(ports.iter().map(Port::judge));
     findings.extend(peers.iter().flat_map(judge::peer::judge));
     Report {

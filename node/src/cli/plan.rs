@@ -46,8 +46,8 @@ pub(super) struct Plan {
     #[arg(long, default_value_t = GROUPS_DEFAULT, value_parser = value_parser!(u32).range(1..=1024))]
     groups: u32,
     /// The network bandwidth of each node, in Gbit/s.
-    #[arg(long, value_name = "GBIT", default_value_t = 25, value_parser = value_parser!(u32).range(1..))]
-    network: u32,
+    #[arg(long, value_name = "GBIT", default_value = "25", value_parser = bits_per_second)]
+    network: u64,
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
@@ -79,6 +79,14 @@ fn count(text: &str) -> Result<u64, String> {
     number
         .map(|number| number.round() as u64)
         .ok_or("expected a number from 1 to 1e15, such as 1000000, 1e9 or 250M".into())
+}
+
+fn bits_per_second(text: &str) -> Result<u64, String> {
+    let text = text.to_ascii_lowercase();
+    let units = ["gbit/s", "gbit", "gbps", "gbe", "g"];
+    let number = units.into_iter().find_map(|unit| text.trim().strip_suffix(unit)).unwrap_or(&text);
+    let bits = count(&format!("{number}g")).ok().filter(|_| !number.contains(','));
+    bits.ok_or("expected Gbit/s, such as 25, 2.5 or 100G".into())
 }
 
 impl Plan {
@@ -128,7 +136,7 @@ impl Plan {
             groups: self.groups.min(self.buckets),
             objects: self.objects,
             object_bytes: self.object_size,
-            network_bits_per_second: u64::from(self.network) * 1_000_000_000,
+            network_bits_per_second: self.network,
         };
         ensure!(
             self.objects.is_some() || !cluster.is_inline(),
@@ -187,7 +195,10 @@ fn print(cluster: &Cluster, profile: &str, plan: &Estimate) {
     );
     println!("metadata disk    {} for each node", show_size(plan.node_metadata_disk_bytes));
     println!("rebuild a drive  {}", rebuild(plan.drive_rebuild));
-    println!("rebuild a node   {}", rebuild(plan.node_rebuild));
+    let fill_max = 100 * (cluster.nodes - 1) / cluster.nodes;
+    let lacks_room = plan.node_rebuild.is_some() && plan.fill_percent > u64::from(fill_max);
+    let room = if lacks_room { format!("; needs drives at most {fill_max} % full") } else { String::new() };
+    println!("rebuild a node   {}{room}", rebuild(plan.node_rebuild));
     println!();
     println!("These are estimates from measured and calculated costs. See --help for what they assume.");
 }
@@ -232,6 +243,10 @@ mod tests {
         for text in ["1000000000", "1,000,000,000", "1e9", "1000M", "1B", " 1 g"] {
             assert_eq!(count(text), Ok(1_000_000_000), "{text}");
         }
+        for text in ["2.5", "2.5G", "2.5 Gbit/s", "2.5GbE"] {
+            assert_eq!(bits_per_second(text), Ok(2_500_000_000), "{text}");
+        }
+        assert!(["", "0", "2,5", "100M"].iter().all(|text| bits_per_second(text).is_err()));
         assert!(["", "0", "-5", "many", "nan", "inf", "1e30"].iter().all(|text| count(text).is_err()));
     }
 

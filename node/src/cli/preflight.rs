@@ -106,6 +106,7 @@ impl Preflight {
         let Some(path) = self.config.clone().or_else(by_default) else {
             return Ok(Request {
                 drives: self.drive.clone(),
+                capacity_bytes: None,
                 data_dir: self.data_dir.clone(),
                 listeners: Vec::new(),
                 peers: self.peer.clone(),
@@ -115,6 +116,7 @@ impl Preflight {
         let config = Config::load(&path)?;
         let listeners = [("s3_listen", config.s3_listen), ("rpc_listen", config.rpc_listen)].into_iter();
         Ok(Request {
+            capacity_bytes: config.drives.iter().try_fold(0, |sum, drive| drive.capacity?.checked_add(sum)),
             drives: config.drives.into_iter().map(|drive| drive.path).collect(),
             data_dir: Some(config.data_dir),
             listeners: listeners

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// `None` if no drive was measured.
-pub fn judge(places: &[Place], memory: Memory, memory_limit: u64) -> Option<Finding> {
+pub fn judge(places: &[Place], capacity: Option<u64>, memory: Memory, memory_limit: u64) -> Option<Finding> {
     let mut drives: Vec<&Place> = Vec::new();
     for place in places.iter().filter(|place| place.role == Role::Drive) {
         if drives.iter().all(|other| other.mount.is_none() || other.mount != place.mount) {
@@ -20,7 +20,7 @@ pub fn judge(places: &[Place], memory: Memory, memory_limit: u64) -> Option<Find
     let drive_bytes = drives.into_iter().filter_map(size).reduce(u64::saturating_add)?;
     let data_dir = places.iter().find(|place| place.role == Role::DataDir).and_then(size);
     Some(sizing(
-        drive_bytes,
+        drive_bytes.min(capacity.unwrap_or(u64::MAX)),
         memory.usable_bytes().map(|usable| usable.saturating_sub(memory_limit)),
         data_dir,
     ))
