@@ -40,7 +40,9 @@ async fn fill(store: &DriveStore, numbers: Range<u64>) -> Result<()> {
         key: ObjectKey::parse("k")?,
     };
     let put = async |number| store.put(ShardMeta { id: id(number), ..meta.clone() }).await?.commit().await;
-    Ok(stream::iter(numbers).map(put).buffer_unordered(4096).try_collect().await?)
+    // With tokio's budget, every turn would poll thousands of futures that can do nothing.
+    Ok(tokio::task::unconstrained(stream::iter(numbers).map(put).buffer_unordered(4096).try_collect())
+        .await?)
 }
 
 async fn open(env: &Env, dir: &Path, housekeeping: Housekeeping) -> Result<DriveStore> {
