@@ -4,6 +4,7 @@ pub mod admin;
 pub mod cli;
 pub mod compose;
 pub mod core_dumps;
+mod huge_pages;
 pub mod inspect;
 pub(crate) mod metrics;
 pub mod metrics_server;

@@ -6,7 +6,7 @@ use crate::{
         node::{Node, check},
         shared::Shared,
     },
-    ready,
+    huge_pages, ready,
 };
 use anyhow::{Context, bail};
 use ashlar_member::{budgets::Budgets, cluster::identity::Identity, config::Config};
@@ -47,6 +47,7 @@ impl Server {
         for warning in warnings {
             tracing::warn!(warning, "the configuration does not fit this machine");
         }
+        huge_pages::fit_to(config.memory_limit);
         let manager = ServiceManager::of_process(&env);
         manager.starting().await;
         let budgets = Budgets::of(config.memory_limit).with_tables(config.sizing.tables(config.memory_limit));
