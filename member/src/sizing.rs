@@ -137,7 +137,7 @@ impl Sizing {
         }
     }
 
-    /// Where the node would need more than the machine has. `memory` is that of the machine or cgroup.
+    /// Warnings about settings that need more open files or memory than the machine or cgroup has.
     pub fn warnings(&self, memory_limit: u64, drives: usize, memory: Option<u64>) -> Vec<String> {
         let (mut warnings, limit, drives) = (Vec::new(), self.machine.open_files, drives as u64);
         let files = self.client_connections as u64 + drives * self.drive_open_files as u64;

@@ -1,4 +1,4 @@
-//! What a long snapshot install costs a group, as JSON lines for `bench/slopes`.
+//! The cost of a long snapshot install for a group, as JSON lines for `bench/slopes`.
 //!
 //! A fourth replica joins a group of three, and its install is held up for 60,000 writes, and then for 600,000.
 

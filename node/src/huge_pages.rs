@@ -6,7 +6,7 @@
 use ashlar_types::limits::GIB;
 use rustix::thread::disable_transparent_huge_pages;
 
-/// From this limit on, the overhead is small beside the shares.
+/// The smallest `memory_limit` with which huge pages stay on: their overhead is then a small part of it.
 const LIMIT_MIN: u64 = 4 * GIB;
 
 /// Applies to the whole process.

@@ -145,7 +145,7 @@ impl From<VersionRecord> for AgingVersion {
     }
 }
 
-/// What waits to be done in a group.
+/// The backlog of background work in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Work {
     /// Slots without a good shard.
@@ -209,9 +209,9 @@ pub struct ChunkAnswer {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DueRow {
-    /// What the Complete answered is kept until the epoch is below the floor.
+    /// The stored reply of a `CompleteMultipartUpload` request, kept until the epoch is below the floor.
     CompletedUpload { epoch: WriteEpoch, bucket: BucketId, key: ObjectKey, upload: UploadId },
-    /// That the bucket is gone is kept for a while.
+    /// The record of a deleted bucket, kept for a while.
     PurgedBucket { purged: Timestamp, bucket: BucketId },
 }
 
@@ -250,7 +250,7 @@ pub enum VersionAnswer {
         sequence: Sequence,
         versioning: Versioning,
         content: Option<Content>,
-        /// Of an object uploaded in parts; empty if content was not asked for.
+        /// The parts of a multipart object; empty if the query did not request content.
         parts: Vec<PartInfo>,
     },
 }

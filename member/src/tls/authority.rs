@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 const AUTHORITY_LIFE: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// What precedes the 32 bytes of a private key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-/// What precedes the 64 bytes of the signature at the end of a certificate: its algorithm and length.
+/// The DER header of a certificate's signature: algorithm and length. Its 64 bytes follow, and end the certificate.
 const SIGNATURE_HEAD: [u8; 10] = [0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x41, 0];
 
 /// A private key; never shown.
