@@ -37,6 +37,7 @@ pub use upkeep::{
     found::Found,
     garbage::{EARLY_GRACE, GarbagePass, HoldsTaken},
     give_way::Background,
+    pacer::AtOnce,
     reconcile::Compared,
     repair::{RepairPage, Repaired},
     standing::{EPOCHS_OF_ONE_HISTORY, Floors, Standing},

@@ -144,6 +144,11 @@ impl ObjectStore {
         self.0.way.own_share(self.0.now())
     }
 
+    /// Whether the clients of any node slow background work down.
+    pub fn is_background_throttled(&self) -> bool {
+        self.0.way.is_throttling(self.0.now())
+    }
+
     /// Rests after a step of background work that took so long, the longer the more clients feel.
     pub async fn rest(&self, took: Duration) {
         self.0.rest(took).await;

@@ -82,6 +82,10 @@ impl Context {
 
     /// Large shards or objects that a node rewrites at a time.
     pub(crate) fn at_once(&self) -> usize {
-        self.member.upkeep.pace().repairs(self.member.store.background_share() == 100)
+        let member = &self.member;
+        member
+            .upkeep
+            .pace()
+            .repairs(!member.store.is_background_throttled(), member.sizing.machine.processors)
     }
 }

@@ -99,7 +99,7 @@ async fn work(context: &Context, group: GroupId, rows: Rows) -> WorkReply {
         Rows::Transfers(rows) => transfer_work::work(context, group, rows).await,
         Rows::Repairs(rows) => {
             let Repaired { repaired, failed, failure, left } =
-                context.member.store.repair(group, rows, context.at_once()).await;
+                context.member.store.repair(group, rows, &|| context.at_once()).await;
             let failure = failure.map(|error| error.to_string()).unwrap_or_default();
             WorkReply {
                 done: repaired as u64,

@@ -146,6 +146,11 @@ impl ChunkReader {
         }
     }
 
+    /// Requests so many rows at a time and none ahead; with `None`, as a new reader does.
+    pub(crate) fn pace(&mut self, rows: Option<u32>) {
+        self.reach = rows.map_or(Reach::Rows(SPAN_ROWS), |rows| Reach::Paced(rows.into()));
+    }
+
     /// The range is a few rows for a slow client, and the caller has memory for them. Such a read neither uses nor reports
     /// the speeds of drives: avoiding one takes k units for one, and with nothing requested ahead all remote drives look slow.
     pub(super) fn serve_slow_client(&mut self) {

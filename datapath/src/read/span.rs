@@ -32,6 +32,8 @@ pub(super) struct Wanted {
 pub(super) enum Reach {
     /// Those of so many rows, as far as there is memory.
     Rows(u64),
+    /// The same, but nothing is requested ahead: no node works for the read while it pauses.
+    Paced(u64),
     /// All that are wanted: they are few, and the caller has memory for them.
     All,
 }
@@ -44,7 +46,7 @@ struct Span {
 impl Span {
     fn reserve(core: &Core, wanted: Wanted, first: u32) -> Self {
         let left = wanted.end_unit.saturating_sub(first).max(1);
-        let Reach::Rows(rows) = wanted.reach else {
+        let (Reach::Rows(rows) | Reach::Paced(rows)) = wanted.reach else {
             return Self { units: first..first + left, _memory: None };
         };
         let budget = &core.settings.memory.reads;
@@ -114,6 +116,9 @@ impl Spans {
     }
 
     fn request_following(&self, core: &Core, wanted: Wanted) -> Option<Following> {
+        if matches!(wanted.reach, Reach::Paced(_)) {
+            return None;
+        }
         let span = Span::reserve(core, wanted, self.current.units.end);
         if span.units.len() == 1 {
             return None;

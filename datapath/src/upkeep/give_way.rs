@@ -131,10 +131,19 @@ impl GiveWay {
         self.with(|state| own.min(state.others.max(state.limits.floor.clamp(1, WHOLE))))
     }
 
+    pub(crate) fn is_throttling(&self, now: Duration) -> bool {
+        self.share(now) < WHOLE
+    }
+
     /// The pause after a step of this duration.
     pub(crate) fn rest(&self, took: Duration, now: Duration) -> Duration {
+        self.rest_among(1, took, now)
+    }
+
+    /// The same for one of so many workers that divide the share among them.
+    pub(crate) fn rest_among(&self, workers: u32, took: Duration, now: Duration) -> Duration {
         let share = self.share(now);
-        (took * (WHOLE - share) / share).min(REST_MAX)
+        (took * (WHOLE * workers - share) / share).min(REST_MAX)
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
@@ -217,6 +226,8 @@ mod tests {
         let shares: Vec<u32> = (40..50).map(|at| second(&way, at, 8)).collect();
         assert_eq!((shares[0], shares[9]), (75, 15), "{shares:?}");
         assert_eq!(way.rest(Duration::from_millis(15), Duration::from_secs(50)), Duration::from_millis(85));
+        let rest = way.rest_among(4, Duration::from_millis(15), Duration::from_secs(50));
+        assert_eq!(rest, Duration::from_millis(385), "four workers together take 15 %");
         assert_eq!(second(&way, 50, 6), 20);
     }
 

@@ -9,6 +9,7 @@ use super::{
     chunks::look_up,
     course::{Course, course},
     fills::{Filled, Place, allow_return, delete_unwanted, fill, placed},
+    pacer::{AtOnce, Pacer},
 };
 use crate::{
     store::{Core, ObjectStore, REPAIR_PERMITS},
@@ -101,15 +102,13 @@ impl ObjectStore {
         &self,
         group: GroupId,
         rows: Vec<(RepairReason, RepairRow)>,
-        at_once: usize,
+        at_once: AtOnce<'_>,
     ) -> Repaired {
         let core = &self.0;
         let mut queue = Queue {
             core,
             group,
-            permits_per_turn: REPAIR_PERMITS
-                / TURNS
-                / u32::try_from(at_once).unwrap_or(1).clamp(1, REPAIR_PERMITS / TURNS),
+            at_once,
             end: core.now() + PAGE_TIME,
             rows: rows.into(),
             found: VecDeque::new(),
@@ -120,7 +119,7 @@ impl ObjectStore {
         let begun = stream::unfold(&mut queue, |queue| async move { Some((queue.next().await?, queue)) });
         let made = begun
             .boxed()
-            .map(|begun| repair(core, group, begun))
+            .map(|begun| repair(core, group, begun, at_once))
             .buffer_unordered(REPAIR_PERMITS as usize)
             .filter_map(|made| {
                 std::future::ready(made.unwrap_or_else(|error| {
@@ -128,8 +127,13 @@ impl ObjectStore {
                     None
                 }))
             });
-        let repaired = made
-            .ready_chunks(FILLS_MAX)
+        // Beside clients, shards are finished one by one, and a commit for each would cost as much as its rebuild.
+        let batches = if core.way.is_throttling(core.now()) {
+            made.chunks(FILLS_MAX).left_stream()
+        } else {
+            made.ready_chunks(FILLS_MAX).right_stream()
+        };
+        let repaired = batches
             .map(|made| record(core, group, made))
             // More shards are rebuilt in the meantime.
             .buffer_unordered(2)
@@ -146,7 +150,7 @@ impl ObjectStore {
 struct Queue<'a> {
     core: &'a Core,
     group: GroupId,
-    permits_per_turn: u32,
+    at_once: AtOnce<'a>,
     end: Duration,
     rows: VecDeque<(RepairReason, RepairRow)>,
     /// The chunks of the first rows.
@@ -162,6 +166,8 @@ struct Begun {
     row: RepairRow,
     found: ChunkAnswer,
     turn: OwnedSemaphorePermit,
+    /// The limit that `turn` was measured by.
+    admitted: usize,
 }
 
 impl Queue<'_> {
@@ -178,7 +184,8 @@ impl Queue<'_> {
                 self.last = self.rows.pop_front().map(|(_, row)| row.slot);
                 continue;
             };
-            let permits = turns_of(found.blob_len) * self.permits_per_turn;
+            let admitted = (self.at_once)();
+            let permits = turns_of(found.blob_len) * permits_per_turn(admitted);
             let turn = Arc::clone(&self.core.repairs).acquire_many_owned(permits).await.ok()?;
             let chunk = self.rows.front()?.1.slot.chunk;
             if self.last.is_some_and(|last| last.chunk != chunk) && self.core.now() >= self.end {
@@ -186,7 +193,7 @@ impl Queue<'_> {
             }
             let (reason, row) = self.rows.pop_front()?;
             self.last = Some(row.slot);
-            return Some(Begun { reason, row, found, turn });
+            return Some(Begun { reason, row, found, turn, admitted });
         }
     }
 }
@@ -309,8 +316,13 @@ pub(crate) fn may_stand(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> 
 }
 
 /// `None`: the slot has to wait for a drive or for another slot, or needs no repair any more.
-async fn repair(core: &Arc<Core>, group: GroupId, begun: Begun) -> Result<Option<Rebuilt>, ObjectError> {
-    let Begun { reason, row, found, turn: _turn } = begun;
+async fn repair(
+    core: &Arc<Core>,
+    group: GroupId,
+    begun: Begun,
+    at_once: AtOnce<'_>,
+) -> Result<Option<Rebuilt>, ObjectError> {
+    let Begun { reason, row, found, turn: _turn, admitted } = begun;
     let RepairRow { slot, bucket, key, owner } = &row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
@@ -371,10 +383,10 @@ async fn repair(core: &Arc<Core>, group: GroupId, begun: Begun) -> Result<Option
         write_epoch: request.write_epoch,
         chunks: vec![chunk; count],
     };
-    let began = core.now();
-    let rebuilt = rebuild(core, &target, &blob, slot, source).await;
-    // The permits are held while resting, so that fewer repairs run.
-    core.rest(core.now().saturating_sub(began)).await;
+    // The permits are held during its pauses, so that fewer repairs run.
+    let mut pacer = Pacer::new(core, at_once, admitted);
+    let rebuilt = rebuild(core, &target, &blob, (slot, source), Some(&mut pacer)).await;
+    pacer.pause().await;
     let Rebuild::Written(drive) = rebuilt else {
         return if has_place(core, slot) { Err(NOT_REBUILT) } else { Ok(None) };
     };
@@ -387,4 +399,8 @@ async fn repair(core: &Arc<Core>, group: GroupId, begun: Begun) -> Result<Option
 /// Many small shards are repaired with the permits of one large one.
 fn turns_of(len: u64) -> u32 {
     u32::try_from(len / TURN_BYTES).unwrap_or(u32::MAX).clamp(1, TURNS)
+}
+
+fn permits_per_turn(at_once: usize) -> u32 {
+    REPAIR_PERMITS / TURNS / u32::try_from(at_once).unwrap_or(1).clamp(1, REPAIR_PERMITS / TURNS)
 }

@@ -86,7 +86,7 @@ async fn again_and_again(core: &Arc<Core>, target: &Target, blob: &Blob, slot: M
     for _ in 0..TRIES_MAX {
         let rebuilt = {
             let _turn = core.rebuilds.acquire().await;
-            rebuild(core, target, blob, slot, Source::Others).await
+            rebuild(core, target, blob, (slot, Source::Others), None).await
         };
         match rebuilt {
             Rebuild::Written(drive) => {

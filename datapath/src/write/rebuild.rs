@@ -7,6 +7,7 @@ use crate::{
     report::Subject,
     shard_io::{ShardError, ShardSink},
     store::Core,
+    upkeep::pacer::Pacer,
 };
 use ashlar_runtime::{ClockExt, RngExt};
 use ashlar_types::{Blob, ByteRange, Chunk, DriveId, MissingSlot, ObjectError, ShardId, ShardMeta};
@@ -36,8 +37,8 @@ pub(crate) async fn rebuild(
     core: &Arc<Core>,
     target: &Target,
     blob: &Blob,
-    missing: MissingSlot,
-    source: Source,
+    (missing, source): (MissingSlot, Source),
+    pacer: Option<&mut Pacer<'_>>,
 ) -> Rebuild {
     let index = usize::try_from(missing.chunk.index).unwrap_or(usize::MAX);
     let Some(chunk) = blob.chunks.get(index) else { return Rebuild::NotHere };
@@ -46,7 +47,7 @@ pub(crate) async fn rebuild(
         return Rebuild::NotHere;
     }
     let Some(drive) = drive_for(core, chunk, usize::from(missing.slot.0)) else { return Rebuild::Later };
-    match write(core, target, blob, chunk, (missing, source), drive).await {
+    match write(core, target, blob, chunk, (missing, source), drive, pacer).await {
         Ok(()) => Rebuild::Written(drive),
         Err(error) => {
             tracing::info!(
@@ -89,6 +90,7 @@ async fn write(
     chunk: &Chunk,
     (missing, source): (MissingSlot, Source),
     drive: DriveId,
+    mut pacer: Option<&mut Pacer<'_>>,
 ) -> Result<(), RebuildError> {
     let coding = Coding::of(core, blob.profile)?;
     let start = u64::from(missing.chunk.index) * coding.profile.chunk_size();
@@ -128,6 +130,9 @@ async fn write(
     let memory = &core.settings.memory.writes;
     let row_len = coding.coded_len(chunk_len);
     for stripe in reader.stripes() {
+        if let Some(pacer) = &mut pacer {
+            reader.pace(pacer.before_stripe(stripe).await);
+        }
         let _turn = match memory.try_reserve(row_len) {
             Ok(turn) => turn,
             Err(_) => {

@@ -2,9 +2,10 @@
 
 use crate::{
     cluster::StoredShard,
-    world::{Choice, World, profile, settle},
+    world::{Choice, World, ms, profile, settle, while_time_passes},
 };
 use ashlar_catalog::command::{FencePg, PartitionCommand, SupersededSlot};
+use ashlar_datapath::Background;
 use ashlar_types::Interval;
 
 #[tokio::test]
@@ -109,4 +110,39 @@ async fn rebalance_leaves_chunks_that_lack_a_shard_to_repair() {
     world.drives.remove(drive, shard);
     assert_eq!(world.repair(2, 0..=0).await.repaired, 0);
     assert_eq!(world.repair(2, 1..).await.repaired, 1);
+}
+
+#[tokio::test]
+async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahead() {
+    let world = World::new(Choice::of(profile(4, 2, 1000, 0)));
+    world.put("key", &world.bytes(32 * 4096)).await.unwrap();
+    let shards = world.drives.shards();
+    let (drive, shard) = shards[0];
+    let before = world.drives.shard(drive, shard).unwrap();
+    assert!(world.store.report_damaged(drive, before.meta.clone()).await.unwrap());
+    world.drives.remove(drive, shard);
+    world.store.set_background(Background::default(), 15);
+    let hold = |holds| {
+        shards.iter().for_each(|(drive, _)| world.drives.fault(*drive, |faults| faults.holds_get = holds))
+    };
+    hold(true);
+    let watch = async {
+        world.drives.until(|drives| drives.gets() == 4).await;
+        world.clock.advance(ms(15));
+        hold(false);
+        world.drives.until(|drives| drives.appended(drive) >= 32 + 4).await;
+        // 15 ms of work earn a pause of 85 ms.
+        world.clock.advance(ms(84));
+        settle().await;
+        assert_eq!((world.drives.appended(drive), world.drives.requested()), (32 + 4, 4 * 4));
+    };
+    let repair = world.repair(1, ..);
+    tokio::pin!(repair);
+    let repaired = tokio::select! {
+        biased;
+        () = watch => while_time_passes(&world, ms(1), repair).await,
+        _ = &mut repair => panic!("the repair did not pause"),
+    };
+    assert_eq!(repaired.repaired, 1);
+    assert_eq!(world.drives.shard(drive, shard).unwrap().units, before.units);
 }

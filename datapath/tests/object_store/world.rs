@@ -99,7 +99,7 @@ impl World {
         lacking: impl std::ops::RangeBounds<usize> + Send,
     ) -> ashlar_datapath::Repaired {
         let page = self.store.repair_page(GROUP, None, 1, lacking).await.unwrap();
-        self.store.repair(GROUP, page.rows.into_iter().map(|(_, row)| row).collect(), at_once).await
+        self.store.repair(GROUP, page.rows.into_iter().map(|(_, row)| row).collect(), &|| at_once).await
     }
 
     pub fn new(choice: Choice) -> Self {

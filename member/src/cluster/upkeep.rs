@@ -61,10 +61,12 @@ impl Pace {
     }
 
     /// Large shards that a node rebuilds concurrently. Every pace but gentle uses idle capacity fully.
-    pub fn repairs(self, is_idle: bool) -> usize {
+    pub fn repairs(self, is_idle: bool, processors: usize) -> usize {
         match (self, is_idle) {
             (Self::Gentle, false) => 1,
-            (Self::Gentle, true) | (Self::Normal, false) => 2,
+            (Self::Gentle, true) => 2,
+            // Each keeps about two processors busy, here and on the nodes that it reads from.
+            (Self::Normal, false) => (processors / 2).clamp(1, 8),
             (Self::Normal, true) | (Self::Fast, _) => 8,
         }
     }
@@ -171,6 +173,14 @@ impl Upkeep {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repairs_beside_clients_follow_the_processors() {
+        assert_eq!(
+            [1, 2, 4, 16, 128].map(|processors| Pace::Normal.repairs(false, processors)),
+            [1, 1, 2, 8, 8]
+        );
+    }
 
     #[test]
     fn maintenance_runs_out_and_is_of_one_node_or_all() {

@@ -1,0 +1,46 @@
+//! Spreads one repair over time, so that a client request meets a slice of its work and not a whole shard.
+
+use crate::store::Core;
+use std::time::Duration;
+
+/// Stripes that are read and written without a pause: what a drive reads with one call.
+const SLICE_ROWS: u32 = 4;
+/// Faster slices are joined, because a timer cannot measure out a much shorter pause.
+const SLICE: Duration = Duration::from_millis(5);
+
+/// How many large shards a node may repair at a time now.
+pub type AtOnce<'a> = &'a (dyn Fn() -> usize + Sync);
+
+pub(crate) struct Pacer<'a> {
+    core: &'a Core,
+    at_once: AtOnce<'a>,
+    /// What `at_once` was when this repair began.
+    admitted: usize,
+    working_since: Duration,
+}
+
+impl<'a> Pacer<'a> {
+    pub(crate) fn new(core: &'a Core, at_once: AtOnce<'a>, admitted: usize) -> Self {
+        Self { core, at_once, admitted, working_since: core.now() }
+    }
+
+    /// Pauses if a slice is over. Returns the rows of a slice, or `None` at full speed.
+    pub(crate) async fn before_stripe(&mut self, stripe: u32) -> Option<u32> {
+        if stripe.is_multiple_of(SLICE_ROWS) && self.core.now().saturating_sub(self.working_since) >= SLICE {
+            self.pause().await;
+        }
+        self.core.way.is_throttling(self.core.now()).then_some(SLICE_ROWS)
+    }
+
+    /// Pauses for the work since the last pause. Repairs that began when more were allowed share the time of those that
+    /// are allowed now.
+    pub(crate) async fn pause(&mut self) {
+        let now = self.core.now();
+        let crowding = u32::try_from(self.admitted / (self.at_once)().max(1)).unwrap_or(u32::MAX).max(1);
+        let pause = self.core.way.rest_among(crowding, now.saturating_sub(self.working_since), now);
+        if !pause.is_zero() {
+            self.core.env.clock.sleep(pause).await;
+        }
+        self.working_since = self.core.now();
+    }
+}
