@@ -83,6 +83,11 @@ pub trait ShardIo: Send + Sync + 'static {
     /// drive does.
     fn answers(&self, drive: DriveId) -> bool;
 
+    /// Whether the drive is in this node, so that reading it needs no network.
+    fn is_local(&self, _drive: DriveId) -> bool {
+        false
+    }
+
     /// Whether the drive is expected to take a new shard now: it answers and is not full. A busy one does.
     fn takes_shards(&self, drive: DriveId) -> bool;
 }

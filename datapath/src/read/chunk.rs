@@ -5,6 +5,7 @@
 
 use super::{
     drives::{Suspects, candidates},
+    judge::Trust,
     plan::ChunkRange,
     rebuild::union,
     span::{Reach, Spans, Wanted},
@@ -36,6 +37,7 @@ pub(crate) struct ChunkReader {
     subject: Subject,
     placed: Chunk,
     slots: Vec<SlotReader>,
+    local: SlotSet,
     /// The last stripe wanted, and the data slots wanted of it.
     last: (u32, SlotSet),
 }
@@ -93,7 +95,7 @@ impl ChunkReader {
             .ok_or(ObjectError::Internal("a blob has too few chunks for its length"))?
             .clone();
         let (map, slow) = (core.map(), core.reading.slow(core.now()));
-        let slots = (0..slots)
+        let slots: Vec<_> = (0..slots)
             .map(|slot| {
                 let drives = candidates(&map, &placed, slot);
                 let standing = if drives.is_empty() {
@@ -110,6 +112,10 @@ impl ChunkReader {
                 SlotReader { drives, standing, open: None, corrupt: 0 }
             })
             .collect();
+        let is_local =
+            |slot: &SlotReader| slot.drives.first().is_some_and(|drive| core.shards.is_local(*drive));
+        let local =
+            slots.iter().zip(0..).filter(|(slot, _)| is_local(slot)).map(|(_, index)| index).collect();
         let geometry = coding.geometry;
         let row_len = geometry.row_len();
         let last_stripe = u32::try_from((range.range.end - 1) / row_len)
@@ -127,6 +133,7 @@ impl ChunkReader {
             subject: subject.clone(),
             placed,
             slots,
+            local,
             last: (last_stripe, last_slots),
         })
     }
@@ -160,14 +167,9 @@ impl ChunkReader {
         }
     }
 
-    /// Slots that are likely to answer.
-    pub(crate) fn good(&self) -> SlotSet {
-        self.standing(Standing::Good)
-    }
-
-    /// Slots to ask when the good ones do not suffice.
-    pub(crate) fn suspect(&self) -> SlotSet {
-        union(self.standing(Standing::Suspect), self.standing(Standing::Slow))
+    pub(super) fn trust(&self) -> Trust {
+        let suspect = union(self.standing(Standing::Suspect), self.standing(Standing::Slow));
+        Trust { good: self.standing(Standing::Good), suspect, local: self.local }
     }
 
     fn standing(&self, standing: Standing) -> SlotSet {

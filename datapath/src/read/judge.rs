@@ -1,7 +1,8 @@
 //! What a read does next about one stripe.
 //!
 //! Pure. Rules, of those in `docs/architecture.md`:
-//!  - a healthy stripe asks the slots that are wanted and no other;
+//!  - a healthy stripe asks the slots that are wanted, and no more than those;
+//!  - if that is k units anyway, parity on this node replaces data on other nodes: decoding is cheaper than the network;
 //!  - a slot that is missing, damaged, away or overdue is stood in for: as many further slots are asked as reconstruction needs, the
 //!    good ones first, suspect ones when nothing else is left;
 //!  - units that do not fit together are told by leaving some out, for which all slots are asked.
@@ -17,6 +18,8 @@ pub(crate) struct Stripe {
     pub(crate) needed: SlotSet,
     /// Data slots that a short stripe does not reach: known without asking.
     pub(crate) empty: SlotSet,
+    /// Needed, but decoded from local units unless one of those fails.
+    pub(crate) spared: SlotSet,
     pub(crate) gathered: SlotSet,
     pub(crate) asked: SlotSet,
     /// Asked, and not answered yet.
@@ -34,6 +37,8 @@ pub(crate) struct Trust {
     pub(crate) good: SlotSet,
     /// Asked when nothing else is left.
     pub(crate) suspect: SlotSet,
+    /// On drives of this node.
+    pub(crate) local: SlotSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +54,15 @@ pub(crate) enum Next {
 }
 
 impl Stripe {
-    pub(crate) fn new(k: usize, needed: SlotSet, empty: SlotSet) -> Self {
+    pub(crate) fn new(k: usize, needed: SlotSet, empty: SlotSet, trust: Trust) -> Self {
         let none = SlotSet::EMPTY;
         let (gathered, asked, flying, overdue) = (none, none, none, none);
-        Self { k, needed, empty, gathered, asked, flying, overdue, tries: Tries::Direct, vain: None }
+        let read = union(needed, empty);
+        let stand_ins =
+            if read.len() >= k { trust.good.intersection(trust.local).without(read) } else { none };
+        let spared =
+            needed.intersection(trust.good).without(trust.local).iter().take(stand_ins.len()).collect();
+        Self { k, needed, empty, spared, gathered, asked, flying, overdue, tries: Tries::Direct, vain: None }
     }
 
     pub(crate) fn lacking(&self) -> SlotSet {
@@ -109,7 +119,7 @@ impl Stripe {
     fn next_wave(&self, trust: Trust) -> SlotSet {
         let lacking = self.lacking();
         let good = trust.good.without(self.asked);
-        let mut wave = lacking.intersection(good);
+        let mut wave = lacking.intersection(good).without(self.spared);
         let hopeful = union(self.promising(), wave);
         if lacking.without(hopeful).is_empty() {
             return wave;
@@ -120,7 +130,8 @@ impl Stripe {
         let suspects = trust.suspect.without(self.asked);
         let wanted_suspects = suspects.intersection(lacking);
         let rest = suspects.without(lacking);
-        let others = good_others.iter().chain(wanted_suspects.iter()).chain(rest.iter());
+        let (local, remote) = (good_others.intersection(trust.local), good_others.without(trust.local));
+        let others = local.iter().chain(remote.iter()).chain(wanted_suspects.iter()).chain(rest.iter());
         for slot in others.filter(|slot| !present.contains(*slot)).take(short) {
             wave.insert(slot);
         }
@@ -141,11 +152,15 @@ mod tests {
     }
 
     fn trust(suspect: &[u8]) -> Trust {
-        Trust { good: SlotSet::first(SLOTS).without(set(suspect)), suspect: set(suspect) }
+        Trust {
+            good: SlotSet::first(SLOTS).without(set(suspect)),
+            suspect: set(suspect),
+            local: SlotSet::EMPTY,
+        }
     }
 
     fn stripe(needed: &[u8]) -> Stripe {
-        Stripe::new(K.into(), set(needed), SlotSet::EMPTY)
+        Stripe::new(K.into(), set(needed), SlotSet::EMPTY, trust(&[]))
     }
 
     #[test]
@@ -156,6 +171,21 @@ mod tests {
         assert_eq!(stripe.judge(trust(&[])), Next::Wait);
         stripe.gathered = set(&[1, 2]);
         assert_eq!(stripe.judge(trust(&[])), Next::Whole);
+    }
+
+    #[test]
+    fn local_parity_replaces_remote_data_only_if_no_more_is_read() {
+        let first = |needed: &[u8], local: &[u8], suspect: &[u8]| {
+            let trust = Trust { local: set(local), ..trust(suspect) };
+            Stripe::new(K.into(), set(needed), SlotSet::EMPTY, trust).judge(trust)
+        };
+        let all = [0, 1, 2, 3];
+        assert_eq!(first(&all, &[4, 5], &[]), Next::Ask(set(&[2, 3, 4, 5])));
+        assert_eq!(first(&all, &[0, 5], &[]), Next::Ask(set(&[0, 2, 3, 5])));
+        assert_eq!(first(&all, &[0, 5], &[3]), Next::Ask(set(&[0, 1, 2, 5])));
+        assert_eq!(first(&all, &[0, 5], &[5]), Next::Ask(set(&all)));
+        assert_eq!(first(&all, &[0, 1, 2, 3, 4, 5], &[]), Next::Ask(set(&all)));
+        assert_eq!(first(&[0, 1, 2], &[4, 5], &[]), Next::Ask(set(&[0, 1, 2])));
     }
 
     #[test]
@@ -192,12 +222,12 @@ mod tests {
         /// Whichever slots answer, a stripe with k of them becomes whole, and one with fewer is given up.
         #[test]
         fn a_stripe_is_whole_if_and_only_if_k_slots_answer(
-            needed in 1_u8..64, answers in 0_u8..64, suspect in 0_u8..64, fits in any::<bool>(),
+            needed in 1_u8..64, answers in 0_u8..64, suspect in 0_u8..64, local in 0_u8..64, fits in any::<bool>(),
         ) {
             let of = |bits: u8| (0..SLOTS).filter(|slot| bits & 1 << slot != 0).collect::<SlotSet>();
             let (needed, answers, suspect) = (of(needed), of(answers), of(suspect));
-            let trust = Trust { good: SlotSet::first(SLOTS).without(suspect), suspect };
-            let mut stripe = Stripe::new(K.into(), needed, SlotSet::EMPTY);
+            let trust = Trust { good: SlotSet::first(SLOTS).without(suspect), suspect, local: of(local) };
+            let mut stripe = Stripe::new(K.into(), needed, SlotSet::EMPTY, trust);
             let mut is_whole = None;
             for _ in 0..100 {
                 match stripe.judge(trust) {

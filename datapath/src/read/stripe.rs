@@ -5,9 +5,9 @@
 use super::{
     chunk::ChunkReader,
     drives::Suspects,
-    judge::{Next, Stripe, Trust},
+    judge::{Next, Stripe},
     pace::Pace,
-    rebuild::{Code, Shape, Tries, rebuild},
+    rebuild::{Code, Shape, Tries, rebuild, union},
 };
 use crate::{shard_io::Unit, store::Core};
 use ashlar_erasure::SlotSet;
@@ -94,17 +94,19 @@ impl ChunkReader {
     ) -> Result<Gathered, ObjectError> {
         let shape = Shape::of(&self.coding.geometry, self.range.chunk_len, stripe);
         let mut gathered = Gathered::new(usize::from(self.coding.profile.slots()));
-        let mut known = Stripe::new(usize::from(self.coding.geometry.k()), needed, shape.empty);
+        let mut known = Stripe::new(usize::from(self.coding.geometry.k()), needed, shape.empty, self.trust());
         let mut in_flight = FuturesUnordered::new();
         let started = self.core.now();
         let mut last_asked = started;
         loop {
             known.gathered = gathered.set;
-            match known.judge(Trust { good: self.good(), suspect: self.suspect() }) {
+            match known.judge(self.trust()) {
                 Next::Whole => break,
                 Next::Unreadable => return Err(self.unreadable(stripe)),
                 Next::Rebuild(tries) => {
-                    if !self.reconstruct(&shape, &mut gathered, known.lacking(), tries).await? {
+                    if self.reconstruct(&shape, &mut gathered, known.lacking(), tries).await? {
+                        self.count_degraded(&gathered, known.lacking().without(known.spared));
+                    } else {
                         known.in_vain(tries);
                     }
                     continue;
@@ -147,8 +149,10 @@ impl ChunkReader {
                 }
             }
         }
-        if needed.without(self.good()).is_empty() {
-            self.rest_helpers(needed);
+        let trust = self.trust();
+        if needed.without(trust.good).is_empty() {
+            let stand_ins = if known.spared.is_empty() { SlotSet::EMPTY } else { trust.local };
+            self.rest_helpers(union(needed.without(known.spared), stand_ins));
         }
         Ok(gathered)
     }
@@ -190,12 +194,17 @@ impl ChunkReader {
             );
             return Ok(false);
         };
-        self.core.metrics.degraded_stripes.increment(1);
-        for (slot, unit) in rebuilt {
-            self.core.metrics.reconstructed_bytes.increment(u64::from(unit.sum.len));
-            gathered.insert(slot, unit);
-        }
+        rebuilt.into_iter().for_each(|(slot, unit)| gathered.insert(slot, unit));
         Ok(true)
+    }
+
+    /// `failed`: the slots that were decoded out of need.
+    fn count_degraded(&self, gathered: &Gathered, failed: SlotSet) {
+        if !failed.is_empty() {
+            let units = failed.iter().filter_map(|slot| gathered.units[usize::from(slot)].as_ref());
+            self.core.metrics.degraded_stripes.increment(1);
+            self.core.metrics.reconstructed_bytes.increment(units.map(|unit| u64::from(unit.sum.len)).sum());
+        }
     }
 
     fn unreadable(&self, stripe: u32) -> ObjectError {

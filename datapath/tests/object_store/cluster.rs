@@ -46,6 +46,10 @@ pub struct Faults {
     /// Bytes are handed out without verification, as a network that damages them would.
     pub unverified: bool,
     pub stale_interval: bool,
+    /// No fault: the drive is in the gateway's node.
+    pub local: bool,
+    /// No fault: what its writers answer for `burst_bytes`.
+    pub burst_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -278,6 +282,10 @@ impl ShardIo for Drives {
     fn answers(&self, drive: DriveId) -> bool {
         let faults = self.faults(drive);
         !faults.down && !faults.failed && !faults.absent
+    }
+
+    fn is_local(&self, drive: DriveId) -> bool {
+        self.faults(drive).local
     }
 
     fn takes_shards(&self, drive: DriveId) -> bool {

@@ -71,6 +71,27 @@ async fn every_loss_of_up_to_m_drives_reads_the_right_bytes() {
     }
 }
 
+#[tokio::test]
+async fn local_parity_is_read_in_place_of_remote_data_unless_it_is_lost() {
+    for loss in LOSSES.map(Some).into_iter().chain([None]) {
+        let world = world_of(profile(4, 2, 1000, 0));
+        let bytes = world.bytes(8 * 4096);
+        world.put("k", &bytes).await.unwrap();
+        let mut shards = world.drives.shards();
+        shards.sort_by_key(|(_, shard)| shard.slot);
+        let drives: Vec<DriveId> = shards.into_iter().map(|(drive, _)| drive).collect();
+        drives[4..].iter().for_each(|drive| world.drives.fault(*drive, |faults| faults.local = true));
+        if let Some(loss) = loss {
+            lose(&world, drives[5], loss);
+        }
+        assert_eq!(world.read("k").await.unwrap(), bytes, "{loss:?}");
+        if loss.is_none() {
+            let gets: Vec<usize> = drives.iter().map(|drive| world.drives.gets_of(*drive)).collect();
+            assert_eq!(gets, [0, 0, 1, 1, 1, 1]);
+        }
+    }
+}
+
 /// A slot that is read for its own unit at the start of a range may be asked again at the end of it, in the place of
 /// another.
 #[tokio::test]

@@ -262,6 +262,10 @@ impl ShardIo for ShardClient {
         self.health.answers(&self.map.borrow(), drive)
     }
 
+    fn is_local(&self, drive: DriveId) -> bool {
+        self.drives.get(drive).is_ok()
+    }
+
     fn takes_shards(&self, drive: DriveId) -> bool {
         self.health.takes_shards(&self.map.borrow(), drive)
     }
