@@ -8,6 +8,7 @@
 //! again after each renewal. New connections use what was installed last; those that are open stay.
 //! TLS 1.3 only, and no resumption: connections live long, and each one proves anew who calls.
 
+mod batched;
 pub(crate) mod stream;
 mod verify;
 

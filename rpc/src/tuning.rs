@@ -43,8 +43,10 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A handshake is one round trip and a millisecond of arithmetic; on a busy machine it waits its turn.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes that are read from a secured connection at once, and that wait encrypted to be written.
+/// Bytes that are read from a secured connection at once.
 pub(crate) const TLS_BUFFER_BYTES: usize = 256 * 1024;
+/// Encrypted bytes that wait to be written: four units with their framing.
+pub(crate) const TLS_QUEUE_BYTES: usize = 272 * 1024;
 
 /// Default number of connections to each peer for bulk bodies, and for fetches: one task encrypts all bytes of a
 /// connection.

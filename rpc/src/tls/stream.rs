@@ -1,7 +1,10 @@
 //! Connections with TLS around them, from either end.
 
-use super::{Proven, Tls, verify};
-use crate::{refusals::Refusals, tuning::TLS_BUFFER_BYTES};
+use super::{Proven, Tls, batched::Batched, verify};
+use crate::{
+    refusals::Refusals,
+    tuning::{TLS_BUFFER_BYTES, TLS_QUEUE_BYTES},
+};
 use ashlar_runtime::Connection;
 use rustls::{CertificateError, OtherError, server::Acceptor};
 use std::{
@@ -34,9 +37,9 @@ impl Tls {
     ) -> io::Result<Box<dyn Connection>> {
         let (config, name) = self.configs().client.ok_or_else(not_ready)?;
         let connecting = TlsConnector::from(config).connect_with(name, buffered(connection), |connection| {
-            connection.set_buffer_limit(Some(TLS_BUFFER_BYTES));
+            connection.set_buffer_limit(Some(TLS_QUEUE_BYTES));
         });
-        let stream = connecting.await?;
+        let stream = Batched::new(connecting.await?);
         Ok(Box::new(Outgoing { stream, address: address.to_owned(), refusals: Arc::clone(refusals) }))
     }
 
@@ -48,7 +51,7 @@ impl Tls {
         let begun = LazyConfigAcceptor::new(Acceptor::default(), buffered(connection)).await?;
         let asked = begun.client_hello().server_name().map(str::to_owned);
         let accepting = begun.into_stream_with(config, |connection| {
-            connection.set_buffer_limit(Some(TLS_BUFFER_BYTES));
+            connection.set_buffer_limit(Some(TLS_QUEUE_BYTES));
         });
         let stream = accepting.await.map_err(|error| {
             let asked = asked.as_deref().unwrap_or("nobody");
@@ -66,7 +69,7 @@ impl Tls {
                 }
             },
         };
-        Ok((Box::new(stream), proven))
+        Ok((Box::new(Batched::new(stream)), proven))
     }
 }
 
@@ -74,7 +77,7 @@ impl Tls {
 /// the first thing that is read.
 #[derive(Debug)]
 struct Outgoing {
-    stream: tokio_rustls::client::TlsStream<Buffered>,
+    stream: Batched<Buffered>,
     address: String,
     refusals: Arc<Refusals>,
 }
