@@ -97,6 +97,11 @@ pub trait ShardSink: Send {
     /// Waits while the drive's queue is full.
     async fn append(&mut self, unit: Unit) -> Result<(), ShardError>;
 
+    /// Bytes that are cheaper to append in direct succession than unit by unit.
+    fn burst_bytes(&self) -> usize {
+        0
+    }
+
     /// The writer will be silent for a while, or needs its memory: no unit that was appended stays in it for longer than the
     /// drive takes to write it.
     async fn rest(&mut self) -> Result<(), ShardError>;

@@ -149,15 +149,20 @@ async fn drain(
     commit: oneshot::Receiver<()>,
     proof: watch::Sender<bool>,
 ) -> SlotEnd {
+    let mut burst = Burst::default();
     loop {
         let done = tokio::select! {
             biased;
             unit = queue.recv() => match unit {
-                Some(unit) => sink.append(unit).await,
+                Some(unit) => burst.add(unit, &mut *sink).await,
                 None => break,
             },
             () = rest.notified() => {
-                if let Err(error) = sink.rest().await {
+                let rested = async {
+                    burst.send(&mut *sink).await?;
+                    sink.rest().await
+                };
+                if let Err(error) = rested.await {
                     return SlotEnd::Failed(error);
                 }
                 continue;
@@ -168,11 +173,35 @@ async fn drain(
         }
         proof.send_if_modified(|proven| !std::mem::replace(proven, true));
     }
-    match commit.await {
-        Ok(()) => match sink.commit().await {
-            Ok(()) => SlotEnd::Committed,
-            Err(error) => SlotEnd::Failed(error),
-        },
-        Err(_) => SlotEnd::Cancelled,
+    if commit.await.is_err() {
+        return SlotEnd::Cancelled;
+    }
+    let committed = async {
+        burst.send(&mut *sink).await?;
+        sink.commit().await
+    };
+    committed.await.map_or_else(SlotEnd::Failed, |()| SlotEnd::Committed)
+}
+
+/// Units that wait for [`ShardSink::burst_bytes`]. They keep their rows in memory, as those do that a local drive gathers.
+#[derive(Default)]
+struct Burst {
+    units: Vec<Unit>,
+    bytes: usize,
+}
+
+impl Burst {
+    async fn add(&mut self, unit: Unit, sink: &mut dyn ShardSink) -> Result<(), ShardError> {
+        self.bytes += unit.bytes.len();
+        self.units.push(unit);
+        if self.bytes >= sink.burst_bytes() { self.send(sink).await } else { Ok(()) }
+    }
+
+    async fn send(&mut self, sink: &mut dyn ShardSink) -> Result<(), ShardError> {
+        self.bytes = 0;
+        for unit in self.units.drain(..) {
+            sink.append(unit).await?;
+        }
+        Ok(())
     }
 }

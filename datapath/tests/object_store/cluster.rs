@@ -318,6 +318,10 @@ impl ShardSink for Sink {
         Ok(())
     }
 
+    fn burst_bytes(&self) -> usize {
+        self.drives.faults(self.drive).burst_bytes
+    }
+
     async fn rest(&mut self) -> Result<(), ShardError> {
         self.write_out(0);
         Ok(())

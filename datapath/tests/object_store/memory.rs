@@ -147,3 +147,24 @@ async fn a_reader_that_stops_reading_stops_the_drives() {
     // Two rows ahead, one held back, one in hand, one being passed on, the first.
     assert!(left(&world.drives) <= 6, "{}", left(&world.drives));
 }
+
+#[tokio::test]
+async fn units_go_to_a_drive_in_bursts_and_none_waits_for_a_silent_client() {
+    let (world, drive) = (world_of(profile(4, 2, 1000, 0)), DriveId(3));
+    world.drives.fault(drive, |faults| faults.burst_bytes = 4096);
+    let bytes = world.bytes(7 * 4096);
+    let (frames, mut arriving) = tokio::sync::mpsc::unbounded_channel();
+    frames.send(Ok(BodyFrame::Data(bytes.slice(..6 * 4096)))).unwrap();
+    let body = stream::poll_fn(move |context| arriving.poll_recv(context));
+    let write = world.store.put_object(put("k", payload(Box::pin(body), Some(7 * 4096))));
+    let client = async {
+        world.drives.until(|drives| drives.appended(DriveId(1)) == 6 && drives.appended(drive) >= 4).await;
+        assert_eq!(world.drives.appended(drive), 4);
+        while_time_passes(&world, ms(100), world.drives.until(|drives| drives.appended(drive) == 6)).await;
+        frames.send(Ok(BodyFrame::Data(bytes.slice(6 * 4096..)))).unwrap();
+        drop(frames);
+    };
+    tokio::join!(write, client).0.unwrap();
+    assert_eq!(world.drives.appended(drive), 7);
+    assert_eq!(world.read("k").await.unwrap(), bytes);
+}

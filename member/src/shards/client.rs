@@ -26,10 +26,12 @@ use futures_util::{Stream, StreamExt, stream};
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 
-/// Units queued for a remote drive in addition to HTTP/2's buffers.
-const PUT_QUEUE_UNITS: usize = 2;
+/// Units queued for a remote drive in addition to HTTP/2's buffers: a burst and the commit.
+const PUT_QUEUE_UNITS: usize = 5;
+/// Units that are sent together share their system calls and wake-ups on both nodes.
+const PUT_BURST_BYTES: usize = 256 << 10;
 /// A single call that moves no payload.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// If reading a unit takes longer, its stripe is reconstructed from other shards.
@@ -442,6 +444,10 @@ impl ShardSink for RemoteSink {
             Ok(false) => Err(self.failure().await),
             Err(_) => Err(ShardError::Unreachable),
         }
+    }
+
+    fn burst_bytes(&self) -> usize {
+        PUT_BURST_BYTES
     }
 
     /// Nothing to flush: the receiver buffers units in its own memory.
