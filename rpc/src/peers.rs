@@ -47,7 +47,7 @@ use tower_service::Service;
 /// Which connection of a peer a call takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Raft, metadata, admin, small shards: never behind bulk bodies.
+    /// Raft, metadata and admin: never behind bulk bodies.
     Small,
     /// Shards being written, and snapshots. The number is taken modulo the connections there are; [`Peers::bulk`] counts
     /// it up.
@@ -124,7 +124,7 @@ struct Shared {
     refusals: Arc<Refusals>,
     epochs: OnceLock<MapEpochs>,
     channels: ReadMostly<BTreeMap<(String, Class), Channel>>,
-    links: ReadMostly<BTreeMap<Target, Arc<Link>>>,
+    links: ReadMostly<BTreeMap<(Target, Class), Arc<Link>>>,
     /// Nodes that are somewhere else than they are asked for.
     moved: ReadMostly<BTreeMap<Target, Arc<str>>>,
     windows: ReadMostly<BTreeMap<DriveId, Arc<SendWindow>>>,
@@ -197,7 +197,7 @@ impl Peers {
     /// A node was found elsewhere: whatever is for it at the address that it is known by goes there from now on.
     pub fn found(&self, target: Target, address: &str) {
         self.0.moved.write().insert(target.clone(), address.into());
-        self.0.links.write().remove(&target);
+        self.0.links.write().retain(|(known, _), _| *known != target);
     }
 
     /// Forgets where nodes were found that are known by another address since.
@@ -216,14 +216,36 @@ impl Peers {
         payload: Bytes,
         limit: Duration,
     ) -> Result<Bytes, Status> {
-        let target = target.into();
+        self.call_on((target.into(), Class::Small), method, payload, limit).await
+    }
+
+    /// The same on the next connection for fetches, so that a reply with object data delays no metadata.
+    pub async fn call_fetch(
+        &self,
+        target: Target,
+        method: Method,
+        payload: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, Status> {
+        let number = self.0.next_fetch.fetch_add(1, Ordering::Relaxed);
+        let class = Class::Fetch(number % self.0.bulk_connections.load(Ordering::Relaxed));
+        self.call_on((target, class), method, payload, limit).await
+    }
+
+    async fn call_on(
+        &self,
+        route: (Target, Class),
+        method: Method,
+        payload: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, Status> {
         if payload.len() > MAX_MESSAGE_BYTES {
             let long = Status::out_of_range(format!("a call of {} bytes is too long", payload.len()));
             return Err(NotBegun::NotSent.mark(long));
         }
         let mut payload = payload;
         loop {
-            let link = self.link(&target);
+            let link = self.link(&route);
             let epoch = self.0.epochs.get().map_or(0, |epochs| epochs.current().0);
             match link.call(method, payload, epoch, limit).await {
                 Ok(result) => return result,
@@ -233,9 +255,9 @@ impl Peers {
         }
     }
 
-    fn link(&self, target: &Target) -> Arc<Link> {
+    fn link(&self, route: &(Target, Class)) -> Arc<Link> {
         let live =
-            |links: &BTreeMap<Target, Arc<Link>>| links.get(target).filter(|link| !link.has_ended()).cloned();
+            |links: &BTreeMap<_, Arc<Link>>| links.get(route).filter(|link| !link.has_ended()).cloned();
         if let Some(link) = live(&self.0.links.read()) {
             return link;
         }
@@ -243,10 +265,11 @@ impl Peers {
         if let Some(link) = live(&links) {
             return link;
         }
-        let service = self.service(target, Class::Small);
+        let (target, class) = route;
+        let service = self.service(target, *class);
         let refusals = Arc::clone(&self.0.refusals);
         let link = Arc::new(Link::open(&self.0.env, service, &target.address, refusals));
-        links.insert(target.clone(), Arc::clone(&link));
+        links.insert(route.clone(), Arc::clone(&link));
         link
     }
 
@@ -276,7 +299,7 @@ impl Peers {
     /// Forgets the connections to an address that nobody uses any more.
     pub fn forget(&self, address: &str) {
         self.0.channels.write().retain(|(known, _), _| known != address);
-        self.0.links.write().retain(|known, _| *known.address != *address);
+        self.0.links.write().retain(|(known, _), _| *known.address != *address);
     }
 
     fn open(&self, address: &str, windows: Windows) -> Channel {

@@ -75,11 +75,22 @@ pub async fn write(io: &dyn ShardIo, drive: DriveId, meta: ShardMeta) -> Result<
     sink.commit().await
 }
 
+/// Both units together. The second alone, which may travel in another way, must have the same outcome.
 async fn read(io: &dyn ShardIo, drive: DriveId) -> Result<usize, ShardError> {
-    let mut source = io.get(drive, written().id, 0..2).await?;
+    let both = read_units(io, drive, 0..2).await;
+    assert_eq!(read_units(io, drive, 1..2).await, both.clone().map(|_| 1));
+    both
+}
+
+async fn read_units(
+    io: &dyn ShardIo,
+    drive: DriveId,
+    wanted: std::ops::Range<u32>,
+) -> Result<usize, ShardError> {
+    let mut source = io.get(drive, written().id, wanted).await?;
     let mut units = 0;
     while let Some(read) = source.next().await? {
-        assert_eq!(read.bytes, unit().bytes);
+        assert_eq!(read, unit());
         units += 1;
     }
     Ok(units)

@@ -174,8 +174,8 @@ impl Member {
             keyring: self.store.keyring().clone(),
         };
         let (metadata, renewal) = (Arc::clone(&self.metadata), Arc::clone(&self.renewal));
-        Routes::new()
-            .add(ShardEndpoint::new(shards))
+        ShardEndpoint::new(shards)
+            .routes()
             // Only shards are placed by the map; the other services carry it or do not use it.
             .map_epoch(&epochs)
             .add(NodeServiceServer::new(pings))

@@ -7,6 +7,7 @@ use crate::shards::{
     service::{READ_BATCH_UNITS, check_open},
     wire::{self as convert, PutFrame},
 };
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::{
@@ -23,6 +24,7 @@ use ashlar_storage::{DriveStore, ShardUnit, ShardWriter, UnitRead};
 use ashlar_types::{DriveId, NodeId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt, stream};
+use prost::Message as _;
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -80,15 +82,19 @@ impl ShardClient {
             Err(ShardError::NotMine) => {}
             Err(error) => return Err(error),
         }
-        let map = self.map.borrow();
-        let (node, entry) = map.drive_node(drive).ok_or(ShardError::Unreachable)?;
-        let target = Target::node(node, &entry.rpc);
+        let (node, target) = self.target(drive)?;
         let service = match size {
             Size::Small => self.peers.service(target, Class::Small),
             Size::Bulk => self.peers.bulk(target),
             Size::Fetch => self.peers.fetch(target),
         };
         Ok(DriveRoute::Remote(node, service))
+    }
+
+    fn target(&self, drive: DriveId) -> Result<(NodeId, Target), ShardError> {
+        let map = self.map.borrow();
+        let (node, entry) = map.drive_node(drive).ok_or(ShardError::Unreachable)?;
+        Ok((node, Target::node(node, &entry.rpc)))
     }
 
     /// A call with payload, until its answer begins.
@@ -103,6 +109,26 @@ impl ShardClient {
             payload::exchange(service, path, CALL_TIMEOUT, messages).await.map(tonic::Response::new)
         };
         self.call(node, call).await
+    }
+
+    /// Reads one unit of another node by a small call.
+    async fn get_unit(
+        &self,
+        drive: DriveId,
+        shard: ShardId,
+        units: Range<u32>,
+    ) -> Result<Box<dyn ShardSource>, ShardError> {
+        let (node, target) = self.target(drive)?;
+        let request = get_request(drive, shard, units).encode_to_vec().into();
+        let reply = match self.peers.call_fetch(target, endpoint::GET_UNIT, request, CALL_TIMEOUT).await {
+            Ok(reply) => reply,
+            // A slow or overloaded peer is not marked down.
+            Err(status) if status.code() == Code::DeadlineExceeded => return Err(ShardError::Unreachable),
+            Err(status) if status.code() == Code::ResourceExhausted => return Err(ShardError::Busy),
+            Err(status) => return self.remember(node, Err(convert::error_from_wire(&status))),
+        };
+        let unit = wire::Unit::decode(reply).ok().and_then(|unit| convert::unit_from_wire(unit).ok());
+        Ok(Box::new(OneUnit(Some(unit.ok_or(ShardError::Unreachable)?))))
     }
 
     /// A small call with its deadline. An unreachable peer is marked down. A slow one is not: it may be busy,
@@ -186,6 +212,10 @@ impl ShardIo for ShardClient {
         shard: ShardId,
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
+        let is_remote = || matches!(self.drives.get(drive), Err(ShardError::NotMine));
+        if units.len() == 1 && is_remote() && self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS {
+            return self.get_unit(drive, shard, units).await;
+        }
         match self.route(drive, Size::Fetch)? {
             DriveRoute::Local(store) => {
                 let mut source = LocalSource { store, shard, left: units, ready: VecDeque::new() };
@@ -193,13 +223,7 @@ impl ShardIo for ShardClient {
                 Ok(Box::new(source))
             }
             DriveRoute::Remote(node, service) => {
-                let request = wire::GetRequest {
-                    drive: drive.0,
-                    shard: shard.encode().to_vec().into(),
-                    first_unit: units.start,
-                    end_unit: units.end,
-                };
-                let request = stream::iter([Ok(Parts::whole(&request))]);
+                let request = stream::iter([Ok(Parts::whole(&get_request(drive, shard, units)))]);
                 let stream = self.exchange(node, service, endpoint::GET, request).await?;
                 Ok(Box::new(RemoteSource { stream, env: self.env.clone() }))
             }
@@ -326,6 +350,24 @@ impl ShardSource for LocalSource {
     /// The drive verifies units before it returns them.
     fn verifies(&self) -> bool {
         true
+    }
+}
+
+fn get_request(drive: DriveId, shard: ShardId, units: Range<u32>) -> wire::GetRequest {
+    wire::GetRequest {
+        drive: drive.0,
+        shard: shard.encode().to_vec().into(),
+        first_unit: units.start,
+        end_unit: units.end,
+    }
+}
+
+struct OneUnit(Option<Unit>);
+
+#[async_trait]
+impl ShardSource for OneUnit {
+    async fn next(&mut self) -> Result<Option<Unit>, ShardError> {
+        Ok(self.0.take())
     }
 }
 

@@ -1,33 +1,39 @@
 //! `ShardEndpoint`, the gRPC service that other nodes call for shards.
 //!
 //! It answers Put and Get itself, because the generated service copies their payload, and leaves the other
-//! methods to that one.
+//! methods to that one. It also answers the small call for one unit.
 
 use super::{
     service::{Payloads, ShardService},
     wire as convert,
 };
+use ashlar_datapath::ShardError;
 use ashlar_proto::shard::{
     self as wire,
     shard_service_server::{SERVICE_NAME, ShardServiceServer},
 };
 use ashlar_rpc::{
-    Caller, MAX_MESSAGE_BYTES,
+    CallHandler, Caller, MAX_MESSAGE_BYTES, Method, Routes,
     payload::{Messages, Parts, answer},
 };
+use bytes::Bytes;
 use futures_util::StreamExt;
+use prost::Message;
 use std::{
     convert::Infallible,
     future::Future,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 use tonic::{Status, body::Body, server::NamedService};
 use tower_service::Service;
 
 pub const GET: &str = "/ashlar.shard.v1.ShardService/Get";
 pub const PUT: &str = "/ashlar.shard.v1.ShardService/Put";
+/// From feature level 5 on: a `GetRequest` for one unit, answered by that `Unit`. It costs a fraction of a stream.
+pub const GET_UNIT: Method = Method(0x300);
 
 #[derive(Clone)]
 pub struct ShardEndpoint {
@@ -42,6 +48,22 @@ impl ShardEndpoint {
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Self { payloads: Arc::new(Payloads::new(service)), small }
+    }
+
+    pub fn routes(self) -> Routes {
+        Routes::new().calls(GET_UNIT.0..=GET_UNIT.0, Arc::new(self.clone())).add(self)
+    }
+}
+
+#[tonic::async_trait]
+impl CallHandler for ShardEndpoint {
+    async fn call(&self, _: Option<Caller>, _: Method, payload: Bytes, _: Duration) -> Result<Bytes, Status> {
+        let request = wire::GetRequest::decode(payload).ok();
+        let request = request.filter(|request| request.end_unit.checked_sub(request.first_unit) == Some(1));
+        let request = request.ok_or_else(|| Status::invalid_argument("expected a request for one unit"))?;
+        let unit = self.payloads.read(request).await?.next().await;
+        let unit = unit.ok_or_else(|| convert::error_to_wire(&ShardError::NotFound))??;
+        Ok(convert::unit_to_wire(unit).encode_to_vec().into())
     }
 }
 

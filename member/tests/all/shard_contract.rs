@@ -6,6 +6,7 @@
 #[path = "../../../datapath/tests/contract/suite.rs"]
 mod suite;
 
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::shards::{
     client::ShardClient,
     drives::{Absence, AbsentDrive, Drives},
@@ -14,7 +15,7 @@ use ashlar_member::shards::{
     service::ShardService,
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
-use ashlar_rpc::{Peers, Routes, RpcIdentity};
+use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{
     ByteBudget, Env, SimDisk,
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
@@ -52,6 +53,7 @@ async fn subject(place: Place, condition: Condition) -> Subject {
     map.nodes.insert(SERVER, node(listener.local_addr().unwrap().to_string()));
     let drive = Drive { uuid: DriveUuid(2), node: SERVER, capacity_bytes: 16 << 20, state: DriveState::In };
     map.drives.insert(DRIVE, drive);
+    map.feature_level = FEATURE_LEVEL_GUARDS;
     let (map, watched) = watch::channel(Arc::new(map));
 
     let present = Drives::new(BTreeMap::from([(DRIVE, store.clone())]));
@@ -69,7 +71,7 @@ async fn subject(place: Place, condition: Condition) -> Subject {
         writes: writes.clone(),
         reads: ByteBudget::new(MEMORY),
     };
-    let routes = Routes::new().add(ShardEndpoint::new(service));
+    let routes = ShardEndpoint::new(service).routes();
     let served = env.clone();
     let mut server = Some(env.tasks.spawn("server", async move {
         let identity = RpcIdentity::of(CLUSTER, SERVER);
