@@ -38,7 +38,7 @@ const RESERVED_SEGMENTS: u64 = 3;
 /// Shards of at most this payload travel in the log.
 const SMALL_MAX: u64 = 128 * KIB;
 /// Memory of finished reads that is kept for the next.
-const READ_BUFFERS_IDLE: usize = 4 << 20;
+const BUFFERS_IDLE: usize = 4 << 20;
 /// Bytes of one write of a large shard: the writes of a few shards together fill a device.
 const PIECE_MAX: u64 = 256 * KIB;
 /// Bytes of one batch, apart from the record that crosses it.
@@ -99,7 +99,7 @@ pub(crate) struct Drive {
     /// One extent segment is opened at a time.
     pub(crate) opening_extents: Mutex<()>,
     /// For what is read: new memory would be cleared first.
-    pub(crate) read_buffers: BufPool,
+    pub(crate) buffers: BufPool,
     /// Shards whose record did not verify since the drive was opened, with the number of that record.
     pub(crate) undescribed: Mutex<BTreeSet<(ShardId, u64)>>,
     failure: OnceLock<DriveFailure>,
@@ -171,7 +171,7 @@ impl Drive {
             checkpointing: Mutex::new(()),
             preparing: Mutex::new(()),
             opening_extents: Mutex::new(()),
-            read_buffers: BufPool::new(READ_BUFFERS_IDLE),
+            buffers: BufPool::new(BUFFERS_IDLE),
             undescribed: Mutex::new(BTreeSet::new()),
             failure: OnceLock::new(),
             lock: Mutex::new(Some(parts.lock)),

@@ -13,7 +13,7 @@ use crate::{
     tables::{Tables, Use},
     width,
 };
-use ashlar_runtime::{AlignedBuf, buf::ALIGN};
+use ashlar_runtime::buf::ALIGN;
 use ashlar_types::ShardId;
 use bytes::Bytes;
 
@@ -36,12 +36,14 @@ pub(crate) fn write_piece(
         let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
         writer.write_parts_at(&parts, offset)
     } else {
-        let mut blocks = AlignedBuf::zeroed(width::memory(len).next_multiple_of(ALIGN));
+        let mut blocks = drive.buffers.take(width::memory(len).next_multiple_of(ALIGN));
         let mut at = 0;
         for part in parts {
             blocks[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
+        // The buffer may hold bytes of another shard.
+        blocks[at..].fill(0);
         writer.write_all_at(&blocks, offset)
     };
     written.map_err(|error| failed(FileOperation::Write, error))?;

@@ -44,6 +44,14 @@ impl ReadFault {
     }
 }
 
+/// What a record is read for.
+enum Wanted {
+    /// Its whole body, without payload.
+    Body,
+    /// These units. The body has the full checksums of no others.
+    Units(Range<u32>),
+}
+
 /// A record that verified, as far as it was read.
 struct ReadRecord {
     body: Body,
@@ -73,7 +81,7 @@ impl Drive {
     /// What the shard says of itself.
     pub(crate) fn read_stat(&self, shard: ShardId) -> Result<ShardStat, StoreError> {
         let stat = self.settle(shard, 0, Access::Any, |entry, file, epoch, access| {
-            let record = record_at(shard, entry, file, epoch, false, access)?;
+            let record = record_at(shard, entry, file, epoch, Wanted::Body, access)?;
             let units = entry.units;
             Ok(ShardStat { meta: record.body.meta, len: entry.payload_len, units })
         })?;
@@ -85,7 +93,7 @@ impl Drive {
     pub(crate) fn read_whole(&self, shard: ShardId, entry: &Entry) -> Result<(Body, Vec<Bytes>), ReadFault> {
         let (file, epoch) =
             self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
-        let record = record_at(shard, entry, &file, epoch, true, Access::Device)?;
+        let record = record_at(shard, entry, &file, epoch, Wanted::Units(0..entry.units), Access::Device)?;
         let read = self.units_of(&record, entry, 0..entry.units, Access::Device)?;
         Ok((record.body, read.into_iter().map(|unit| unit.bytes).collect()))
     }
@@ -94,7 +102,7 @@ impl Drive {
     pub(crate) fn read_body(&self, shard: ShardId, entry: &Entry) -> Result<Body, ReadFault> {
         let (file, epoch) =
             self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
-        record_at(shard, entry, &file, epoch, false, Access::Device).map(|record| record.body)
+        record_at(shard, entry, &file, epoch, Wanted::Body, Access::Device).map(|record| record.body)
     }
 
     /// Looks the shard up and reads; again if it moved meanwhile, and from the device if it does not verify.
@@ -167,7 +175,7 @@ impl Drive {
         if units.end > entry.units {
             return Err(ReadFault::NoSuchUnit(entry.units));
         }
-        let record = record_at(shard, entry, file, epoch, true, access)?;
+        let record = record_at(shard, entry, file, epoch, Wanted::Units(units.clone()), access)?;
         self.units_of(&record, entry, units, access)
     }
 
@@ -235,7 +243,7 @@ impl Drive {
         // Blocks around what is wanted, so that long reads go straight into the buffer.
         let blocks = offset / BLOCK * BLOCK..(offset + len).next_multiple_of(BLOCK);
         let direct = access == Access::Device || (access == Access::Any && len >= DIRECT_PAYLOAD_MIN);
-        let mut buffer = self.read_buffers.take(width::memory(blocks.end - blocks.start));
+        let mut buffer = self.buffers.take(width::memory(blocks.end - blocks.start));
         let mut extent_start = 0;
         for extent in &entry.extents {
             let extent_end = extent_start + extent.len.next_multiple_of(BLOCK);
@@ -282,10 +290,14 @@ fn record_at(
     entry: &Entry,
     file: &SegmentFile,
     epoch: Epoch,
-    with_payload: bool,
+    wanted: Wanted,
     access: Access,
 ) -> Result<ReadRecord, ReadFault> {
     let described = width::file(RecordHeader::LEN) + u64::from(entry.body_len);
+    let (with_payload, units) = match wanted {
+        Wanted::Body => (false, 0..entry.units),
+        Wanted::Units(units) => (true, units),
+    };
     let whole = with_payload && u64::from(entry.stored_len) <= WHOLE_RECORD_MAX;
     let len = if whole { u64::from(entry.stored_len).max(described) } else { described };
     let mut bytes = vec![0; width::memory(len)];
@@ -301,7 +313,8 @@ fn record_at(
         return Err(ReadFault::BadRecord);
     }
     let described = width::memory(described);
-    let body = bytes.get(RecordHeader::LEN..described).and_then(|body| Body::decode(body, &header));
+    let body =
+        bytes.get(RecordHeader::LEN..described).and_then(|body| Body::decode_for(body, &header, units));
     let body = body.ok_or(ReadFault::BadRecord)?;
     let payload = (whole && entry.extents.is_empty()).then(|| Bytes::from(bytes).slice(described..));
     Ok(ReadRecord { body, payload })

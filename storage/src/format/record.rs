@@ -7,6 +7,7 @@ use super::{
 };
 use ashlar_hashing::crc64nvme;
 use ashlar_types::{ShardId, ShardMeta, UnitSum};
+use std::ops::Range;
 
 const MAGIC: &[u8; 4] = b"ASLR";
 const VERSION: u8 = 1;
@@ -243,6 +244,11 @@ impl Body {
 
     /// Reads the body that `header` announces; `bytes` is exactly it.
     pub(crate) fn decode(bytes: &[u8], header: &RecordHeader) -> Option<Self> {
+        Self::decode_for(bytes, header, 0..header.units)
+    }
+
+    /// The same for a read of some units: the others lack the CRCs of their data units, which take an allocation each.
+    pub(crate) fn decode_for(bytes: &[u8], header: &RecordHeader, wanted: Range<u32>) -> Option<Self> {
         if bytes.len() != usize::try_from(header.body_len).ok()? {
             return None;
         }
@@ -253,7 +259,7 @@ impl Body {
             Ok((meta, [])) => meta,
             Ok(_) | Err(_) => return None,
         };
-        let units = take_units(&mut fields, usize::try_from(header.units).ok()?)?;
+        let units = take_units(&mut fields, header.units, &wanted)?;
         let mut extents = Vec::with_capacity(fields.plausible(extent_count, EXTENT_LEN));
         for _ in 0..extent_count {
             extents.push(Extent::take(&mut fields)?);
@@ -274,14 +280,16 @@ impl Body {
     }
 }
 
-fn take_units(fields: &mut Fields<'_>, count: usize) -> Option<Vec<UnitSum>> {
-    let mut units = Vec::with_capacity(fields.plausible(count, UNIT_LEN));
-    for _ in 0..count {
+fn take_units(fields: &mut Fields<'_>, count: u32, wanted: &Range<u32>) -> Option<Vec<UnitSum>> {
+    let mut units = Vec::with_capacity(fields.plausible(usize::try_from(count).ok()?, UNIT_LEN));
+    for unit in 0..count {
         let (len, data_count, crc64) = (fields.u32()?, usize::try_from(fields.u32()?).ok()?, fields.u64()?);
-        let mut data = Vec::with_capacity(fields.plausible(data_count, 8));
-        for _ in 0..data_count {
-            data.push(fields.u64()?);
-        }
+        let crcs = fields.slice(data_count.checked_mul(8)?)?.as_chunks().0;
+        let data = if wanted.contains(&unit) {
+            crcs.iter().copied().map(u64::from_le_bytes).collect()
+        } else {
+            Vec::new()
+        };
         units.push(UnitSum { len, crc64, data });
     }
     Some(units)
