@@ -26,7 +26,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tracing::{info, warn};
+use tracing::{Level, event, warn};
 
 /// How a response ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,17 +180,28 @@ impl Drop for AccessRecord {
         self.end_of_body();
         let duration = self.clock.monotonic().saturating_sub(self.started);
         let operation = metrics::name_of(self.operation);
-        info!(
-            target: "ashlar::access",
-            request_id = %self.request_id,
-            method = %self.method,
-            operation,
-            status = self.status,
-            received_bytes = self.received_bytes,
-            sent_bytes = self.sent_bytes,
-            end = ?self.end,
-            duration_us = duration.as_micros(),
-        );
+        macro_rules! log_at {
+            ($level:expr) => {
+                event!(
+                    target: "ashlar::access",
+                    $level,
+                    request_id = %self.request_id,
+                    method = %self.method,
+                    operation,
+                    status = self.status,
+                    received_bytes = self.received_bytes,
+                    sent_bytes = self.sent_bytes,
+                    end = ?self.end,
+                    duration_us = duration.as_micros(),
+                )
+            };
+        }
+        // A line for every request would take a fifteenth of the CPU time of a small GET.
+        if self.status < 400 && matches!(self.end, End::Whole) {
+            log_at!(Level::DEBUG);
+        } else {
+            log_at!(Level::INFO);
+        }
         let bytes = metrics::Bytes { received: self.received_bytes, sent: self.sent_bytes };
         self.metrics.record(self.operation, self.status, bytes, duration);
         if let Some(owner) = self.for_owner.take() {

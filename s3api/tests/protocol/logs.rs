@@ -88,9 +88,10 @@ async fn the_log_names_the_request_and_none_of_its_secrets() {
             line.contains(operation) && line.contains("status=200") && line.contains("end=Whole"),
             "{line}"
         );
+        assert!(line.contains("DEBUG"), "{line}");
     }
     assert!(text.contains("received_bytes=11") && text.contains("sent_bytes=11"), "{text}");
-    assert!(text.contains("status=403"), "{text}");
+    assert!(text.lines().any(|line| line.contains("INFO") && line.contains("status=403")), "{text}");
     for secret in ["canary", USERS[0].1, &signature, &in_query, "AWS4-HMAC"] {
         assert!(!text.contains(secret), "{secret} is in {text}");
     }
