@@ -87,6 +87,9 @@ fn servers(text: &mut String, report: &Report) {
     let (cores, written) = (all(|server| server.cores), all(|server| server.written_mib_per_second));
     let (rate, mib) = (sum(|row| row.rate), sum(|row| row.mib_per_second));
     let _ = write!(text, "store: {} processors busy", short(cores));
+    if report.servers.len() > 1 {
+        let _ = write!(text, " on {} nodes", report.servers.len());
+    }
     if mib > 0.0 && mib >= rate * LARGE_MIB {
         let _ = write!(text, ", {} s per GiB", short(cores / mib * 1024.0));
     } else if rate > 0.0 {
@@ -111,10 +114,23 @@ fn servers(text: &mut String, report: &Report) {
 }
 
 /// Three digits that count.
-fn short(number: f64) -> String {
+pub(crate) fn short(number: f64) -> String {
     match number {
         number if number >= 100.0 => format!("{number:.0}"),
         number if number >= 10.0 => format!("{number:.1}"),
         number => format!("{number:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::tests::report;
+
+    #[test]
+    fn figures_end_under_their_headings() {
+        let text = table(&report(1000, 1));
+        let [head, row, ..] = text.lines().collect::<Vec<_>>()[..] else { panic!("{text}") };
+        assert_eq!(head.len(), row.len(), "{text}");
     }
 }
