@@ -1,130 +1,108 @@
-//! A report as one HTML file that needs nothing else: the table, and pictures of rates and latencies over time.
+//! A report as one self-contained HTML file: a summary, then the table and plots of each workload.
 
+mod plot;
+
+use self::plot::Plot;
 use crate::{
-    report::{Report, Row, Second},
-    table::table,
+    report::{Latency, Report, Row, Second},
+    table::{short, table},
 };
 use std::fmt::Write;
 
-const WIDTH: f64 = 860.0;
-const HEIGHT: f64 = 220.0;
-/// For numbers beside a picture.
-const MARGIN: f64 = 56.0;
-const COLORS: [&str; 6] = ["#1b6ca8", "#c2571a", "#2e7d32", "#8e24aa", "#b8860b", "#546e7a"];
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;margin:2em auto;padding:0 1em;color:#1c2733}\
-pre{background:#f4f6f8;padding:1em;overflow-x:auto}svg{width:100%;height:auto}text{font:12px system-ui,sans-serif;fill:#52606d}\
-h2{font-size:1.05em;margin:1.6em 0 .3em}";
+pre{background:#f4f6f8;padding:1em;white-space:pre-wrap}svg{width:100%;height:auto;margin-top:1em}\
+text{font:12px system-ui,sans-serif;fill:#52606d}.mid{text-anchor:middle}.end{text-anchor:end}\
+h1{font-size:1.4em;overflow-wrap:anywhere}h2{font-size:1.15em;margin:2em 0 .3em}\
+table{border-collapse:collapse;width:100%}th,td{padding:.3em .6em;border-bottom:1px solid #d9e0e6;text-align:right}\
+th:nth-child(-n+2),td:nth-child(-n+2){text-align:left}td[colspan]{color:#52606d;padding-left:2em}";
 
-struct Line<'a> {
-    name: String,
-    color: &'a str,
-    points: Vec<f64>,
-}
-
-pub fn page(reports: &[Report]) -> String {
-    let endpoints = reports.first().map(|report| report.endpoints.join(", ")).unwrap_or_default();
+/// Each report comes with the title of its workload.
+pub fn page(reports: &[(String, &Report)]) -> String {
+    let endpoints = reports.first().map(|(_, report)| report.endpoints.join(", ")).unwrap_or_default();
     let title = escaped(&format!("ashlar bench {endpoints}"));
-    let head = format!(
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style><h1>{title}</h1>"
+    let mut page = format!(
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style>\
+         <h1>{title}</h1><h2>Summary</h2><table><tr><th>workload<th>request<th>requests/s<th>MiB/s\
+         <th>p50 ms<th>p99 ms<th>errors"
     );
-    reports.iter().map(section).fold(head, |page, section| page + &section) + "</html>\n"
+    page.extend(reports.iter().enumerate().map(summary));
+    page += "</table>";
+    page.extend(reports.iter().enumerate().map(section));
+    page + "</html>\n"
 }
 
-fn section(report: &Report) -> String {
-    let mut page = format!("<p>{}</p><pre>{}</pre>", escaped(&plan(report)), escaped(&table(report)));
-    let series = |of: &dyn Fn(&Second) -> f64, suffix: &str| -> Vec<Line<'static>> {
-        let line = |(row, color): (&Row, &&'static str)| Line {
-            name: format!("{}{suffix}", row.operation),
-            color,
-            points: row.seconds.iter().map(of).collect(),
-        };
-        report.operations.iter().zip(COLORS.iter().cycle()).map(line).collect()
-    };
-    for (heading, lines) in [
-        ("Requests per second", series(&|second| second.requests as f64, "")),
-        ("MiB per second", series(&|second| second.mib, "")),
-        ("Latency, milliseconds, p50", series(&|second| second.p50_ms, "")),
-        ("Latency, milliseconds, p99", series(&|second| second.p99_ms, "")),
-    ] {
-        if lines.iter().any(|line| line.points.iter().any(|point| *point > 0.0)) {
-            let _ = write!(page, "<h2>{heading}</h2>{}", picture(&lines));
-        }
+fn summary((number, (title, report)): (usize, &(String, &Report))) -> String {
+    let mut rows = String::new();
+    let mut link = format!("<a href=\"#run{number}\">{}</a>", escaped(title));
+    for Row { operation, rate, mib_per_second, latency_ms, errors, .. } in &report.operations {
+        let figures = [*rate, *mib_per_second, latency_ms.p50, latency_ms.p99].map(short).join("<td>");
+        // Writing to a string does not fail.
+        let _ = write!(
+            rows,
+            "<tr><td>{}<td>{operation}<td>{figures}<td>{}",
+            std::mem::take(&mut link),
+            errors.values().sum::<u64>()
+        );
     }
-    let latencies: Vec<Line<'_>> = report
-        .operations
-        .iter()
-        .zip(COLORS.iter().cycle())
-        .map(|(row, color)| {
-            let latency = &row.latency_ms;
-            let points = vec![latency.p50, latency.p90, latency.p99, latency.p999, latency.max];
-            Line { name: row.operation.to_string(), color, points }
-        })
-        .collect();
-    let _ = write!(
-        page,
-        "<h2>Latency in milliseconds: p50, p90, p99, p99.9 and maximum</h2>{}",
-        picture(&latencies)
-    );
-    page
+    rows + &format!("<tr><td colspan=\"7\">limited by {}", escaped(&report.bottleneck))
 }
 
-fn plan(report: &Report) -> String {
-    let plan = &report.plan;
-    let sizes: Vec<String> = plan.sizes.items().map(|len| format!("{len} bytes")).collect();
+fn section((number, (title, report)): (usize, &(String, &Report))) -> String {
+    let lines = |of: &dyn Fn(&Row) -> Vec<f64>| {
+        report.operations.iter().map(|row| (row.operation.name(), of(row))).collect()
+    };
+    let seconds = report.operations.iter().map(|row| row.seconds.len()).max().unwrap_or_default();
+    let over_time = |y_name, of: fn(&Second) -> f64| Plot {
+        x_name: "seconds after the warm-up",
+        x_labels: (1..=seconds).map(|second| second.to_string()).collect(),
+        y_name,
+        lines: lines(&|row| row.seconds.iter().map(of).collect()),
+    };
+    let plots = [
+        over_time("requests per second", |second| second.requests as f64),
+        over_time("MiB per second", |second| second.mib),
+        over_time("p50 latency, ms", |second| second.p50_ms),
+        over_time("p99 latency, ms", |second| second.p99_ms),
+        Plot {
+            x_name: "percentile of all requests",
+            x_labels: ["p50", "p90", "p99", "p99.9", "max"].map(str::to_owned).into(),
+            y_name: "latency, ms",
+            lines: lines(&|row| {
+                let Latency { p50, p90, p99, p999, max } = row.latency_ms;
+                vec![p50, p90, p99, p999, max]
+            }),
+        },
+    ];
     format!(
-        "{} clients for {} s after {} s of warm-up, objects of {}, seed {}; Ashlar {}",
-        plan.clients,
-        plan.time.as_secs(),
-        plan.warm_up.as_secs(),
-        sizes.join(" and "),
-        plan.seed,
-        report.version
+        "<h2 id=\"run{number}\">{}</h2><p>Warm-up {} s, seed {}; Ashlar {}</p><pre>{}</pre>{}",
+        escaped(title),
+        report.plan.warm_up.as_secs(),
+        report.plan.seed,
+        escaped(&report.version),
+        escaped(&table(report)),
+        plots.iter().map(Plot::svg).collect::<String>()
     )
 }
 
-fn picture(lines: &[Line<'_>]) -> String {
-    let highest =
-        lines.iter().flat_map(|line| &line.points).fold(0.0_f64, |highest, point| highest.max(*point));
-    let highest = if highest > 0.0 { highest } else { 1.0 };
-    let mut svg = format!("<svg viewBox=\"0 0 {WIDTH} {}\" role=\"img\">", HEIGHT + 40.0);
-    for part in [0.0, 0.5, 1.0] {
-        let y = HEIGHT - part * (HEIGHT - 20.0);
-        let _ = write!(
-            svg,
-            "<path d=\"M{MARGIN} {y:.1}H{WIDTH}\" stroke=\"#d9e0e6\"/><text x=\"{:.0}\" y=\"{:.1}\" text-anchor=\"end\">{}</text>",
-            MARGIN - 6.0,
-            y + 4.0,
-            number(highest * part)
-        );
-    }
-    for (place, line) in (0_u8..).zip(lines) {
-        let step = (WIDTH - MARGIN) / (line.points.len().max(2) - 1) as f64;
-        let points = line.points.iter().enumerate().map(|(at, point)| {
-            let y = HEIGHT - point / highest * (HEIGHT - 20.0);
-            format!("{:.1},{y:.1}", MARGIN + at as f64 * step)
-        });
-        let points: Vec<String> = points.collect();
-        let x = MARGIN + f64::from(place) * 120.0;
-        let _ = write!(
-            svg,
-            "<polyline fill=\"none\" stroke=\"{0}\" stroke-width=\"1.6\" points=\"{1}\"/>\
-             <rect x=\"{x}\" y=\"{2}\" width=\"12\" height=\"12\" fill=\"{0}\"/><text x=\"{3}\" y=\"{4}\">{5}</text>",
-            line.color,
-            points.join(" "),
-            HEIGHT + 18.0,
-            x + 17.0,
-            HEIGHT + 28.0,
-            escaped(&line.name)
-        );
-    }
-    svg + "</svg>"
-}
-
-fn number(number: f64) -> String {
-    if number >= 10.0 || number == 0.0 { format!("{number:.0}") } else { format!("{number:.2}") }
-}
-
-/// Text stays text.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::tests::report;
+
+    #[test]
+    fn the_summary_comes_first_and_plots_name_their_axes() {
+        let report = Report { bottleneck: "the device <sda>".to_owned(), ..report(1000, 1) };
+        let page = page(&[("a & b".to_owned(), &report)]);
+        let (summary, details) = page.split_once("</table>").unwrap();
+        assert!(summary.contains("a &amp; b</a><td>get<td>"), "{summary}");
+        assert!(summary.ends_with("limited by the device &lt;sda&gt;"), "{summary}");
+        for label in ["requests per second", "seconds after the warm-up", "60", "600", "1200"] {
+            assert!(details.contains(&format!(">{label}</text>")), "{label}: {details}");
+        }
+        assert_eq!(details.matches("<svg").count(), 1, "plots of zeros are left out");
+    }
 }

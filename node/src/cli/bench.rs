@@ -413,7 +413,8 @@ fn print_run(report: &Report) -> anyhow::Result<()> {
 
 fn keep(runs: Vec<Report>, html: Option<&Path>, json: bool) -> anyhow::Result<()> {
     if let Some(file) = html {
-        std::fs::write(file, page(&runs)).with_context(|| format!("cannot write {}", file.display()))?;
+        let titled: Vec<_> = runs.iter().map(|run| (heading(&run.plan), run)).collect();
+        std::fs::write(file, page(&titled)).with_context(|| format!("cannot write {}", file.display()))?;
     }
     if json { print_json(&Document { runs }) } else { Ok(()) }
 }
