@@ -63,6 +63,10 @@ class Node:
 class Cluster:
     """Some nodes below one folder, with so many drives each."""
 
+    capacity = "4 GiB"
+    settings = 'memory_limit = "512 MiB"\n'
+    bootstrap: tuple[str, ...] = ("--profile", "2+2", "--read-grace", "3s")
+
     def __init__(self, program: str, folder: Path, port: int, drives: int) -> None:
         """Starts nothing yet."""
         self.program = program
@@ -83,18 +87,22 @@ class Cluster:
         """Starts a node that belongs to no cluster."""
         folder, port = self.folder / str(number), self.port + 3 * number
         folder.mkdir(parents=True, exist_ok=True)
-        drives = ", ".join(f'{{ path = "{folder}/drive{drive}", capacity = "4 GiB" }}' for drive in range(self.drives))
+        paths = (f"{folder}/drive{drive}" for drive in range(self.drives))
+        drives = ", ".join(f'{{ path = "{path}", capacity = "{self.capacity}" }}' for path in paths)
         (folder / "node.toml").write_text(
             f'data_dir = "{folder}/data"\ndrives = [{drives}]\ns3_listen = "127.0.0.1:{port}"\n'
-            f'rpc_listen = "127.0.0.1:{port + 1}"\nmetrics_listen = "127.0.0.1:{port + 2}"\nmemory_limit = "512 MiB"\n'
+            f'rpc_listen = "127.0.0.1:{port + 1}"\nmetrics_listen = "127.0.0.1:{port + 2}"\n{self.settings}'
         )
-        with (folder / "log").open("wb") as log:
+        self.nodes.append(Node(number, folder, port, self.launch(folder)))
+
+    def launch(self, folder: Path) -> subprocess.Popen[bytes]:
+        """Starts the process of a node."""
+        with (folder / "log").open("ab") as log:
             command = [self.program, "server", "--config", str(folder / "node.toml")]
-            process = subprocess.Popen(command, stdout=log, stderr=log)
-        self.nodes.append(Node(number, folder, port, process))
+            return subprocess.Popen(command, stdout=log, stderr=log)
 
     def form(self, nodes: int) -> None:
-        """Makes a cluster of them, coded 2+2."""
+        """Makes a cluster of them."""
         for number in range(nodes):
             self.start(number)
         first, *others = self.nodes
@@ -104,7 +112,7 @@ class Cluster:
         for other in others:
             token = json.loads(self.say(first, "cluster", "token", "--json"))["join_token"]
             self.say(other, "cluster", "join", "--peer", f"127.0.0.1:{first.port + 1}", "--token", token)
-        self.say(first, "cluster", "bootstrap", "--profile", "2+2", "--read-grace", "3s")
+        self.say(first, "cluster", "bootstrap", *self.bootstrap)
         self.say(first, "upgrade", "finalize")
         self.until("a metadata group has no leader", self.is_led)
 
