@@ -233,6 +233,11 @@ impl Load {
                 }
             },
         };
+        if let Some(folder) = self.html.as_deref().and_then(Path::parent)
+            && !Path::new(".").join(folder).is_dir()
+        {
+            bail!("cannot write the report: the directory {} does not exist", folder.display());
+        }
         let mut runs = Vec::new();
         for plan in plans {
             if *running.stop.borrow() {
