@@ -7,21 +7,25 @@ use std::time::Duration;
 const SLICE_ROWS: u32 = 4;
 /// Faster slices are joined, because a timer cannot measure out a much shorter pause.
 const SLICE: Duration = Duration::from_millis(5);
+/// A shard that has taken so long is finished without pauses. The leader gives up a call after ten minutes, so a slow
+/// drive would otherwise make it begin again and again.
+const PACED_MAX: Duration = Duration::from_secs(120);
 
-/// How many large shards a node may repair at a time now.
+/// The concurrency limit of repair: returns how many large shards a node may repair at a time now.
 pub type AtOnce<'a> = &'a (dyn Fn() -> usize + Sync);
 
 pub(crate) struct Pacer<'a> {
     core: &'a Core,
     at_once: AtOnce<'a>,
-    /// What `at_once` was when this repair began.
+    /// The concurrency limit when this repair began.
     admitted: usize,
+    began: Duration,
     working_since: Duration,
 }
 
 impl<'a> Pacer<'a> {
     pub(crate) fn new(core: &'a Core, at_once: AtOnce<'a>, admitted: usize) -> Self {
-        Self { core, at_once, admitted, working_since: core.now() }
+        Self { core, at_once, admitted, began: core.now(), working_since: core.now() }
     }
 
     /// Pauses if a slice is over. Returns the rows of a slice, or `None` at full speed.
@@ -38,7 +42,7 @@ impl<'a> Pacer<'a> {
         let now = self.core.now();
         let crowding = u32::try_from(self.admitted / (self.at_once)().max(1)).unwrap_or(u32::MAX).max(1);
         let pause = self.core.way.rest_among(crowding, now.saturating_sub(self.working_since), now);
-        if !pause.is_zero() {
+        if !pause.is_zero() && now < self.began + PACED_MAX {
             self.core.env.clock.sleep(pause).await;
         }
         self.working_since = self.core.now();

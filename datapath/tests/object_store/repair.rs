@@ -135,14 +135,15 @@ async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahea
         world.clock.advance(ms(84));
         settle().await;
         assert_eq!((world.drives.appended(drive), world.drives.requested()), (32 + 4, 4 * 4));
+        // A shard that has taken two minutes is finished without further pauses.
+        hold(true);
+        world.clock.advance(ms(120_000));
+        world.drives.until(|drives| drives.gets() == 8).await;
+        world.clock.advance(ms(15));
+        hold(false);
+        world.drives.until(|drives| drives.appended(drive) == 2 * 32).await;
     };
-    let repair = world.repair(1, ..);
-    tokio::pin!(repair);
-    let repaired = tokio::select! {
-        biased;
-        () = watch => while_time_passes(&world, ms(1), repair).await,
-        _ = &mut repair => panic!("the repair did not pause"),
-    };
+    let (repaired, ()) = tokio::join!(world.repair(1, ..), watch);
     assert_eq!(repaired.repaired, 1);
     assert_eq!(world.drives.shard(drive, shard).unwrap().units, before.units);
 }
