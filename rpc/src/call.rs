@@ -1,7 +1,7 @@
-//! Small calls: one long-lived stream a peer carries all of them, so that a call costs a frame and not a request.
+//! Small calls: a long-lived stream on a connection carries all of them, so that a call costs a frame and not a request.
 //!
 //! ```text
-//! caller   Peers::call -> Link (one a peer): Queued -frame-> Sent -reply-> done
+//! caller   Peers::call -> Link (one a connection): Queued -frame-> Sent -reply-> done
 //! server   CallServer (one a stream): frame -> a task of the handler -> reply
 //! ```
 //!

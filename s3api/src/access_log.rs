@@ -1,4 +1,5 @@
-//! One log line and one set of metrics for each request, written when its response ends.
+//! One log line and one set of metrics for each request, written when its response ends. The line of a successful
+//! request has level debug.
 //!
 //! Queries and headers are never logged: they carry signatures. Keys are not in the log of the process either, only in
 //! the access log, which operators turn on to see who asked for what.

@@ -44,7 +44,7 @@ impl ReadFault {
     }
 }
 
-/// What a record is read for.
+/// The part of a shard that a read of its record needs.
 enum Wanted {
     /// Its whole body, without payload.
     Body,

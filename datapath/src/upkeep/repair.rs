@@ -166,7 +166,7 @@ struct Begun {
     row: RepairRow,
     found: ChunkAnswer,
     turn: OwnedSemaphorePermit,
-    /// The limit that `turn` was measured by.
+    /// The concurrency limit when `turn` was taken.
     admitted: usize,
 }
 

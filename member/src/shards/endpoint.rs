@@ -32,7 +32,8 @@ use tower_service::Service;
 
 pub const GET: &str = "/ashlar.shard.v1.ShardService/Get";
 pub const PUT: &str = "/ashlar.shard.v1.ShardService/Put";
-/// From feature level 5 on: a `GetRequest` for one unit, answered by that `Unit`. It costs a fraction of a stream.
+/// The small call that reads one unit, from feature level 5 on: a `GetRequest`, answered by that `Unit`. It costs less
+/// than a stream.
 pub const GET_UNIT: Method = Method(0x300);
 
 #[derive(Clone)]
