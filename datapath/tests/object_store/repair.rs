@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::StoredShard,
-    world::{Choice, World, ms, profile, settle, while_time_passes},
+    world::{Choice, World, ms, profile, settle},
 };
 use ashlar_catalog::command::{FencePg, PartitionCommand, SupersededSlot};
 use ashlar_datapath::Background;
