@@ -89,7 +89,7 @@ pub(crate) struct Drive {
     pub(crate) kept: AtomicU64,
     /// How often a new shard was refused for lack of space.
     pub(crate) refusals: AtomicU64,
-    pub(crate) wakeup: Wakeup,
+    pub(crate) wakeup: Arc<Wakeup>,
     /// Set when the store closes: long work ends early.
     pub(crate) stopping: AtomicBool,
     /// One checkpoint is written at a time.
@@ -157,6 +157,7 @@ impl Drive {
             clock: parts.clock,
             rng: parts.rng,
             tables: RwLock::new(parts.tables),
+            wakeup: Arc::clone(&parts.run_files.wakeup),
             run_files: parts.run_files,
             index_bytes: parts.index_bytes,
             writes_runs: AtomicBool::new(parts.checkpoints.version >= FORMAT_VERSION_RUNS),
@@ -166,7 +167,6 @@ impl Drive {
             left: AtomicU64::new(u64::MAX),
             kept: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
-            wakeup: Wakeup::new(),
             stopping: AtomicBool::new(false),
             checkpointing: Mutex::new(()),
             preparing: Mutex::new(()),

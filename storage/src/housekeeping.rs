@@ -162,6 +162,9 @@ impl Housekeeper {
     fn look(&self, mut progress: Progress) -> Result<Progress, StoreError> {
         let drive = &self.0.drive;
         drive.prepare_ahead()?;
+        if drive.run_files.take_released() {
+            checkpoint::remove_unused_runs(drive)?;
+        }
         // An index that cannot be written for lack of space must not keep space from coming back.
         let index = self.checkpoint_if_due().and_then(|()| self.tend_index());
         let began = drive.clock.monotonic();

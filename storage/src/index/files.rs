@@ -10,9 +10,10 @@ use crate::{
     segment_file::Opener,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
         locked,
     },
+    wakeup::Wakeup,
 };
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Weak};
 
@@ -24,10 +25,22 @@ pub(super) struct RunFile {
     pub(super) opener: Arc<Opener>,
     pub(super) handle: Arc<Slot>,
     pub(super) cache: Arc<PageCache>,
+    pub(super) wakeup: Arc<Wakeup>,
+    released: Arc<AtomicBool>,
+}
+
+/// A reader can outlast the merge of its run, and an idle drive writes no checkpoint that would remove the file.
+impl Drop for RunFile {
+    fn drop(&mut self) {
+        self.released.store(true, Ordering::SeqCst);
+        self.wakeup.notice();
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct RunFiles {
+    pub(crate) wakeup: Arc<Wakeup>,
+    released: Arc<AtomicBool>,
     opener: Arc<Opener>,
     layout: Layout,
     cache: Arc<PageCache>,
@@ -41,6 +54,8 @@ impl RunFiles {
     /// `found`: the numbers of the files that exist.
     pub(crate) fn new(opener: &Arc<Opener>, layout: &Layout, found: &[u64], cache_bytes: usize) -> Self {
         Self {
+            wakeup: Arc::new(Wakeup::new()),
+            released: Arc::default(),
             opener: Arc::clone(opener),
             layout: layout.clone(),
             cache: Arc::new(PageCache::new(cache_bytes)),
@@ -66,6 +81,8 @@ impl RunFiles {
             opener: Arc::clone(&self.opener),
             handle: Arc::default(),
             cache: Arc::clone(&self.cache),
+            wakeup: Arc::clone(&self.wakeup),
+            released: Arc::clone(&self.released),
         });
         locked(&self.files).entry(number).or_default().1 = Arc::downgrade(&file);
         file
@@ -75,6 +92,11 @@ impl RunFiles {
         if let Some((known, _)) = locked(&self.files).get_mut(&number) {
             self.bytes.fetch_add(len.wrapping_sub(std::mem::replace(known, len)), Ordering::Relaxed);
         }
+    }
+
+    /// Whether a file has lost its last user since the previous call.
+    pub(crate) fn take_released(&self) -> bool {
+        self.released.swap(false, Ordering::SeqCst)
     }
 
     /// Removes the files that are not in use and not `listed`.

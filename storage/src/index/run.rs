@@ -170,6 +170,7 @@ impl Run {
                             path = %self.file.path.display(), offset, %error,
                             "a part of the shard index is damaged; reading its second copy"
                         );
+                        self.file.wakeup.notice();
                     }
                     read(offset + stride)?
                 }

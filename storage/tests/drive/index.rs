@@ -146,9 +146,8 @@ async fn a_damaged_copy_costs_nothing_and_its_run_is_rewritten() {
     drive.options.housekeeping = Housekeeping::Background;
     let store = drive.open().await;
     assert_eq!(store.list(None, 2000).await.unwrap().len(), 1000);
-    fill(&store, 1000..1001, 0).await;
     until("the rewrite", || !runs(&drive).contains(run)).await;
-    assert_eq!((store.state(), store.list(None, 2000).await.unwrap().len()), (DriveState::Ok, 1001));
+    assert_eq!((store.state(), store.list(None, 2000).await.unwrap().len()), (DriveState::Ok, 1000));
 }
 
 #[tokio::test]
