@@ -140,6 +140,7 @@ impl Committer {
     fn commit_works(&mut self, works: &[Work], refused: &mut [Option<StoreError>]) -> Result<(), StoreError> {
         let drive = Arc::clone(&self.drive);
         drive.check()?;
+        flush_early(&drive, works)?;
         // Only this thread changes entries, so these hold until the batch is applied.
         let stored = look_up(&drive, works)?;
         let mut plan = plan(&stored, works, refused, self.tail.epoch);
@@ -187,7 +188,10 @@ impl Committer {
                         *refused = Some(StoreError::Full);
                     }
                 }
-                if refused.iter().all(Option::is_some) {
+                let is_void = |(work, refused): (&Work, &Option<StoreError>)| {
+                    refused.is_some() || matches!(work, Work::Flush(_))
+                };
+                if works.iter().zip(refused.iter()).all(is_void) {
                     return Ok(());
                 }
                 drive.take_segment(SegmentKind::Log, Purpose::Reclaiming)
@@ -359,11 +363,27 @@ fn plan<'a>(
                     }
                 }
             }
+            Work::Flush(_) => {}
         }
     }
     plan.len += plan.records.iter().map(|record| record.stored_len).sum::<u64>();
     plan.len = plan.len.next_multiple_of(BLOCK);
     plan
+}
+
+/// On this thread, because the kernel reports a failed write to one flush only: no batch may be answered meanwhile.
+fn flush_early(drive: &Drive, works: &[Work]) -> Result<(), StoreError> {
+    for work in works {
+        let Work::Flush(segment) = work else { continue };
+        drive.unflushed_bytes.store(0, Ordering::Relaxed);
+        // A file that cannot be opened now is flushed by the commit.
+        if let Some((file, _)) = drive.read_tables(|tables| tables.file(*segment))
+            && let Err((FileOperation::Flush, error)) = file.sync()
+        {
+            return Err(drive.fail(FileOperation::Flush, None, error));
+        }
+    }
+    Ok(())
 }
 
 /// Data first: the extents that the batch's records name.
@@ -373,6 +393,7 @@ fn flush_extents(drive: &Drive, plan: &Plan<'_>) -> Result<(), StoreError> {
         files.insert(extent.segment, extent);
     }
     for extent in files.values() {
+        drive.unflushed_bytes.store(0, Ordering::Relaxed);
         let Some((file, _)) = drive.read_tables(|tables| tables.file(extent.segment)) else {
             let lost = io::Error::new(io::ErrorKind::NotFound, "the segment of an extent is missing");
             return Err(drive.fail(FileOperation::Flush, None, lost));

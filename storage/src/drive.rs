@@ -81,6 +81,8 @@ pub(crate) struct Drive {
     pub(crate) checkpoints: Mutex<Checkpoints>,
     /// Log bytes since the newest checkpoint.
     pub(crate) log_bytes: AtomicU64,
+    /// Written to extents since one of them was last flushed.
+    pub(crate) unflushed_bytes: AtomicU64,
     pub(crate) metrics: DriveMetrics,
     pub(crate) report: RecoveryReport,
     /// What its device has left for new shards, as far as anybody has looked.
@@ -163,6 +165,7 @@ impl Drive {
             writes_runs: AtomicBool::new(parts.checkpoints.version >= FORMAT_VERSION_RUNS),
             checkpoints: Mutex::new(parts.checkpoints),
             log_bytes: AtomicU64::new(log_bytes),
+            unflushed_bytes: AtomicU64::new(0),
             report: parts.report,
             left: AtomicU64::new(u64::MAX),
             kept: AtomicU64::new(0),

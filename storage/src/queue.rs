@@ -3,7 +3,7 @@
 use crate::{
     drive::Drive,
     error::StoreError,
-    format::{Body, Epoch, Extent, RecordHeader, RecordKind},
+    format::{Body, Epoch, Extent, RecordHeader, RecordKind, SegmentId},
     handles::Handle,
     sync::{Arc, Condvar, Mutex, locked, wait},
     tables::Tables,
@@ -58,6 +58,8 @@ pub(crate) enum Work {
     Delete(Vec<ShardId>),
     /// Those that are still the copies with these record numbers.
     DeleteCopies(Vec<(ShardId, u64)>),
+    /// Flushes pieces that have no record yet, so that their commit finds little left in the device's cache.
+    Flush(SegmentId),
 }
 
 impl Work {
@@ -66,6 +68,7 @@ impl Work {
             Self::Put(new) | Self::Move { new, .. } => (Some(new.header.shard), &[][..], &[][..]),
             Self::Delete(shards) => (None, &shards[..], &[][..]),
             Self::DeleteCopies(copies) => (None, &[][..], &copies[..]),
+            Self::Flush(_) => (None, &[][..], &[][..]),
         };
         one.into_iter().chain(ids.iter().copied()).chain(copies.iter().map(|(shard, _)| *shard))
     }
@@ -99,6 +102,7 @@ impl Job {
             Work::Put(new) | Work::Move { new, .. } => new.header.stored_len(),
             Work::Delete(shards) => (shards.len() * RecordHeader::LEN) as u64,
             Work::DeleteCopies(copies) => (copies.len() * RecordHeader::LEN) as u64,
+            Work::Flush(_) => 0,
         }
     }
 }

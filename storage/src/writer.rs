@@ -12,7 +12,7 @@ use crate::{
     format::{BLOCK, Body, RecordKind},
     open_drive::OpenDrive,
     queue::{Claim, NewShard, Work, new_shard},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     width,
 };
 use ashlar_hashing::crc64nvme;
@@ -28,6 +28,8 @@ pub const UNITS_MAX: usize = 65_536;
 /// Pieces of one shard that are written at the same time, while the next is gathered: what a writer holds is not in any
 /// budget but its sender's, and other writers fill the device.
 const DEPTH: usize = 1;
+/// A drive is flushed after so many bytes of pieces. A volatile write cache then empties while the shard arrives.
+const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
 /// A unit on its way to the drive.
 #[derive(Clone, Debug)]
@@ -201,6 +203,11 @@ impl ShardWriter {
         if claim.extent.offset == BLOCK {
             // The first piece of a segment: now is the time to make the next.
             self.store.housekeeper.notice();
+        }
+        let before = self.store.drive.unflushed_bytes.fetch_add(claim.extent.len, Ordering::Relaxed);
+        if before < EARLY_FLUSH_BYTES && before + claim.extent.len >= EARLY_FLUSH_BYTES {
+            // An error fails the drive, and so the commit.
+            drop(self.store.queue.push(Work::Flush(claim.extent.segment), None));
         }
         self.claims.push(claim);
         Ok(())

@@ -6,7 +6,7 @@ use super::{
 };
 use ashlar_runtime::{
     SimDisk,
-    disk::sim::{Operation, SimCache},
+    disk::sim::{FaultKind, Operation, SimCache},
 };
 use ashlar_storage::{DriveStore, ShardUnit, StoreError, UNIT_MAX_LEN, UNITS_MAX};
 use ashlar_types::ShardId;
@@ -519,4 +519,23 @@ async fn a_commit_nobody_waits_for_is_whole_or_absent() {
         }
     }
     assert!(found >= 9, "the small ones were queued by the first call: {found}");
+}
+
+#[tokio::test]
+async fn a_long_shard_is_flushed_while_it_arrives_and_a_failure_then_is_final() {
+    let drive = SimDrive::new(16 << 20);
+    let store = drive.open().await;
+    let mut writer = store.put(meta(shard_id(1))).await.unwrap();
+    let mut content = units(1, &[256 * K; 10]).into_iter();
+    for unit in content.by_ref().take(2) {
+        writer.append(unit).await.unwrap();
+    }
+    let segment = drive.names("extents").remove(0);
+    drive.fail_once(Operation::SyncFile, &segment, 0, FaultKind::SyncLosesPages);
+    for unit in content {
+        // The drive may have failed already.
+        let _ = writer.append(unit).await;
+    }
+    until("the flush", || store.state() != ashlar_storage::DriveState::Ok).await;
+    assert!(matches!(writer.commit().await, Err(StoreError::Failed(_))));
 }
