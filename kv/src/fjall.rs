@@ -6,17 +6,16 @@
 //! ```
 //!
 //! One keyspace, because a node runs dozens of groups and each keyspace costs a memtable, level files and
-//! descriptors; and because one journal then covers one tree: a memtable that reaches disk before the journal is
-//! flushed never leaves another keyspace behind.
+//! descriptors; and because a flush then covers whole batches.
 //!
 //! A replacement is a new generation, loaded beside the one in use. Readers of the old one keep it until they are
 //! done; then its files go. Generations that `CURRENT` does not name are remains of a crash and go at open.
 //!
-//! Of the engine's data only batches, gets, ranges, snapshots and persist are used. The first error poisons the store,
-//! snapshots of it included. `generation` is one database, `journal` looks at what a crash left of one, `removed` makes
-//! removed rows visible to scans that count them, `rows` caches lookups, `memory` is what the stores of a node
-//! share.
+//! The first error poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
+//! `journal` handles the journals of earlier releases, `removed` makes removed rows visible to scans that count them,
+//! `rows` caches lookups, `memory` is what the stores of a node share.
 
+mod buffers;
 mod generation;
 mod journal;
 mod memory;
@@ -154,6 +153,11 @@ impl FjallKv {
 
     fn generation(&self) -> Arc<Generation> {
         Arc::clone(&sync::read(&self.generation))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn write_journaled(&self, batch: &Batch) {
+        self.generation().write_journaled(batch);
     }
 
     fn view(&self, caches: bool) -> Result<Box<dyn KvRead>, KvError> {

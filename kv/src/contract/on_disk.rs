@@ -120,7 +120,7 @@ fn a_torn_journal_keeps_whole_batches_from_the_start() {
         batch.put(Table::Current, vec![1], n.to_be_bytes().to_vec());
         batch.put(Table::Versions, vec![2], n.to_be_bytes().to_vec());
         batch.put(Table::Gc, n.to_be_bytes().to_vec(), vec![0; 100]);
-        subject.kv().write(batch).unwrap();
+        subject.kv.write_journaled(&batch);
     }
     // As a kill leaves it: the process never closed the store.
     let journal = std::fs::read(subject.dir.path().join("0/0.jnl")).unwrap();
@@ -159,7 +159,7 @@ fn a_lost_page_of_the_journal_ends_it_with_the_batch_before() {
         let mut batch = Batch::default();
         batch.put(Table::Current, vec![1], n.to_be_bytes().to_vec());
         batch.put(Table::Gc, n.to_be_bytes().to_vec(), vec![7; 700 + 900 * n as usize]);
-        subject.kv().write(batch).unwrap();
+        subject.kv.write_journaled(&batch);
         let bytes = std::fs::read(&journal).unwrap();
         ends.push(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1);
     }
@@ -189,6 +189,49 @@ fn a_lost_page_of_the_journal_ends_it_with_the_batch_before() {
         let kv = FjallKv::open(torn.path(), options).unwrap();
         assert_eq!(dump(&kv).len(), whole_batches + usize::from(whole_batches > 0) + 1);
     }
+}
+
+#[test]
+fn journals_are_emptied_at_open_and_not_written_again() {
+    let OnDisk { kv, dir } = OnDisk::make();
+    let mut batch = Batch::default();
+    batch.put(Table::Gc, vec![1], vec![1]);
+    kv.write_journaled(&batch);
+    let killed = tempfile::tempdir().unwrap();
+    copy_dir(dir.path(), killed.path());
+
+    let kv = FjallKv::open(killed.path(), SMALL).unwrap();
+    put(&kv, Table::Gc, &[2], &[2]);
+    kv.persist().unwrap();
+    assert_eq!(std::fs::metadata(killed.path().join("0/0.jnl")).unwrap().len(), 0);
+    drop(kv);
+    assert_eq!(dump(&FjallKv::open(killed.path(), SMALL).unwrap()).len(), 2);
+}
+
+/// Each batch fills a buffer, whose flush ends while the next batch is written.
+#[test]
+fn a_flush_does_not_publish_a_part_of_a_batch() {
+    const ROWS: u32 = 30_000;
+    let subject = OnDisk::make();
+    let kv = &subject.kv;
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for round in 0..6_u8 {
+                let mut filling = Batch::default();
+                filling.put(Table::Tokens, vec![round], vec![0; 1 << 20]);
+                let mut long = Batch::default();
+                (0..=ROWS).for_each(|row| long.put(Table::Gc, row.to_be_bytes().to_vec(), vec![round]));
+                kv.persist().unwrap();
+                kv.write(filling).unwrap();
+                kv.write(long).unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            let view = kv.snapshot().unwrap();
+            let row = |row: u32| view.get(Table::Gc, &row.to_be_bytes()).unwrap();
+            assert_eq!(row(0), row(ROWS));
+        }
+    });
 }
 
 fn copy_dir(from: &std::path::Path, to: &std::path::Path) {

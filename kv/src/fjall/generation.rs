@@ -2,6 +2,7 @@
 
 use super::{
     super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
+    buffers::Buffers,
     journal::{self, JournalError, Tail},
     memory::Shared,
     pins::{Pin, Pins},
@@ -17,14 +18,15 @@ use ashlar_runtime::{
 };
 use bytes::Bytes;
 use fjall::{
-    Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot, UserKey, compaction::Leveled,
+    Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, UserKey, UserValue, compaction::Leveled,
 };
-use std::{fs, ops::Bound, path::PathBuf};
+use std::{
+    fs,
+    ops::Bound,
+    path::{Path, PathBuf},
+};
 
-/// The smallest that the engine takes: it bounds what an open has to replay.
-const JOURNAL_BYTES: u64 = 64 << 20;
-/// A writer waits beyond these. The engine does so too, at 4 and 30, but its wait does not end when the thread that would
-/// end it has failed.
+/// A writer waits beyond these.
 const WAITING_BUFFERS: usize = 3;
 const UNSORTED_TABLES: usize = 20;
 
@@ -43,8 +45,8 @@ pub(super) struct Generation {
     pub(super) number: u64,
     path: PathBuf,
     shared: Arc<Shared>,
-    /// Both `None` only while dropping.
-    open: Option<(Keyspace, Database)>,
+    /// `None` only while dropping.
+    open: Option<Buffers>,
     pins: Arc<Pins>,
     pub(super) rows: Rows,
     /// Of the whole store.
@@ -61,46 +63,14 @@ impl Generation {
         failed: &Arc<AtomicBool>,
     ) -> Result<Arc<Self>, KvError> {
         if path.is_dir() {
-            match journal::settle(&path) {
-                Ok(Tail::Whole) => {}
-                Ok(Tail::Cut { bytes }) => {
-                    tracing::info!(
-                        path = %path.display(),
-                        bytes,
-                        "truncated a journal after its last complete batch"
-                    );
-                }
-                Err(JournalError::Io(source)) => {
-                    return Err(KvError::Io { step: "read the journals", source });
-                }
-                Err(JournalError::Damaged(journal)) => return Err(KvError::Damaged { journal }),
-            }
+            retire_journals(&path, shared)?;
         }
-        let mut config = Database::builder(&path)
-            .max_cached_files(Some(shared.options.open_files))
-            .max_journaling_size(JOURNAL_BYTES)
-            .worker_threads(shared.options.workers)
-            .with_compaction_filter_factories(std::sync::Arc::new(|keyspace| {
-                (keyspace == KEYSPACE).then(|| std::sync::Arc::new(removed::Drops) as _)
-            }))
-            .into_config();
-        config.cache = Arc::clone(&shared.cache);
-        let database = Database::open(config).map_err(KvError::Engine)?;
-        let memtable_bytes = shared.options.memtable_bytes;
-        let keyspace = database
-            .keyspace(KEYSPACE, || {
-                let merging =
-                    Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES);
-                KeyspaceCreateOptions::default()
-                    .max_memtable_size(memtable_bytes)
-                    .compaction_strategy(std::sync::Arc::new(merging))
-            })
-            .map_err(KvError::Engine)?;
+        let buffers = open_engine(&path, shared).map_err(KvError::Engine)?;
         let generation = Arc::new(Self {
             number,
             path,
             shared: Arc::clone(shared),
-            open: Some((keyspace, database)),
+            open: Some(buffers),
             pins: Arc::default(),
             rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
@@ -110,12 +80,12 @@ impl Generation {
         Ok(generation)
     }
 
-    fn keyspace(&self) -> &Keyspace {
-        &self.open.as_ref().expect("taken only by drop").0
+    fn buffers(&self) -> &Buffers {
+        self.open.as_ref().expect("taken only by drop")
     }
 
-    fn database(&self) -> &Database {
-        &self.open.as_ref().expect("taken only by drop").1
+    fn keyspace(&self) -> &Keyspace {
+        &self.buffers().keyspace
     }
 
     /// With `true` its files go when nobody uses them any more.
@@ -149,7 +119,7 @@ impl Generation {
     }
 
     pub(super) fn write_buffer_bytes(&self) -> u64 {
-        self.database().write_buffer_size()
+        self.buffers().bytes()
     }
 
     /// What open snapshots keep in memory: see `pins`.
@@ -158,18 +128,18 @@ impl Generation {
     }
 
     pub(super) fn is_flushing(&self) -> bool {
-        self.keyspace().sealed_memtable_count() > 0
+        self.buffers().sealed() > 0
     }
 
     /// Begins to write the buffer out.
     pub(super) fn flush_soon(&self) {
         // What goes wrong is remembered, and told to whoever writes next.
-        let _ = self.settle(self.keyspace().rotate_memtable());
+        let _ = self.settle(self.buffers().seal());
     }
 
     /// The thread of the engine that flushes and compacts says nothing when it ends with an error; this asks.
     pub(super) fn notice_failure(&self) {
-        let _ = self.settle(self.database().persist(PersistMode::Buffer));
+        let _ = self.settle(self.buffers().check());
     }
 
     /// Waits until the engine and the budget have room for a batch.
@@ -201,31 +171,31 @@ impl Generation {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), KvError> {
-        let mut out = self.database().batch();
-        for change in batch.changes {
-            let key = stored_key(change.table, &change.key);
-            match change.value {
-                Some(value) => {
-                    out.insert(self.keyspace(), key, removed::stored(change.table, &value).as_ref());
-                }
-                None if removed::is_marking(change.table) => {
-                    out.insert(self.keyspace(), key, removed::mark());
-                }
+        self.settle(self.buffers().write(stored_rows(&batch)))
+    }
+
+    /// Writes as the releases with a journal did.
+    #[cfg(test)]
+    pub(super) fn write_journaled(&self, batch: &Batch) {
+        let mut out = self.buffers().database.batch();
+        for (key, value) in stored_rows(batch) {
+            match value {
+                Some(value) => out.insert(self.keyspace(), key, value),
                 None => out.remove(self.keyspace(), key),
             }
         }
-        self.settle(out.commit())
+        out.commit().unwrap();
     }
 
     pub(super) fn persist(&self) -> Result<(), KvError> {
         self.check()?;
-        self.settle(self.database().persist(PersistMode::SyncAll))
+        self.settle(self.buffers().persist())
     }
 
     pub(super) fn snapshot(&self) -> Result<(Snapshot, Pin), KvError> {
         self.check()?;
         let pin = self.pins.pin();
-        Ok((self.database().snapshot(), pin))
+        Ok((self.buffers().snapshot(), pin))
     }
 
     /// As of now.
@@ -313,6 +283,10 @@ impl Generation {
 
 impl Drop for Generation {
     fn drop(&mut self) {
+        if !self.abandoned.load(Ordering::Acquire) {
+            // An error is logged, and the next open replays more of the Raft log.
+            let _ = self.persist();
+        }
         // The database ends its worker here; files go only after that.
         self.open = None;
         if self.abandoned.load(Ordering::Acquire)
@@ -325,6 +299,54 @@ impl Drop for Generation {
             );
         }
     }
+}
+
+fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
+    let mut config = Database::builder(path)
+        .max_cached_files(Some(shared.options.open_files))
+        .worker_threads(shared.options.workers)
+        .with_compaction_filter_factories(std::sync::Arc::new(|keyspace| {
+            (keyspace == KEYSPACE).then(|| std::sync::Arc::new(removed::Drops) as _)
+        }))
+        .into_config();
+    config.cache = Arc::clone(&shared.cache);
+    let database = Database::open(config)?;
+    let memtable_bytes = shared.options.memtable_bytes;
+    let keyspace = database.keyspace(KEYSPACE, || {
+        let merging =
+            Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES);
+        KeyspaceCreateOptions::default()
+            .max_memtable_size(memtable_bytes)
+            .compaction_strategy(std::sync::Arc::new(merging))
+    })?;
+    Ok(Buffers::new(keyspace, database, memtable_bytes))
+}
+
+/// Moves the batches that an earlier release left in journals to the table files. The engine would replay them at every
+/// open, possibly over their later removal.
+fn retire_journals(path: &Path, shared: &Shared) -> Result<(), KvError> {
+    let failed = |error| match error {
+        JournalError::Io(source) => KvError::Io { step: "read and empty the journals", source },
+        JournalError::Damaged(journal) => KvError::Damaged { journal },
+    };
+    if let Tail::Cut { bytes } = journal::settle(path).map_err(failed)? {
+        tracing::info!(path = %path.display(), bytes, "truncated a journal after its last complete batch");
+    }
+    if journal::has_batches(path).map_err(failed)? {
+        open_engine(path, shared).and_then(|engine| engine.persist()).map_err(KvError::Engine)?;
+        journal::clear(path).map_err(failed)?;
+    }
+    Ok(())
+}
+
+fn stored_rows(batch: &Batch) -> impl Iterator<Item = (UserKey, Option<UserValue>)> {
+    batch.changes.iter().map(|change| {
+        let value = match &change.value {
+            Some(value) => Some(removed::stored(change.table, value).as_ref().into()),
+            None => removed::is_marking(change.table).then(removed::mark),
+        };
+        (stored_key(change.table, &change.key), value)
+    })
 }
 
 fn stored_key(table: Table, key: &[u8]) -> UserKey {

@@ -1,4 +1,4 @@
-//! What the engine's journals hold after a crash, looked at before the engine replays them.
+//! The journals that releases up to e9e1db3 wrote: checked before the engine replays them, and emptied afterwards.
 //!
 //! ```text
 //! journal   { batch }* rest; the rest is zeros (a new journal is 64 MiB of them) or nothing
@@ -53,8 +53,8 @@ impl From<io::Error> for JournalError {
     }
 }
 
-/// Makes the journals in `dir` such that the engine replays all whole batches from the first on, and nothing else.
-pub(super) fn settle(dir: &Path) -> Result<Tail, JournalError> {
+/// Oldest first.
+fn journals(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -65,6 +65,34 @@ pub(super) fn settle(dir: &Path) -> Result<Tail, JournalError> {
         }
     }
     journals.sort_unstable();
+    Ok(journals)
+}
+
+pub(super) fn has_batches(dir: &Path) -> Result<bool, JournalError> {
+    let mut first = [0];
+    for (_, path) in journals(dir)? {
+        if File::open(path)?.read(&mut first)? == 1 && first == [START] {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Oldest first, so that a crash leaves the newest batches. The last file stays: without one, the engine does not
+/// recover its sequence number.
+pub(super) fn clear(dir: &Path) -> Result<(), JournalError> {
+    let mut journals = journals(dir)?;
+    let Some((_, last)) = journals.pop() else { return Ok(()) };
+    for (_, sealed) in journals {
+        fs::remove_file(sealed)?;
+        File::open(dir)?.sync_all()?;
+    }
+    Ok(File::create(last)?.sync_all()?)
+}
+
+/// Makes the journals in `dir` such that the engine replays all whole batches from the first on, and nothing else.
+pub(super) fn settle(dir: &Path) -> Result<Tail, JournalError> {
+    let mut journals = journals(dir)?;
     let Some((_, last)) = journals.pop() else { return Ok(Tail::Whole) };
     for (_, sealed) in journals {
         if read(&sealed)?.torn {
@@ -210,7 +238,7 @@ impl<R: Read> Reader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Batch, FjallKv, FjallOptions, Kv, Table};
+    use crate::{Batch, FjallKv, FjallOptions, Table};
     use tempfile::TempDir;
 
     /// A journal of a few batches, and where each ends.
@@ -222,7 +250,7 @@ mod tests {
             let mut batch = Batch::default();
             batch.put(Table::Current, vec![number], vec![number; 100 * usize::from(number)]);
             batch.remove(Table::Versions, vec![number]);
-            kv.write(batch).unwrap();
+            kv.write_journaled(&batch);
             let bytes = fs::read(dir.path().join("0/0.jnl")).unwrap();
             ends.push(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1);
         }

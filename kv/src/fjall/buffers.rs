@@ -1,0 +1,112 @@
+//! Writes batches into the engine's write buffers (memtables) without its journal, and flushes them.
+//!
+//! The Raft log already is the journal: it is purged only up to what [`Buffers::persist`] has flushed. The engine's own
+//! journal would write every row once more, and blocks all writers while it is synced.
+//!
+//! This uses items that the pinned release of the engine exports but does not document. Invariants:
+//!  - a buffer is sealed only between two batches, and the engine flushes sealed buffers in order, so a crash leaves a
+//!    prefix of the batches;
+//!  - a snapshot never shows a part of a batch.
+
+use ashlar_runtime::sync::{
+    Mutex,
+    atomic::{AtomicU64, Ordering},
+    lock,
+};
+use fjall::{Database, Keyspace, PersistMode, Snapshot, UserKey, UserValue};
+use lsm_tree::AbstractTree;
+use std::collections::VecDeque;
+
+const NO_BATCH: u64 = u64::MAX;
+
+pub(super) struct Buffers {
+    pub(super) keyspace: Keyspace,
+    pub(super) database: Database,
+    /// A buffer is sealed when it has so many bytes.
+    limit_bytes: u64,
+    /// Held while a batch is written or a buffer is sealed.
+    writer: Mutex<()>,
+    /// At most the sequence number of the batch that is being written.
+    writing: AtomicU64,
+    /// Sizes of the latest sealed buffers, newest first.
+    sealed_bytes: Mutex<VecDeque<u64>>,
+}
+
+impl Buffers {
+    pub(super) fn new(keyspace: Keyspace, database: Database, limit_bytes: u64) -> Self {
+        let (writer, sealed_bytes) = (Mutex::default(), Mutex::default());
+        Self { keyspace, database, limit_bytes, writer, writing: AtomicU64::new(NO_BATCH), sealed_bytes }
+    }
+
+    /// A row without a value is removed.
+    pub(super) fn write(
+        &self,
+        rows: impl Iterator<Item = (UserKey, Option<UserValue>)>,
+    ) -> fjall::Result<()> {
+        let _writer = lock(&self.writer);
+        let (engine, tree) = (&self.database.supervisor, &self.keyspace.tree);
+        self.writing.store(engine.seqno.get(), Ordering::SeqCst);
+        let sequence = engine.seqno.next();
+        let mut buffered = 0;
+        for (key, value) in rows {
+            (_, buffered) = match value {
+                Some(value) => tree.insert(key, value, sequence),
+                None => tree.remove(key, sequence),
+            };
+        }
+        engine.snapshot_tracker.publish(sequence);
+        self.writing.store(NO_BATCH, Ordering::SeqCst);
+        if buffered > self.limit_bytes { self.seal_locked() } else { Ok(()) }
+    }
+
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let view = self.database.snapshot();
+        // A flush or compaction publishes a sequence number of its own, and with it an unfinished batch.
+        if self.writing.load(Ordering::SeqCst) < view.seqno() {
+            drop(lock(&self.writer));
+        }
+        view
+    }
+
+    /// Of all buffers that are not flushed yet.
+    pub(super) fn bytes(&self) -> u64 {
+        let sealed: u64 = lock(&self.sealed_bytes).iter().take(self.sealed()).sum();
+        sealed + self.keyspace.tree.active_memtable().size()
+    }
+
+    /// Buffers that wait for their flush.
+    pub(super) fn sealed(&self) -> usize {
+        self.keyspace.sealed_memtable_count()
+    }
+
+    /// Has the current buffer flushed in the background.
+    pub(super) fn seal(&self) -> fjall::Result<()> {
+        let _writer = lock(&self.writer);
+        self.seal_locked()
+    }
+
+    fn seal_locked(&self) -> fjall::Result<()> {
+        self.check()?;
+        let bytes = self.keyspace.tree.active_memtable().size();
+        if self.keyspace.rotate_memtable()? {
+            let mut sizes = lock(&self.sealed_bytes);
+            sizes.push_front(bytes);
+            sizes.truncate(self.sealed());
+        }
+        Ok(())
+    }
+
+    /// Flushes on the calling thread, because the engine's may be in a long compaction. Writers are not blocked.
+    pub(super) fn persist(&self) -> fjall::Result<()> {
+        self.seal()?;
+        let tree = &self.keyspace.tree;
+        let flushing = tree.get_flush_lock();
+        tree.flush(&flushing, self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc())?;
+        Ok(())
+    }
+
+    /// Fails if the engine's background thread has.
+    pub(super) fn check(&self) -> fjall::Result<()> {
+        self.database.persist(PersistMode::Buffer)
+    }
+}
