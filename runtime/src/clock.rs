@@ -4,10 +4,12 @@
 //! that the group clock is held against. Neither decides anything in the state machine.
 
 use ashlar_types::Timestamp;
+use pin_project_lite::pin_project;
 use std::{
     fmt::Debug,
     future::Future,
     pin::Pin,
+    task::{Context, Poll},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -30,20 +32,38 @@ pub struct Elapsed;
 
 /// Waits with a deadline on any clock.
 pub trait ClockExt: Clock {
-    /// Cancel-safe if `future` is; `future` is dropped when the time is over.
+    /// The time counts from the first poll. Cancel-safe if `future` is.
     fn timeout<F: Future + Send>(
         &self,
         limit: Duration,
         future: F,
     ) -> impl Future<Output = Result<F::Output, Elapsed>> + Send {
-        let sleep = self.sleep(limit);
-        async move {
-            tokio::select! {
-                biased;
-                output = future => Ok(output),
-                () = sleep => Err(Elapsed),
-            }
+        Timeout { future, clock: self, limit, sleep: None }
+    }
+}
+
+pin_project! {
+    /// Written by hand: an `async` block would hold the future twice, so nested time limits would double its size each.
+    struct Timeout<'a, C: ?Sized, F> {
+        #[pin]
+        future: F,
+        clock: &'a C,
+        limit: Duration,
+        // Created only if the future has to wait.
+        sleep: Option<Sleep>,
+    }
+}
+
+impl<C: Clock + ?Sized, F: Future> Future for Timeout<'_, C, F> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        if let Poll::Ready(output) = this.future.poll(context) {
+            return Poll::Ready(Ok(output));
         }
+        let sleep = this.sleep.get_or_insert_with(|| this.clock.sleep(*this.limit));
+        sleep.as_mut().poll(context).map(|()| Err(Elapsed))
     }
 }
 
