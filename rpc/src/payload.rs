@@ -23,12 +23,11 @@ use tower_service::Service;
 /// Before each message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// An encoded message, cut around its payload.
+/// An encoded message, cut before its payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parts {
     pub head: Bytes,
     pub payload: Bytes,
-    pub tail: Bytes,
 }
 
 impl Parts {
@@ -38,7 +37,7 @@ impl Parts {
     }
 
     fn len(&self) -> usize {
-        self.head.len() + self.payload.len() + self.tail.len()
+        self.head.len() + self.payload.len()
     }
 }
 
@@ -69,7 +68,7 @@ impl<S> Outgoing<S> {
         first.put_u32(u32::try_from(parts.len()).map_err(|_| too_long())?);
         first.put_slice(&parts.head);
         self.ready.push_back(first.freeze());
-        self.ready.extend([parts.payload, parts.tail].into_iter().filter(|part| !part.is_empty()));
+        self.ready.extend(Some(parts.payload).filter(|payload| !payload.is_empty()));
         Ok(())
     }
 }
@@ -349,7 +348,7 @@ mod tests {
     async fn a_payload_stays_where_it_arrived() {
         let payload = Bytes::from(vec![7; 300]);
         let head = Bytes::from_static(&[0x0a, 0xac, 0x02]);
-        let parts = Parts { head, payload: payload.clone(), tail: Bytes::new() };
+        let parts = Parts { head, payload: payload.clone() };
         let mut messages = received(sent(vec![Ok(parts)]).await);
         let unit = messages.next().await.unwrap().unwrap();
         assert_eq!((unit.bytes.as_ptr(), unit.bytes.len()), (payload.as_ptr(), payload.len()));

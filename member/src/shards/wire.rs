@@ -48,15 +48,15 @@ pub fn unit_to_wire(unit: Unit) -> wire::Unit {
     wire::Unit { bytes: unit.bytes, crc64: unit.sum.crc64, data_crc64: unit.sum.data }
 }
 
-/// As the message encodes, without copying the unit's bytes.
+/// The message without a copy of the unit's bytes. They come last, so that all other fields share one frame.
 pub fn unit_parts(unit: Unit) -> Parts {
     let mut rest = unit_to_wire(unit);
     let payload = std::mem::take(&mut rest.bytes);
-    let mut head = BytesMut::new();
+    let mut head = BytesMut::from(&rest.encode_to_vec()[..]);
     if !payload.is_empty() {
         put_field(&mut head, 1, payload.len());
     }
-    Parts { head: head.freeze(), payload, tail: rest.encode_to_vec().into() }
+    Parts { head: head.freeze(), payload }
 }
 
 /// The same within the frame of a put.
@@ -64,12 +64,12 @@ pub fn put_parts(frame: PutFrame) -> Parts {
     let whole = |frame| Parts::whole(&wire::PutFrame { frame: Some(frame), confirm: false });
     match frame {
         PutFrame::Unit { unit, confirm } => {
-            let Parts { head: inner, payload, tail } = unit_parts(unit);
+            let Parts { head: inner, payload } = unit_parts(unit);
             // Fields may come in any order.
             let mut head = BytesMut::from(&wire::PutFrame { frame: None, confirm }.encode_to_vec()[..]);
-            put_field(&mut head, 2, inner.len() + payload.len() + tail.len());
+            put_field(&mut head, 2, inner.len() + payload.len());
             head.put(inner);
-            Parts { head: head.freeze(), payload, tail }
+            Parts { head: head.freeze(), payload }
         }
         PutFrame::Open(open) => whole(Frame::Open(open)),
         PutFrame::Commit => whole(Frame::Commit(wire::Commit {})),
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn units_are_cut_as_they_are_encoded() {
-        let joined = |parts: Parts| [parts.head, parts.payload, parts.tail].concat();
+        let joined = |parts: Parts| [parts.head, parts.payload].concat();
         for (len, data) in [(0, vec![]), (1, vec![7]), (300, vec![]), (70_000, vec![1, 2, 3])] {
             let sum = UnitSum { len, crc64: 5, data };
             let unit = Unit { bytes: vec![9; len as usize].into(), sum };
