@@ -159,6 +159,7 @@ impl Reading {
 
     async fn read(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
         let (core, outbox) = (Arc::clone(&self.core), Arc::clone(&self.outbox));
+        self.experience.pace.grant(plan.range.len(), core.settings.hedge_most);
         while self.position.offset < plan.range.len() {
             outbox.until_asked().await;
             if core.now().saturating_sub(self.suspects_since) > SUSPECTS_AGE_MAX {
@@ -215,6 +216,7 @@ impl Reading {
                     memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
                     self.push(&placed, pieces, Held::Reads { _memory: memory })?;
                 }
+                self.experience.pace.grant(reader.range.range.len(), self.core.settings.hedge_most);
             }
         }
         Ok(())

@@ -149,6 +149,7 @@ impl ChunkReader {
                 }
             }
         }
+        experience.pace.spend(self.core.now().saturating_sub(started));
         let trust = self.trust();
         if needed.without(trust.good).is_empty() {
             let stand_ins = if known.spared.is_empty() { SlotSet::EMPTY } else { trust.local };
