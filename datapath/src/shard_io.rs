@@ -5,7 +5,7 @@
 use ashlar_types::{DriveId, Interval, ShardId, ShardMeta, ShardStat, UnitSum};
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 /// One stripe unit with its checksum, without padding.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +86,14 @@ pub trait ShardIo: Send + Sync + 'static {
     /// Whether the drive is in this node, so that reading it needs no network.
     fn is_local(&self, _drive: DriveId) -> bool {
         false
+    }
+
+    /// Shares with other gateways which drives this one has found slow.
+    fn report_slow(&self, _drives: BTreeSet<DriveId>) {}
+
+    /// Drives that some gateway has found slow, and whose own nodes still measure them so.
+    fn confirmed_slow(&self) -> BTreeSet<DriveId> {
+        BTreeSet::new()
     }
 
     /// Whether the drive is expected to take a new shard now: it answers and is not full. A busy one does.

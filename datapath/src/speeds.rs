@@ -2,7 +2,7 @@
 //!
 //! A small object is read or written before its request could find out that a drive is slow. So requests share what they felt: others
 //! are asked in the place of a drive that takes several times as long as usual. Now and then it is asked all the same, so that it is
-//! forgiven.
+//! forgiven, unless its node confirms that it is still slow.
 
 use ashlar_runtime::sync::lock;
 use ashlar_types::DriveId;
@@ -37,6 +37,8 @@ struct Known {
     drives: BTreeMap<DriveId, Median>,
     /// Slow drives, with when each answered last.
     slow: BTreeMap<DriveId, Duration>,
+    /// Those that other gateways know of.
+    shared: BTreeSet<DriveId>,
 }
 
 /// In seconds; follows about the median of what it is given, without keeping any of it.
@@ -98,6 +100,21 @@ impl Speeds {
         let known = self.known();
         let lately = known.slow.iter().filter(|(_, answered)| now.saturating_sub(**answered) < ASKED_AGAIN);
         lately.map(|(drive, _)| *drive).collect()
+    }
+
+    /// Whether other drives are slow than at the previous call.
+    pub(crate) fn take_change(&self) -> bool {
+        let known = &mut *self.known();
+        let has_changed = !known.slow.keys().eq(&known.shared);
+        if has_changed {
+            known.shared = known.slow.keys().copied().collect();
+        }
+        has_changed
+    }
+
+    /// The slow drives as of the last [`Self::take_change`].
+    pub(crate) fn shared(&self) -> BTreeSet<DriveId> {
+        self.known().shared.clone()
     }
 
     /// How long a read waits for a unit before it asks others; `most` while nothing is known.

@@ -28,9 +28,11 @@ use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
     sync::{ReadMostly, lock},
 };
-use ashlar_types::{Archived, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX};
+use ashlar_types::{
+    Archived, DriveId, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX,
+};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -161,6 +163,14 @@ impl ObjectStore {
 }
 
 impl Core {
+    /// Drives to avoid for reading or writing. Also shares this gateway's findings, if they have changed.
+    pub(crate) fn slow_drives(&self, speeds: &Speeds) -> BTreeSet<DriveId> {
+        if speeds.take_change() {
+            self.shards.report_slow(&self.reading.shared() | &self.writing.shared());
+        }
+        &speeds.slow(self.now()) | &self.shards.confirmed_slow()
+    }
+
     pub(crate) fn inline_max(&self, group: GroupId) -> u64 {
         self.inline_max.read().get(&group).map_or(INLINE_MAX, |max| INLINE_MAX.min(*max))
     }

@@ -10,5 +10,6 @@ pub(crate) mod probe;
 pub mod replicas;
 pub mod service;
 pub(crate) mod shares;
+mod slowness;
 pub mod wire;
 pub mod work;

@@ -94,7 +94,7 @@ impl ChunkReader {
             .filter(|chunk| chunk.slots.len() == slots)
             .ok_or(ObjectError::Internal("a blob has too few chunks for its length"))?
             .clone();
-        let (map, slow) = (core.map(), core.reading.slow(core.now()));
+        let (map, slow) = (core.map(), core.slow_drives(&core.reading));
         let slots: Vec<_> = (0..slots)
             .map(|slot| {
                 let drives = candidates(&map, &placed, slot);

@@ -66,7 +66,7 @@ impl Placement {
         profile: ProfileId,
         usable: &dyn Fn(DriveId) -> bool,
     ) -> Option<PgId> {
-        let slow = core.writing.slow(core.now());
+        let slow = core.slow_drives(&core.writing);
         if slow.is_empty() {
             return None;
         }

@@ -7,7 +7,7 @@ use ashlar_types::{DriveId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
@@ -50,6 +50,10 @@ pub struct Faults {
     pub local: bool,
     /// No fault: what its writers answer for `burst_bytes`.
     pub burst_bytes: usize,
+    /// No fault: other nodes say so.
+    pub confirmed_slow: bool,
+    /// No fault: the gateway has said so.
+    pub reported_slow: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -232,6 +236,14 @@ impl ShardIo for Drives {
         }
         let shard = StoredShard { meta, units: Vec::new() };
         Ok(Box::new(Sink { drives: self.clone(), drive, shard, written: 0 }))
+    }
+
+    fn report_slow(&self, slow: BTreeSet<DriveId>) {
+        self.lock().iter_mut().for_each(|(id, drive)| drive.faults.reported_slow = slow.contains(id));
+    }
+
+    fn confirmed_slow(&self) -> BTreeSet<DriveId> {
+        self.lock().iter().filter(|(_, drive)| drive.faults.confirmed_slow).map(|(id, _)| *id).collect()
     }
 
     async fn get(

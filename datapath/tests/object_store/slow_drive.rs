@@ -30,7 +30,26 @@ async fn writes_avoid_a_drive_once_one_of_them_had_to_leave_it_behind() {
                 .expect("the drive is avoided")
                 .unwrap();
         }
+        assert!(world.drives.faults(SLOW).reported_slow, "other gateways learn of it");
     }
+}
+
+#[tokio::test]
+async fn a_drive_that_other_nodes_have_found_slow_is_not_tried() {
+    let world = World::new(Choice { drives: 12, ..Choice::of(profile(4, 2, 100, 0)) });
+    let bytes = world.bytes(100_000);
+    let keys: Vec<String> = (0..20).map(|number| format!("k{number}")).collect();
+    for key in &keys {
+        world.put(key, &bytes).await.unwrap();
+    }
+    let appended = world.drives.appended(SLOW);
+    assert!(appended > 0);
+    world.drives.fault(SLOW, |faults| faults.confirmed_slow = true);
+    for key in &keys {
+        assert_eq!(world.read(key).await.unwrap(), bytes);
+        world.put(key, &bytes).await.unwrap();
+    }
+    assert_eq!((world.drives.gets_of(SLOW), world.drives.appended(SLOW)), (0, appended));
 }
 
 #[tokio::test]

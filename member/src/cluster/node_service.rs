@@ -57,6 +57,10 @@ impl NodeServiceTrait for NodeService {
                 device,
                 model,
                 serial,
+                probe_us: self
+                    .health
+                    .probe_time(id)
+                    .map_or(0, |time| u32::try_from(time.as_micros()).unwrap_or(u32::MAX)),
             }
         });
         let groups = self.metadata.status().into_iter().map(|status| {
@@ -83,6 +87,7 @@ impl NodeServiceTrait for NodeService {
             metadata_is_filling: self.health.filling().contains(&self.node),
             start: self.start.number(),
             background_share: self.health.share(self.node),
+            slow_drives: self.health.slow().iter().map(|drive| drive.0).collect(),
             troubled_jobs: self.health.troubled_jobs(self.node),
             wall_ms: self.metadata.env().clock.wall().0,
             keys_are_locked: keys.are_locked,

@@ -225,6 +225,7 @@ impl Member {
         let probe = Probe {
             env: self.env.clone(),
             drives: self.drives.clone(),
+            health: self.health.clone(),
             map: self.map.clone(),
             metadata: Arc::downgrade(&self.metadata_node),
             roster: self.roster.subscribe(),

@@ -25,7 +25,12 @@ use ashlar_types::{DriveId, NodeId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message as _;
-use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -290,6 +295,14 @@ impl ShardIo for ShardClient {
 
     fn is_local(&self, drive: DriveId) -> bool {
         self.drives.get(drive).is_ok()
+    }
+
+    fn report_slow(&self, drives: BTreeSet<DriveId>) {
+        self.health.set_slow(drives);
+    }
+
+    fn confirmed_slow(&self) -> BTreeSet<DriveId> {
+        self.health.confirmed_slow()
     }
 
     fn takes_shards(&self, drive: DriveId) -> bool {

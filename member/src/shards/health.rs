@@ -8,6 +8,7 @@ use crate::{
     shards::{
         device::Location,
         replicas::{GroupView, ReplicaReport, Replicas},
+        slowness::Slowness,
         work,
     },
     store_keys::NodeKeys,
@@ -66,6 +67,9 @@ struct State {
     troubled_jobs: BTreeMap<NodeId, Vec<String>>,
     /// Percentage of time that background work may use, given each node's client load; 0 if not reported.
     shares: BTreeMap<NodeId, u32>,
+    slowness: Slowness,
+    /// Computed from it after each round of pings.
+    confirmed_slow: BTreeSet<DriveId>,
 }
 
 /// Shared view; cheap to clone.
@@ -138,6 +142,27 @@ impl Health {
         self.write(|seen| seen.locations.entry(drive).or_default().update(location));
     }
 
+    /// The drives that this node's gateway has found slow.
+    pub fn slow(&self) -> BTreeSet<DriveId> {
+        self.read(|state| state.slowness.reported.get(&self.this).cloned()).unwrap_or_default()
+    }
+
+    pub(crate) fn set_slow(&self, drives: BTreeSet<DriveId>) {
+        self.write(|state| state.slowness.reported.insert(self.this, drives));
+    }
+
+    pub fn confirmed_slow(&self) -> BTreeSet<DriveId> {
+        self.read(|state| state.confirmed_slow.clone())
+    }
+
+    pub(crate) fn probe_time(&self, drive: DriveId) -> Option<Duration> {
+        self.read(|state| state.slowness.probes.get(&drive).copied())
+    }
+
+    pub(crate) fn set_probe_time(&self, drive: DriveId, time: Duration) {
+        self.write(|state| state.slowness.probes.insert(drive, time));
+    }
+
     fn set_up(&self, node: NodeId, up: bool) {
         let before = self.write(|state| state.up.insert(node, up));
         match (before, up) {
@@ -156,6 +181,9 @@ impl Health {
                 shards: drive.shards,
             };
             self.set_drive(DriveId(drive.drive), health);
+            if drive.probe_us > 0 {
+                self.set_probe_time(DriveId(drive.drive), Duration::from_micros(drive.probe_us.into()));
+            }
             let location = Location {
                 path: drive.path.clone(),
                 device: drive.device.clone(),
@@ -183,6 +211,7 @@ impl Health {
                 .clocks
                 .extend((reply.wall_ms > 0).then(|| (node, reply.wall_ms.wrapping_sub(now.0).cast_signed())));
             state.policies_are_checked |= reply.policies_are_checked;
+            state.slowness.reported.insert(node, reply.slow_drives.iter().copied().map(DriveId).collect());
             state.builds.insert(node, reply.build.clone());
             state.troubled_jobs.insert(node, reply.troubled_jobs.clone());
             state.keys.insert(node, NodeKeys::from(reply));
@@ -350,6 +379,7 @@ impl Health {
             self.write(|state| state.up.extend(removed.iter().map(|(id, _)| (**id, false))));
             let pings = nodes.iter().map(|(id, node)| self.ping(&env, &peers, **id, node.rpc.clone()));
             futures_util::future::join_all(pings).await;
+            self.write(|state| state.confirmed_slow = state.slowness.confirmed());
             let is_complete = nodes.iter().all(|(id, _)| self.is_up(**id)) && self.has_all_voters(&known);
             env.clock.sleep(PING_INTERVAL_DOWN).await;
             // A new map may have drives or replicas that count as absent until they are reported.

@@ -3,7 +3,10 @@
 //! A probe reads the superblock and flushes the drive's `metadata-age` mark. An error fails the drive; a probe that
 //! hangs makes it absent until the probe ends. Each drive has a worker of its own, so one that hangs delays no other.
 
-use super::drives::{Absence, AbsentDrive, Drives};
+use super::{
+    drives::{Absence, AbsentDrive, Drives},
+    health::Health,
+};
 use crate::{
     cluster::{age, roster::Roster},
     failures::Failures,
@@ -34,6 +37,7 @@ const SHORTAGES: [i32; 5] = [12, 23, 24, 28, 122];
 pub(crate) struct Probe {
     pub(crate) env: Env,
     pub(crate) drives: Drives,
+    pub(crate) health: Health,
     pub(crate) map: watch::Receiver<Arc<ClusterMap>>,
     pub(crate) metadata: Weak<MetadataNode>,
     pub(crate) roster: watch::Receiver<Arc<Roster>>,
@@ -71,6 +75,7 @@ impl Probe {
                 let new =
                     roster.filter(|roster| stored.as_ref().is_none_or(|stored| !Arc::ptr_eq(stored, roster)));
                 let probed = self.probe(&pool, age, new.clone()).await;
+                self.health.set_probe_time(self.id, self.env.clock.monotonic().saturating_sub(now));
                 let is_first = failures.first(&probed).is_some();
                 match probed {
                     Ok(()) => stored = new.or(stored),
