@@ -47,6 +47,16 @@ pub trait ShardIo: Send + Sync + 'static {
     /// leaves nothing.
     async fn put(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError>;
 
+    /// Whether [`Self::put_short`] is cheaper than `put`.
+    fn has_short_puts(&self) -> bool {
+        false
+    }
+
+    /// As `put` for a shard of one unit, but the drive may be asked only at the commit, and refuse the shard then.
+    async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
+        self.put(drive, meta).await
+    }
+
     /// Units of one shard, each verified by the drive. Up to 2 MiB of them arrive without being read: a caller that may
     /// pause requests only as many as it has memory for.
     async fn get(

@@ -30,7 +30,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicU8, AtomicU32, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -43,6 +43,9 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use tower_service::Service;
+
+/// So many consecutive small calls with object data take the same connection, so that they can share a system call.
+const CALLS_PER_TURN: u32 = 64;
 
 /// Which connection of a peer a call takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -131,6 +134,7 @@ struct Shared {
     bulk_connections: AtomicU8,
     next_bulk: AtomicU8,
     next_fetch: AtomicU8,
+    calls: AtomicU32,
 }
 
 impl Peers {
@@ -147,6 +151,7 @@ impl Peers {
             bulk_connections: AtomicU8::new(BULK_CONNECTIONS),
             next_bulk: AtomicU8::new(0),
             next_fetch: AtomicU8::new(0),
+            calls: AtomicU32::new(0),
         }))
     }
 
@@ -219,7 +224,7 @@ impl Peers {
         self.call_on((target.into(), Class::Small), method, payload, limit).await
     }
 
-    /// The same on the next connection for fetches, so that a reply with object data delays no metadata.
+    /// The same on a connection for fetches, so that a reply with object data delays no metadata.
     pub async fn call_fetch(
         &self,
         target: Target,
@@ -227,9 +232,23 @@ impl Peers {
         payload: Bytes,
         limit: Duration,
     ) -> Result<Bytes, Status> {
-        let number = self.0.next_fetch.fetch_add(1, Ordering::Relaxed);
-        let class = Class::Fetch(number % self.0.bulk_connections.load(Ordering::Relaxed));
-        self.call_on((target, class), method, payload, limit).await
+        self.call_on((target, Class::Fetch(self.call_connection())), method, payload, limit).await
+    }
+
+    /// The same on a bulk connection, for a call with object data.
+    pub async fn call_bulk(
+        &self,
+        target: Target,
+        method: Method,
+        payload: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, Status> {
+        self.call_on((target, Class::Bulk(self.call_connection())), method, payload, limit).await
+    }
+
+    fn call_connection(&self) -> u8 {
+        let turn = self.0.calls.fetch_add(1, Ordering::Relaxed) / CALLS_PER_TURN;
+        u8::try_from(turn % u32::from(self.0.bulk_connections.load(Ordering::Relaxed))).unwrap_or_default()
     }
 
     async fn call_on(

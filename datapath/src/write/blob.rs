@@ -27,12 +27,17 @@ use ashlar_types::{
 };
 use std::sync::Arc;
 
+/// A longer unit is not worth copying to save a stream.
+const SHORT_UNIT_MAX: usize = 64 << 10;
+
 /// What the shards of one chunk have in common.
 pub(crate) struct ChunkContext {
     pub(crate) profile_id: ProfileId,
     pub(crate) profile: Profile,
     chunk: ChunkId,
     chunk_len: u64,
+    /// Its shards are written by [`ShardIo::put_short`](crate::ShardIo::put_short).
+    pub(crate) is_short: bool,
     pub(crate) target: Target,
 }
 
@@ -63,6 +68,8 @@ pub(crate) struct BlobWriter {
     expected_len: Option<u64>,
     len: u64,
     chunks: Vec<Chunk>,
+    /// The only row of a short blob, not sent yet.
+    held: Option<Vec<Unit>>,
     open: Option<FanOut>,
     late: Vec<LateSlot>,
     /// Drives of finished chunks that may hold a shard.
@@ -86,6 +93,7 @@ impl BlobWriter {
             expected_len,
             len: 0,
             chunks: Vec::new(),
+            held: None,
             open: None,
             late: Vec::new(),
             touched: Vec::new(),
@@ -103,28 +111,40 @@ impl BlobWriter {
 
     /// Sends the next row, of `len` object bytes.
     pub(crate) async fn append(&mut self, units: Vec<Unit>, len: u64) -> Result<(), ObjectError> {
+        let is_only_row = self.expected_len == Some(len) && len < self.coding.profile.chunk_size();
+        if is_only_row && units[0].bytes.len() <= SHORT_UNIT_MAX && self.core.shards.has_short_puts() {
+            self.held = Some(units);
+            return Ok(());
+        }
+        self.send(units, len, false).await
+    }
+
+    async fn send(&mut self, units: Vec<Unit>, len: u64, is_short: bool) -> Result<(), ObjectError> {
         if self.open.is_none() {
-            let context = self.next_chunk()?;
+            let context = self.next_chunk(is_short)?;
             self.open = Some(FanOut::open(&self.core, &context, &mut self.refused).await?);
         }
         let fan_out = self.open.as_mut().expect("opened above if it was not open");
         fan_out.send(units, &mut self.refused).await?;
         self.len += len;
         if self.len.is_multiple_of(self.coding.profile.chunk_size()) {
-            self.finish().await?;
+            self.finish_chunk().await?;
         }
         Ok(())
     }
 
     /// Nothing more may come for a while: no row of this blob stays in memory for longer than its drives need.
     pub(crate) async fn rest(&mut self) -> Result<(), ObjectError> {
+        if let (Some(units), Some(len)) = (self.held.take(), self.expected_len) {
+            self.send(units, len, false).await?;
+        }
         match &mut self.open {
             Some(fan_out) => fan_out.rest(&mut self.refused).await,
             None => Ok(()),
         }
     }
 
-    fn next_chunk(&self) -> Result<ChunkContext, ObjectError> {
+    fn next_chunk(&self, is_short: bool) -> Result<ChunkContext, ObjectError> {
         let index = u32::try_from(self.chunks.len()).map_err(|_| ObjectError::EntityTooLarge)?;
         let chunk_size = self.coding.profile.chunk_size();
         Ok(ChunkContext {
@@ -132,14 +152,31 @@ impl BlobWriter {
             profile: self.coding.profile,
             chunk: ChunkId { blob: self.id, index },
             chunk_len: self.expected_len.map_or(0, |len| chunk_size.min(len - self.len)),
+            is_short,
             target: self.target.clone(),
         })
     }
 
     /// Waits until the last chunk is durable on at least a quorum of drives.
     pub(crate) async fn finish(&mut self) -> Result<(), ObjectError> {
+        if let (Some(units), Some(len)) = (self.held.take(), self.expected_len) {
+            self.send(units.clone(), len, true).await?;
+            self.finish_chunk().await?;
+            if self.open.is_none() {
+                return Ok(());
+            }
+            // Streams handle every reason for a refusal. The first attempt is abandoned, and its deletes must not hit
+            // the second, which therefore gets a new id.
+            *self = Self::new(&self.core, self.target.clone(), self.coding.clone(), self.expected_len);
+            self.send(units, len, false).await?;
+        }
+        self.finish_chunk().await
+    }
+
+    /// The chunk stays open if a short put of it failed.
+    async fn finish_chunk(&mut self) -> Result<(), ObjectError> {
         let Some(fan_out) = &mut self.open else { return Ok(()) };
-        let (chunk, late) = fan_out.finish(&mut self.refused).await?;
+        let Some((chunk, late)) = fan_out.finish(&mut self.refused).await? else { return Ok(()) };
         self.touched.extend_from_slice(fan_out.touched());
         self.open = None;
         self.chunks.push(chunk);

@@ -46,6 +46,7 @@ pub(crate) struct FanOut {
     meta: ShardMeta,
     profile_id: ProfileId,
     has_client: bool,
+    is_short: bool,
     placement: Placement,
     slots: Vec<Slot>,
     quorum: usize,
@@ -129,6 +130,7 @@ impl FanOut {
             meta,
             profile_id: context.profile_id,
             has_client: context.target.has_client,
+            is_short: context.is_short,
             placement,
             slots,
             quorum: if planted(Plant::AckAtK) {
@@ -195,7 +197,8 @@ impl FanOut {
         let core = Arc::clone(&self.core);
         let mut meta = self.meta.clone();
         meta.id.slot = self.slots[slot].index;
-        async move { (slot, drive, open_in_time(&core, drive, meta).await) }
+        let is_short = self.is_short;
+        async move { (slot, drive, open_in_time(&core, drive, meta, is_short).await) }
     }
 
     fn started(&mut self, slot: usize, drive: DriveId, sink: Box<dyn ShardSink>) {
@@ -378,11 +381,11 @@ impl FanOut {
     }
 
     /// Has all slots flushed and waits as long as the quorum's rules say. On success the chunk with the slots that are
-    /// durable, and those that go on. Afterwards only `touched` may be asked.
+    /// durable, and those that go on. `None`: a short put failed. Afterwards only `touched` may be asked.
     pub(crate) async fn finish(
         &mut self,
         refused: &mut Refused,
-    ) -> Result<(Chunk, Vec<LateSlot>), ObjectError> {
+    ) -> Result<Option<(Chunk, Vec<LateSlot>)>, ObjectError> {
         let started = self.core.now();
         let mut progress: Vec<SlotProgress> = self.slots.iter().map(SlotProgress::of).collect();
         loop {
@@ -396,6 +399,9 @@ impl FanOut {
                 })
                 .map(|(position, _)| (position, Loss::Failed))
                 .collect();
+            if self.is_short && !failed.is_empty() {
+                return Ok(None);
+            }
             let replaceable = self.kept.is_some() && !failed.is_empty();
             let positions: Vec<usize> = failed.iter().map(|(position, _)| *position).collect();
             if !replaceable {
@@ -423,7 +429,7 @@ impl FanOut {
         if done < self.quorum {
             return Err(shortage(&self.core, self.profile_id, refused));
         }
-        Ok(self.settle(&progress))
+        Ok(Some(self.settle(&progress)))
     }
 
     /// Waits for flushes until the quorum's rules say that it is enough.
@@ -511,8 +517,10 @@ async fn open_in_time(
     core: &Core,
     drive: DriveId,
     meta: ShardMeta,
+    is_short: bool,
 ) -> Result<Box<dyn ShardSink>, ShardError> {
-    let mut opening = core.shards.put(drive, meta);
+    let mut opening =
+        if is_short { core.shards.put_short(drive, meta) } else { core.shards.put(drive, meta) };
     let started = core.now();
     loop {
         if let Ok(opened) = core.env.clock.timeout(OPEN_LOOK, &mut opening).await {

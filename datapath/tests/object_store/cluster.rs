@@ -50,6 +50,8 @@ pub struct Faults {
     pub local: bool,
     /// No fault: what its writers answer for `burst_bytes`.
     pub burst_bytes: usize,
+    /// No fault: if any drive has this, short puts reach their drives only at the commit.
+    pub short_puts: bool,
     /// No fault: other nodes say so.
     pub confirmed_slow: bool,
     /// No fault: the gateway has said so.
@@ -238,6 +240,14 @@ impl ShardIo for Drives {
         Ok(Box::new(Sink { drives: self.clone(), drive, shard, written: 0 }))
     }
 
+    fn has_short_puts(&self) -> bool {
+        self.lock().values().any(|drive| drive.faults.short_puts)
+    }
+
+    async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
+        Ok(Box::new(ShortSink { drives: self.clone(), drive, meta, unit: None }))
+    }
+
     fn report_slow(&self, slow: BTreeSet<DriveId>) {
         self.lock().iter_mut().for_each(|(id, drive)| drive.faults.reported_slow = slow.contains(id));
     }
@@ -302,6 +312,31 @@ impl ShardIo for Drives {
 
     fn takes_shards(&self, drive: DriveId) -> bool {
         self.answers(drive) && !self.faults(drive).full
+    }
+}
+
+struct ShortSink {
+    drives: Drives,
+    drive: DriveId,
+    meta: ShardMeta,
+    unit: Option<Unit>,
+}
+
+#[async_trait]
+impl ShardSink for ShortSink {
+    async fn append(&mut self, unit: Unit) -> Result<(), ShardError> {
+        assert!(self.unit.replace(unit).is_none());
+        Ok(())
+    }
+
+    async fn rest(&mut self) -> Result<(), ShardError> {
+        panic!("a short put would keep its unit")
+    }
+
+    async fn commit(self: Box<Self>) -> Result<(), ShardError> {
+        let mut sink = self.drives.put(self.drive, self.meta).await?;
+        sink.append(self.unit.unwrap()).await?;
+        sink.commit().await
     }
 }
 

@@ -20,6 +20,7 @@ mod repair;
 mod round_trips;
 mod sealed;
 mod sealed_model;
+mod short_puts;
 mod slow_clients;
 mod slow_drive;
 mod tags;

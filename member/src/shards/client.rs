@@ -1,5 +1,8 @@
 //! Shard client of the data path: local drives by direct call, remote ones by gRPC.
 
+mod short;
+
+use self::short::ShortSink;
 use crate::shards::{
     drives::{Drives, shard_error},
     endpoint,
@@ -208,6 +211,19 @@ impl ShardIo for ShardClient {
                 let opened = RemoteSink::open(self, node, service, drive, &meta).await;
                 Ok(Box::new(opened.map_err(|error| busy_or_full(&self.health, drive, error))?))
             }
+        }
+    }
+
+    fn has_short_puts(&self) -> bool {
+        self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+    }
+
+    async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
+        match self.drives.get(drive) {
+            Err(ShardError::NotMine) => {
+                Ok(Box::new(ShortSink { client: self.clone(), drive, meta, unit: None }))
+            }
+            Ok(_) | Err(_) => self.put(drive, meta).await,
         }
     }
 

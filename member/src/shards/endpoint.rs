@@ -1,7 +1,7 @@
 //! `ShardEndpoint`, the gRPC service that other nodes call for shards.
 //!
 //! It answers Put and Get itself, because the generated service copies their payload, and leaves the other
-//! methods to that one. It also answers the small call for one unit.
+//! methods to that one. It also answers the small calls that read and write one unit.
 
 use super::{
     service::{Payloads, ShardService},
@@ -35,6 +35,8 @@ pub const PUT: &str = "/ashlar.shard.v1.ShardService/Put";
 /// The small call that reads one unit, from feature level 5 on: a `GetRequest`, answered by that `Unit`. It costs less
 /// than a stream.
 pub const GET_UNIT: Method = Method(0x300);
+/// The small call that writes a `ShortShard`, from feature level 5 on. The empty reply means that it is flushed.
+pub const PUT_SHORT: Method = Method(0x301);
 
 #[derive(Clone)]
 pub struct ShardEndpoint {
@@ -52,13 +54,23 @@ impl ShardEndpoint {
     }
 
     pub fn routes(self) -> Routes {
-        Routes::new().calls(GET_UNIT.0..=GET_UNIT.0, Arc::new(self.clone())).add(self)
+        Routes::new().calls(GET_UNIT.0..=PUT_SHORT.0, Arc::new(self.clone())).add(self)
     }
 }
 
 #[tonic::async_trait]
 impl CallHandler for ShardEndpoint {
-    async fn call(&self, _: Option<Caller>, _: Method, payload: Bytes, _: Duration) -> Result<Bytes, Status> {
+    async fn call(
+        &self,
+        _: Option<Caller>,
+        method: Method,
+        payload: Bytes,
+        _: Duration,
+    ) -> Result<Bytes, Status> {
+        if method == PUT_SHORT {
+            let shard = wire::ShortShard::decode(payload).unwrap_or_default();
+            return self.payloads.write_short(shard).await.map(|()| Bytes::new());
+        }
         let request = wire::GetRequest::decode(payload).ok();
         let request = request.filter(|request| request.end_unit.checked_sub(request.first_unit) == Some(1));
         let request = request.ok_or_else(|| Status::invalid_argument("expected a request for one unit"))?;

@@ -298,14 +298,10 @@ impl Payloads {
         let Some(Frame::Open(open)) = frames.next().await.transpose()?.and_then(|first| first.frame) else {
             return Err(Status::invalid_argument("a put begins with Open"));
         };
-        let ShardService { drives, map, env, .. } = &*self.service;
-        let drive = DriveId(open.drive);
-        let meta = convert::meta(&open.meta)?;
-        check_open(&map.borrow(), drive, &meta).map_err(refuse)?;
-        let store = drives.get(drive).map_err(refuse)?;
+        let (env, drive) = (&self.service.env, DriveId(open.drive));
         let put = Put {
             env: env.clone(),
-            writer: store.put(meta).await.map_err(|error| refuse(shard_error(error)))?,
+            writer: self.open(&open).await?,
             share: self.writes.of(drive),
             gathered: Gathered::default(),
             open: self.transit.open(caller, drive),
@@ -315,6 +311,26 @@ impl Payloads {
         // Ends with its call.
         env.tasks.spawn("shard-put", put.run(frames, replies)).detach();
         Ok(ReceiverStream::new(stream))
+    }
+
+    /// The unit is here already, so it cannot wait for memory: without any, the caller gets `Busy` and opens a stream.
+    pub(super) async fn write_short(&self, shard: wire::ShortShard) -> Result<(), Status> {
+        let (Some(open), Some(unit)) = (shard.open, shard.unit) else {
+            return Err(Status::invalid_argument("expected a shard of one unit"));
+        };
+        let Unit { bytes, sum } = convert::unit_from_wire(unit)?;
+        let mut writer = self.open(&open).await?;
+        let memory = self.writes.of(DriveId(open.drive)).try_reserve(bytes.len() as u64);
+        let _memory = memory.ok_or_else(|| refuse(ShardError::Busy))?;
+        writer.append(ShardUnit { bytes, sum }).await.map_err(|error| refuse(shard_error(error)))?;
+        writer.commit().await.map_err(|error| refuse(shard_error(error)))
+    }
+
+    async fn open(&self, open: &wire::Open) -> Result<ShardWriter, Status> {
+        let (drive, meta) = (DriveId(open.drive), convert::meta(&open.meta)?);
+        check_open(&self.service.map.borrow(), drive, &meta).map_err(refuse)?;
+        let store = self.service.drives.get(drive).map_err(refuse)?;
+        store.put(meta).await.map_err(|error| refuse(shard_error(error)))
     }
 
     /// Units of a shard, as its drive has verified them.

@@ -8,7 +8,7 @@ use ashlar_member::shards::{
     client::ShardClient, drives::Drives, endpoint::ShardEndpoint, health::Health, service::ShardService,
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
-use ashlar_rpc::{Peers, Routes, RpcIdentity};
+use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{ByteBudget, Env, TaskHandle};
 use ashlar_storage::{DriveIdentity, DriveOptions, DriveStore, FormatOptions};
 use ashlar_types::{
@@ -35,6 +35,10 @@ struct Pair {
 }
 
 async fn pair() -> Pair {
+    pair_with(ByteBudget::new(64 << 20)).await
+}
+
+async fn pair_with(writes: ByteBudget) -> Pair {
     let env = Env::real();
     let dir = tempfile::tempdir().unwrap();
     let identity = DriveIdentity { cluster: CLUSTER, drive: DriveUuid(2) };
@@ -57,10 +61,10 @@ async fn pair() -> Pair {
         drives: Drives::new(BTreeMap::from([(SERVED, store.clone())])),
         map: watched.clone(),
         env: env.clone(),
-        writes: ByteBudget::new(64 << 20),
+        writes,
         reads: ByteBudget::new(64 << 20),
     };
-    let routes = Routes::new().add(ShardEndpoint::new(service));
+    let routes = ShardEndpoint::new(service).routes();
     let served = env.clone();
     let server = env.tasks.spawn("server", async move {
         let identity = RpcIdentity::of(CLUSTER, NodeId(2));
@@ -149,4 +153,42 @@ async fn a_unit_that_changed_on_its_way_is_not_acknowledged() {
     let appended = sink.append(wrong).await;
     assert!(appended.is_err() || sink.commit().await.is_err());
     assert_eq!(pair.store.stat(meta(3).id).await.unwrap(), None);
+}
+
+async fn put_short(pair: &Pair, drive: DriveId, unit: Unit) -> Result<(), ShardError> {
+    let mut sink = pair.client.put_short(drive, meta(0)).await.unwrap();
+    sink.append(unit).await.unwrap();
+    sink.commit().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_put_is_checked_like_a_stream() {
+    let pair = pair().await;
+    assert_eq!(put_short(&pair, PULLED, unit(1)).await, Err(ShardError::NotMine));
+    assert!(put_short(&pair, SERVED, Unit { bytes: unit(2).bytes, ..unit(1) }).await.is_err());
+    assert_eq!(pair.store.stat(meta(0).id).await.unwrap(), None);
+    put_short(&pair, SERVED, unit(1)).await.unwrap();
+    let mut source = pair.client.get(SERVED, meta(0).id, 0..1).await.unwrap();
+    assert_eq!(source.next().await.unwrap(), Some(unit(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_put_waits_in_a_stream_while_the_server_has_no_memory() {
+    let writes = ByteBudget::new(1 << 20);
+    let (pair, taken) = (pair_with(writes.clone()).await, writes.try_reserve((1 << 20) - 4096).unwrap());
+    let release = async {
+        // The rest is refused once somebody waits.
+        while writes.try_reserve(1).is_ok() {
+            tokio::task::yield_now().await;
+        }
+        drop(taken);
+    };
+    let bytes = Bytes::from(vec![1; 8192]);
+    let unit = Unit { sum: UnitSum { len: 8192, crc64: crc64nvme(&bytes), data: Vec::new() }, bytes };
+    let released = async {
+        release.await;
+        Ok(())
+    };
+    tokio::try_join!(put_short(&pair, SERVED, unit), released).unwrap();
+    assert!(pair.store.stat(meta(0).id).await.unwrap().is_some());
 }

@@ -1,0 +1,45 @@
+//! Objects of one row, whose drives can refuse their shards only at the commit.
+
+use crate::{
+    cluster::Faults,
+    world::{Choice, World, ms, while_time_passes},
+};
+use ashlar_types::{DriveId, FailureDomain, Profile};
+
+fn world(drives: u32) -> World {
+    let profile = Profile::new(4, 2, FailureDomain::Drive).unwrap();
+    let world = World::new(Choice { drives, ..Choice::of(profile) });
+    world.drives.fault(DriveId(1), |faults| faults.short_puts = true);
+    world
+}
+
+#[tokio::test]
+async fn each_drive_is_asked_once() {
+    let world = world(6);
+    let bytes = world.bytes(100_000);
+    world.put("k", &bytes).await.unwrap();
+    assert_eq!((world.drives.opens(), world.drives.shards().len()), (6, 6));
+    assert_eq!(world.read("k").await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn a_refusal_costs_no_shard_and_leaves_no_orphan() {
+    let refusals: [fn(&mut Faults); 3] = [
+        |faults| faults.unreachable = true,
+        |faults| faults.fails_commit = true,
+        |faults| faults.stale_interval = true,
+    ];
+    for refuse in refusals {
+        let world = world(7);
+        world.drives.fault(DriveId(2), refuse);
+        let bytes = world.bytes(100_000);
+        for number in 0..5 {
+            let key = format!("k{number}");
+            while_time_passes(&world, ms(10), Box::pin(world.put(&key, &bytes))).await.unwrap();
+            assert_eq!(world.read(&key).await.unwrap(), bytes);
+        }
+        assert!(world.drives.commits() > 30, "some were written twice");
+        world.drives.until(|drives| drives.shards().len() == 30).await;
+        assert_eq!(world.repairs(), []);
+    }
+}
