@@ -141,7 +141,15 @@ class Minio(Racer):
 
     def is_whole(self) -> bool:
         # With `maintenance`, a node answers whether the others have a write quorum without it.
-        return all(self.fetch(f"{url}/minio/health/cluster?maintenance=true") is not None for url in self.urls)
+        if any(self.fetch(f"{url}/minio/health/cluster?maintenance=true") is None for url in self.urls):
+            return False
+        # That can be so before the first node reaches every drive. A write shows whether it does.
+        signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{ACCESS_KEY}:{SECRET_KEY}", "--request", "PUT"]
+        signed += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        name = str(time.monotonic_ns())
+        self.fetch(f"{self.url}/probe", *signed)
+        self.fetch(f"{self.url}/probe/{name}", *signed, "--data", name)
+        return len(list(self.folder.glob(f"*/drive*/probe/{name}/xl.meta"))) == 2 * NODES
 
 
 class Seaweed(Racer):
