@@ -293,11 +293,11 @@ fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
         count if seen.lacks_a_drive() => warnings.push(warning(
             format!("shards waiting to be rebuilt or moved: {count}"),
             "shards of lost or removed drives are rebuilt automatically, those of a drive that is down \
-             once `out-after` has passed; the margin above already includes them",
+             once `out-after` has passed; the first line already accounts for them",
         )),
         count => warnings.push(warning(
             format!("shards waiting to be rebalanced: {count}"),
-            "they are moved automatically; the margin above already includes them",
+            "they are moved automatically; the first line already accounts for them",
         )),
     }
 }
