@@ -85,6 +85,8 @@ questions! {
     BucketSettings { bucket: BucketId } => BucketSettings(Option<Box<service::BucketSettings>>);
     AccessKey { id: String } => AccessKey(Option<service::AccessKey>);
     User { id: String } => User(Option<service::User>);
+    AllBucketsPage { prefix: String, after: String, limit: u32 } => Buckets(Vec<query::BucketRow>);
+    Rights { query: crate::rights::RightsQuery } => Rights(crate::rights::RightsAnswer);
     Users => Users(Vec<query::UserRow>);
     Policies => Policies(Vec<service::PolicyDocument>);
 }

@@ -21,7 +21,10 @@ pub use upkeep::{
     WalkReverse, WrittenSlot,
 };
 
-use crate::event::{EventRecording, OutboxLimits};
+use crate::{
+    event::{EventRecording, OutboxLimits},
+    rights::RightsChange,
+};
 use ashlar_placement::{ClusterMap, Labels};
 use ashlar_types::{
     BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content, DriveId,
@@ -102,7 +105,8 @@ impl Command {
                 | SystemCommand::AttachPolicy { .. }
                 | SystemCommand::DetachPolicy { .. }
                 | SystemCommand::ReplaceBucketDocument { .. }
-                | SystemCommand::ListRecovered { .. },
+                | SystemCommand::ListRecovered { .. }
+                | SystemCommand::Rights(_),
             )
             | Self::Partition(
                 PartitionCommand::Age { step: AgeStep::ExpireSeen { .. }, .. }
@@ -323,6 +327,7 @@ pub enum SystemCommand {
         group: GroupId,
         replica: ReplicaId,
     },
+    Rights(RightsChange),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ pub mod event;
 #[doc(hidden)]
 pub mod planted;
 pub mod query;
+pub mod rights;
 pub mod state;
 pub mod tables;
 mod values;

@@ -7,7 +7,10 @@ mod golden;
 pub use self::answer::*;
 pub use crate::values::{AgingVersion, BucketPhase, BucketRow, Counters, RepairReason, ReversePosition};
 
-use crate::command::{GarbageId, Transfer, TransferKind};
+use crate::{
+    command::{GarbageId, Transfer, TransferKind},
+    rights::RightsQuery,
+};
 use ashlar_types::{
     BucketId, BucketName, ChunkId, DriveId, ListQuery, MissingSlot, ObjectKey, PgId, Sequence, ShardId,
     ShardOwner, Timestamp, UploadId, UploadQuery, VersionId, VersionQuery,
@@ -222,6 +225,16 @@ pub enum Query {
         version: Option<VersionId>,
         span: Span,
     },
+    /// Group 0.
+    Rights {
+        query: RightsQuery,
+    },
+    /// Group 0: `BucketPage` for all owners.
+    AllBucketsPage {
+        prefix: String,
+        after: String,
+        limit: u32,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -261,7 +274,9 @@ impl Query {
             | Self::Transferred(_)
             | Self::GarbageSize
             | Self::GroupState => false,
+            Self::Rights { query } => !query.names_one(),
             Self::Buckets { .. }
+            | Self::AllBucketsPage { .. }
             | Self::BucketRows
             | Self::BucketPage { .. }
             | Self::Users

@@ -51,6 +51,7 @@ mod recent;
 mod remembered;
 mod repair;
 mod rescan;
+mod rights;
 mod scans;
 mod snapshot;
 mod system;

@@ -353,6 +353,13 @@ pub const USERS: &[u8] = &[1];
 pub const POLICIES: &[u8] = &[2];
 pub const DELETED_USERS: &[u8] = &[3];
 pub const SETTINGS: &[u8] = &[4];
+pub const USER_GROUPS: &[u8] = &[5];
+pub const PROVIDERS: &[u8] = &[6];
+/// Followed by a provider, a zero byte and one of its groups.
+pub const PROVIDER_GROUPS: &[u8] = &[7];
+/// Followed by a user, a zero byte and the id of a service account.
+pub const SERVICE_ACCOUNTS: &[u8] = &[8];
+pub const SESSION_SECRET: &[u8] = &[9];
 
 pub fn push_upload(row: &mut Vec<u8>, upload: UploadId) {
     row.extend_from_slice(&upload.sequence.0.to_be_bytes());

@@ -54,6 +54,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         | Refusal::NoSuchAccessKey
         | Refusal::PolicyAttached
         | Refusal::PolicyNotAttached
+        | Refusal::Rights(_)
         | Refusal::NotUnderstood => ObjectError::Internal("metadata did not understand an object command"),
     }
 }

@@ -28,7 +28,7 @@ pub enum BucketNameError {
 }
 
 const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
-const RESERVED_SUFFIXES: [&str; 4] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3"];
+const RESERVED_SUFFIXES: [&str; 3] = ["-s3alias", "--ol-s3", ".mrap"];
 
 impl BucketName {
     pub fn parse(name: &str) -> Result<Self, BucketNameError> {
@@ -54,6 +54,11 @@ impl BucketName {
             return Err(BucketNameError::Reserved);
         }
         Ok(Self(name.to_owned()))
+    }
+
+    /// Whether clients treat it as a directory bucket of S3 Express. Such names exist from feature level 5 on.
+    pub fn is_directory(&self) -> bool {
+        self.0.ends_with("--x-s3")
     }
 
     pub fn as_str(&self) -> &str {

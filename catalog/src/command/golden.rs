@@ -181,6 +181,10 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             },
             "03001a 02 03 ac02",
         ),
+        (
+            SystemCommand::Rights(crate::rights::RightsChange::RevokeSessions { user: "u".into() }),
+            "03001b 02 0175",
+        ),
     ]
 }
 
@@ -545,7 +549,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 26), (1, 33)] {
+    for (kind, last) in [(0, 27), (1, 33)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

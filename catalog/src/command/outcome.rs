@@ -1,6 +1,6 @@
 //! Outcomes of commands: the result of an applied command, or the reason why it was refused.
 
-use crate::encoding::Row;
+use crate::{encoding::Row, rights::RightsRefusal};
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
     BucketName, ChecksumAlgorithm, DriveId, DriveUuid, ETag, GroupId, MapEpoch, NodeId, ObjectChecksum,
@@ -126,4 +126,5 @@ pub enum Refusal {
     NoSuchAccessKey,
     PolicyAttached,
     PolicyNotAttached,
+    Rights(RightsRefusal),
 }

@@ -67,6 +67,7 @@ pub enum Answer {
     PgChunks(PgPage),
     DriveChunks(DrivePage),
     Excerpt(Box<Excerpt>),
+    Rights(crate::rights::RightsAnswer),
 }
 
 /// Layouts, each with the number of chunks that have it.

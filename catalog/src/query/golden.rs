@@ -126,6 +126,8 @@ fn questions() -> Vec<(Query, &'static str)> {
             },
             "032e ac02 016b 00 000102",
         ),
+        (Query::Rights { query: crate::rights::RightsQuery::Key { id: "k".into() } }, "032f 00 016b"),
+        (Query::AllBucketsPage { prefix: "p".into(), after: "a".into(), limit: 2 }, "0330 0170 0161 02"),
     ]
 }
 
@@ -267,8 +269,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=46).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 47]);
+    assert_eq!(tags, (0..=48).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 49]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

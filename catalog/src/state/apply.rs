@@ -219,6 +219,7 @@ impl<'a> Apply<'a> {
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
             SystemCommand::ListRecovered { group, replica } => self.list_recovered(*group, *replica),
+            SystemCommand::Rights(change) => self.change_rights(change),
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),
             SystemCommand::ReserveBucket { name, owner, location, group, documents } => {

@@ -9,6 +9,7 @@ use super::{
     StateError,
     apply::{Applied, Apply, Halt},
     decode, for_each,
+    query::Reader,
 };
 use crate::{
     command::{Done, Refusal},
@@ -106,6 +107,13 @@ impl Apply<'_> {
         Ok(Done::Bucket(known.info))
     }
 
+    /// The row of an active bucket, with its key.
+    pub(super) fn active_bucket(&self, bucket: BucketId) -> Applied<(Vec<u8>, BucketRow)> {
+        let row = tables::directory_name(&self.bucket_name(bucket)?.ok_or(Refusal::NoSuchBucket)?);
+        let known: BucketRow = self.promised(Table::Directory, &row)?;
+        if known.phase == BucketPhase::Active { Ok((row, known)) } else { Err(Refusal::NoSuchBucket.into()) }
+    }
+
     pub(super) fn set_bucket_document(
         &mut self,
         bucket: BucketId,
@@ -163,5 +171,30 @@ impl Apply<'_> {
 
     fn bucket_name(&self, bucket: BucketId) -> Result<Option<BucketName>, StateError> {
         self.record(Table::Directory, &tables::directory_id(bucket))
+    }
+}
+
+impl Reader<'_> {
+    /// The first active buckets whose names have the prefix and sort after `after`.
+    pub(super) fn bucket_page(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BucketRow>, StateError> {
+        let prefix = [tables::DIRECTORY_NAMES, prefix.as_bytes()].concat();
+        let from = [tables::DIRECTORY_NAMES, after.as_bytes(), &[0]].concat().max(prefix.clone());
+        let mut page = Vec::new();
+        for_each(self.kv, Table::Directory, &KeyRange { from, to: None }, |key, value| {
+            if page.len() == limit || !key.starts_with(&prefix) {
+                return Ok(ControlFlow::Break(()));
+            }
+            page.extend(
+                Some(decode::<BucketRow>(Table::Directory, value)?)
+                    .filter(|row| row.phase == BucketPhase::Active),
+            );
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(page)
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     encoding::Extensions,
     planted::{Plant, planted},
     query::UserRow,
+    rights::{KeyRights, KeyState, RightsRefusal},
     tables::{
         self,
         record::{AccessKeyRecord, DeletedUserRecord, SettingRecord, UserRecord},
@@ -26,7 +27,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Refuses a name that is too long for the key of a row. Callers ask before they write anything, and no earlier
 /// than they use the row: releases that panic on such a name answer other refusals up to that point.
-fn row_key(kind: &[u8], name: &str) -> Applied<Vec<u8>> {
+pub(super) fn row_key(kind: &[u8], name: &str) -> Applied<Vec<u8>> {
     if name.len() > NAME_LEN_MAX {
         Err(Refusal::EntityTooLarge.into())
     } else {
@@ -49,18 +50,20 @@ impl Apply<'_> {
 
     /// The rows of objects, bucket documents and policies name users by their id alone, so there is no telling a new user from
     /// the one who had its id before.
-    fn was_deleted(&self, id: &str) -> Applied<bool> {
+    pub(super) fn was_deleted(&self, id: &str) -> Applied<bool> {
         let row = row_key(tables::DELETED_USERS, id)?;
         Ok(self.record::<DeletedUserRecord>(Table::Identities, &row)?.is_some())
     }
 
     pub(super) fn restore_user(&mut self, user: &User) -> Applied {
+        let was_deleted = self.was_deleted(&user.id)?;
         self.remove(Table::Identities, row_key(tables::DELETED_USERS, &user.id)?);
-        self.put_user(user)
+        self.put_user(user)?;
+        if was_deleted && self.has_rights() { self.revoke_sessions(&user.id) } else { Ok(Done::Nothing) }
     }
 
     pub(super) fn delete_user(&mut self, id: &str) -> Applied {
-        self.user(id)?;
+        let is_external = self.user(id)?.state()?.provider.is_some();
         if self.owners_are_users()
             && let Some(bucket) = self.bucket_of(id)?
         {
@@ -69,11 +72,13 @@ impl Apply<'_> {
         let range = KeyRange::prefix(tables::ACCESS_KEYS);
         for (row, key) in self.rows::<AccessKeyRecord>(Table::Identities, &range)? {
             if key.user == id {
+                self.unlist_service_account(tables::parse_identity(&row).unwrap_or_default(), &key)?;
                 self.remove(Table::Identities, row);
             }
         }
         self.remove(Table::Identities, row_key(tables::USERS, id)?);
-        if self.owners_are_users() {
+        // Only the same person can get an external id again.
+        if self.owners_are_users() && !is_external {
             let deleted = DeletedUserRecord { deleted: self.now() };
             self.put(Table::Identities, row_key(tables::DELETED_USERS, id)?, &deleted);
         }
@@ -90,19 +95,27 @@ impl Apply<'_> {
     }
 
     pub(super) fn put_access_key(&mut self, id: &str, secret: &str, user: &str) -> Applied {
-        self.user(user)?;
+        if self.user(user)?.state()?.provider.is_some() {
+            return Err(RightsRefusal::ExternalUser.into());
+        }
         let row = row_key(tables::ACCESS_KEYS, id)?;
         let known: Option<AccessKeyRecord> = self.record(Table::Identities, &row)?;
-        if known.is_some_and(|known| known.user != user) {
+        if known.as_ref().is_some_and(|known| known.user != user) {
             return Err(Refusal::AccessKeyTaken.into());
         }
-        let record = AccessKeyRecord { secret: secret.to_owned(), user: user.to_owned() };
+        // A new secret must not enable a key, or lift the limits of a service account.
+        let kept = known.map(|known| known.kept).unwrap_or_default();
+        let record = AccessKeyRecord { secret: secret.to_owned(), user: user.to_owned(), kept };
         self.put(Table::Identities, row, &record);
         Ok(Done::Nothing)
     }
 
     pub(super) fn delete_access_key(&mut self, id: &str) -> Applied {
-        self.remove(Table::Identities, row_key(tables::ACCESS_KEYS, id)?);
+        let row = row_key(tables::ACCESS_KEYS, id)?;
+        if let Some(key) = self.record(Table::Identities, &row)? {
+            self.unlist_service_account(id, &key)?;
+        }
+        self.remove(Table::Identities, row);
         Ok(Done::Nothing)
     }
 
@@ -116,7 +129,9 @@ impl Apply<'_> {
 
     pub(super) fn delete_policy(&mut self, name: &str) -> Applied {
         let users = self.rows::<UserRecord>(Table::Identities, &KeyRange::prefix(tables::USERS))?;
-        if users.iter().any(|(_, user)| user.policies.iter().any(|policy| policy == name)) {
+        if users.iter().any(|(_, user)| user.policies.iter().any(|policy| policy == name))
+            || self.is_policy_of_a_group(name)?
+        {
             return Err(Refusal::PolicyInUse.into());
         }
         self.remove(Table::Identities, row_key(tables::POLICIES, name)?);
@@ -126,10 +141,7 @@ impl Apply<'_> {
     pub(super) fn set_user_policies(&mut self, id: &str, policies: &[String]) -> Applied {
         let mut record = self.user(id)?;
         for name in policies {
-            let row = row_key(tables::POLICIES, name)?;
-            if self.record::<PolicyDocument>(Table::Identities, &row)?.is_none() {
-                return Err(Refusal::NoSuchPolicy.into());
-            }
+            self.check_policy(name)?;
         }
         record.policies = policies.to_vec();
         self.put(Table::Identities, row_key(tables::USERS, id)?, &record);
@@ -166,7 +178,7 @@ impl Apply<'_> {
         }
     }
 
-    fn has_access_key(&self, id: &str) -> Applied<bool> {
+    pub(super) fn has_access_key(&self, id: &str) -> Applied<bool> {
         Ok(self.record::<AccessKeyRecord>(Table::Identities, &row_key(tables::ACCESS_KEYS, id)?)?.is_some())
     }
 
@@ -210,18 +222,18 @@ impl Reader<'_> {
         self.record(Table::Identities, &tables::identity(tables::USERS, id))
     }
 
-    /// With its user, and that with its policies.
+    /// With its user, and that with its policies. The answer cannot express a state, so a key that has one, or whose user
+    /// has one, counts as absent.
     pub(super) fn access_key(&self, id: &str) -> Result<Option<AccessKey>, StateError> {
-        let row = tables::identity(tables::ACCESS_KEYS, id);
-        let Some(key) = self.record::<AccessKeyRecord>(Table::Identities, &row)? else { return Ok(None) };
-        let missing = || StateError::MissingRow { table: Table::Identities };
-        let record = self.user(&key.user)?.ok_or_else(missing)?;
-        let mut policies = Vec::with_capacity(record.policies.len());
-        for name in &record.policies {
-            let row = tables::identity(tables::POLICIES, name);
-            policies.push(self.record::<PolicyDocument>(Table::Identities, &row)?.ok_or_else(missing)?);
-        }
-        Ok(Some(AccessKey { id: id.to_owned(), secret: key.secret, user: record.user, policies }))
+        let is_plain = |key: &KeyRights| {
+            key.state == KeyState::default() && !key.rights.state.disabled && !key.rights.state.restricted
+        };
+        Ok(self.key_rights(id)?.filter(is_plain).map(|KeyRights { secret, rights, .. }| AccessKey {
+            id: id.to_owned(),
+            secret: secret.0,
+            user: rights.user,
+            policies: rights.policies,
+        }))
     }
 
     pub(super) fn policies(&self) -> Result<Vec<PolicyDocument>, StateError> {
@@ -248,7 +260,7 @@ impl Reader<'_> {
         })
     }
 
-    fn identities<R: crate::encoding::Row, T>(
+    pub(super) fn identities<R: crate::encoding::Row, T>(
         &self,
         kind: &[u8],
         mut each: impl FnMut(&str, R) -> T,

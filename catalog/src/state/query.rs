@@ -50,6 +50,10 @@ impl<'a> Reader<'a> {
                 Answer::Buckets(state.owners.page(&*state.kv, owner, (prefix, after), *limit)?)
             }
             Query::AccessKey { id } => Answer::AccessKey(self.access_key(id)?),
+            Query::Rights { query } => Answer::Rights(self.rights(query)?),
+            Query::AllBucketsPage { prefix, after, limit } => {
+                Answer::Buckets(self.bucket_page(prefix, after, ROWS_MAX.min(*limit as usize))?)
+            }
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),
             Query::BucketState { bucket } => Answer::BucketState(self.bucket_state(*bucket)?),

@@ -24,6 +24,7 @@ mod owners;
 mod pages;
 mod questions;
 mod replicas;
+mod rights;
 mod seen;
 mod steps;
 mod system;

@@ -348,7 +348,10 @@ fn system() {
     );
     value_is(&DeletedUserRecord { deleted: Timestamp(300) }, "03ac02");
     value_is(&SettingRecord { value: "v".into() }, "030176");
-    value_is(&AccessKeyRecord { secret: "s".into(), user: "u".into() }, "0301730175");
+    value_is(
+        &AccessKeyRecord { secret: "s".into(), user: "u".into(), kept: Default::default() },
+        "0301730175",
+    );
     value_is(
         &PolicyDocument { name: "p".into(), revision: Revision(300), text: "t".into() },
         "030170ac020174",

@@ -321,6 +321,8 @@ pub struct AccessKeyRecord {
     pub secret: String,
     /// Its id.
     pub user: String,
+    #[serde(skip)]
+    pub kept: Extensions,
 }
 
 impl std::fmt::Debug for AccessKeyRecord {
@@ -409,6 +411,7 @@ kept!(
     SettingsRecord,
     OutcomeRecord,
     UploadRecord,
+    AccessKeyRecord,
     UserRecord,
     WorkRecord,
 );
@@ -422,7 +425,6 @@ impl Row for SettingRecord {}
 impl Row for HoldRecord {}
 impl Row for LayoutRecord {}
 impl Row for ashlar_placement::ChunkLayout {}
-impl Row for AccessKeyRecord {}
 impl Row for PolicyDocument {}
 
 impl VersionRecord {

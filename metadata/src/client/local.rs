@@ -30,6 +30,9 @@ impl Inner {
 
 /// Whether the question is for one thing that is there or not.
 fn names_one(query: &Query) -> bool {
+    if let Query::Rights { query } = query {
+        return query.names_one();
+    }
     matches!(
         query,
         Query::Bucket { .. } | Query::AccessKey { .. } | Query::User { .. } | Query::BucketSettings { .. }
@@ -37,6 +40,9 @@ fn names_one(query: &Query) -> bool {
 }
 
 fn is_there(answer: &Answer) -> bool {
+    if let Answer::Rights(answer) = answer {
+        return !matches!(answer, ashlar_catalog::rights::RightsAnswer::Absent);
+    }
     if let Answer::Bucket(row) = answer {
         return row.as_ref().is_some_and(|row| row.phase == BucketPhase::Active);
     }

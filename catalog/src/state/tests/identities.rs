@@ -13,13 +13,13 @@ use ashlar_types::{
     service::{Quota, User},
 };
 
-fn run(group: &mut Group, command: SystemCommand) -> Outcome {
+pub(super) fn run(group: &mut Group, command: SystemCommand) -> Outcome {
     group.run_any(Command::System(command))
 }
 
 /// And nothing is changed.
 #[track_caller]
-fn refused(group: &mut Group, command: SystemCommand) -> Refusal {
+pub(super) fn refused(group: &mut Group, command: SystemCommand) -> Refusal {
     let rows = |group: &Group| {
         let mut rows = dump(&group.kv);
         rows.retain(|(table, _), _| matches!(table, Table::Identities | Table::Directory));
@@ -31,11 +31,11 @@ fn refused(group: &mut Group, command: SystemCommand) -> Refusal {
     refusal
 }
 
-fn user(id: &str, display_name: &str, email: &str) -> User {
+pub(super) fn user(id: &str, display_name: &str, email: &str) -> User {
     User { id: id.into(), display_name: display_name.into(), email: email.into() }
 }
 
-fn create(id: &str, key: &str, restore: bool) -> SystemCommand {
+pub(super) fn create(id: &str, key: &str, restore: bool) -> SystemCommand {
     SystemCommand::CreateUser {
         user: user(id, "name", "mail"),
         access_key: key.into(),
@@ -44,7 +44,7 @@ fn create(id: &str, key: &str, restore: bool) -> SystemCommand {
     }
 }
 
-fn with_ann() -> Group {
+pub(super) fn with_ann() -> Group {
     let mut group = Group::empty(GroupId::SYSTEM);
     group.raise();
     run(&mut group, create("ann", "K1", false)).unwrap();
