@@ -6,15 +6,18 @@ use ashlar_datapath::query_error;
 use ashlar_member::cluster::upkeep::NewBuckets;
 use ashlar_s3api::{
     backend,
+    error::S3Result,
     health::{Check, Question},
+    sts::{Grant, SessionRequest, TokenService},
 };
 use ashlar_types::{
     BucketName, Bypass, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, UploadId, UploadInfo,
     UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    identity::Credentials,
     service::{
-        AccessKey, BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject,
-        CreateBucket, CreateUpload, DeleteKey, Deleted, GetObject, ListParts, ObjectRead, PartPage,
-        PutObject, UploadPart, UploadPartCopy, User, Written, WrittenPart,
+        BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
+        CreateUpload, DeleteKey, Deleted, GetObject, ListParts, ObjectRead, PartPage, PutObject, UploadPart,
+        UploadPartCopy, User, Written, WrittenPart,
     },
 };
 use async_trait::async_trait;
@@ -59,9 +62,8 @@ impl backend::Health for NodeBackend {
 
 #[async_trait]
 impl backend::Identities for NodeBackend {
-    async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ObjectError> {
-        let question = ask::AccessKey { id: id.to_owned() };
-        self.gateway()?.member.metadata.ask_local(question, KEY_DEADLINE).await.map_err(query_error)
+    async fn credentials(&self, id: &str, token: Option<&str>) -> Result<Credentials, backend::Rejected> {
+        self.gateway()?.identities.credentials(id, token).await
     }
 
     async fn user(&self, id: &str) -> Result<Option<User>, ObjectError> {
@@ -76,8 +78,42 @@ impl backend::Identities for NodeBackend {
     }
 }
 
+impl std::fmt::Debug for NodeBackend {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeBackend").finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl TokenService for NodeBackend {
+    async fn issue(&self, request: SessionRequest) -> S3Result<Grant> {
+        self.gateway()?.identities.issue(request).await
+    }
+
+    async fn check_code(&self, user: &str, serial: &str, code: &str) -> S3Result<()> {
+        self.gateway()?.identities.check_code(user, serial, code).await
+    }
+}
+
 #[async_trait]
 impl backend::Buckets for NodeBackend {
+    async fn list_all_buckets(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BucketInfo>, ObjectError> {
+        self.buckets()?.list_all(prefix, after, limit).await
+    }
+
+    fn lists_usable_buckets(&self) -> bool {
+        self.gateway().is_ok_and(|gateway| gateway.member.upkeep.lists_usable_buckets())
+    }
+
+    fn is_finalized(&self) -> bool {
+        self.gateway().is_ok_and(Gateway::has_guards)
+    }
+
     async fn list_buckets(&self, page: backend::BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
         self.buckets()?.list(page).await
     }

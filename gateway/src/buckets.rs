@@ -41,12 +41,15 @@ impl Buckets {
 
     /// An active bucket, perhaps from this node's copy of the directory.
     pub async fn get(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
+        if name.is_directory() && self.metadata.map().feature_level < FEATURE_LEVEL_GUARDS {
+            return Err(ObjectError::NoSuchBucket);
+        }
         let question = ask::Bucket { name: name.clone() };
         active(self.metadata.ask_local(question, STEP_DEADLINE).await.map_err(query_error)?)
     }
 
     /// An active bucket, by a linearizable read.
-    async fn get_fresh(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
+    pub async fn get_fresh(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
         active(self.query(GroupId::SYSTEM, ask::Bucket { name: name.clone() }).await?)
     }
 
@@ -88,10 +91,27 @@ impl Buckets {
         Ok(page.select(rows.into_iter().map(|row| row.info)))
     }
 
+    /// A page of the buckets of all owners. Needs feature level 5.
+    pub async fn list_all(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BucketInfo>, ObjectError> {
+        let (prefix, after, limit) =
+            (prefix.to_owned(), after.to_owned(), u32::try_from(limit).unwrap_or(u32::MAX));
+        let rows = self.query(GroupId::SYSTEM, ask::AllBucketsPage { prefix, after, limit }).await?;
+        Ok(rows.into_iter().map(|row| row.info).collect())
+    }
+
     /// Reserves the name, creates the bucket in a group, activates the name. Each step can be repeated, by
     /// this gateway or, if it dies, by a background job.
     pub async fn create(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {
         let CreateBucket { name, owner, location, documents } = create;
+        // Older releases cannot decode such a name.
+        if name.is_directory() && self.metadata.map().feature_level < FEATURE_LEVEL_GUARDS {
+            return Err(ObjectError::Unavailable("names that end in --x-s3 need `ashlar upgrade finalize`"));
+        }
         let group = self.choose_group()?;
         let reserve = SystemCommand::ReserveBucket { name, owner, location, group, documents };
         let Done::Bucket(info) = self.propose(GroupId::SYSTEM, Command::System(reserve)).await? else {

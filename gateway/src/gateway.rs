@@ -1,6 +1,6 @@
 //! The S3 side of a member: the bucket directory, users and the audit log.
 
-use crate::{audit::AuditLog, buckets::Buckets};
+use crate::{audit::AuditLog, buckets::Buckets, identities::Identities};
 use ashlar_member::member::Member;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 pub struct Gateway {
     pub member: Arc<Member>,
     pub buckets: Buckets,
+    pub identities: Identities,
     pub audit: Arc<AuditLog>,
     /// Held while users are read and written back, which takes two steps below feature level 5.
     pub(crate) changing_users: Mutex<()>,
@@ -16,6 +17,7 @@ pub struct Gateway {
 impl Gateway {
     pub fn new(member: Arc<Member>, audit: Arc<AuditLog>) -> Self {
         let buckets = Buckets::new(Arc::clone(&member.metadata), member.env.clone());
-        Self { member, buckets, audit, changing_users: Mutex::new(()) }
+        let identities = Identities::new(Arc::clone(&member), Arc::clone(&audit));
+        Self { member, buckets, identities, audit, changing_users: Mutex::new(()) }
     }
 }

@@ -7,6 +7,7 @@ pub mod bucket_logs;
 mod buckets;
 pub mod certificate;
 pub mod gateway;
+pub mod identities;
 pub mod policy_check;
 pub mod position;
 pub mod self_signed;

@@ -53,6 +53,11 @@ impl Gateway {
         }
         match deleted {
             Deleted::Refused => syntax::user_id(&user.id)?,
+            Deleted::Restored if ["oidc:", "ldap:"].iter().any(|kind| user.id.starts_with(kind)) => {
+                return Err(ChangeError::Invalid(
+                    "this id is reserved for users of an identity provider".into(),
+                ));
+            }
             // The deleted user may have had an id from before there was a syntax.
             Deleted::Restored => syntax::text("a user id", &user.id)?,
         }
@@ -152,6 +157,9 @@ impl Gateway {
 
     pub async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
+            if self.has_guards() && ashlar_types::identity::built_in_policy(&name).is_some() {
+                return Err(ChangeError::Identities("a built-in policy cannot be deleted"));
+            }
             return Err(ChangeError::NotFound(
                 "no such policy; `ashlar policy list` shows the existing policies",
             ));
@@ -167,6 +175,8 @@ impl Gateway {
     /// Fails with `PolicyAttached` if the user has it already.
     pub async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.has_guards() {
+            // Built-in policies exist once group 0 has the level too.
+            self.member.raise_level(ashlar_types::GroupId::SYSTEM).await?;
             return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
@@ -204,7 +214,15 @@ impl Gateway {
         if id.is_empty() {
             return Ok(None);
         }
-        self.member.system_query(ask::AccessKey { id: id.to_owned() }).await
+        if !self.has_guards() {
+            return self.member.system_query(ask::AccessKey { id: id.to_owned() }).await;
+        }
+        Ok(self.identities.key(id).await?.map(|key| AccessKey {
+            id: id.to_owned(),
+            secret: key.secret.0,
+            user: key.rights.user,
+            policies: key.rights.policies,
+        }))
     }
 
     pub async fn users(&self) -> Result<Vec<UserRow>, ChangeError> {

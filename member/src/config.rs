@@ -16,7 +16,10 @@ use crate::{
 use ashlar_datapath::TagHashing;
 use ashlar_placement::Labels;
 use ashlar_preflight::system::System;
-use ashlar_s3api::access_log::AccessLogFormat;
+use ashlar_s3api::{
+    access_log::AccessLogFormat,
+    proxies::{ProxySource, TrustedProxies},
+};
 use ashlar_types::limits::{GIB, MIB};
 use serde::{
     Deserialize, Deserializer,
@@ -72,6 +75,9 @@ pub struct Config {
     pub sigv2: Option<bool>,
     /// Whether clients may send keys for their objects over HTTP.
     pub customer_keys_over_http: bool,
+    /// Whether other machines get temporary credentials over HTTP.
+    pub sts_over_http: bool,
+    pub trusted_proxies: TrustedProxies,
     /// Answers as the conformance suite wants them where it differs from AWS; `dev` only.
     pub conformance: bool,
     /// For comparative measurements; `dev` only.
@@ -206,6 +212,11 @@ struct FileS3 {
     sigv2: Option<bool>,
     #[serde(default)]
     customer_keys_over_http: bool,
+    #[serde(default)]
+    sts_over_http: bool,
+    #[serde(default)]
+    trusted_proxies: Vec<String>,
+    proxy_source: Option<ProxySource>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     access_log: Option<PathBuf>,
@@ -227,6 +238,13 @@ impl FileS3 {
             (None, Some(_)) => Err(("s3.tls_cert", "is required when s3.tls_key is set".into())),
             (Some(_), None) => Err(("s3.tls_key", "is required when s3.tls_cert is set".into())),
         }
+    }
+
+    fn proxies(&self) -> Result<TrustedProxies, String> {
+        if self.proxy_source.is_some() && self.trusted_proxies.is_empty() {
+            return Err("is required when s3.proxy_source is set".into());
+        }
+        TrustedProxies::new(&self.trusted_proxies, self.proxy_source.unwrap_or_default())
     }
 
     fn domain(&self) -> Result<Option<String>, String> {
@@ -317,6 +335,7 @@ impl Config {
         let wrong = |key, problem: String| ConfigError::Value { path: path.to_owned(), key, problem };
         let (s3_listen, rpc_listen) = (file.s3_listen.0, file.rpc_listen.0);
 
+        let trusted_proxies = file.s3.proxies().map_err(|problem| wrong("s3.trusted_proxies", problem))?;
         if file.drives.is_empty() {
             return Err(wrong(
                 "drives",
@@ -387,6 +406,8 @@ impl Config {
             s3_domain,
             sigv2: file.s3.sigv2,
             customer_keys_over_http: file.s3.customer_keys_over_http,
+            sts_over_http: file.s3.sts_over_http,
+            trusted_proxies,
             conformance: false,
             tag_hashing: TagHashing::default(),
             times: Times::default(),

@@ -5,7 +5,7 @@ use anyhow::{Context, anyhow, bail};
 use ashlar_runtime::{ClockExt, Connection, Net, RealClock, RealNet};
 use bytes::Bytes;
 use http::{Request, Response, Uri, header, request::Builder, uri::Authority};
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -20,6 +20,7 @@ pub struct Endpoint {
     tls: Option<TlsConnector>,
     /// The variable or key by which users name certificates to trust.
     bundle_name: &'static str,
+    answer_len_max: usize,
 }
 
 impl fmt::Display for Endpoint {
@@ -33,7 +34,32 @@ impl Endpoint {
         let (host, is_secure) = parse(url)?;
         let tls =
             if is_secure { Some(TlsConnector::from(Arc::new(trust(bundle, bundle_name)?))) } else { None };
-        Ok(Self { host, tls, bundle_name })
+        Ok(Self { host, tls, bundle_name, answer_len_max: usize::MAX })
+    }
+
+    /// Fetches a document of at most 1 MiB. Redirects are not followed.
+    pub async fn get(
+        url: &str,
+        trust: ClientConfig,
+        bundle_name: &'static str,
+        limit: Duration,
+    ) -> anyhow::Result<Bytes> {
+        let uri: Uri = url.parse().with_context(|| format!("`{url}` is not a URL"))?;
+        let origin = format!(
+            "{}://{}",
+            uri.scheme_str().unwrap_or_default(),
+            uri.authority().map_or("", Authority::as_str)
+        );
+        let (host, is_secure) = parse(&origin)?;
+        let request = Request::get(uri.path_and_query().map_or("/", |target| target.as_str()))
+            .header(header::HOST, host.as_str())
+            .header(header::ACCEPT, "application/json")
+            .header(header::USER_AGENT, "ashlar")
+            .body(Full::default())?;
+        let tls = is_secure.then(|| TlsConnector::from(Arc::new(trust)));
+        let response = Self { host, tls, bundle_name, answer_len_max: 1 << 20 }.ask(request, limit).await?;
+        anyhow::ensure!(response.status().is_success(), "{url} answered {}", response.status());
+        Ok(response.into_body())
     }
 
     pub fn post_json(&self, path: &str) -> Builder {
@@ -55,10 +81,10 @@ impl Endpoint {
 
     async fn send(&self, request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
         let connection = self.connect().await?;
-        let Some(tls) = &self.tls else { return exchange(connection, request).await };
+        let Some(tls) = &self.tls else { return exchange(connection, request, self.answer_len_max).await };
         let name = ServerName::try_from(self.host.host().trim_matches(['[', ']']).to_owned())?;
         let secured = tls.connect(name, connection).await.map_err(|error| self.explain_handshake(&error))?;
-        exchange(secured, request).await
+        exchange(secured, request, self.answer_len_max).await
     }
 
     fn explain_handshake(&self, error: &io::Error) -> anyhow::Error {
@@ -121,6 +147,23 @@ pub fn trust(bundle: Option<&Path>, bundle_name: &str) -> anyhow::Result<ClientC
         }
         None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
     }
+    client_config(roots)
+}
+
+/// The certificates of a PEM text; those of the system if it is empty.
+pub fn trust_pem(pem: &str) -> anyhow::Result<ClientConfig> {
+    if pem.is_empty() {
+        return trust(None, "");
+    }
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        roots.add(certificate?)?;
+    }
+    anyhow::ensure!(!roots.is_empty(), "it has no certificate in PEM format");
+    client_config(roots)
+}
+
+fn client_config(roots: RootCertStore) -> anyhow::Result<ClientConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
@@ -129,11 +172,13 @@ pub fn trust(bundle: Option<&Path>, bundle_name: &str) -> anyhow::Result<ClientC
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Full<Bytes>>,
+    len_max: usize,
 ) -> anyhow::Result<Response<Bytes>> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let answer = async {
         let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+        let body = Limited::new(body, len_max).collect().await.map_err(anyhow::Error::from_boxed)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
     };
     let (mut connection, mut answer) = (std::pin::pin!(connection), std::pin::pin!(answer));
     tokio::select! {

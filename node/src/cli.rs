@@ -38,6 +38,7 @@ mod dev;
 mod drive;
 mod escape;
 mod group;
+mod idp;
 mod inventory;
 mod jobs;
 mod key;
@@ -54,6 +55,7 @@ mod restore;
 mod retire;
 mod s3_uri;
 mod server;
+mod service_account;
 mod service_manager;
 mod shell;
 mod status;
@@ -133,9 +135,15 @@ enum Command {
     /// Verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Manage users and their S3 access keys.
+    /// Manage users, their groups and their S3 access keys.
     #[command(subcommand)]
     User(user::User),
+    /// Manage service accounts: extra keys of a user, with fewer rights or an expiry.
+    #[command(subcommand)]
+    ServiceAccount(service_account::ServiceAccount),
+    /// Manage identity providers, for logins with OpenID Connect and LDAP.
+    #[command(subcommand)]
+    Idp(idp::Idp),
     /// Manage the access policies of users.
     ///
     /// A user without policies has full access to their own buckets and objects, and to nothing else.
@@ -216,6 +224,8 @@ fn run(command: Command) -> Running {
         Command::Key(key) => succeeding(key.run()),
         Command::Audit(audit) => succeeding(ready(audit.run())),
         Command::User(user) => succeeding(user.run()),
+        Command::ServiceAccount(account) => succeeding(account.run()),
+        Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),
         Command::Completions(completions) => succeeding(ready(completions.run())),
@@ -297,6 +307,40 @@ fn print_removed<T>(admin: &Admin, result: anyhow::Result<T>, if_exists: bool) -
         result => drop(result?),
     }
     print_changed(admin)
+}
+
+/// Reports a change that may have been in force already; `already` says so.
+fn print_updated(admin: &Admin, updated: &ashlar_proto::admin::Updated, already: &str) -> anyhow::Result<()> {
+    if !updated.changed {
+        eprintln!("nothing changed: {already}");
+    }
+    if admin.json { print_json(updated) } else { Ok(()) }
+}
+
+/// Reports the removal of something that may not have been there, which is an error without `if_exists`.
+fn print_taken(
+    admin: &Admin,
+    result: anyhow::Result<ashlar_proto::admin::Updated>,
+    if_exists: bool,
+    absent: &str,
+) -> anyhow::Result<()> {
+    let updated = match result {
+        Err(error) if if_exists && connection::is_not_found(&error) => Default::default(),
+        result => result?,
+    };
+    anyhow::ensure!(updated.changed || if_exists, "{absent}");
+    print_updated(admin, &updated, absent)
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("warning: {}", warning.replace('\n', " "));
+    }
+}
+
+/// A list of names in one line.
+fn joined(names: &[String]) -> String {
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 /// Prints a document or a table.

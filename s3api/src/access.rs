@@ -9,7 +9,8 @@
 //!  2. an Allow in a user's policy, or in the bucket's, is enough;
 //!  3. who has no policy may do everything with what it owns; what policies say takes the place of that;
 //!  4. whoever began an upload may list its parts and abort it;
-//!  5. what an ACL grants, where ACLs are in force.
+//!  5. what an ACL grants, where ACLs are in force;
+//!  6. whatever allows it, each policy of a session or service account must allow it too.
 
 mod context;
 mod sender;
@@ -19,7 +20,7 @@ mod cases;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use context::{KeyId, RequestTags};
+pub(crate) use context::{Begun, Origin, RequestTags};
 pub(crate) use sender::Sender;
 
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
     connection::Security,
     error::{S3Result, denied},
     headers::{condition, has, lock, metadata, text},
-    policy::{Context, Known, Policy, Principal, Question, Verdict},
+    policy::{Context, Known, Policy, Principal, Question, Values, Verdict},
     settings::{Ownership, RequestPayment, Settings},
     table::{Operation, When},
     target::Query,
@@ -76,6 +77,8 @@ pub(crate) struct Request<'a> {
     pub(crate) identity: &'a Identity,
     /// Of the user.
     pub(crate) policies: &'a [Arc<Policy>],
+    /// Of the session or service account.
+    pub(crate) limits: &'a [Arc<Policy>],
     pub(crate) bucket: Option<&'a Bucket>,
     pub(crate) key: Option<&'a ObjectKey>,
     pub(crate) operation: Operation,
@@ -88,7 +91,7 @@ pub(crate) struct Request<'a> {
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: &'a Query,
     pub(crate) tags: RequestTags<'a>,
-    pub(crate) key_id: KeyId<'a>,
+    pub(crate) origin: Origin<'a>,
     pub(crate) client: Option<IpAddr>,
     pub(crate) security: Security,
     pub(crate) now: Timestamp,
@@ -222,11 +225,11 @@ impl Request<'_> {
     /// Whether a policy denies an action, which may be another one than the request needs.
     pub(crate) fn denies(&self, action: Action) -> bool {
         let context = RequestContext { request: self, action, object: None, prefix: None };
-        let [of_user, of_bucket] = self.verdicts(&context, &self.resource());
-        of_user.and(of_bucket).denied != Known::No
+        let [of_user, of_bucket, of_limits] = self.verdicts(&context, &self.resource());
+        of_user.and(of_bucket).and(of_limits).denied != Known::No
     }
 
-    fn resource(&self) -> String {
+    pub(crate) fn resource(&self) -> String {
         match (self.bucket, self.key) {
             (None, _) => "arn:aws:s3:::*".to_owned(),
             (Some(bucket), None) => format!("arn:aws:s3:::{}", bucket.info.name),
@@ -246,7 +249,7 @@ impl Request<'_> {
     }
 
     /// `prefix`: what a list would be asked for, where the question is not about the request itself.
-    fn decide_about(
+    pub(crate) fn decide_about(
         &self,
         right: Right,
         resource: &str,
@@ -255,7 +258,11 @@ impl Request<'_> {
     ) -> Decision {
         let Right { action, as_part_of } = right;
         let context = RequestContext { request: self, action, object, prefix };
-        let [of_user, of_bucket] = self.verdicts(&context, resource);
+        let [of_user, of_bucket, of_limits] = self.verdicts(&context, resource);
+        let within_limits = of_limits.permits();
+        if within_limits == Known::No {
+            return Decision::Denied;
+        }
 
         let mends = action.mends_the_policy() && self.owns_bucket() && of_user.denied == Known::No;
         let verdict = of_user.and(of_bucket);
@@ -270,15 +277,15 @@ impl Request<'_> {
             (Known::Unknown, _) | (_, Known::Unknown) => Known::Unknown,
             (Known::No, Known::No) => Known::No,
         };
-        match verdict.allowed.max(otherwise) {
+        match verdict.allowed.max(otherwise).min(within_limits) {
             Known::Yes => Decision::Allowed,
             Known::Unknown => Decision::Depends,
             Known::No => Decision::Denied,
         }
     }
 
-    /// What the user's policies say, and what the bucket's does.
-    fn verdicts(&self, context: &RequestContext<'_>, resource: &str) -> [Verdict; 2] {
+    /// What the user's policies say, the bucket's, and those that limit the credentials.
+    fn verdicts(&self, context: &RequestContext<'_>, resource: &str) -> [Verdict; 3] {
         let action = context.action;
         let principal = if self.identity.is_anonymous() {
             Principal::Anonymous
@@ -286,13 +293,10 @@ impl Request<'_> {
             Principal::User(&self.identity.user.id)
         };
         let question = Question { principal, action: action.name(), resource, context };
-        let of_user = self
-            .policies
-            .iter()
-            .fold(Verdict::SILENT, |verdict, policy| verdict.and(policy.evaluate(&question)));
+        let of_user = Verdict::of_any(self.policies, &question);
         let of_bucket =
             self.bucket.map_or(Verdict::SILENT, |bucket| self.bucket_verdict(bucket, action, &question));
-        [of_user, of_bucket]
+        [of_user, of_bucket, Verdict::of_limits(self.limits, &question)]
     }
 
     fn bucket_verdict(&self, bucket: &Bucket, action: Action, question: &Question<'_>) -> Verdict {
@@ -311,6 +315,32 @@ impl Request<'_> {
         if blocked { Verdict { allowed: Known::No, ..verdict } } else { verdict }
     }
 
+    /// Whether ownership and ACL grants to the user count.
+    pub(crate) fn has_default_rights(&self) -> bool {
+        !self.identity.is_anonymous() && self.policies.is_empty() && !self.identity.scope.restricted
+    }
+
+    /// Whether the user's policies allow listing the bucket, at least below some prefix.
+    pub(crate) fn can_use(&self, bucket: &BucketName) -> bool {
+        struct AnyListing<'a>(RequestContext<'a>);
+
+        impl Context for AnyListing<'_> {
+            fn values(&self, key: &str) -> Values<'_> {
+                let is_of_listing = matches!(key, "s3:prefix" | "s3:delimiter" | "s3:max-keys");
+                if is_of_listing { Values::Unknown } else { self.0.values(key) }
+            }
+        }
+        let action = Action::ListBucket;
+        let question = Question {
+            principal: Principal::User(&self.identity.user.id),
+            action: action.name(),
+            resource: &format!("arn:aws:s3:::{bucket}"),
+            context: &AnyListing(RequestContext { request: self, action, object: None, prefix: None }),
+        };
+        let of_limits = Verdict::of_limits(self.limits, &question);
+        Verdict::of_any(self.policies, &question).permits().min(of_limits.permits()) != Known::No
+    }
+
     fn owns_bucket(&self) -> bool {
         !self.identity.is_anonymous()
             && self.bucket.is_some_and(|bucket| bucket.info.owner == self.identity.user.id)
@@ -318,7 +348,7 @@ impl Request<'_> {
 
     /// The right of whoever owns what the action is about.
     fn owns(&self, action: Action, object: Option<&VersionInfo>) -> Known {
-        if self.identity.is_anonymous() || !self.policies.is_empty() {
+        if !self.has_default_rights() {
             return Known::No;
         }
         let Some(bucket) = self.bucket else {
@@ -381,9 +411,7 @@ impl Request<'_> {
             let meant = match &grant.grantee {
                 Grantee::AllUsers => public,
                 Grantee::AuthenticatedUsers => public && !self.identity.is_anonymous(),
-                Grantee::User(id) => {
-                    !self.identity.is_anonymous() && self.policies.is_empty() && *id == self.identity.user.id
-                }
+                Grantee::User(id) => self.has_default_rights() && *id == self.identity.user.id,
                 Grantee::LogDelivery => false,
             };
             meant && grant.permission.includes(wanted)

@@ -102,6 +102,48 @@ pub(crate) fn of_headers(headers: &HeaderMap, owners: Owners<'_>) -> S3Result<Op
     }
 }
 
+/// The sets of headers that give a new object this ACL.
+pub(crate) fn possible_headers(acl: &Acl, owners: Owners<'_>) -> Vec<HeaderMap> {
+    const CANNED: [&str; 7] = [
+        "private",
+        "bucket-owner-full-control",
+        "bucket-owner-read",
+        "public-read",
+        "public-read-write",
+        "authenticated-read",
+        "log-delivery-write",
+    ];
+    // Empty for a private object.
+    let mut granted = HeaderMap::new();
+    for (name, permission) in GRANT_HEADERS {
+        let grantees = acl.grants().iter().filter(|grant| grant.permission == permission).map(|grant| {
+            match &grant.grantee {
+                Grantee::User(id) => format!("id={id}"),
+                Grantee::AllUsers => format!("uri={ALL_USERS}"),
+                Grantee::AuthenticatedUsers => format!("uri={AUTHENTICATED_USERS}"),
+                Grantee::LogDelivery => format!("uri={LOG_DELIVERY}"),
+            }
+        });
+        let value = grantees.collect::<Vec<_>>().join(",");
+        if let Some(value) = http::HeaderValue::from_str(&value).ok().filter(|value| !value.is_empty()) {
+            granted.insert(name, value);
+        }
+    }
+    let names = CANNED.into_iter().filter(|name| canned(name, owners).as_ref() == Some(acl));
+    let header = |name| {
+        HeaderMap::from_iter([(
+            http::HeaderName::from_static("x-amz-acl"),
+            http::HeaderValue::from_static(name),
+        )])
+    };
+    let mut sets: Vec<HeaderMap> = names.map(header).collect();
+    // Grants that equal a canned ACL count as that, so that a Deny of `public-read` holds.
+    if sets.is_empty() || granted.is_empty() {
+        sets.insert(0, granted);
+    }
+    sets
+}
+
 fn canned(name: &str, owners: Owners<'_>) -> Option<Acl> {
     let to = |grantee, permission| Grant { grantee, permission };
     let others = match name {

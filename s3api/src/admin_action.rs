@@ -66,6 +66,27 @@ pub const METHODS: &[&str] = &[
     "AttachPolicy",
     "DetachPolicy",
     "CheckPolicies",
+    "SetUserState",
+    "RevokeSessions",
+    "SetAccessKeyState",
+    "AddMfaDevice",
+    "RemoveMfaDevice",
+    "ListUserGroups",
+    "CreateUserGroup",
+    "DeleteUserGroup",
+    "SetGroupMember",
+    "SetGroupPolicy",
+    "CreateServiceAccount",
+    "ListServiceAccounts",
+    "DeleteServiceAccount",
+    "AllowBucket",
+    "SetBucketOwner",
+    "ListProviders",
+    "PutProvider",
+    "DeleteProvider",
+    "MapProviderGroup",
+    "TestProvider",
+    "ExplainPolicy",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -84,10 +105,35 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "RunJob",
     "DamagedObjects",
     "ConfirmRestore",
+    "SetUserState",
+    "RevokeSessions",
+    "SetAccessKeyState",
+    "AddMfaDevice",
+    "RemoveMfaDevice",
+    "ListUserGroups",
+    "CreateUserGroup",
+    "DeleteUserGroup",
+    "SetGroupMember",
+    "SetGroupPolicy",
+    "CreateServiceAccount",
+    "ListServiceAccounts",
+    "DeleteServiceAccount",
+    "AllowBucket",
+    "SetBucketOwner",
+    "ListProviders",
+    "PutProvider",
+    "DeleteProvider",
+    "MapProviderGroup",
+    "TestProvider",
+    "ExplainPolicy",
 ];
 
 /// No policy gives these: a backup holds every secret key.
 pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup"];
+
+/// Every user may call these for their own service accounts, unless a policy denies it.
+pub(crate) const SELF_SERVICE: &[&str] =
+    &["CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount"];
 
 /// The method that can do all that this one does. What a policy allows or denies for it holds for this one too.
 pub(crate) fn covered_by(method: &str) -> Option<&'static str> {
@@ -101,7 +147,13 @@ pub(crate) fn covered_by(method: &str) -> Option<&'static str> {
 
 /// The method whose Deny holds for this one too. A user who may not create users may not add keys either.
 pub(crate) fn denied_with(method: &str) -> Option<&'static str> {
-    if method == "AddAccessKey" { Some("CreateUser") } else { covered_by(method) }
+    match method {
+        "AddAccessKey" => Some("CreateUser"),
+        // These change somebody's rights too.
+        "SetUserState" | "SetGroupMember" | "SetGroupPolicy" | "AllowBucket" | "SetBucketOwner"
+        | "PutProvider" | "MapProviderGroup" => Some("SetUserPolicies"),
+        _ => covered_by(method),
+    }
 }
 
 pub(crate) fn named(method: &str) -> String {

@@ -5,7 +5,7 @@
 
 mod methods;
 
-pub use methods::{Administration, Caller, Refusal};
+pub use methods::{Administration, Caller, Refusal, Signer};
 
 use crate::{
     access::Sender,
@@ -14,12 +14,12 @@ use crate::{
     answer::SERVER,
     auth::{self, AuthMode, Identity, PayloadMode},
     body,
-    connection::Connection,
+    connection::{Connection, is_private},
     error::{ErrorCode, S3Error, S3Result, denied},
     headers::plain,
     http_date,
     incoming::Incoming,
-    policy::{Known, Principal, Question, Verdict},
+    policy::{Known, Policy, Principal, Question, Verdict},
     response_body::ResponseBody,
     shared::Shared,
     target::bucket_of_host,
@@ -83,9 +83,9 @@ impl Shared {
                 .into());
         }
         let connection = Connection::of(parts);
-        if !connection.security.is_tls() && !connection.client.is_some_and(|client| client.is_loopback()) {
+        if !is_private(parts) {
             return Err(denied()
-                .message("Administration is answered over TLS or on the node's own machine only: it deals with secrets.")
+                .message("Administration is answered over TLS or on the node's own machine only, at localhost and without a proxy: it deals with secrets.")
                 .into());
         }
         if let Some(refusal) = self.backend.refusal() {
@@ -99,47 +99,54 @@ impl Shared {
                 .message("Sign it with Signature Version 4 in the Authorization header, the body included.")
                 .into());
         }
-        let caller = if administration.is_root(&identity.user.id) {
-            Caller::Root
-        } else {
-            self.admit_user(&identity, method, connection)?
-        };
+        let caller =
+            self.admit_user(&identity, administration.is_root(&identity.user.id), method, connection)?;
+        let signer = Signer { user: identity.user.id.clone(), scope: identity.scope.clone() };
         let document = self.admin_document(parts, payload, body).await?;
-        let answer = acting(&identity.user.id, administration.administer(caller, method, document)).await;
+        let answer =
+            acting(&identity.user.id, administration.administer(caller, signer, method, document)).await;
         let outcome = answer.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
         tracing::info!(user = identity.user.id, method, outcome, "admin call over the S3 port");
         answer
     }
 
-    fn admit_user(&self, identity: &Identity, method: &str, connection: Connection) -> S3Result<Caller> {
+    fn admit_user(
+        &self,
+        identity: &Identity,
+        is_root: bool,
+        method: &str,
+        connection: Connection,
+    ) -> S3Result<Caller> {
+        if is_root && identity.scope.limits.is_empty() {
+            return Ok(Caller::Root);
+        }
         if admin_action::ROOT_ONLY.contains(&method) {
             return Err(denied().message(format!("Only root may call {method}.")));
         }
-        if !self.may_administer(identity, method, connection)? {
-            let user = &identity.user.id;
-            return Err(denied().message(format!(
-                "{user} needs a policy that allows admin:{method}, and none that denies it."
-            )));
-        }
-        let adds_keys = self.may_administer(identity, "AddAccessKey", connection)?;
-        Ok(if adds_keys { Caller::KeyIssuer } else { Caller::User })
-    }
-
-    fn may_administer(&self, identity: &Identity, method: &str, connection: Connection) -> S3Result<bool> {
+        let (policies, limits) = (self.policies(identity)?, self.limits(identity)?);
         let Connection { client, security } = connection;
-        let policies = self.policies(identity)?;
-        let verdict = |method: &str| {
-            let question = Question {
-                principal: Principal::User(&identity.user.id),
-                action: &admin_action::named(method),
-                resource: admin_action::RESOURCE,
-                context: &Sender { identity, client, security, now: self.env.clock.wall() },
-            };
-            policies.iter().fold(Verdict::SILENT, |verdict, policy| verdict.and(policy.evaluate(&question)))
+        let sender = Sender { identity, client, security, now: self.env.clock.wall() };
+        let verdict = |method| verdict(sender, (!is_root).then_some(&policies[..]), &limits, method);
+        let of_method = verdict(method);
+        if of_method.permits() == Known::Yes {
+            return Ok(if verdict("AddAccessKey").permits() == Known::Yes {
+                Caller::KeyIssuer
+            } else {
+                Caller::User
+            });
+        }
+        if admin_action::SELF_SERVICE.contains(&method) && of_method.denied == Known::No {
+            return Ok(Caller::SelfService);
+        }
+        let user = &identity.user.id;
+        let also = if limits.is_empty() {
+            ""
+        } else {
+            " The policy of the session or service account must allow it too."
         };
-        let with = |other: Option<&'static str>| [Some(method), other].into_iter().flatten().map(verdict);
-        Ok(with(admin_action::covered_by(method)).any(|verdict| verdict.allowed == Known::Yes)
-            && with(admin_action::denied_with(method)).all(|verdict| verdict.denied == Known::No))
+        Err(denied().message(format!(
+            "{user} needs a policy that allows admin:{method}, and none that denies it.{also}"
+        )))
     }
 
     async fn admin_document(&self, parts: &Parts, payload: PayloadMode, body: Incoming) -> S3Result<Bytes> {
@@ -147,5 +154,32 @@ impl Shared {
         let clock = Arc::clone(&self.env.clock);
         let (stream, _) = body::decode(body, &parts.headers, payload, self.lanes.clone(), clock, idle)?;
         body::collect(stream, DOCUMENT_LEN_MAX).await
+    }
+}
+
+/// What policies say about a method. Root has `None` for its own, which are not consulted.
+pub(crate) fn verdict(
+    sender: Sender<'_>,
+    policies: Option<&[Arc<Policy>]>,
+    limits: &[Arc<Policy>],
+    method: &str,
+) -> Verdict {
+    let verdict = |method: &str| {
+        let question = Question {
+            principal: Principal::User(&sender.identity.user.id),
+            action: &admin_action::named(method),
+            resource: admin_action::RESOURCE,
+            context: &sender,
+        };
+        let of_limits = Verdict::of_limits(limits, &question);
+        policies.map_or(of_limits, |policies| {
+            let of_user = Verdict::of_any(policies, &question);
+            Verdict { allowed: of_user.allowed.min(of_limits.allowed), ..of_user.and(of_limits) }
+        })
+    };
+    let with = |other: Option<&str>| other.map_or(Verdict::SILENT, verdict).and(verdict(method));
+    Verdict {
+        allowed: with(admin_action::covered_by(method)).allowed,
+        denied: with(admin_action::denied_with(method)).denied,
     }
 }

@@ -3,12 +3,12 @@
 //! What a decision hangs on is looked up here; `access` decides. A request that may not know whether a key exists gets
 //! the same refusal either way.
 
-mod inherited_key;
+mod inherited;
 mod initiator;
 mod source;
 
 use crate::{
-    access::{Bucket, KeyId, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
+    access::{Bucket, Origin, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
     action::{AclRight, Action},
     auth::{Identity, PayloadMode},
     bucket_log::{self, Logged},
@@ -78,7 +78,7 @@ impl Shared {
             encryption::remove_store_keys(&mut headers);
         }
         unsupported::refuse(operation, &headers)?;
-        let policies = self.policies(&identity)?;
+        let (policies, limits) = (self.policies(&identity)?, self.limits(&identity)?);
         let bucket = match bucket {
             Some(bucket) => {
                 check_expected_owner(text(&headers, "x-amz-expected-bucket-owner")?, &bucket.info)?;
@@ -90,13 +90,14 @@ impl Shared {
         let request = Request {
             identity: &identity,
             policies: &policies,
+            limits: &limits,
             bucket: bucket.as_ref(),
             key: resource.key(),
             operation,
             version: query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
-            key_id: KeyId::OfRequest,
+            origin: Origin::Request,
             headers: &headers,
             query: &query,
             tags: if matches!(
@@ -112,13 +113,11 @@ impl Shared {
             now: self.env.clock.wall(),
             writers_overwrite: self.config.has(Difference::WritersOverwrite),
         };
-        let inherited = if inherited_key::is_needed(&request) {
-            Box::pin(self.inherited_metadata(&request)).await?
+        let mut permit = if inherited::is_needed(&request) {
+            Box::pin(self.permit_inherited(&request)).await
         } else {
-            None
+            self.permit(operation, &request, resource.bucket()).await
         };
-        let request = Request { key_id: inherited_key::of(inherited.as_deref()), ..request };
-        let mut permit = self.permit(operation, &request, resource.bucket()).await;
         if permit.is_err() && self.is_initiator(&request).await? {
             let request = Request { is_initiator: true, ..request };
             permit = self.permit(operation, &request, resource.bucket()).await;
@@ -144,6 +143,7 @@ impl Shared {
             operation,
             identity,
             policies,
+            limits,
             connection,
             headers,
             query,
@@ -305,6 +305,23 @@ impl Shared {
     /// The user's policies, each parsed once for every change of it.
     pub(crate) fn policies(&self, identity: &Identity) -> S3Result<Vec<Arc<Policy>>> {
         identity.policies.iter().map(|document| self.policy(document)).collect()
+    }
+
+    /// The policies that limit a session or service account, each parsed once while it is in use.
+    pub(crate) fn limits(&self, identity: &Identity) -> S3Result<Vec<Arc<Policy>>> {
+        let limit = |text: &String| {
+            if let Some(policy) = lock(&self.limits).get(text) {
+                return Ok(Arc::clone(policy));
+            }
+            let policy = Arc::new(Policy::parse(text, PolicyOf::User).map_err(|_| denied())?);
+            let mut known = lock(&self.limits);
+            if known.len() >= POLICIES_MAX {
+                known.clear();
+            }
+            known.insert(text.clone(), Arc::clone(&policy));
+            Ok(policy)
+        };
+        identity.scope.limits.iter().map(limit).collect()
     }
 
     fn policy(&self, document: &PolicyDocument) -> S3Result<Arc<Policy>> {

@@ -23,6 +23,7 @@ mod hex;
 mod payload;
 mod query;
 pub mod sign;
+mod token;
 mod version_2;
 
 #[cfg(test)]
@@ -37,15 +38,17 @@ pub use chunk::ChunkSigner;
 pub use form::verify_form;
 pub(crate) use hex::decode_32 as decode_signature;
 pub use payload::{PayloadMode, Trailer};
+pub(crate) use token::session_token;
 
 use crate::{
-    backend::Identities,
+    backend::{Identities, Rejected},
     error::{ErrorCode, S3Error, S3Result},
 };
 use ashlar_runtime::Clock;
 use ashlar_types::{
     Timestamp,
-    service::{AccessKey, PolicyDocument, User},
+    identity::{Credentials, Scope},
+    service::{PolicyDocument, User},
 };
 use claim::Mechanism;
 use http::{HeaderMap, HeaderName, request::Parts};
@@ -55,7 +58,9 @@ use subtle::ConstantTimeEq;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const AMZ_CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
-const AMZ_SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
+
+/// The service that clients sign for when they use directory buckets.
+const EXPRESS: &str = "s3express";
 
 /// The longest life of a presigned request.
 pub const PRESIGNED_EXPIRY_MAX: Duration = Duration::from_hours(7 * 24);
@@ -70,6 +75,8 @@ pub struct AuthConfig {
     /// Hosts below which every bucket has a host of its own, such as `s3.example.com` for `bucket.s3.example.com`.
     /// Without a port. For all other hosts the path names the bucket.
     pub domains: Vec<String>,
+    /// The services that a credential scope may name; the first is the usual one.
+    pub services: &'static [&'static str],
 }
 
 impl Default for AuthConfig {
@@ -79,6 +86,7 @@ impl Default for AuthConfig {
             clock_skew_max: Duration::from_mins(15),
             sigv2: Version2::default(),
             domains: Vec::new(),
+            services: &[credential::SERVICE, EXPRESS],
         }
     }
 }
@@ -175,16 +183,25 @@ pub struct Identity {
     pub signed_at: Option<Timestamp>,
     /// Of the user.
     pub policies: Vec<PolicyDocument>,
+    pub scope: Scope,
+    /// It was signed for S3 Express.
+    pub is_express: bool,
 }
 
 impl Identity {
-    fn of_key(access_key: AccessKey, mode: AuthMode, signed_at: Timestamp) -> Self {
+    pub(crate) fn of_key(
+        Credentials { key, scope }: Credentials,
+        mode: AuthMode,
+        signed_at: Timestamp,
+    ) -> Self {
         Self {
-            user: access_key.user,
-            access_key_id: access_key.id,
+            user: key.user,
+            access_key_id: key.id,
             mode,
             signed_at: Some(signed_at),
-            policies: access_key.policies,
+            policies: key.policies,
+            scope,
+            is_express: false,
         }
     }
 }
@@ -226,30 +243,32 @@ pub async fn verify<T>(
     config: &AuthConfig,
 ) -> Result<Verified<T>, S3Error> {
     let now = clock.wall();
-    let (identity, payload) = match Mechanism::read(parts, config)? {
+    let (mechanism, token) = (Mechanism::read(parts, config)?, session_token(parts)?);
+    let (identity, payload) = match mechanism {
+        Mechanism::Nothing if token.is_some() => return Err(ErrorCode::InvalidToken.into()),
         Mechanism::Nothing => {
             anonymous::refuse_response_headers(parts)?;
             (Identity::anonymous(), PayloadMode::unsigned(&parts.headers)?)
         }
         Mechanism::Version2(claim) => {
             claim.check_time(now, config)?;
-            let access_key = access_key(identities, &claim.access_key_id).await?;
-            claim.check_signature(parts, &access_key, config)?;
+            let credentials = credentials(identities, &claim.access_key_id, token.as_deref()).await?;
+            claim.check_signature(parts, &credentials.key, config)?;
             (
-                Identity::of_key(access_key, claim.mode, claim.signed_at()),
+                Identity::of_key(credentials, claim.mode, claim.signed_at()),
                 PayloadMode::unsigned(&parts.headers)?,
             )
         }
         Mechanism::Version4(claim) => {
             claim.check_scope(config)?;
             claim.check_time(now, config)?;
-            let access_key = access_key(identities, claim.access_key_id()).await?;
-            let key = claim.credential.signing_key(&access_key.secret);
+            let credentials = credentials(identities, claim.access_key_id(), token.as_deref()).await?;
+            let key = claim.credential.signing_key(&credentials.key.secret);
             let string_to_sign = claim.string_to_sign(parts)?;
             let signature = key.sign(string_to_sign.as_bytes());
             if !bool::from(signature.ct_eq(&claim.signature)) {
                 let error = S3Error::new(ErrorCode::SignatureDoesNotMatch)
-                    .element("AWSAccessKeyId", access_key.id)
+                    .element("AWSAccessKeyId", credentials.key.id)
                     .element("StringToSign", string_to_sign)
                     .element("SignatureProvided", hex::encode(&claim.signature));
                 return Err(match canonical::text(&claim.signed(parts)) {
@@ -258,17 +277,50 @@ pub async fn verify<T>(
                 });
             }
             let (scope, mode, signed_at) = (claim.credential.scope(), claim.mode, claim.time);
+            let is_express = claim.credential.service == EXPRESS;
             let payload =
                 claim.payload.into_mode(|| ChunkSigner::new(key, claim.timestamp, scope, signature));
-            (Identity::of_key(access_key, mode, signed_at), payload)
+            (Identity { is_express, ..Identity::of_key(credentials, mode, signed_at) }, payload)
         }
     };
     Ok(Verified { inner, identity, payload })
 }
 
-async fn access_key(identities: &dyn Identities, id: &str) -> S3Result<AccessKey> {
-    let access_key = identities.access_key(id).await?;
-    access_key.ok_or_else(|| S3Error::new(ErrorCode::InvalidAccessKeyId).element("AWSAccessKeyId", id))
+/// Authenticates a request to STS. Its signature covers the body, without a header that says so.
+pub(crate) async fn verify_for_sts(
+    parts: &Parts,
+    body: &[u8],
+    identities: &dyn Identities,
+    clock: &dyn Clock,
+    config: &AuthConfig,
+) -> S3Result<Identity> {
+    let mut parts = parts.clone();
+    parts
+        .headers
+        .insert(AMZ_CONTENT_SHA256, crate::headers::plain(hex::encode(&ashlar_hashing::sha256(body))));
+    let config = AuthConfig { services: &["sts"], sigv2: Version2::Nowhere, ..config.clone() };
+    let identity = verify(&parts, (), identities, clock, &config).await?.identity;
+    if identity.mode == AuthMode::Header {
+        return Ok(identity);
+    }
+    Err(S3Error::new(ErrorCode::AccessDenied)
+        .message("This action needs Signature Version 4 in the Authorization header."))
+}
+
+async fn credentials(identities: &dyn Identities, id: &str, token: Option<&str>) -> S3Result<Credentials> {
+    identities.credentials(id, token).await.map_err(|rejected| refusal(rejected, id))
+}
+
+/// The answer to a request with this access key.
+pub fn refusal(rejected: Rejected, id: &str) -> S3Error {
+    let invalid_key = S3Error::new(ErrorCode::InvalidAccessKeyId).element("AWSAccessKeyId", id);
+    match rejected {
+        Rejected::NoSuchKey => invalid_key,
+        Rejected::Unusable(why) => invalid_key.message(why),
+        Rejected::InvalidToken => ErrorCode::InvalidToken.into(),
+        Rejected::EndedToken(why) => S3Error::new(ErrorCode::ExpiredToken).message(why),
+        Rejected::Failed(error) => error.into(),
+    }
 }
 
 /// The one value of a header; more than one could be read differently by two readers.

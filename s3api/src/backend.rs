@@ -13,10 +13,11 @@ use crate::health::{Check, Question};
 use ashlar_types::{
     BucketName, Bypass, ListPage, ListQuery, ObjectError, ObjectKey, UploadId, UploadInfo, UploadPage,
     UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    identity::Credentials,
     service::{
-        AccessKey, BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject,
-        CreateBucket, CreateUpload, DeleteKey, Deleted, GetObject, ListParts, ObjectRead, PartPage,
-        PutObject, UploadPart, UploadPartCopy, User, Written, WrittenPart,
+        BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
+        CreateUpload, DeleteKey, Deleted, GetObject, ListParts, ObjectRead, PartPage, PutObject, UploadPart,
+        UploadPartCopy, User, Written, WrittenPart,
     },
 };
 use async_trait::async_trait;
@@ -35,10 +36,30 @@ pub trait Health: Send + Sync + 'static {
     fn check(&self, question: Question) -> Check;
 }
 
+/// Why an access key or a session token cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rejected {
+    /// Confirmed by group 0.
+    NoSuchKey,
+    /// The key or its user is disabled, or the key has expired. The text is for the client.
+    Unusable(&'static str),
+    /// Not issued by this cluster for this access key.
+    InvalidToken,
+    /// The session has expired or was revoked. The text is for the client.
+    EndedToken(&'static str),
+    Failed(ObjectError),
+}
+
+impl From<ObjectError> for Rejected {
+    fn from(error: ObjectError) -> Self {
+        Self::Failed(error)
+    }
+}
+
 #[async_trait]
 pub trait Identities: Send + Sync + 'static {
-    /// `None`: there is no such key, confirmed by group 0.
-    async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ObjectError>;
+    /// The credentials of an access key, or of a session if there is a token.
+    async fn credentials(&self, id: &str, token: Option<&str>) -> Result<Credentials, Rejected>;
 
     async fn user(&self, id: &str) -> Result<Option<User>, ObjectError>;
 
@@ -70,6 +91,20 @@ impl BucketPage<'_> {
 pub trait Buckets: Send + Sync + 'static {
     /// Sorted by name.
     async fn list_buckets(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError>;
+
+    /// The first `limit` buckets of all owners whose names have the prefix and sort after `after`.
+    async fn list_all_buckets(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BucketInfo>, ObjectError>;
+
+    /// Whether ListBuckets also shows the buckets that a user's policies let the user list.
+    fn lists_usable_buckets(&self) -> bool;
+
+    /// Whether the cluster has feature level 5, so that every node understands what only this release stores.
+    fn is_finalized(&self) -> bool;
 
     /// Answers the bucket that the owner has by this name, with nothing changed, if there is one.
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError>;

@@ -1,7 +1,7 @@
 //! An authenticated, routed and authorised request, as an operation sees it.
 
 use crate::{
-    access::{Bucket, KeyId, Permit, Request, RequestTags, Right},
+    access::{Bucket, Origin, Permit, Request, RequestTags, Right},
     auth::{Identity, PayloadMode},
     body,
     conformance::Difference,
@@ -35,6 +35,8 @@ pub(crate) struct Call<'a> {
     pub(crate) identity: Identity,
     /// Of the user.
     pub(crate) policies: Vec<Arc<Policy>>,
+    /// Of the session or service account.
+    pub(crate) limits: Vec<Arc<Policy>>,
     pub(crate) connection: Connection,
     pub(crate) headers: HeaderMap,
     pub(crate) query: Query,
@@ -88,13 +90,14 @@ impl Call<'_> {
         Request {
             identity: &self.identity,
             policies: &self.policies,
+            limits: &self.limits,
             bucket: self.bucket.as_ref(),
             key: self.resource.key(),
             operation: self.operation,
             version: self.query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
-            key_id: KeyId::OfRequest,
+            origin: Origin::Request,
             headers: &self.headers,
             query: &self.query,
             tags,

@@ -20,6 +20,8 @@ pub(crate) enum ConditionKey {
     UserAgent,
     UserId,
     UserName,
+    /// What an identity provider said at the login, by the key's name.
+    Claim(&'static str),
     /// The owner of the bucket.
     ResourceAccount,
     AuthType,
@@ -68,6 +70,18 @@ const KEYS: &[(&str, ConditionKey)] = &[
     ("aws:UserAgent", ConditionKey::UserAgent),
     ("aws:userid", ConditionKey::UserId),
     ("aws:username", ConditionKey::UserName),
+    ("jwt:sub", ConditionKey::Claim("jwt:sub")),
+    ("jwt:iss", ConditionKey::Claim("jwt:iss")),
+    ("jwt:aud", ConditionKey::Claim("jwt:aud")),
+    ("jwt:azp", ConditionKey::Claim("jwt:azp")),
+    ("jwt:email", ConditionKey::Claim("jwt:email")),
+    ("jwt:name", ConditionKey::Claim("jwt:name")),
+    ("jwt:preferred_username", ConditionKey::Claim("jwt:preferred_username")),
+    ("jwt:upn", ConditionKey::Claim("jwt:upn")),
+    ("jwt:groups", ConditionKey::Claim("jwt:groups")),
+    ("ldap:user", ConditionKey::Claim("ldap:user")),
+    ("ldap:username", ConditionKey::Claim("ldap:username")),
+    ("ldap:groups", ConditionKey::Claim("ldap:groups")),
     ("s3:ResourceAccount", ConditionKey::ResourceAccount),
     ("s3:authType", ConditionKey::AuthType),
     ("s3:signatureAge", ConditionKey::SignatureAge),
@@ -88,7 +102,7 @@ const REQUEST_TAG: &str = "s3:requestobjecttag/";
 
 const NO_NETWORK: &str = "there are no endpoints of virtual networks here";
 const NO_ORGANISATION: &str = "there are no organisations here";
-const NO_SESSION: &str = "users sign with keys of their own, never with those of a session";
+const NO_SESSION: &str = "policies cannot test the properties of a session";
 pub(crate) const NO_SERVICE: &str = "no other service sends requests here";
 const NO_ACCESS_POINT: &str = "there are no access points here";
 const NO_TAG: &str = "only the tags of objects can be asked for";
@@ -289,6 +303,7 @@ impl ConditionKey {
                 | Self::SourceIp
                 | Self::UserId
                 | Self::UserName
+                | Self::Claim(_)
                 | Self::AuthType
                 | Self::SignatureAge
                 | Self::SignatureVersion
@@ -325,6 +340,7 @@ impl ConditionKey {
             | Self::UserAgent
             | Self::UserId
             | Self::UserName
+            | Self::Claim(_)
             | Self::ResourceAccount
             | Self::AuthType
             | Self::SignatureAge

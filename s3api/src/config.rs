@@ -5,8 +5,10 @@ use crate::{
     administration::Administration,
     auth::AuthConfig,
     bucket_log::BucketLog,
+    proxies::TrustedProxies,
     server::S3Tls,
     settings::{Ownership, lifecycle::expiry::Calendar},
+    sts::TokenService,
 };
 use ashlar_runtime::ByteBudget;
 use std::{sync::Arc, time::Duration};
@@ -46,6 +48,11 @@ pub struct S3Config {
     /// Whether clients may send keys for the encryption of their objects in the clear: where something before this server ends
     /// TLS, or nobody listens.
     pub customer_keys_over_http: bool,
+    pub proxies: TrustedProxies,
+    /// Issues temporary credentials and checks MFA codes. `None`: there are neither.
+    pub tokens: Option<Arc<dyn TokenService>>,
+    /// Whether STS answers requests from other machines without TLS.
+    pub sts_over_http: bool,
     /// Answers as the ceph/s3-tests suite expects; the module `conformance` lists what that changes.
     pub conformance: bool,
 }
@@ -108,6 +115,9 @@ impl Default for S3Config {
             bucket_log: None,
             administration: None,
             customer_keys_over_http: false,
+            proxies: TrustedProxies::default(),
+            tokens: None,
+            sts_over_http: false,
             conformance: false,
         }
     }

@@ -35,6 +35,7 @@ mod list_objects_v2;
 mod list_parts;
 mod logging;
 mod long_copy;
+mod mfa;
 mod new_object;
 mod object_lock;
 mod page;
@@ -111,7 +112,10 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::PutBucketTagging => document::put_tags(call).await,
         Operation::DeleteBucketTagging => document::delete::<BucketTags>(call).await,
         Operation::GetBucketLifecycleConfiguration => document::get_lifecycle(&call),
-        Operation::PutBucketLifecycleConfiguration => document::put_lifecycle(call).await,
+        Operation::PutBucketLifecycleConfiguration => {
+            mfa::refuse_lifecycle(&call)?;
+            document::put_lifecycle(call).await
+        }
         Operation::DeleteBucketLifecycle => document::delete::<Lifecycle>(call).await,
         Operation::GetBucketRequestPayment => Ok(document::get_payment(&call)),
         Operation::PutBucketRequestPayment => document::put::<RequestPayment>(call, StatusCode::OK).await,

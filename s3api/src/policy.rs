@@ -4,7 +4,7 @@
 //! Owns the grammar and the one evaluator for policies of buckets and of users. Pure: what a request is, a
 //! [`Context`] tells. Decides nothing alone: `access` joins the verdicts with ownership and ACLs.
 //! Invariants:
-//!  - what is not understood is refused when it is put, so no part of a policy in force is ever skipped;
+//!  - what is not understood is refused when it is put, unless it can only be an Allow that matches nothing;
 //!  - a verdict says "unknown" rather than guess where it hangs on what has not been read yet.
 
 mod condition;
@@ -23,7 +23,7 @@ use crate::admin_action;
 use condition::Condition;
 use pattern::{Case, Pattern};
 use principal::Principals;
-use std::{borrow::Cow, collections::BTreeSet};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 pub use crate::table::POLICY_LEN_MAX;
 
@@ -43,12 +43,36 @@ pub struct Policy {
 
 #[derive(Clone, Debug)]
 struct Statement {
+    sid: Option<String>,
+    /// Why some of its actions and resources match nothing here. Releases below feature level 5 cannot read these.
+    foreign: Vec<Foreign>,
     effect: Effect,
     /// `None` in policies of users.
     principals: Option<Principals>,
     actions: Patterns,
     resources: Patterns,
     conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug)]
+struct Foreign {
+    why: String,
+    /// It stands in `NotAction` or `NotResource`.
+    is_exception: bool,
+    /// It belongs to another service, and so is no misspelling.
+    is_of_other_service: bool,
+}
+
+/// A statement whose actions and resources match a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Matched {
+    /// From 1 on.
+    pub statement: usize,
+    pub sid: Option<String>,
+    pub denies: bool,
+    pub applies: Known,
+    /// The keys of the conditions that do not hold, or not for certain.
+    pub open_conditions: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -111,6 +135,24 @@ impl Verdict {
     pub fn and(self, other: Self) -> Self {
         Self { denied: self.denied.max(other.denied), allowed: self.allowed.max(other.allowed) }
     }
+
+    /// Of policies of which one has to allow a request.
+    pub fn of_any(policies: &[Arc<Policy>], question: &Question<'_>) -> Self {
+        policies.iter().fold(Self::SILENT, |verdict, policy| verdict.and(policy.evaluate(question)))
+    }
+
+    /// Of policies of which each has to allow a request.
+    pub fn of_limits(limits: &[Arc<Policy>], question: &Question<'_>) -> Self {
+        limits.iter().fold(Self { denied: Known::No, allowed: Known::Yes }, |verdict, policy| {
+            let own = policy.evaluate(question);
+            Self { denied: verdict.denied.max(own.denied), allowed: verdict.allowed.min(own.allowed) }
+        })
+    }
+
+    /// Whether it is allowed and not denied.
+    pub fn permits(self) -> Known {
+        self.allowed.min(!self.denied)
+    }
 }
 
 impl Known {
@@ -148,7 +190,37 @@ impl From<bool> for Known {
 impl Policy {
     /// A policy that is put now. Refuses what would not be enforced.
     pub fn accept(text: &str, of: PolicyOf<'_>) -> Result<Self, PolicyError> {
-        document::accept(text, of)
+        Self::review(text, of).map(|(policy, _)| policy)
+    }
+
+    /// `accept`, with warnings about the parts that have no effect here. An error lists all problems.
+    pub fn review(text: &str, of: PolicyOf<'_>) -> Result<(Self, Vec<String>), PolicyError> {
+        document::review(text, of)
+    }
+
+    /// Whether only releases of feature level 5 can read it, apart from its methods of administration.
+    pub fn needs_level_5(&self) -> bool {
+        self.statements.iter().any(|statement| !statement.foreign.is_empty())
+    }
+
+    /// The statements that are about the request, whether or not their conditions hold.
+    pub fn matching(&self, question: &Question<'_>) -> Vec<Matched> {
+        let meant =
+            (1..).zip(&self.statements).filter(|(_, statement)| statement.is_about(question) != Known::No);
+        let matched = meant.map(|(number, statement)| {
+            let open = statement
+                .conditions
+                .iter()
+                .filter(|condition| condition.holds(question.context) != Known::Yes);
+            Matched {
+                statement: number,
+                sid: statement.sid.clone(),
+                denies: statement.effect == Effect::Deny,
+                applies: statement.applies(question),
+                open_conditions: open.map(|condition| condition.name.clone()).collect(),
+            }
+        });
+        matched.collect()
     }
 
     /// A policy that was kept before.
@@ -190,9 +262,9 @@ impl Policy {
         })
     }
 
-    /// Whether a condition depends on the key that an object is encrypted with.
-    pub(crate) fn asks_for_key_id(&self) -> bool {
-        self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::is_about_key_id)
+    /// Whether a condition depends on how a new object is encrypted, shared, stored, tagged or locked.
+    pub(crate) fn asks_about_new_object(&self) -> bool {
+        self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::is_about_new_object)
     }
 
     /// The ids of all users that it names, each once.
@@ -214,6 +286,17 @@ impl Policy {
 
 impl Statement {
     fn applies(&self, question: &Question<'_>) -> Known {
+        match self.is_about(question) {
+            Known::No => Known::No,
+            meant @ (Known::Unknown | Known::Yes) => self
+                .conditions
+                .iter()
+                .map(|condition| condition.holds(question.context))
+                .fold(meant, Known::min),
+        }
+    }
+
+    fn is_about(&self, question: &Question<'_>) -> Known {
         let Question { principal, action, resource, context } = question;
         if self.principals.as_ref().is_some_and(|principals| !principals.include(*principal)) {
             return Known::No;
@@ -222,11 +305,7 @@ impl Statement {
         if action == Known::No {
             return Known::No;
         }
-        let meant = action.min(self.resources.include(resource, Case::Counts, *context));
-        if meant == Known::No {
-            return Known::No;
-        }
-        self.conditions.iter().map(|condition| condition.holds(*context)).fold(meant, Known::min)
+        action.min(self.resources.include(resource, Case::Counts, *context))
     }
 }
 

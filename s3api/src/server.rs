@@ -9,6 +9,7 @@ mod http2;
 mod hyper_clock;
 mod opening;
 mod places;
+mod proxy_header;
 mod read_ahead;
 mod stream;
 mod tls;
@@ -16,7 +17,7 @@ mod tls;
 pub use tls::{CertificateError, S3Tls, ServerCertificate};
 
 use crate::{
-    connection::{ClientAddress, Security},
+    connection::{ClientAddress, Forwarded, Security},
     metrics::OpenConnection,
     service::S3Service,
 };
@@ -47,16 +48,25 @@ const ARRIVING: Duration = Duration::from_millis(200);
 struct Client {
     address: ClientAddress,
     security: Security,
+    /// Address and security are as a proxy reported them.
+    is_forwarded: bool,
 }
 
 impl Client {
     fn new(peer: SocketAddr, security: Security) -> Self {
-        Self { address: ClientAddress(SocketAddr::new(peer.ip().to_canonical(), peer.port())), security }
+        Self {
+            address: ClientAddress(SocketAddr::new(peer.ip().to_canonical(), peer.port())),
+            security,
+            is_forwarded: false,
+        }
     }
 
     fn mark<B>(self, request: &mut http::Request<B>) {
         request.extensions_mut().insert(self.address);
         request.extensions_mut().insert(self.security);
+        if self.is_forwarded {
+            request.extensions_mut().insert(Forwarded);
+        }
     }
 }
 
@@ -142,17 +152,25 @@ impl S3Service {
         let limits = &self.shared.config.connections;
         let clock = &self.shared.env.clock;
         let unread = Arc::new(AtomicBool::new(false));
-        let stream = ClientStream::new(stream, Arc::clone(clock), limits.write_idle_max, Arc::clone(&unread));
+        let mut stream =
+            ClientStream::new(stream, Arc::clone(clock), limits.write_idle_max, Arc::clone(&unread));
         let tls = self.shared.config.tls.as_ref();
         let resting = place.rest(clock.monotonic());
         let stopped = async {
             stopped(&mut stopping).await;
             clock.sleep(ARRIVING).await;
         };
+        let mut proxied = None;
+        let opening = async {
+            if self.shared.config.proxies.sends_proxy_header(peer.ip()) {
+                proxied = Some(proxy_header::read(&mut stream).await?);
+            }
+            opening::open(stream, tls).await
+        };
         let opened = tokio::select! {
             // Bytes that have arrived go first: whoever sent them gets an answer.
             biased;
-            opened = clock.timeout(limits.head_time_max, opening::open(stream, tls)) => opened,
+            opened = clock.timeout(limits.head_time_max, opening) => opened,
             () = stopped => return,
             () = resting.called() => return,
         };
@@ -162,7 +180,13 @@ impl S3Service {
             Ok(Err(error)) => return debug!(%peer, %error, "a connection ended before its first request"),
             Err(_) => return debug!(%peer, "timed out waiting for the first request of a connection"),
         };
-        let client = Client::new(peer, security);
+        let client = match proxied {
+            None => Client::new(peer, security),
+            Some(header) => {
+                let security = if header.is_tls { Security::TlsAtProxy } else { security };
+                Client { is_forwarded: true, ..Client::new(header.client.unwrap_or(peer), security) }
+            }
+        };
         let service = Arc::clone(&self);
         let ended = match version {
             Version::Http1 => http1::serve(service, stream, client, unread, place, &mut stopping).await,

@@ -27,6 +27,7 @@ use crate::{
     response_body::ResponseBody,
     routed::Routed,
     shared::Shared,
+    sts,
     table::Operation,
     target::{Target, bucket_of_host, plus},
     xml::XmlWriter,
@@ -87,6 +88,7 @@ impl S3Service {
     {
         let (mut parts, body) = request.into_parts();
         let body = Incoming::new(body);
+        self.shared.config.proxies.resolve(&mut parts);
         if let Some(probe) = Probe::of(&parts, &self.shared.config.auth.domains)
             && let Some(response) = self.shared.probed(probe, &parts.method, &body).await
         {
@@ -121,7 +123,7 @@ impl S3Service {
 
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let logged = OnceLock::new();
-        let mut work = Box::pin(self.answer(&mut parts, routed, body.clone(), &logged));
+        let mut work = Box::pin(self.answer(&mut parts, routed, body.clone(), &logged, record.request_id()));
         let began = self.shared.env.clock.monotonic();
         let mut received_bytes = 0;
         let outcome = loop {
@@ -162,6 +164,7 @@ impl S3Service {
         routed: S3Result<Routed>,
         body: Incoming,
         logged: &OnceLock<Box<Logged>>,
+        request_id: &str,
     ) -> S3Result<Answer> {
         if let Some(refusal) = self.shared.backend.refusal() {
             return Err(S3Error::new(ErrorCode::ServiceUnavailable).message(refusal));
@@ -172,6 +175,16 @@ impl S3Service {
         {
             let headers = headers.as_ref().unwrap_or(&parts.headers);
             return cross_origin::preflight(&self.shared, bucket, headers).await;
+        }
+        // Requests for credentials are no operations of the table: they touch no bucket and need no permission.
+        if let (Err(_), Some(tokens)) = (&routed, &self.shared.config.tokens) {
+            let domains = &self.shared.config.auth.domains;
+            if sts::is_for(parts, domains) {
+                return Ok(Box::pin(self.shared.sts(&**tokens, parts, body, request_id)).await);
+            }
+            if let Some(bucket) = sts::session_bucket(parts, domains) {
+                return Box::pin(self.shared.create_session(&**tokens, parts, &bucket)).await;
+            }
         }
         let connection = Connection::of(parts);
         let routed = match routed {

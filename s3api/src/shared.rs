@@ -18,6 +18,8 @@ pub(crate) struct Shared {
     pub(crate) settings: SettingsCache,
     /// Of users, parsed.
     pub(crate) policies: Mutex<BTreeMap<Revision, Arc<Policy>>>,
+    /// Of sessions and service accounts, by their text.
+    pub(crate) limits: Mutex<BTreeMap<String, Arc<Policy>>>,
     /// Names that no bucket had when health was asked for below them.
     pub(crate) free_names: Mutex<BTreeSet<&'static str>>,
 }
@@ -34,6 +36,7 @@ impl Shared {
             lanes,
             settings,
             policies: Mutex::default(),
+            limits: Mutex::default(),
             free_names: Mutex::default(),
         }
     }

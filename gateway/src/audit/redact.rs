@@ -87,6 +87,12 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
     if matches!(command, SystemCommand::PutSetting { name, .. } if name.starts_with(JOB_RECORD)) {
         return None;
     }
+    if let SystemCommand::Rights(change) = command {
+        let mut entry =
+            serde_json::to_value(change).unwrap_or_else(|error| json!({ "Unknown": error.to_string() }));
+        remove_secrets(&mut entry);
+        return Some(entry);
+    }
     if let SystemCommand::UpdateMap { map, .. } = command {
         return is_requested.then(|| json!({ "UpdateMap": { "epoch": map.epoch } }));
     }
@@ -101,6 +107,13 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
         fields.retain(|name, _| !SECRET.contains(&name.as_str()));
     }
     Some(entry)
+}
+
+fn remove_secrets(value: &mut Value) {
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|name, _| !SECRET.contains(&name.as_str()));
+        fields.values_mut().for_each(remove_secrets);
+    }
 }
 
 /// The bucket id field of a change, if it has one.

@@ -11,11 +11,19 @@ const NAME_SIGNS: &str = "+=,.@_-";
 /// `/`, `,` and `=` separate the parts of an Authorization header.
 const ACCESS_KEY_SIGNS: &str = "+.@_-";
 
-pub(crate) fn user_id(id: &str) -> Result<(), ChangeError> {
+pub fn user_id(id: &str) -> Result<(), ChangeError> {
     if id == ANONYMOUS_USER_ID {
         return Err(ChangeError::Invalid("this id is reserved for anonymous requests".into()));
     }
     name("a user id", id, NAME_SIGNS)
+}
+
+pub fn group_name(group: &str) -> Result<(), ChangeError> {
+    name("a group name", group, NAME_SIGNS)
+}
+
+pub fn provider_name(provider: &str) -> Result<(), ChangeError> {
+    name("a provider name", provider, "._-")
 }
 
 pub fn policy_name(policy: &str) -> Result<(), ChangeError> {

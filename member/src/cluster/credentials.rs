@@ -35,6 +35,21 @@ pub fn access_key(rng: &dyn Rng, user: User, id: &str, secret: &str) -> AccessKe
     AccessKey { id, secret, user, policies: Vec::new() }
 }
 
+/// 256 random bits.
+pub fn new_secret(rng: &dyn Rng) -> String {
+    text(rng, SECRET_ALPHABET, TOKEN_LEN)
+}
+
+/// The access key of a session, with the prefix that tools know from AWS.
+pub fn session_key_id(rng: &dyn Rng) -> String {
+    format!("ASIA{}", text(rng, KEY_ALPHABET, KEY_LEN - 4))
+}
+
+/// 160 random bits in base32, as authenticator apps take them.
+pub fn totp_seed(rng: &dyn Rng) -> String {
+    text(rng, KEY_ALPHABET, 32)
+}
+
 pub fn root_user() -> User {
     User { id: ROOT_USER.into(), display_name: ROOT_USER.into(), email: String::new() }
 }

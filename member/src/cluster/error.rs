@@ -6,7 +6,7 @@ use crate::{
     text::with_causes,
     tls::TlsError,
 };
-use ashlar_catalog::command::TooLong;
+use ashlar_catalog::{command::TooLong, rights::RightsRefusal};
 use ashlar_types::{BucketName, ClusterId, ObjectError};
 use tonic::Status;
 
@@ -30,7 +30,7 @@ pub enum ChangeError {
     #[error("the cluster map changed while the command ran; run the command again")]
     MapChanged,
     #[error(
-        "the cluster's feature level does not support this setting yet: run `ashlar upgrade finalize` \
+        "the cluster's feature level does not support this yet: run `ashlar upgrade finalize` \
          once all nodes are upgraded"
     )]
     OldLevel,
@@ -64,7 +64,9 @@ pub enum ChangeError {
     /// An argument that no cluster would accept.
     #[error("{0}")]
     Invalid(String),
-    #[error("the user owns bucket {bucket}: delete all of the user's buckets first")]
+    #[error(
+        "the user owns bucket {bucket}: delete the user's buckets, or give them to another user with `ashlar bucket set-owner`"
+    )]
     OwnsBucket { bucket: BucketName },
     #[error(
         "a user with this id was deleted, and objects, grants and policies may still refer to it: choose \
@@ -77,6 +79,8 @@ pub enum ChangeError {
          --force, objects whose shards are on the remaining drives may stay unreadable"
     )]
     RestoreUnchecked { drives: usize, groups: usize },
+    #[error(transparent)]
+    Rights(RightsRefusal),
     #[error(transparent)]
     Metadata(#[from] ObjectError),
 }
@@ -98,8 +102,12 @@ impl From<ChangeError> for Status {
         match error {
             ChangeError::Metadata(_) => Status::unavailable(text),
             ChangeError::Length(_) | ChangeError::Invalid(_) => Status::invalid_argument(text),
-            ChangeError::NotFound(_) => Status::not_found(text),
+            ChangeError::NotFound(_)
+            | ChangeError::Rights(RightsRefusal::NoSuchGroup | RightsRefusal::NoSuchProvider) => {
+                Status::not_found(text)
+            }
             ChangeError::AlreadyFormed(_)
+            | ChangeError::Rights(_)
             | ChangeError::UserExists
             | ChangeError::PolicyAttached
             | ChangeError::Unformed

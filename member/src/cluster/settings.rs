@@ -12,7 +12,7 @@ use crate::{
         inline,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
-            NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, Pace, Upkeep,
+            LIST_BUCKETS, NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, OWNED, Pace, USABLE, Upkeep,
         },
     },
     config::Times,
@@ -133,6 +133,18 @@ const SETTINGS: &[Spec] = &[
         meaning: "size up to which new objects are stored in the metadata instead of on the drives",
         default: || inline::show(INLINE_MAX),
         storage: Storage::AsText { check: |value, _| inline::check(value).map_err(SettingError::Refused) },
+    },
+    Spec {
+        key: LIST_BUCKETS,
+        meaning: "buckets that ListBuckets shows: owned, or usable, which adds those that the user's policies allow \
+            listing. New clusters set usable",
+        default: || OWNED.to_owned(),
+        storage: Storage::AsText {
+            check: |value, _| match value.trim().to_ascii_lowercase().as_str() {
+                known @ (OWNED | USABLE) => Ok(known.to_owned()),
+                _ => Err(SettingError::Refused(format!("invalid value `{value}`: use usable or owned"))),
+            },
+        },
     },
 ];
 
@@ -312,7 +324,9 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
         }
         Storage::AsText { check } => {
             let value = check(value, caution)?;
-            if spec.key == inline::SETTING && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+            if [inline::SETTING, LIST_BUCKETS].contains(&spec.key)
+                && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
+            {
                 return Err(ChangeError::OldLevel.into());
             }
             if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {

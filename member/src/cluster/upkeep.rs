@@ -17,6 +17,9 @@ pub(crate) const OUT_AFTER: &str = "out-after";
 pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
 pub(crate) const DEFAULT_ENCRYPTION: &str = "default-encryption";
+pub(crate) const LIST_BUCKETS: &str = "list-buckets";
+pub(crate) const USABLE: &str = "usable";
+pub(crate) const OWNED: &str = "owned";
 pub(crate) const AES256: &str = "aes256";
 /// The bucket that gets a copy of the audit log.
 pub const AUDIT_BUCKET: &str = "audit-bucket";
@@ -137,6 +140,10 @@ impl Upkeep {
 
     pub fn pace(&self) -> Pace {
         self.get(BACKGROUND).and_then(|text| Pace::parse(&text)).unwrap_or_default()
+    }
+
+    pub fn lists_usable_buckets(&self) -> bool {
+        self.get(LIST_BUCKETS).is_some_and(|value| value == USABLE)
     }
 
     pub fn new_buckets(&self) -> NewBuckets {

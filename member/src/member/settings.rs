@@ -5,20 +5,21 @@ use crate::cluster::{
     error::ChangeError,
     hold::Hold,
     settings::duration::show_duration,
-    upkeep::{MAINTENANCE, Maintenance},
+    upkeep::{LIST_BUCKETS, MAINTENANCE, Maintenance, USABLE},
 };
 use ashlar_catalog::{
     Ask, ask,
-    command::{FEATURE_LEVEL_SETTINGS, SystemCommand},
+    command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, SystemCommand},
 };
 use ashlar_metadata::node::anew::history_of;
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, OpenMode};
 use ashlar_types::{GroupId, NodeId};
 use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
 
+const NEW_CLUSTER: &str = "new-cluster";
 const REFRESH: Duration = Duration::from_secs(3);
 /// Short, because objects are encrypted as a precaution until the settings have been read once.
 const FIRST_READ_AGAIN: Duration = Duration::from_millis(100);
@@ -27,6 +28,28 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const MAINTENANCE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Member {
+    /// Marks the cluster as new. It cannot store settings yet, so a file in the data directory keeps that until it can.
+    pub fn mark_new_cluster(&self) -> std::io::Result<()> {
+        self.env.disk.open(&self.data_dir.join(NEW_CLUSTER), OpenMode::Create)?.sync_data()?;
+        self.env.disk.sync_dir(&self.data_dir)
+    }
+
+    /// Stores the settings in which a new cluster differs from an upgraded one.
+    async fn set_new_defaults(&self) -> Result<(), ChangeError> {
+        let marker = self.data_dir.join(NEW_CLUSTER);
+        if self.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
+            || self.env.disk.open(&marker, OpenMode::Read).is_err()
+        {
+            return Ok(());
+        }
+        if !self.system_query(ask::Settings).await?.contains_key(LIST_BUCKETS) {
+            self.put_setting(LIST_BUCKETS.to_owned(), Some(USABLE.to_owned())).await?;
+        }
+        // If it stays, the next call finds the setting and changes nothing.
+        drop(self.env.disk.unlink(&marker));
+        Ok(())
+    }
+
     /// Durable on return. `None`: the default.
     pub async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
         if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
@@ -82,6 +105,9 @@ pub(super) async fn follow(node: Weak<Member>) {
         let mut map = member.map.clone();
         let level = map.borrow().feature_level;
         member.refresh_upkeep().await;
+        if let Err(error) = member.set_new_defaults().await {
+            tracing::debug!(%error, "cannot store the settings of a new cluster; retrying");
+        }
         let is_missed = member.restore_hold() == Hold::Unknown;
         let clock = Arc::clone(&member.env.clock);
         drop(member);

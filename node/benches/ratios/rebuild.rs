@@ -126,6 +126,8 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         s3_domain: None,
         sigv2: None,
         customer_keys_over_http: false,
+        sts_over_http: false,
+        trusted_proxies: Default::default(),
         conformance: false,
         tag_hashing: ashlar_datapath::TagHashing::default(),
         times: Times { repair: NEVER, scrub_after_start: NEVER, books: NEVER, ..Times::default() },

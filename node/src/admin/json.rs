@@ -6,7 +6,7 @@ use crate::{
 };
 use ashlar_member::cluster::credentials::ROOT_USER;
 use ashlar_proto::admin as wire;
-use ashlar_s3api::administration::{Administration, Caller, Refusal};
+use ashlar_s3api::administration::{Administration, Caller, Refusal, Signer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::StatusCode;
@@ -35,8 +35,15 @@ impl Administration for JsonCalls {
         user == ROOT_USER
     }
 
-    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
-        let identities = IdentityService { shared: Arc::clone(&self.admin.shared), caller };
+    async fn administer(
+        &self,
+        caller: Caller,
+        signer: Signer,
+        method: &str,
+        document: Bytes,
+    ) -> Result<Vec<u8>, Refusal> {
+        let identities =
+            IdentityService { shared: Arc::clone(&self.admin.shared), caller, signer: Some(signer) };
         match wire::answer_json(&self.admin, &identities, method, &document).await {
             Some(answer) => answer.map_err(refusal),
             None => Err(refusal(Status::unimplemented(format!(

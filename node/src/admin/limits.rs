@@ -30,6 +30,8 @@ pub(super) fn checked_passphrase(passphrase: String) -> Result<Zeroizing<String>
 fn len_max(field: &str) -> usize {
     match field {
         "document" | "rules" => TEXT_LEN_MAX,
+        // A CA bundle is read with every request of an external user.
+        "ca" | "token" => 32 << 10,
         // Users, keys and policies of older releases can have names as long as the tables allow.
         "id" | "user" | "owner" | "name" | "policy" | "policies" | "access_key" => NAME_LEN_MAX,
         // A position in a listing holds such a name, or an encoded object key.

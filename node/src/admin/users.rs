@@ -1,6 +1,11 @@
 //! The identity service behind `ashlar user` and `ashlar policy`: checks requests and the rights that depend
 //! on their arguments. The gateway's `users` module makes the changes.
 
+mod explain;
+mod providers;
+mod service_accounts;
+mod state;
+
 use crate::{
     admin::limits::checked,
     compose::{running::Running, shared::Shared},
@@ -20,21 +25,26 @@ use ashlar_proto::{
 };
 use ashlar_s3api::{
     admin_action::{METHODS, SINCE_LEVEL_5},
-    administration::Caller,
+    administration::{Caller, Signer},
     policy::{Policy, PolicyOf},
 };
-use ashlar_types::service::{AccessKey, User};
+use ashlar_types::{
+    identity::BUILT_IN_POLICIES,
+    service::{AccessKey, User},
+};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 pub(crate) struct IdentityService {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caller: Caller,
+    /// `None` on the admin socket.
+    pub(crate) signer: Option<Signer>,
 }
 
 /// For the admin socket.
 pub(crate) fn service(shared: Arc<Shared>) -> IdentityServer {
-    IdentityServer::new(Box::new(IdentityService { shared, caller: Caller::Root }))
+    IdentityServer::new(Box::new(IdentityService { shared, caller: Caller::Root, signer: None }))
 }
 
 impl IdentityService {
@@ -56,7 +66,9 @@ impl IdentityService {
     fn may_issue_keys(&self, what: &str) -> Result<(), Status> {
         match self.caller {
             Caller::Root | Caller::KeyIssuer => Ok(()),
-            Caller::User => Err(Status::permission_denied(format!("{what} also needs admin:AddAccessKey"))),
+            Caller::User | Caller::SelfService => {
+                Err(Status::permission_denied(format!("{what} also needs admin:AddAccessKey")))
+            }
         }
     }
 }
@@ -113,14 +125,7 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         _: Request<wire::ListUsersRequest>,
     ) -> Result<Response<wire::ListUsersReply>, Status> {
-        let users = self.running()?.gateway.users().await?.into_iter().map(|row| wire::User {
-            id: row.user.id,
-            display_name: row.user.display_name,
-            email: row.user.email,
-            access_keys: row.access_keys,
-            policies: row.policies,
-        });
-        Ok(Response::new(wire::ListUsersReply { users: users.collect() }))
+        self.users().await.map(Response::new)
     }
 
     async fn delete_user(
@@ -148,13 +153,23 @@ impl IdentityServiceTrait for IdentityService {
         &self,
         _: Request<wire::ListPoliciesRequest>,
     ) -> Result<Response<wire::ListPoliciesReply>, Status> {
-        let policies = self.running()?.system_query(ask::Policies).await?;
+        let running = self.running()?;
+        let policies = running.system_query(ask::Policies).await?;
+        let is_offered = |name: &str| policies.iter().all(|stored| stored.name != name);
+        let built_in =
+            BUILT_IN_POLICIES.iter().filter(|(name, _)| running.gateway.has_guards() && is_offered(name));
+        let built_in = built_in
+            .map(|(name, text)| wire::Policy { name: (*name).into(), document: (*text).into() })
+            .collect();
         let policies =
             policies.into_iter().map(|policy| wire::Policy { name: policy.name, document: policy.text });
-        Ok(Response::new(wire::ListPoliciesReply { policies: policies.collect() }))
+        Ok(Response::new(wire::ListPoliciesReply { policies: policies.collect(), built_in }))
     }
 
-    async fn put_policy(&self, request: Request<wire::Policy>) -> Result<Response<wire::Changed>, Status> {
+    async fn put_policy(
+        &self,
+        request: Request<wire::Policy>,
+    ) -> Result<Response<wire::PutPolicyReply>, Status> {
         let wire::Policy { name, document } = checked(request)?;
         given(&name, "the policy's name")?;
         let running = self.running()?;
@@ -163,7 +178,7 @@ impl IdentityServiceTrait for IdentityService {
         {
             return Err(error.into());
         }
-        let policy = Policy::accept(&document, PolicyOf::User)
+        let (policy, warnings) = Policy::review(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
         // An older build cannot parse the policy and would deny its user everything.
         if policy.names_administration() && running.map.borrow().feature_level < FEATURE_LEVEL_OWNERS {
@@ -180,8 +195,14 @@ impl IdentityServiceTrait for IdentityService {
                 SINCE_LEVEL_5.join(", ")
             )));
         }
+        if !running.gateway.has_guards() && policy.needs_level_5() {
+            return Err(Status::failed_precondition(format!(
+                "older builds cannot read this policy: {}. Remove that, or run `ashlar upgrade finalize` first",
+                warnings.join("; ")
+            )));
+        }
         running.system(SystemCommand::PutPolicy { name, text: document }).await?;
-        changed()
+        Ok(Response::new(wire::PutPolicyReply { warnings }))
     }
 
     async fn delete_policy(
@@ -230,5 +251,152 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::CheckPoliciesRequest>,
     ) -> Result<Response<wire::CheckPoliciesReply>, Status> {
         Ok(Response::new(policy_check::page(&self.running()?.gateway, &checked(request)?.after).await?))
+    }
+
+    async fn set_user_state(
+        &self,
+        request: Request<wire::SetUserStateRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_user(checked(request)?).await.map(Response::new)
+    }
+
+    async fn revoke_sessions(
+        &self,
+        request: Request<wire::RevokeSessionsRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.end_sessions(checked(request)?).await.map(Response::new)
+    }
+
+    async fn set_access_key_state(
+        &self,
+        request: Request<wire::SetAccessKeyStateRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_key(checked(request)?).await.map(Response::new)
+    }
+
+    async fn add_mfa_device(
+        &self,
+        request: Request<wire::AddMfaDeviceRequest>,
+    ) -> Result<Response<wire::MfaDevice>, Status> {
+        self.add_device(checked(request)?).await.map(Response::new)
+    }
+
+    async fn remove_mfa_device(
+        &self,
+        request: Request<wire::RemoveMfaDeviceRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.remove_device(checked(request)?).await.map(Response::new)
+    }
+
+    async fn list_user_groups(
+        &self,
+        _: Request<wire::ListUserGroupsRequest>,
+    ) -> Result<Response<wire::ListUserGroupsReply>, Status> {
+        self.groups().await.map(Response::new)
+    }
+
+    async fn create_user_group(
+        &self,
+        request: Request<wire::CreateUserGroupRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.add_group(checked(request)?).await.map(Response::new)
+    }
+
+    async fn delete_user_group(
+        &self,
+        request: Request<wire::DeleteUserGroupRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.remove_group(checked(request)?).await.map(Response::new)
+    }
+
+    async fn set_group_member(
+        &self,
+        request: Request<wire::SetGroupMemberRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_member(checked(request)?).await.map(Response::new)
+    }
+
+    async fn set_group_policy(
+        &self,
+        request: Request<wire::SetGroupPolicyRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_group_policy(checked(request)?).await.map(Response::new)
+    }
+
+    async fn create_service_account(
+        &self,
+        request: Request<wire::CreateServiceAccountRequest>,
+    ) -> Result<Response<wire::NewServiceAccount>, Status> {
+        self.add_account(checked(request)?).await.map(Response::new)
+    }
+
+    async fn list_service_accounts(
+        &self,
+        request: Request<wire::ListServiceAccountsRequest>,
+    ) -> Result<Response<wire::ListServiceAccountsReply>, Status> {
+        self.accounts(checked(request)?).await.map(Response::new)
+    }
+
+    async fn delete_service_account(
+        &self,
+        request: Request<wire::DeleteServiceAccountRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.remove_account(checked(request)?).await.map(Response::new)
+    }
+
+    async fn allow_bucket(
+        &self,
+        request: Request<wire::AllowBucketRequest>,
+    ) -> Result<Response<wire::NewServiceAccount>, Status> {
+        self.add_bucket_account(checked(request)?).await.map(Response::new)
+    }
+
+    async fn set_bucket_owner(
+        &self,
+        request: Request<wire::SetBucketOwnerRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_owner(checked(request)?).await.map(Response::new)
+    }
+
+    async fn list_providers(
+        &self,
+        _: Request<wire::ListProvidersRequest>,
+    ) -> Result<Response<wire::ListProvidersReply>, Status> {
+        self.providers().await.map(Response::new)
+    }
+
+    async fn put_provider(
+        &self,
+        request: Request<wire::PutProviderRequest>,
+    ) -> Result<Response<wire::Provider>, Status> {
+        self.store_provider(checked(request)?).await.map(Response::new)
+    }
+
+    async fn delete_provider(
+        &self,
+        request: Request<wire::DeleteProviderRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.remove_provider(checked(request)?).await.map(Response::new)
+    }
+
+    async fn map_provider_group(
+        &self,
+        request: Request<wire::MapProviderGroupRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.change_mapping(checked(request)?).await.map(Response::new)
+    }
+
+    async fn test_provider(
+        &self,
+        request: Request<wire::TestProviderRequest>,
+    ) -> Result<Response<wire::TestProviderReply>, Status> {
+        self.try_provider(checked(request)?).await.map(Response::new)
+    }
+
+    async fn explain_policy(
+        &self,
+        request: Request<wire::ExplainPolicyRequest>,
+    ) -> Result<Response<wire::ExplainPolicyReply>, Status> {
+        self.explain(checked(request)?).await.map(Response::new)
     }
 }

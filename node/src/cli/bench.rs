@@ -211,7 +211,7 @@ impl Load {
             Some(keys) => SigV4Signer::new(keys.access_key, keys.secret_key, region),
             None => {
                 let keys = connection::keys(&variable)?;
-                SigV4Signer::new(keys.access_key, keys.secret_key, region)
+                SigV4Signer::new(keys.access_key, keys.secret_key, region).with_token(keys.token)
             }
         };
         let (stopping, stop) = watch::channel(false);

@@ -4,7 +4,7 @@ use super::{
     Admin,
     connection::{is_denied, is_older},
     lifecycle::Lifecycle,
-    print_json, print_removed, s3_uri,
+    print_json, print_removed, print_updated, s3_uri, service_account,
     status::size,
 };
 use anyhow::anyhow;
@@ -36,6 +36,12 @@ pub(super) enum Bucket {
     Quota(Quota),
     /// Show or set how the ETags of new objects are computed.
     Etags(Etags),
+    /// Give a user access to one bucket, and print a key that works only there.
+    ///
+    /// Creates the user if needed, and attaches a policy named bucket-BUCKET-read, -write or -readwrite.
+    Allow(Allow),
+    /// Give a bucket to another user.
+    SetOwner(SetOwner),
     /// Preview and activate lifecycle rules.
     #[command(subcommand)]
     Lifecycle(Lifecycle),
@@ -129,6 +135,37 @@ pub(super) struct Etags {
     admin: Admin,
 }
 
+#[derive(Args)]
+#[command(group = clap::ArgGroup::new("access").required(true).multiple(true))]
+pub(super) struct Allow {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
+    bucket: String,
+    /// ID of the user.
+    #[arg(long)]
+    user: String,
+    /// Allow listing and downloading objects.
+    #[arg(long, group = "access")]
+    read: bool,
+    /// Allow uploading and deleting objects.
+    #[arg(long, group = "access")]
+    write: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+#[derive(Args)]
+pub(super) struct SetOwner {
+    /// Bucket name, or s3://BUCKET.
+    #[arg(value_parser = s3_uri::bucket)]
+    bucket: String,
+    /// ID of the new owner.
+    #[arg(value_name = "USER")]
+    owner: String,
+    #[command(flatten)]
+    admin: Admin,
+}
+
 impl Bucket {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
@@ -141,6 +178,14 @@ impl Bucket {
                     println!("deleted bucket {name}");
                 }
                 print_removed(&admin, deleted, if_exists)
+            }
+            Self::Allow(Allow { bucket, user, read, write, admin }) => service_account::print_new(
+                &admin,
+                &admin.change(wire::AllowBucketRequest { bucket, user, read, write }).await?,
+            ),
+            Self::SetOwner(SetOwner { bucket, owner, admin }) => {
+                let updated = admin.change(wire::SetBucketOwnerRequest { bucket, owner }).await?;
+                print_updated(&admin, &updated, "the user already owns the bucket")
             }
             Self::Stats(stats) => stats.run().await,
             Self::Quota(quota) => quota.run().await,

@@ -352,6 +352,8 @@ impl Dev {
             sigv2: None,
             // Loopback traffic does not leave the machine.
             customer_keys_over_http: true,
+            sts_over_http: true,
+            trusted_proxies: Default::default(),
             conformance: self.s3_profile == S3Profile::Conformance,
             tag_hashing: if self.md5_alone { TagHashing::Alone } else { TagHashing::BesideOthers },
             times: Times { day: self.lifecycle_day.unwrap_or(Times::default().day), ..Times::default() },

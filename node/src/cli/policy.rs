@@ -1,11 +1,12 @@
 //! `ashlar policy`: the access policies of users.
 
 mod check;
+mod explain;
 
 use super::{
     Admin,
     connection::{Client, is_denied, is_older},
-    print_changed, print_json, print_removed, print_text,
+    print_changed, print_json, print_removed, print_taken, print_text, print_updated, print_warnings,
 };
 use anyhow::{Context, anyhow};
 use ashlar_member::text_file;
@@ -26,10 +27,12 @@ pub(super) enum Policy {
     /// Delete a policy that is not attached to any user.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(Delete),
-    /// Attach a policy to a user.
+    /// Attach a policy to a user or a group. The policies readonly, readwrite, writeonly and admin are built in.
     Attach(OfUser),
-    /// Detach a policy from a user.
+    /// Detach a policy from a user or a group.
     Detach(Detach),
+    /// Show whether a user may do something, and which statement or rule decides it.
+    Explain(explain::Explain),
     /// Find policy statements whose effect changed with an upgrade.
     ///
     /// Checks user and bucket policies, and also reports statements that would be rejected today. Changes
@@ -67,8 +70,11 @@ pub(super) struct OfUser {
     /// Policy name.
     name: String,
     /// ID of the user.
+    #[arg(long, required_unless_present = "group", conflicts_with = "group")]
+    user: Option<String>,
+    /// Name of the group.
     #[arg(long)]
-    user: String,
+    group: Option<String>,
     #[command(flatten)]
     admin: Admin,
 }
@@ -97,21 +103,32 @@ impl Policy {
             Self::Put(Put { name, document, admin }) => {
                 let text = text_file::read(&document)
                     .with_context(|| format!("cannot read {}", document.display()))?;
-                admin.change(wire::Policy { name, document: text }).await?;
-                print_changed(&admin)
+                let reply = admin.change(wire::Policy { name, document: text }).await?;
+                print_warnings(&reply.warnings);
+                if admin.json && !reply.warnings.is_empty() {
+                    print_json(&reply)
+                } else {
+                    print_changed(&admin)
+                }
             }
             Self::List(List { admin }) => {
-                let policies = all(&admin).await?;
+                let wire::ListPoliciesReply { policies, built_in } =
+                    admin.ask(wire::ListPoliciesRequest {}).await?;
                 if admin.json {
                     return print_json(&policies);
                 }
                 for policy in policies {
                     println!("{}", policy.name);
                 }
+                if !built_in.is_empty() {
+                    let names: Vec<_> = built_in.into_iter().map(|policy| policy.name).collect();
+                    eprintln!("built in: {}", names.join(", "));
+                }
                 Ok(())
             }
             Self::Show(Named { name, admin }) => {
-                let policy = all(&admin).await?.into_iter().find(|policy| policy.name == name);
+                let all = admin.ask(wire::ListPoliciesRequest {}).await?;
+                let policy = all.policies.into_iter().chain(all.built_in).find(|policy| policy.name == name);
                 let policy = policy.ok_or_else(|| {
                     anyhow!("no such policy: {name}; `ashlar policy list` shows all policies")
                 })?;
@@ -124,19 +141,21 @@ impl Policy {
                 print_removed(&admin, admin.change(wire::DeletePolicyRequest { name }).await, if_exists)
             }
             Self::Check(List { admin }) => check::run(&admin).await,
+            Self::Explain(explain) => explain.run().await,
             Self::Attach(of_user) => of_user.attach().await,
             Self::Detach(Detach { of_user, if_exists }) => of_user.detach(if_exists).await,
         }
     }
 }
 
-async fn all(admin: &Admin) -> anyhow::Result<Vec<wire::Policy>> {
-    Ok(admin.ask(wire::ListPoliciesRequest {}).await?.policies)
-}
-
 impl OfUser {
     async fn attach(self) -> anyhow::Result<()> {
-        let Self { name, user, admin } = self;
+        let Self { name, user, group, admin } = self;
+        let Some(user) = user else {
+            let request =
+                wire::SetGroupPolicyRequest { group: group.unwrap_or_default(), policy: name, remove: false };
+            return print_updated(&admin, &admin.change(request).await?, "the group already has the policy");
+        };
         let mut client = admin.open_to_change().await?;
         let already =
             match client.call(wire::AttachPolicyRequest { user: user.clone(), policy: name.clone() }).await {
@@ -154,7 +173,17 @@ impl OfUser {
     }
 
     async fn detach(self, if_exists: bool) -> anyhow::Result<()> {
-        let Self { name, user, admin } = self;
+        let Self { name, user, group, admin } = self;
+        let Some(user) = user else {
+            let request =
+                wire::SetGroupPolicyRequest { group: group.unwrap_or_default(), policy: name, remove: true };
+            return print_taken(
+                &admin,
+                admin.change(request).await,
+                if_exists,
+                "the group does not have the policy",
+            );
+        };
         let mut client = admin.open_to_change().await?;
         match client.call(wire::DetachPolicyRequest { user: user.clone(), policy: name.clone() }).await {
             Err(error) if is_older(&error) || is_denied(&error) => {

@@ -1,6 +1,9 @@
 //! `ashlar user`: users and their access keys.
 
-use super::{Admin, print_json, print_removed};
+mod group;
+mod state;
+
+use super::{Admin, joined, print_json, print_removed};
 use anyhow::Context;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
@@ -19,9 +22,14 @@ pub(super) enum User {
     /// Delete a user and their access keys. Fails if the user owns buckets.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteUser),
-    /// Add and delete access keys.
+    /// Add, disable and delete access keys.
     #[command(subcommand)]
     Key(Key),
+    /// Manage groups of users, which share policies.
+    #[command(subcommand)]
+    Group(group::Group),
+    #[command(flatten)]
+    State(state::State),
 }
 
 #[derive(Args)]
@@ -85,6 +93,10 @@ pub(super) enum Key {
     /// Delete an access key. All nodes reject it within moments.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(DeleteKey),
+    /// Reject an access key, and the sessions made with it, until it is enabled again.
+    Disable(state::OfKey),
+    /// Accept a disabled access key again.
+    Enable(state::OfKey),
 }
 
 #[derive(Args)]
@@ -119,6 +131,10 @@ impl User {
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
             Self::Info(command) => command.run().await,
+            Self::Group(command) => command.run().await,
+            Self::State(command) => command.run().await,
+            Self::Key(Key::Disable(key)) => key.set_disabled(true).await,
+            Self::Key(Key::Enable(key)) => key.set_disabled(false).await,
             Self::Delete(DeleteUser { id, if_exists, admin }) => {
                 print_removed(&admin, admin.change(wire::DeleteUserRequest { id }).await, if_exists)
             }
@@ -159,10 +175,19 @@ impl List {
             return print_json(&reply);
         }
         for user in &reply.users {
-            println!("{}  {}  {}", user.id, user.display_name, user.email);
-            println!("  access keys  {}", joined(&user.access_keys));
+            println!(
+                "{}  {}  {}{}",
+                user.id,
+                user.display_name,
+                user.email,
+                if user.disabled { "  (disabled)" } else { "" }
+            );
+            println!("  access keys  {}", keys(user));
             let policies = joined(&user.policies);
             println!("  policies     {policies}");
+            if !user.groups.is_empty() {
+                println!("  groups       {}", joined(&user.groups));
+            }
         }
         Ok(())
     }
@@ -180,12 +205,30 @@ impl Info {
         println!("user          {}", user.id);
         println!("display name  {}", user.display_name);
         println!("email         {}", if user.email.is_empty() { "none" } else { &user.email });
-        println!("access keys   {}", joined(&user.access_keys));
+        println!("access keys   {}", keys(&user));
         println!("policies      {}", joined(&user.policies));
+        println!("groups        {}", joined(&user.groups));
+        let rights = if user.no_default_rights { ", without default rights" } else { "" };
+        println!("state         {}{rights}", if user.disabled { "disabled" } else { "enabled" });
+        if !user.provider.is_empty() {
+            println!("provider      {}", user.provider);
+        }
+        if !user.mfa_serial.is_empty() {
+            println!("MFA device    {}", user.mfa_serial);
+        }
         Ok(())
     }
 }
 
-fn joined(names: &[String]) -> String {
-    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+/// The user's keys, each with what sets it apart.
+fn keys(user: &wire::User) -> String {
+    let shown = user.access_keys.iter().map(|key| {
+        let mark = |keys: &[String], text| if keys.contains(key) { text } else { "" };
+        format!(
+            "{key}{}{}",
+            mark(&user.service_accounts, " (service account)"),
+            mark(&user.disabled_keys, " (disabled)")
+        )
+    });
+    joined(&shown.collect::<Vec<_>>())
 }

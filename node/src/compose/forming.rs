@@ -71,6 +71,9 @@ impl Shared {
         Certificates::first(&self.env, cluster, node)?.store(&*self.env.disk, &self.config.data_dir)?;
         Entry::Form(Box::new(map)).store(&identity, &*self.env.disk, &self.config.data_dir)?;
         let running = self.run(identity).await?;
+        if let Err(error) = running.mark_new_cluster() {
+            tracing::warn!(%error, "cannot mark the cluster as new; run `ashlar cluster set list-buckets usable` later");
+        }
 
         let root = running
             .gateway

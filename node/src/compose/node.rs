@@ -148,6 +148,9 @@ impl Node {
             conformance: shared.config.conformance,
             calendar: shared.config.times.calendar(),
             customer_keys_over_http: shared.config.customer_keys_over_http,
+            sts_over_http: shared.config.sts_over_http,
+            proxies: shared.config.trusted_proxies.clone(),
+            tokens: Some(self.backend(None)),
             connections: ConnectionLimits {
                 open_max: shared.config.sizing.client_connections,
                 wide_max: shared.budgets.wide_connections,

@@ -81,10 +81,14 @@ impl Health for Nothing {
 
 #[async_trait]
 impl Identities for Nothing {
-    async fn access_key(&self, id: &str) -> Result<Option<AccessKey>> {
+    async fn credentials(
+        &self,
+        id: &str,
+        _: Option<&str>,
+    ) -> std::result::Result<ashlar_types::identity::Credentials, ashlar_s3api::backend::Rejected> {
         let key =
             AccessKey { id: id.to_owned(), secret: KEY.1.to_owned(), user: user(), policies: Vec::new() };
-        Ok(Some(key))
+        Ok(key.into())
     }
 
     async fn user(&self, _: &str) -> Result<Option<User>> {
@@ -98,6 +102,18 @@ impl Identities for Nothing {
 
 #[async_trait]
 impl Buckets for Nothing {
+    async fn list_all_buckets(&self, _: &str, _: &str, _: usize) -> Result<Vec<BucketInfo>> {
+        Err(NOT_HERE)
+    }
+
+    fn lists_usable_buckets(&self) -> bool {
+        false
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+
     async fn bucket(&self, name: &BucketName) -> Result<BucketInfo> {
         Ok(BucketInfo {
             id: BucketId(1),

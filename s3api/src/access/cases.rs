@@ -76,6 +76,8 @@ fn allowed(case: &Case) -> Result<bool, String> {
         mode,
         signed_at: (mode != AuthMode::Anonymous).then_some(Timestamp(now.0 - age)),
         policies: Vec::new(),
+        scope: Default::default(),
+        is_express: false,
     };
     let headers: HeaderMap = case
         .headers
@@ -95,13 +97,14 @@ fn allowed(case: &Case) -> Result<bool, String> {
     let request = Request {
         identity: &identity,
         policies: &policies,
+        limits: &[],
         bucket: Some(&world.bucket).filter(|_| row.level != crate::table::Level::Service),
         key: key.as_ref(),
         operation: row.operation,
         version: query.get("versionId"),
         key_is_free: false,
         is_initiator: false,
-        key_id: super::KeyId::OfRequest,
+        origin: super::Origin::Request,
         headers: &headers,
         query: &query,
         tags: request_tags.as_deref().map_or(RequestTags::InHeaders, RequestTags::Are),
@@ -135,11 +138,15 @@ fn allowed(case: &Case) -> Result<bool, String> {
     Ok(permitted(&request) && may_read_source)
 }
 
+/// The error has the refusal or the warnings. `protocol/brought_policies.rs` tests which is which.
 fn accepted(case: &Case) -> Result<(), String> {
-    let of_bucket =
-        case.bucket_policy.as_ref().map(|text| Policy::accept(&text.to_string(), PolicyOf::Bucket("bucket")));
-    let of_user = case.user_policies.iter().map(|text| Policy::accept(&text.to_string(), PolicyOf::User));
-    of_bucket.into_iter().chain(of_user).try_for_each(|policy| policy.map(drop).map_err(|e| e.to_string()))
+    let of_bucket = case.bucket_policy.iter().map(|text| (text, PolicyOf::Bucket("bucket")));
+    of_bucket.chain(case.user_policies.iter().map(|text| (text, PolicyOf::User))).try_for_each(
+        |(text, of)| {
+            let (_, warnings) = Policy::review(&text.to_string(), of).map_err(|error| error.to_string())?;
+            if warnings.is_empty() { Ok(()) } else { Err(warnings.join("; ")) }
+        },
+    )
 }
 
 #[test]

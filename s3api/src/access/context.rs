@@ -12,7 +12,8 @@ use crate::{
     policy::{Context, Values},
     table::Operation,
 };
-use ashlar_types::{VersionInfo, limits::PAGE_MAX};
+use ashlar_types::{Timestamp, VersionInfo, limits::PAGE_MAX};
+use http::HeaderMap;
 use std::borrow::Cow;
 
 const DAY_MILLIS: u64 = 86_400_000;
@@ -27,13 +28,22 @@ pub(crate) enum RequestTags<'a> {
     Are(&'a [(String, String)]),
 }
 
-/// Where the named key comes from that a request's bytes are encrypted with.
+/// Which request chose the encryption, ACL, class and lock of the object that a request writes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum KeyId<'a> {
-    /// Its headers, or else its bucket.
-    OfRequest,
-    /// The upload or the object that it adds to, which may have none.
-    Inherited(Option<&'a str>),
+pub(crate) enum Origin<'a> {
+    Request,
+    /// An append uses the named key of its object, which may have none.
+    Appended(Option<&'a str>),
+    /// A part or a completion.
+    Upload(&'a Begun),
+}
+
+/// A request that could have begun an upload.
+#[derive(Debug)]
+pub(crate) struct Begun {
+    pub(crate) headers: HeaderMap,
+    pub(crate) key_id: Option<String>,
+    pub(crate) at: Timestamp,
 }
 
 pub(super) struct RequestContext<'a> {
@@ -102,13 +112,20 @@ impl RequestContext<'_> {
             }
             ConditionKey::RemainingRetentionDays if self.lock_is_in_body() => Values::Unknown,
             ConditionKey::RemainingRetentionDays => {
-                let until = text(request.headers, lock::UNTIL).ok().flatten().and_then(http_date::parse_iso);
+                let (headers, now) = match request.origin {
+                    Origin::Upload(begun) => (&begun.headers, begun.at),
+                    Origin::Request | Origin::Appended(_) => (request.headers, now),
+                };
+                let until = text(headers, lock::UNTIL).ok().flatten().and_then(http_date::parse_iso);
                 let days = until.map(|until| until.0.saturating_sub(now.0) / DAY_MILLIS);
                 days.map_or(Values::Absent, |days| one(days.to_string()))
             }
             ConditionKey::Header(name) if *name == encryption::KEY_ID => self.key_id(),
             ConditionKey::Header(name) if reads_header(request.operation, name) => header(name),
-            ConditionKey::Header(_) => Values::Absent,
+            ConditionKey::Header(name) => match request.origin {
+                Origin::Upload(begun) => optional(text(&begun.headers, name).ok().flatten()),
+                Origin::Request | Origin::Appended(_) => Values::Absent,
+            },
             // Answered above.
             ConditionKey::CurrentTime
             | ConditionKey::EpochTime
@@ -122,6 +139,7 @@ impl RequestContext<'_> {
             | ConditionKey::SourceAccount
             | ConditionKey::UserId
             | ConditionKey::UserName
+            | ConditionKey::Claim(_)
             | ConditionKey::AuthType
             | ConditionKey::SignatureAge
             | ConditionKey::SignatureVersion
@@ -132,13 +150,14 @@ impl RequestContext<'_> {
     /// The key that is used, not only one that is named: leaving the header out must not get around a Deny.
     fn key_id(&self) -> Values<'_> {
         let request = self.request;
-        match request.key_id {
-            KeyId::Inherited(id) => optional(id),
-            KeyId::OfRequest if reads_header(request.operation, encryption::KEY_ID) => {
+        match request.origin {
+            Origin::Appended(id) => optional(id),
+            Origin::Upload(begun) => optional(begun.key_id.as_deref()),
+            Origin::Request if reads_header(request.operation, encryption::KEY_ID) => {
                 let of_bucket = request.bucket.and_then(|bucket| bucket.settings.encryption());
                 encryption::effective_key(request.headers, of_bucket).map_or(Values::Absent, one)
             }
-            KeyId::OfRequest => Values::Absent,
+            Origin::Request => Values::Absent,
         }
     }
 

@@ -61,6 +61,16 @@ impl<'a> Sender<'a> {
             ConditionKey::SignatureAge => identity
                 .signed_at
                 .map_or(Values::Absent, |signed_at| one(now.0.saturating_sub(signed_at.0).to_string())),
+            ConditionKey::Claim(name) => {
+                let mut claims = identity.scope.login.iter().flat_map(|login| &login.claims);
+                match claims.find(|(known, _)| known == name) {
+                    None => Values::Absent,
+                    Some((_, None)) => Values::Unknown,
+                    Some((_, Some(values))) => {
+                        Values::Are(values.iter().map(|value| Cow::Borrowed(&**value)).collect())
+                    }
+                }
+            }
             _ => return None,
         })
     }

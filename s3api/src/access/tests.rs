@@ -20,6 +20,7 @@ pub(super) struct World {
     pub(super) bucket: Bucket,
     key: ObjectKey,
     policies: Vec<Arc<Policy>>,
+    limits: Vec<Arc<Policy>>,
     headers: HeaderMap,
     query: Query,
 }
@@ -44,6 +45,7 @@ pub(super) fn world(ownership: Ownership, documents: &[(&str, String)]) -> World
         bucket: Bucket { info: Arc::new(info), settings },
         key,
         policies: Vec::new(),
+        limits: Vec::new(),
         headers: HeaderMap::new(),
         query: Query::default(),
     }
@@ -58,19 +60,22 @@ impl World {
             mode: if anonymous { AuthMode::Anonymous } else { AuthMode::Header },
             signed_at: None,
             policies: Vec::new(),
+            scope: Default::default(),
+            is_express: false,
         };
         let of_object =
             !matches!(action.acl_right(), AclRight::Bucket(Permission::Read | Permission::WriteAcp));
         let request = Request {
             identity: &identity,
             policies: &self.policies,
+            limits: &self.limits,
             bucket: Some(&self.bucket),
             key: Some(&self.key).filter(|_| of_object),
             operation: Operation::GetObject,
             version: None,
             key_is_free: false,
             is_initiator: false,
-            key_id: super::KeyId::OfRequest,
+            origin: super::Origin::Request,
             headers: &self.headers,
             query: &self.query,
             tags: RequestTags::InHeaders,
@@ -223,5 +228,49 @@ fn a_users_policies_take_the_place_of_ownership() {
         assert_eq!(world.decide(user, Action::GetObject, None), Decision::Allowed);
         assert_eq!(world.decide(user, Action::GetBucketAcl, None), Decision::Denied);
         assert_eq!(world.decide(user, Action::PutObject, None), Decision::Denied);
+    }
+}
+
+fn any_policy() -> impl proptest::strategy::Strategy<Value = Arc<Policy>> {
+    use proptest::{collection::vec, sample::select, strategy::Strategy};
+    let statement = (
+        select(vec!["Allow", "Allow", "Deny"]),
+        select(vec!["Action", "NotAction"]),
+        select(vec!["s3:*", "s3:Get*", "s3:PutObject", "s3:*Bucket*"]),
+        select(vec!["*", "arn:aws:s3:::bucket/*", "arn:aws:s3:::other/*"]),
+    );
+    let statement = statement.prop_map(|(effect, field, action, resource)| serde_json::json!({ "Effect": effect, field: action, "Resource": resource }));
+    vec(statement, 1..3).prop_map(|statements| {
+        Arc::new(
+            Policy::parse(&serde_json::json!({ "Statement": statements }).to_string(), PolicyOf::User)
+                .unwrap(),
+        )
+    })
+}
+
+proptest::proptest! {
+    /// Whether the parent's right comes from a policy, ownership, the bucket's policy or an ACL.
+    #[test]
+    fn a_session_may_do_exactly_what_its_parent_and_its_own_policy_both_allow(
+        policies in proptest::collection::vec(any_policy(), 0..3),
+        limits in proptest::collection::vec(any_policy(), 1..4),
+        is_public: bool,
+        user in proptest::sample::select(vec![OWNER, OTHER]),
+    ) {
+        let public = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::bucket/*"}}"#;
+        let documents = is_public.then(|| ("policy", public.to_owned()));
+        let mut world = world(Ownership::ObjectWriter, documents.as_slice());
+        let mut alone = self::world(Ownership::BucketOwnerEnforced, &[]);
+        let object = object(OWNER, Acl::Private);
+        let allowed = |world: &World| -> Vec<bool> {
+            Action::ALL.iter().map(|action| world.decide(user, *action, Some(&object)) == Decision::Allowed).collect()
+        };
+        world.policies = policies;
+        for limit in limits {
+            alone.policies = vec![Arc::clone(&limit)];
+            let expected: Vec<bool> = allowed(&world).into_iter().zip(allowed(&alone)).map(|(parent, own)| parent && own).collect();
+            world.limits.push(limit);
+            proptest::prop_assert_eq!(allowed(&world), expected);
+        }
     }
 }

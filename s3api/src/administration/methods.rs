@@ -1,6 +1,7 @@
 //! What stands behind the door: the node's side, as this crate sees it.
 
 use crate::error::S3Error;
+use ashlar_types::identity::Scope;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::StatusCode;
@@ -13,7 +14,13 @@ pub trait Administration: fmt::Debug + Send + Sync + 'static {
     fn is_root(&self, user: &str) -> bool;
 
     /// Answers a method, JSON for JSON.
-    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal>;
+    async fn administer(
+        &self,
+        caller: Caller,
+        signer: Signer,
+        method: &str,
+        document: Bytes,
+    ) -> Result<Vec<u8>, Refusal>;
 }
 
 /// What a caller may do besides the method, for methods that need more for some of their arguments.
@@ -24,6 +31,15 @@ pub enum Caller {
     /// A user who is allowed `admin:AddAccessKey`.
     KeyIssuer,
     User,
+    /// No policy allows the method, so it may act only on the caller's own service accounts.
+    SelfService,
+}
+
+/// Who signed a call.
+#[derive(Clone, Debug)]
+pub struct Signer {
+    pub user: String,
+    pub scope: Scope,
 }
 
 /// Why a method was not done.

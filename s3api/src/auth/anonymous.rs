@@ -18,6 +18,8 @@ impl Identity {
             mode: AuthMode::Anonymous,
             signed_at: None,
             policies: Vec::new(),
+            scope: Default::default(),
+            is_express: false,
         }
     }
 

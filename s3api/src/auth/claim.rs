@@ -1,7 +1,7 @@
 //! What a request says about its sender and its signature, before any of it is believed.
 
 use super::{
-    ALGORITHM, AMZ_CONTENT_SHA256, AMZ_SECURITY_TOKEN, AuthConfig, AuthMode, Regions, canonical,
+    ALGORITHM, AMZ_CONTENT_SHA256, AuthConfig, AuthMode, Regions, canonical,
     credential::{Credential, SERVICE, TERMINAL},
     header, hex,
     payload::ContentSha256,
@@ -33,9 +33,6 @@ impl Mechanism {
         let claims = [authorization.is_some(), authorizations.next().is_some(), presigned, presigned_v2];
         if claims.iter().filter(|claimed| **claimed).count() > 1 {
             return Err(only_one_mechanism());
-        }
-        if parts.headers.contains_key(AMZ_SECURITY_TOKEN) {
-            return Err(S3Error::new(ErrorCode::InvalidToken));
         }
         let claim = match authorization.map(http::HeaderValue::to_str) {
             Some(Ok(text)) if !text.trim_ascii().is_empty() => {
@@ -175,8 +172,11 @@ pub(super) fn check_scope(
             "Invalid credential date \"{date}\". This date is not the same as X-Amz-Date: \"{timestamp}\"."
         )));
     }
-    if service != SERVICE {
-        return Err(malformed(&format!("incorrect service \"{service}\". This endpoint belongs to \"s3\".")));
+    if !config.services.contains(&service.as_str()) {
+        let own = config.services.first().unwrap_or(&SERVICE);
+        return Err(malformed(&format!(
+            "incorrect service \"{service}\". This endpoint belongs to \"{own}\"."
+        )));
     }
     if terminal != TERMINAL {
         return Err(malformed(&format!(

@@ -2,10 +2,10 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-authentication-HTTPPOST.html>).
 
 use super::{
-    ALGORITHM, AuthConfig, AuthMode, Identity, PayloadMode, Verified, access_key,
+    ALGORITHM, AuthConfig, AuthMode, Identity, PayloadMode, Verified,
     claim::{allow_version_2, check_scope, only_one_mechanism},
     credential::Credential,
-    hex, version_2,
+    credentials, hex, token, version_2,
 };
 use crate::{
     backend::Identities,
@@ -34,14 +34,17 @@ pub async fn verify_form(
     clock: &dyn Clock,
     config: &AuthConfig,
 ) -> S3Result<Verified<Form>> {
+    let token =
+        token::NAMES.iter().find_map(|name| form.fields.get(name.as_str())).filter(|token| !token.is_empty());
     let identity = match Claim::read(&form.fields, config)? {
+        None if token.is_some() => return Err(ErrorCode::InvalidToken.into()),
         None => Identity::anonymous(),
         Some(claim) => {
-            let access_key = access_key(identities, &claim.access_key_id).await?;
-            claim.check_signature(&access_key)?;
+            let credentials = credentials(identities, &claim.access_key_id, token).await?;
+            claim.check_signature(&credentials.key)?;
             let sizes = PostPolicy::parse(&claim.policy)?.check(&form.fields, bucket, clock.wall())?;
             form.file.limit(sizes);
-            Identity::of_key(access_key, claim.mode(), claim.signed_at)
+            Identity::of_key(credentials, claim.mode(), claim.signed_at)
         }
     };
     // The target alone says which bucket is meant.
@@ -73,9 +76,6 @@ impl Claim {
         let (version_4, version_2) = (claims(&FIELDS_OF_VERSION_4), claims(&FIELDS_OF_VERSION_2));
         if version_4 && version_2 {
             return Err(only_one_mechanism());
-        }
-        if fields.get("x-amz-security-token").is_some() {
-            return Err(S3Error::new(ErrorCode::InvalidToken));
         }
         if !version_4 && !version_2 && fields.get("policy").is_none() {
             return Ok(None);

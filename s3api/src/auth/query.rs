@@ -25,7 +25,6 @@ pub(super) struct Parameters {
     signed_headers: Option<String>,
     signature: Option<String>,
     content_sha256: Option<String>,
-    security_token: Option<String>,
     pub(super) version_2_key_id: Option<String>,
     pub(super) version_2_signature: Option<String>,
     /// Says nothing alone.
@@ -45,7 +44,6 @@ impl Parameters {
                 b"X-Amz-SignedHeaders" => &mut this.signed_headers,
                 b"X-Amz-Signature" => &mut this.signature,
                 b"X-Amz-Content-Sha256" => &mut this.content_sha256,
-                b"X-Amz-Security-Token" => &mut this.security_token,
                 b"AWSAccessKeyId" => &mut this.version_2_key_id,
                 b"Signature" => &mut this.version_2_signature,
                 b"Expires" => &mut this.version_2_expires,
@@ -86,9 +84,6 @@ pub(super) fn read(parts: &Parts, parameters: &Parameters) -> S3Result<Claim> {
              X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.",
         ));
     };
-    if parameters.security_token.is_some() {
-        return Err(S3Error::new(ErrorCode::InvalidToken));
-    }
     if algorithm != ALGORITHM {
         return Err(malformed("X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\"."));
     }

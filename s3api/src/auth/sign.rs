@@ -36,6 +36,7 @@ pub struct SigV4Signer {
     access_key_id: String,
     secret: String,
     region: String,
+    token: Option<String>,
 }
 
 /// What to say about the body.
@@ -77,7 +78,18 @@ impl SigV4Signer {
         secret: impl Into<String>,
         region: impl Into<String>,
     ) -> Self {
-        Self { access_key_id: access_key_id.into(), secret: secret.into(), region: region.into() }
+        Self {
+            access_key_id: access_key_id.into(),
+            secret: secret.into(),
+            region: region.into(),
+            token: None,
+        }
+    }
+
+    /// Sends a session token with the requests that [`Self::sign`] signs.
+    #[must_use]
+    pub fn with_token(self, token: Option<String>) -> Self {
+        Self { token, ..self }
     }
 
     /// Signs with the `Authorization` header and returns what signs the chunks of an `aws-chunked` body. Sets
@@ -96,6 +108,9 @@ impl SigV4Signer {
         set_host(request)?;
         request.headers_mut().insert(AMZ_DATE, value(&timestamp)?);
         request.headers_mut().insert(AMZ_CONTENT_SHA256, value(&line)?);
+        if let Some(token) = &self.token {
+            request.headers_mut().insert(&super::token::NAMES[0], value(token)?);
+        }
         let names = signed_headers(request);
         let (scope, key) = self.scope(&timestamp);
         let signature = signature(request, &names, &line, &timestamp, &scope, &key)?;

@@ -20,15 +20,14 @@ pub(crate) struct OneKey;
 
 #[async_trait]
 impl Identities for OneKey {
-    async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ObjectError> {
+    async fn credentials(&self, id: &str, token: Option<&str>) -> Result<Credentials, Rejected> {
+        if token.is_some_and(|token| token != "good") {
+            return Err(Rejected::InvalidToken);
+        }
         let user =
             User { id: "u1".to_owned(), display_name: "One".to_owned(), email: "one@example.com".to_owned() };
-        Ok((id == KEY_ID).then(|| AccessKey {
-            id: id.to_owned(),
-            secret: SECRET.to_owned(),
-            user,
-            policies: Vec::new(),
-        }))
+        let key = AccessKey { id: id.to_owned(), secret: SECRET.to_owned(), user, policies: Vec::new() };
+        (id == KEY_ID).then(|| key.into()).ok_or(Rejected::NoSuchKey)
     }
 
     async fn user(&self, _: &str) -> Result<Option<User>, ObjectError> {
@@ -555,7 +554,19 @@ fn a_presigned_body_may_promise_its_digest() {
 }
 
 #[test]
-fn session_tokens_are_refused_as_long_as_there_are_none() {
+fn one_session_token_is_read_from_a_header_or_the_query() {
+    for (target, header, is_good) in [
+        ("http://h/k", "good", true),
+        ("http://h/k?X-Amz-S3session-Token=good", "", true),
+        ("http://h/k?X-Amz-Security-Token=good", "good", false),
+    ] {
+        let mut request = Request::get(target).body(()).unwrap();
+        let signer = signer().with_token((!header.is_empty()).then(|| header.to_owned()));
+        signer.sign(&mut request, example_time(), &SignedPayload::of(b"")).unwrap();
+        assert_eq!(check(&request).is_ok(), is_good, "{target} {header}");
+    }
+    let unsigned = Request::get("http://h/k").header("x-amz-security-token", "good").body(()).unwrap();
+    assert_eq!(code_of(check(&unsigned)), ErrorCode::InvalidToken);
     let mut request = Request::get("http://h/k").header("x-amz-security-token", "t").body(()).unwrap();
     signer().sign(&mut request, example_time(), &SignedPayload::of(b"")).unwrap();
     assert_eq!(code_of(check(&request)), ErrorCode::InvalidToken);

@@ -71,10 +71,14 @@ error_codes! {
     EntityTooLarge BAD_REQUEST "Your proposed upload exceeds the maximum allowed size.";
     EntityTooSmall BAD_REQUEST "Your proposed upload is smaller than the minimum allowed size.";
     ExpiredToken BAD_REQUEST "The provided token has expired.";
+    ExpiredTokenException BAD_REQUEST "The web identity token has expired.";
+    IDPCommunicationError BAD_REQUEST "The identity provider cannot be reached.";
+    IDPRejectedClaim FORBIDDEN "The login maps to no policy.";
     IncompleteBody BAD_REQUEST
         "You did not provide the number of bytes specified by the Content-Length HTTP header.";
     InternalError INTERNAL_SERVER_ERROR "We encountered an internal error. Please try again.";
     InvalidAccessKeyId FORBIDDEN "The AWS Access Key Id you provided does not exist in our records.";
+    InvalidAction BAD_REQUEST "The action is not valid for this service.";
     InvalidArgument BAD_REQUEST "Invalid Argument";
     InvalidBucketAclWithObjectOwnership BAD_REQUEST
         "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting";
@@ -83,8 +87,10 @@ error_codes! {
     InvalidDigest BAD_REQUEST "The Content-MD5 or checksum value that you specified is not valid.";
     InvalidEncryptionAlgorithmError BAD_REQUEST
         "The encryption request that you specified is not valid. The valid value is AES256.";
+    InvalidIdentityToken BAD_REQUEST "The web identity token is not valid.";
     InvalidLocationConstraint BAD_REQUEST "The specified location constraint is not valid.";
     InvalidObjectState FORBIDDEN "The operation is not valid for the current state of the object.";
+    InvalidParameterValue BAD_REQUEST "A parameter has an invalid value.";
     InvalidPart BAD_REQUEST
         "One or more of the specified parts could not be found. The part may not have been uploaded, or the specified entity tag may not match the part's entity tag.";
     InvalidPartNumber RANGE_NOT_SATISFIABLE "The requested partnumber is not satisfiable";
@@ -112,6 +118,7 @@ error_codes! {
         "The XML you provided was not well-formed or did not validate against our published schema.";
     MalformedPOSTRequest BAD_REQUEST "The body of your POST request is not well-formed multipart/form-data.";
     MalformedPolicy BAD_REQUEST "Policy has invalid resource.";
+    MalformedPolicyDocument BAD_REQUEST "The policy document is malformed.";
     MalformedXML BAD_REQUEST
         "The XML you provided was not well-formed or did not validate against our published schema.";
     MaxMessageLengthExceeded BAD_REQUEST "Your request was too big.";
@@ -120,6 +127,7 @@ error_codes! {
     MetadataTooLarge BAD_REQUEST "Your metadata headers exceed the maximum allowed metadata size.";
     MethodNotAllowed METHOD_NOT_ALLOWED "The specified method is not allowed against this resource.";
     MissingContentLength LENGTH_REQUIRED "You must provide the Content-Length HTTP header.";
+    MissingParameter BAD_REQUEST "A required parameter is missing.";
     MissingRequestBodyError BAD_REQUEST "Request body is empty.";
     MissingSecurityHeader BAD_REQUEST "Your request is missing a required header.";
     NoLoggingStatusForKey BAD_REQUEST "There is no such thing as a logging status subresource for a key.";
@@ -144,6 +152,7 @@ error_codes! {
     OperationAborted CONFLICT
         "A conflicting conditional operation is currently in progress against this resource. Try again.";
     OwnershipControlsNotFoundError NOT_FOUND "The bucket ownership controls were not found";
+    PackedPolicyTooLarge BAD_REQUEST "The session policy is too large.";
     PermanentRedirect MOVED_PERMANENTLY
         "The bucket you are attempting to access must be addressed using the specified endpoint. Send all future requests to this endpoint.";
     PreconditionFailed PRECONDITION_FAILED "At least one of the pre-conditions you specified did not hold";

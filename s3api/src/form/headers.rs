@@ -23,8 +23,14 @@ const HEADERS: [&str; 6] = [
 ];
 
 /// About the form's signature, which `auth` reads.
-const OF_THE_SIGNATURE: [&str; 5] =
-    ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-security-token", "x-amz-signature"];
+const OF_THE_SIGNATURE: [&str; 6] = [
+    "x-amz-s3session-token",
+    "x-amz-algorithm",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-security-token",
+    "x-amz-signature",
+];
 
 /// About a transfer or a source that a form does not have: as headers they would change how the file is read.
 const REFUSED: [&str; 5] = [

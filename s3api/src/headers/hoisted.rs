@@ -13,6 +13,8 @@ use crate::{
 use ashlar_types::ChecksumAlgorithm;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+const SESSION_TOKEN: &str = "x-amz-security-token";
+
 /// Parameters of the signature itself.
 const OF_THE_SIGNATURE: &[&str] = &[
     "x-amz-algorithm",
@@ -21,7 +23,8 @@ const OF_THE_SIGNATURE: &[&str] = &[
     "x-amz-expires",
     "x-amz-signedheaders",
     "x-amz-signature",
-    "x-amz-security-token",
+    SESSION_TOKEN,
+    "x-amz-s3session-token",
     "x-amz-content-sha256",
 ];
 
@@ -35,14 +38,17 @@ pub(crate) fn may_hold(query: &Query) -> bool {
 
 /// Adds what Version 2 signs of a presigned query, or of one that is yet to be signed, to `headers`.
 pub(crate) fn merge_signed(headers: &mut HeaderMap, query: &Query) -> S3Result<()> {
-    add(headers, query, |name| name.starts_with("x-amz-"))
+    add(headers, query, |name| {
+        name == SESSION_TOKEN || name.starts_with("x-amz-") && !OF_THE_SIGNATURE.contains(&name)
+    })
 }
 
 /// Adds what a presigned query means to `headers`.
 pub(crate) fn merge(headers: &mut HeaderMap, query: &Query) -> S3Result<()> {
     let is_checksum = |name: &str| ChecksumAlgorithm::ALL.iter().any(|algorithm| algorithm.header() == name);
     add(headers, query, |name| {
-        (name.starts_with("x-amz-") && !is_checksum(name)) || CONDITIONS.contains(&name)
+        (name.starts_with("x-amz-") && !is_checksum(name) && !OF_THE_SIGNATURE.contains(&name))
+            || CONDITIONS.contains(&name)
     })
 }
 
@@ -50,7 +56,7 @@ pub(crate) fn merge(headers: &mut HeaderMap, query: &Query) -> S3Result<()> {
 fn add(headers: &mut HeaderMap, query: &Query, is_meant: impl Fn(&str) -> bool) -> S3Result<()> {
     for (parameter, text) in query.iter() {
         let name = parameter.to_ascii_lowercase();
-        if !is_meant(&name) || OF_THE_SIGNATURE.contains(&name.as_str()) {
+        if !is_meant(&name) {
             continue;
         }
         let shown = redact::value(parameter, text);

@@ -30,8 +30,16 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let of = PolicyOf::Bucket(call.bucket_name().as_str());
     let is_unchecked = call.shared.config.has(Difference::UncheckedPolicies);
-    let policy = if is_unchecked { Policy::parse(text, of) } else { Policy::accept(text, of) };
-    let policy = policy.map_err(|error| malformed(error.to_string()))?;
+    let policy = if is_unchecked {
+        Policy::parse(text, of).map(|policy| (policy, Vec::new()))
+    } else {
+        Policy::review(text, of)
+    };
+    let (policy, warnings) = policy.map_err(|error| malformed(error.to_string()))?;
+    if policy.needs_level_5() && !call.shared.backend.is_finalized() {
+        let warnings = warnings.join("; ");
+        return Err(malformed(format!("{warnings}. Remove that, or run `ashlar upgrade finalize` first")));
+    }
     if !is_unchecked {
         for id in policy.users() {
             if call.shared.backend.user(id).await?.is_none() {
@@ -43,7 +51,18 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
         return Err(denied());
     }
     call.set_document(POLICY, Some(text.to_owned())).await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    let mut answer = Answer::empty(StatusCode::NO_CONTENT);
+    // S3 has no place for warnings. The limits keep the head within what proxies accept.
+    for warning in warnings.iter().take(5) {
+        let warning: String = warning.escape_default().take(400).collect();
+        tracing::warn!(
+            bucket = call.bucket_name().as_str(),
+            warning,
+            "a part of a bucket policy has no effect"
+        );
+        answer.headers.append("x-ashlar-warning", crate::headers::plain(warning));
+    }
+    Ok(answer)
 }
 
 pub(super) async fn delete(call: Call<'_>) -> S3Result<Answer> {

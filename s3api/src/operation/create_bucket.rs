@@ -15,7 +15,7 @@ use crate::{
     settings::{self, BucketTags, Document, ObjectLock, Ownership, public_access_block, tagging},
     xml::Element,
 };
-use ashlar_types::{Versioning, service::CreateBucket};
+use ashlar_types::{ObjectError, Versioning, service::CreateBucket};
 use http::{StatusCode, header};
 use std::collections::BTreeMap;
 
@@ -34,6 +34,12 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         );
     }
     let name = call.bucket_name();
+    if name.is_directory() && !call.shared.backend.is_finalized() {
+        let why = "Bucket names that end in --x-s3 need `ashlar upgrade finalize`.";
+        return Err(S3Error::new(ErrorCode::InvalidBucketName)
+            .message(why)
+            .element("BucketName", name.as_str()));
+    }
     let mut documents = documents(&call).await?;
     let tags = tags(&call, document.as_ref())?;
     documents.extend(tags.map(|tags| (BucketTags::NAME.to_owned(), tags)));
@@ -51,10 +57,19 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         documents: kept,
     };
     let named = |error: S3Error| error.element("BucketName", name.as_str());
-    let bucket = call.shared.backend.create_bucket(create).await.map_err(|error| named(error.into()))?;
+    let backend = &call.shared.backend;
+    let bucket = match backend.create_bucket(create).await {
+        Err(ObjectError::BucketAlreadyExists)
+            if backend.lists_usable_buckets() && call.request(RequestTags::InHeaders).can_use(name) =>
+        {
+            backend.bucket(name).await
+        }
+        created => created,
+    };
+    let bucket = bucket.map_err(|error| named(error.into()))?;
     recreated::check(&call, &bucket, location, &documents).await.map_err(named)?;
     // After a try that ended here, the next one does it.
-    if is_locked {
+    if is_locked && bucket.owner == call.identity.user.id {
         call.shared.backend.set_versioning(&bucket, Versioning::Enabled).await?;
     }
     let mut answer = Answer::empty(StatusCode::OK);

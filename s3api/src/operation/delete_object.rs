@@ -1,5 +1,6 @@
 //! DeleteObject: a version by id, or the latest. Deleting what does not exist succeeds.
 
+use super::mfa;
 use crate::{
     answer::Answer,
     call::Call,
@@ -18,6 +19,9 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         version: version::asked(&call.query)?,
         condition: condition::of_delete(&call.headers)?,
     };
+    if key.version.is_some() && mfa::is_required(&call) {
+        mfa::check(&call).await?;
+    }
     let mut outcomes =
         call.shared.backend.delete_objects(call.bucket(), vec![key], lock::bypass(&call.headers)?).await?;
     let deleted = outcomes

@@ -1,5 +1,6 @@
 //! DeleteObjects: up to 1000 keys, one outcome each.
 
+use super::mfa;
 use crate::{
     access::{Request, RequestTags, Right},
     admit::Wanted,
@@ -45,6 +46,9 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         }
     }
     let keys: Vec<DeleteKey> = asked.iter().filter_map(|asked| asked.delete.clone().ok()).collect();
+    if keys.iter().any(|key| key.version.is_some()) && mfa::is_required(&call) {
+        mfa::check(&call).await?;
+    }
     let outcomes = if keys.is_empty() {
         Vec::new()
     } else {

@@ -14,5 +14,6 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
             Versioning::Suspended => Some("Suspended"),
         },
     );
+    xml.optional("MfaDelete", call.place().settings.document(super::mfa::SETTING));
     Ok(Answer::xml(xml))
 }

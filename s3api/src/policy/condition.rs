@@ -5,9 +5,9 @@ use super::{
     Context, Known, Values,
     pattern::{Case, Pattern, Variables},
 };
-use crate::http_date;
+use crate::{http_date, network::Network};
 use ashlar_types::Timestamp;
-use std::{cmp::Ordering, net::IpAddr};
+use std::cmp::Ordering;
 
 /// The condition key whose values have several spellings.
 const KEY_ID: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
@@ -43,7 +43,7 @@ enum Test {
     Number { order: Order, number: f64 },
     Date { order: Order, date: Timestamp },
     Truth(bool),
-    Network { address: IpAddr, prefix_len: u8 },
+    Network(Network),
     Absent(bool),
 }
 
@@ -135,11 +135,22 @@ impl Condition {
         }
     }
 
-    pub(super) fn is_about_key_id(&self) -> bool {
-        self.key == KEY_ID
+    /// Whether its key is one that a request sets when it begins an object.
+    pub(super) fn is_about_new_object(&self) -> bool {
+        const BEGINNINGS: [&str; 8] = [
+            "s3:x-amz-server-side-encryption",
+            "s3:x-amz-acl",
+            "s3:x-amz-grant-",
+            "s3:x-amz-storage-class",
+            "s3:x-amz-website-",
+            "s3:x-amz-object-lock-",
+            "s3:object-lock-",
+            "s3:requestobjecttag",
+        ];
+        BEGINNINGS.iter().any(|beginning| self.key.starts_with(beginning))
     }
 
-    fn holds_without_values(&self) -> bool {
+    pub(super) fn holds_without_values(&self) -> bool {
         if let [Test::Absent(absent), ..] = self.tests.as_slice() {
             return *absent;
         }
@@ -156,7 +167,7 @@ impl Condition {
         let fixed = |test: &Test| match test {
             Test::Text { pattern, .. } => !pattern.has_wildcards(),
             // Half of the Internet is not a few.
-            Test::Network { prefix_len, .. } => *prefix_len >= 8,
+            Test::Network(network) => network.prefix_len >= 8,
             Test::KeyId { .. }
             | Test::Number { .. }
             | Test::Date { .. }
@@ -219,7 +230,7 @@ fn test(kind: Kind, value: &str, variables: Variables) -> Option<Test> {
         Kind::Number(order) => Test::Number { order, number: value.trim().parse().ok()? },
         Kind::Date(order) => Test::Date { order, date: date(value)? },
         Kind::Truth => Test::Truth(truth(value)?),
-        Kind::Network => network(value)?,
+        Kind::Network => Test::Network(Network::parse(value)?),
         Kind::Null => Test::Absent(truth(value)?),
     })
 }
@@ -238,17 +249,6 @@ fn date(value: &str) -> Option<Timestamp> {
     seconds
         .or_else(|| http_date::parse_iso(value))
         .or_else(|| http_date::parse_iso(&format!("{value}T00:00:00Z")))
-}
-
-fn network(value: &str) -> Option<Test> {
-    let (address, prefix_len) = match value.split_once('/') {
-        Some((address, len)) => (address, Some(len.parse::<u8>().ok()?)),
-        None => (value, None),
-    };
-    let address: IpAddr = address.parse().ok()?;
-    let bits = if address.is_ipv4() { 32 } else { 128 };
-    let prefix_len = prefix_len.unwrap_or(bits);
-    (prefix_len <= bits).then_some(Test::Network { address, prefix_len })
 }
 
 impl Order {
@@ -271,22 +271,9 @@ impl Test {
             }
             Self::Date { order, date: wanted } => order.fits(date(value).map(|value| value.cmp(wanted))),
             Self::Truth(wanted) => truth(value) == Some(*wanted),
-            Self::Network { address, prefix_len } => {
-                value.parse().is_ok_and(|value| same_network(value, *address, *prefix_len))
-            }
+            Self::Network(network) => value.parse().is_ok_and(|value| network.contains(value)),
             Self::Absent(_) => false,
         }
         .into()
     }
-}
-
-fn same_network(value: IpAddr, network: IpAddr, prefix_len: u8) -> bool {
-    let bits = |address: IpAddr| match address {
-        IpAddr::V4(address) => (u128::from(address.to_bits()) << 96, true),
-        IpAddr::V6(address) => (address.to_bits(), false),
-    };
-    // A client of an IPv4 network is seen as an IPv6 one where the server listens on both.
-    let ((a, a_is_v4), (b, b_is_v4)) = (bits(value.to_canonical()), bits(network));
-    let differ = (a ^ b).checked_shr(128 - u32::from(prefix_len)).unwrap_or(0);
-    a_is_v4 == b_is_v4 && differ == 0
 }

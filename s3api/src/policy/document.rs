@@ -1,12 +1,12 @@
 //! From JSON to a policy.
 //!
-//! Strict: fields that nobody knows, fields that are there twice (two readers would take different ones), operators,
-//! actions and resources that would never match are refused.
+//! Strict: fields that nobody knows, fields that are there twice (two readers would take different ones), and
+//! unknown operators are refused. Actions and resources that match nothing here are noted for `objection`.
 
 use super::{
-    Effect, Known, POLICY_LEN_MAX, Patterns, Policy, PolicyOf, Statement,
+    Effect, Foreign, Known, POLICY_LEN_MAX, Patterns, Policy, PolicyOf, Statement,
     condition::Condition,
-    objection,
+    objection::{self, Objections},
     pattern::{Case, Pattern, Variables},
     principal::{Names, Principals},
 };
@@ -78,22 +78,43 @@ fn error(text: impl Into<String>) -> PolicyError {
 
 /// A policy as it is kept: what it says counts as far as it can be enforced.
 pub(super) fn parse(text: &str, of: PolicyOf<'_>) -> Result<Policy, PolicyError> {
-    policy(read(text)?, of)
+    let document = read(text)?;
+    let variables = document.variables();
+    let statements = document.statement.0.into_iter().map(|document| statement(document, of, variables));
+    let statements = statements.collect::<Result<_, _>>().map_err(|problems| error(problems.join("; ")))?;
+    Ok(Policy { statements })
 }
 
-/// A policy that is new. Refuses it if some of it would not be enforced.
-pub(super) fn accept(text: &str, of: PolicyOf<'_>) -> Result<Policy, PolicyError> {
+/// A policy that is new, with warnings. Refuses it if some of it would not be enforced, and names every problem.
+pub(super) fn review(text: &str, of: PolicyOf<'_>) -> Result<(Policy, Vec<String>), PolicyError> {
     let document = read(text)?;
-    objection::to_document(&document, of).map_or(Ok(()), |why| Err(error(why)))?;
-    let names: Vec<Option<String>> =
-        document.statement.0.iter().map(|statement| statement.sid.clone()).collect();
-    let policy = policy(document, of)?;
-    for (statement, name) in policy.statements.iter().zip(names) {
-        if let Some(why) = objection::to_statement(statement) {
-            return Err(about(&why, name.as_deref()));
-        }
+    let (mut all, variables) = (objection::to_document(&document, of), document.variables());
+    let (count, mut statements) = (document.statement.0.len(), Vec::new());
+    for (number, document) in (1..).zip(document.statement.0) {
+        let name = document
+            .sid
+            .clone()
+            .filter(|sid| !sid.is_empty())
+            .or_else(|| (count > 1).then(|| format!("{number}")));
+        let own = match statement(document, of, variables) {
+            Ok(statement) => {
+                let own = objection::to_statement(&statement);
+                statements.push(statement);
+                own
+            }
+            Err(errors) => Objections { errors, warnings: Vec::new() },
+        };
+        let about = |why: String| {
+            name.as_ref().map_or_else(|| why.clone(), |name| format!("{why} (statement {name})"))
+        };
+        all.errors.extend(own.errors.into_iter().map(about));
+        all.warnings.extend(own.warnings.into_iter().map(about));
     }
-    Ok(policy)
+    if all.errors.is_empty() {
+        return Ok((Policy { statements }, all.warnings));
+    }
+    all.errors.extend(all.warnings.iter().map(|warning| format!("warning: {warning}")));
+    Err(error(all.errors.join("; ")))
 }
 
 fn read(text: &str) -> Result<Document, PolicyError> {
@@ -113,53 +134,80 @@ fn read(text: &str) -> Result<Document, PolicyError> {
     Ok(document)
 }
 
-fn policy(document: Document, of: PolicyOf<'_>) -> Result<Policy, PolicyError> {
-    let variables = document.variables();
-    let statements = document.statement.0.into_iter().map(|document| statement(document, of, variables));
-    Ok(Policy { statements: statements.collect::<Result<_, _>>()? })
-}
-
-fn about(text: &str, sid: Option<&str>) -> PolicyError {
-    match sid {
-        Some(sid) => error(format!("{text} (statement {sid})")),
-        None => error(text),
-    }
-}
-
+/// The error has every problem that keeps the statement from being read.
 fn statement(
     document: StatementDocument,
     of: PolicyOf<'_>,
     variables: Variables,
-) -> Result<Statement, PolicyError> {
+) -> Result<Statement, Vec<String>> {
     let StatementDocument { sid, effect, principal, not_principal, .. } = document;
-    let about = |text: &str| about(text, sid.as_deref());
-    let principals = match (of, principal, not_principal) {
-        (PolicyOf::User, None, None) => None,
-        (PolicyOf::User, _, _) => return Err(about("A user's policy has no Principal")),
-        (PolicyOf::Bucket(_), Some(principal), None) => Some(Principals::These(names(principal)?)),
-        (PolicyOf::Bucket(_), None, Some(_)) if effect == Effect::Allow => {
-            return Err(about(
-                "Allow with NotPrincipal is not supported: it would include people not yet known",
-            ));
-        }
-        (PolicyOf::Bucket(_), None, Some(principal)) => Some(Principals::AllBut(names(principal)?)),
-        (PolicyOf::Bucket(_), None, None) => return Err(about("Missing required field Principal")),
-        (PolicyOf::Bucket(_), Some(_), Some(_)) => {
-            return Err(about("Principal and NotPrincipal exclude each other"));
-        }
-    };
-    let actions =
-        patterns(document.action, document.not_action, "Action", |text| action(text, of, variables))?;
-    let resources =
-        patterns(document.resource, document.not_resource, "Resource", |text| resource(text, of, variables))?;
+    let (mut errors, mut foreign) = (Vec::new(), Vec::new());
+    let principals = principals(of, effect, principal, not_principal).unwrap_or_else(|problem| {
+        errors.push(problem.0);
+        None
+    });
+    let mut patterns =
+        |these: Option<Many<String>>, all_but: Option<Many<String>>, field: &str, parse: Parse| {
+            let (texts, is_exception) = match (these, all_but) {
+                (Some(texts), None) if !texts.0.is_empty() => (texts.0, false),
+                (None, Some(texts)) if !texts.0.is_empty() => (texts.0, true),
+                (these, all_but) => {
+                    errors.push(match these.and(all_but) {
+                        Some(_) => format!("{field} and Not{field} exclude each other"),
+                        None => format!("Missing required field {field}"),
+                    });
+                    (Vec::new(), false)
+                }
+            };
+            let mut patterns = Vec::new();
+            for text in texts {
+                match parse(&text, of, variables) {
+                    Ok(pattern) => patterns.push(pattern),
+                    Err(Unusable::Wrong(why)) => errors.push(why),
+                    Err(Unusable::Foreign { why, is_of_other_service }) => {
+                        foreign.push(Foreign { why, is_exception, is_of_other_service });
+                    }
+                }
+            }
+            if is_exception { Patterns::NoneOf(patterns) } else { Patterns::AnyOf(patterns) }
+        };
+    let actions = patterns(document.action, document.not_action, "Action", action);
+    let resources = patterns(document.resource, document.not_resource, "Resource", resource);
     let mut conditions = Vec::new();
     for (operator, keys) in document.condition.into_iter().flat_map(|condition| condition.0) {
         for (key, values) in keys.0 {
             let values = values.0.into_iter().map(|value| value.0).collect();
-            conditions.push(Condition::parse(&operator, &key, values, variables).map_err(error)?);
+            match Condition::parse(&operator, &key, values, variables) {
+                Ok(condition) => conditions.push(condition),
+                Err(why) => errors.push(why),
+            }
         }
     }
-    Ok(Statement { effect, principals, actions, resources, conditions })
+    if errors.is_empty() {
+        return Ok(Statement { sid, foreign, effect, principals, actions, resources, conditions });
+    }
+    Err(errors.into_iter().chain(foreign.into_iter().map(|foreign| foreign.why)).collect())
+}
+
+fn principals(
+    of: PolicyOf<'_>,
+    effect: Effect,
+    these: Option<PrincipalDocument>,
+    all_but: Option<PrincipalDocument>,
+) -> Result<Option<Principals>, PolicyError> {
+    match (of, these, all_but) {
+        (PolicyOf::User, None, None) => Ok(None),
+        (PolicyOf::User, _, _) => Err(error("A user's policy has no Principal")),
+        (PolicyOf::Bucket(_), Some(principal), None) => Ok(Some(Principals::These(names(principal)?))),
+        (PolicyOf::Bucket(_), None, Some(_)) if effect == Effect::Allow => {
+            Err(error("Allow with NotPrincipal is not supported: it would include people not yet known"))
+        }
+        (PolicyOf::Bucket(_), None, Some(principal)) => Ok(Some(Principals::AllBut(names(principal)?))),
+        (PolicyOf::Bucket(_), None, None) => Err(error("Missing required field Principal")),
+        (PolicyOf::Bucket(_), Some(_), Some(_)) => {
+            Err(error("Principal and NotPrincipal exclude each other"))
+        }
+    }
 }
 
 fn names(document: PrincipalDocument) -> Result<Names, PolicyError> {
@@ -187,28 +235,36 @@ fn names(document: PrincipalDocument) -> Result<Names, PolicyError> {
     Ok(names)
 }
 
-fn patterns(
-    these: Option<Many<String>>,
-    all_but: Option<Many<String>>,
-    field: &str,
-    parse: impl Fn(&str) -> Result<Pattern, PolicyError>,
-) -> Result<Patterns, PolicyError> {
-    let all = |texts: Many<String>| texts.0.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>();
-    match (these, all_but) {
-        (Some(texts), None) if !texts.0.is_empty() => Ok(Patterns::AnyOf(all(texts)?)),
-        (None, Some(texts)) if !texts.0.is_empty() => Ok(Patterns::NoneOf(all(texts)?)),
-        (Some(_), Some(_)) => Err(error(format!("{field} and Not{field} exclude each other"))),
-        _ => Err(error(format!("Missing required field {field}"))),
-    }
+/// Why an action or resource gives no pattern.
+enum Unusable {
+    Wrong(String),
+    /// It is well-formed, and matches nothing here.
+    Foreign {
+        why: String,
+        is_of_other_service: bool,
+    },
 }
 
-fn action(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Pattern, PolicyError> {
+type Parse = fn(&str, PolicyOf<'_>, Variables) -> Result<Pattern, Unusable>;
+
+fn action(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Pattern, Unusable> {
     if admin_action::is_one(text) {
-        return admin_action_of(text, of, variables);
+        return admin_action_of(text, of, variables).map_err(|error| Unusable::Wrong(error.0));
     }
-    let pattern = Pattern::parse(text, variables)
-        .filter(|pattern| Action::names().any(|name| is_good_for(pattern, name, Case::Ignored)));
-    pattern.ok_or_else(|| error(format!("Policy has invalid action: {text} is no action of S3")))
+    let why = || format!("Policy has invalid action: {text} is no action of S3");
+    let pattern = Pattern::parse(text, variables).ok_or_else(|| Unusable::Wrong(why()))?;
+    if Action::names().any(|name| is_good_for(&pattern, name, Case::Ignored)) {
+        return Ok(pattern);
+    }
+    match text.split_once(':') {
+        Some((service, _))
+            if !service.is_empty()
+                && service.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') =>
+        {
+            Err(Unusable::Foreign { why: why(), is_of_other_service: !service.eq_ignore_ascii_case("s3") })
+        }
+        _ => Err(Unusable::Wrong(why())),
+    }
 }
 
 fn admin_action_of(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Pattern, PolicyError> {
@@ -224,8 +280,17 @@ fn admin_action_of(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result
     pattern.ok_or_else(|| error(format!("Policy has invalid action: {text} is no method of administration")))
 }
 
-fn resource(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Pattern, PolicyError> {
-    let invalid = || error(format!("Policy has invalid resource: {text}"));
+fn resource(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Pattern, Unusable> {
+    let why = || format!("Policy has invalid resource: {text}");
+    if let ["arn", _, service, _, _, _] = text.splitn(6, ':').collect::<Vec<_>>()[..]
+        && service != "s3"
+        && !service.contains(['*', '?'])
+    {
+        return Err(Unusable::Foreign {
+            why: format!("{} is no resource of S3", why()),
+            is_of_other_service: true,
+        });
+    }
     let named = text.strip_prefix("arn:aws:s3:::").filter(|named| !named.is_empty());
     let allowed = match of {
         PolicyOf::User => text == "*" || named.is_some(),
@@ -235,7 +300,7 @@ fn resource(text: &str, of: PolicyOf<'_>, variables: Variables) -> Result<Patter
             pattern.is_some_and(|pattern| is_good_for(&pattern, bucket, Case::Counts))
         }
     };
-    if allowed { Pattern::parse(text, variables).ok_or_else(invalid) } else { Err(invalid()) }
+    Pattern::parse(text, variables).filter(|_| allowed).ok_or_else(|| Unusable::Wrong(why()))
 }
 
 /// Whether a pattern is good for a name, whatever the request.

@@ -1,10 +1,10 @@
 //! Why a new policy would not do what it says.
 //!
-//! A statement that never applies is worse than none: a Deny that is switched off by a misspelt key looks like
-//! protection. So whatever could not be enforced is refused when the policy is put, with its reason.
+//! A Deny that is switched off by a misspelt key looks like protection, and so does an Allow whose restriction always
+//! holds. Both are refused. An Allow that matches nothing here is harmless, and gets a warning.
 
 use super::{
-    Context, Known, Patterns, PolicyOf, Statement,
+    Context, Effect, Known, Patterns, PolicyOf, Statement,
     document::{Document, is_good_for},
     pattern::{Case, Pattern, Variables},
     principal::Principals,
@@ -19,8 +19,24 @@ use std::collections::BTreeSet;
 const VARIABLES_NEED_A_VERSION: &str =
     "Variables such as ${aws:username} count only in policies with \"Version\": \"2012-10-17\"";
 
-pub(super) fn to_document(document: &Document, of: PolicyOf<'_>) -> Option<String> {
-    let statements = &document.statement.0;
+#[derive(Default)]
+pub(super) struct Objections {
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Objections {
+    fn add(&mut self, is_harmless: bool, why: String) {
+        if is_harmless {
+            self.warnings.push(format!("{why}, so it has no effect"))
+        } else {
+            self.errors.push(why)
+        }
+    }
+}
+
+pub(super) fn to_document(document: &Document, of: PolicyOf<'_>) -> Objections {
+    let (statements, mut found) = (&document.statement.0, Objections::default());
     if document.variables() == Variables::PlainText {
         let resources = statements.iter().flat_map(|statement| {
             statement.resource.iter().chain(&statement.not_resource).flat_map(|resources| &resources.0)
@@ -29,33 +45,43 @@ pub(super) fn to_document(document: &Document, of: PolicyOf<'_>) -> Option<Strin
             condition.0.iter().flat_map(|(_, keys)| &keys.0).flat_map(|(_, values)| &values.0)
         });
         if resources.chain(values.map(|value| &value.0)).any(|text| text.contains("${")) {
-            return Some(VARIABLES_NEED_A_VERSION.to_owned());
+            found.errors.push(VARIABLES_NEED_A_VERSION.to_owned());
         }
     }
     for (operator, keys) in statements.iter().flat_map(|statement| &statement.condition).flat_map(|c| &c.0) {
         if keys.0.is_empty() {
-            return Some(format!("The condition {operator} names no key"));
+            found.errors.push(format!("The condition {operator} names no key"));
         }
     }
     if of == PolicyOf::User {
         let mut seen = BTreeSet::new();
         for sid in statements.iter().filter_map(|statement| statement.sid.as_deref()) {
             if !sid.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-                return Some(format!("The Sid of a user's policy has letters and digits only, not {sid:?}"));
+                found
+                    .errors
+                    .push(format!("The Sid of a user's policy has letters and digits only, not {sid:?}"));
             }
             if !sid.is_empty() && !seen.insert(sid) {
-                return Some(format!("Two statements have the Sid {sid}"));
+                found.errors.push(format!("Two statements have the Sid {sid}"));
             }
         }
         if document.id.is_some() {
-            return Some("A user's policy has no Id".to_owned());
+            found.add(true, "A user's policy has no Id".to_owned());
         }
     }
-    None
+    found
 }
 
-pub(super) fn to_statement(statement: &Statement) -> Option<String> {
-    to_administration(statement).or_else(|| to_actions_of_s3(statement))
+pub(super) fn to_statement(statement: &Statement) -> Objections {
+    let (mut found, allows) = (Objections::default(), statement.effect == Effect::Allow);
+    for foreign in &statement.foreign {
+        // A misspelt exception widens its statement.
+        let is_harmless = if foreign.is_exception { foreign.is_of_other_service || !allows } else { allows };
+        found.add(is_harmless, foreign.why.clone());
+    }
+    found.errors.extend(to_administration(statement));
+    to_actions_of_s3(statement, allows, &mut found);
+    found
 }
 
 fn to_administration(statement: &Statement) -> Option<String> {
@@ -76,7 +102,7 @@ fn to_administration(statement: &Statement) -> Option<String> {
     })
 }
 
-fn to_actions_of_s3(statement: &Statement) -> Option<String> {
+fn to_actions_of_s3(statement: &Statement, allows: bool, found: &mut Objections) {
     let actions = actions(&statement.actions);
     if let (Patterns::AnyOf(patterns), Patterns::AnyOf(resources)) =
         (&statement.actions, &statement.resources)
@@ -88,21 +114,26 @@ fn to_actions_of_s3(statement: &Statement) -> Option<String> {
             let reaches =
                 |action: &Action| resources.iter().any(|resource| can_be_of(resource, action.level()));
             if let (Some(first), false) = (meant.first(), meant.iter().any(reaches)) {
-                return Some(format!(
-                    "Action does not apply to any resource(s) in statement: {} is about {}",
-                    first.name(),
-                    match first.level() {
-                        Level::Service => "all buckets, \"*\"",
-                        Level::Bucket => "a bucket, arn:aws:s3:::BUCKET",
-                        Level::Object => "objects, arn:aws:s3:::BUCKET/*",
-                    }
-                ));
+                found.add(
+                    allows,
+                    format!(
+                        "Action does not apply to any resource(s) in statement: {} is about {}",
+                        first.name(),
+                        match first.level() {
+                            Level::Service => "all buckets, \"*\"",
+                            Level::Bucket => "a bucket, arn:aws:s3:::BUCKET",
+                            Level::Object => "objects, arn:aws:s3:::BUCKET/*",
+                        }
+                    ),
+                );
             }
         }
     }
-    statement.conditions.iter().find_map(|condition| {
+    // A statement about other services only never applies, whatever its conditions.
+    let is_idle = allows && matches!(&statement.actions, Patterns::AnyOf(patterns) if patterns.is_empty());
+    for condition in statement.conditions.iter().filter(|_| !is_idle) {
         let name = &condition.name;
-        match ConditionKey::parse(name) {
+        let why = match ConditionKey::parse(name) {
             Named::Unknown => Some(match condition_key::nearest(name) {
                 Some(nearest) => format!("There is no condition key {name}; {nearest} is one"),
                 None => format!("There is no condition key {name}"),
@@ -122,8 +153,11 @@ fn to_actions_of_s3(statement: &Statement) -> Option<String> {
                 ))
             }
             Named::Key(_) => None,
+        };
+        if let Some(why) = why {
+            found.add(allows && !condition.holds_without_values(), why);
         }
-    })
+    }
 }
 
 /// The actions of operations that are done here, as far as a statement is about them.

@@ -212,7 +212,7 @@ fn what_would_not_be_enforced_is_refused() {
         ("Principal", json!({"AWS": "a*"})),
         ("Principal", json!({"Robot": "ann"})),
         ("NotPrincipal", json!("*")),
-        ("Action", json!("s3:GetObjects")),
+        ("Action", json!("GetObject")),
         ("Action", json!([])),
         ("Resource", json!("arn:aws:s3:::other/*")),
         ("Resource", json!("bucket/*")),

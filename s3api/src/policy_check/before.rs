@@ -89,6 +89,7 @@ impl Context for Before<'_> {
             | ConditionKey::SourceIp
             | ConditionKey::UserAgent
             | ConditionKey::UserName
+            | ConditionKey::Claim(_)
             | ConditionKey::AuthType
             | ConditionKey::SignatureVersion => self.as_of(Action::PutObject, name),
         }

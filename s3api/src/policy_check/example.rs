@@ -2,7 +2,7 @@
 
 use super::before::Before;
 use crate::{
-    access::{Bucket, Decision, KeyId, Request, RequestTags, Right},
+    access::{Bucket, Decision, Origin, Request, RequestTags, Right},
     action::Action,
     auth::{ANONYMOUS_USER_ID, AuthMode, Identity},
     condition_key::{ConditionKey, reads_header},
@@ -225,6 +225,7 @@ impl Example {
             | ConditionKey::PrincipalArn
             | ConditionKey::UserId
             | ConditionKey::UserName
+            | ConditionKey::Claim(_)
             | ConditionKey::ResourceAccount
             | ConditionKey::SourceArn
             | ConditionKey::SourceAccount => {}
@@ -296,6 +297,8 @@ impl Example {
             mode: self.mode,
             signed_at: self.user.is_some().then(|| Timestamp(now.0.saturating_sub(self.age_ms))),
             policies: Vec::new(),
+            scope: Default::default(),
+            is_express: false,
         };
         let bucket = self.bucket.clone().map(|name| Bucket {
             info: Arc::new(BucketInfo {
@@ -322,13 +325,14 @@ impl Example {
         let request = Request {
             identity: &identity,
             policies: &rules.of_user,
+            limits: &[],
             bucket: bucket.as_ref(),
             key: self.key.as_ref(),
             operation: self.row.operation,
             version: query.get("versionId"),
             key_is_free: false,
             is_initiator: false,
-            key_id: KeyId::OfRequest,
+            origin: Origin::Request,
             headers: &headers,
             query: &query,
             tags: if self.row.operation == Operation::PutObjectTagging {

@@ -18,8 +18,12 @@ pub struct XmlWriter {
 impl XmlWriter {
     /// Starts a document with the root element in S3's namespace.
     pub fn new(root: &'static str) -> Self {
+        Self::in_namespace(root, S3_NAMESPACE)
+    }
+
+    pub(crate) fn in_namespace(root: &'static str, namespace: &str) -> Self {
         let mut xml = Self::start();
-        xml.open_with(root, &[("xmlns", S3_NAMESPACE)]);
+        xml.open_with(root, &[("xmlns", namespace)]);
         xml
     }
 

@@ -442,7 +442,7 @@ async fn the_address_of_a_client_is_that_of_its_connection() {
 #[tokio::test]
 async fn a_policy_that_would_not_be_enforced_is_not_taken() {
     let client = Client::with_bucket().await;
-    let good = statement("Allow", "*", "GetObject", "/*");
+    let good = statement("Deny", "*", "GetObject", "/*");
     for bad in [
         String::new(),
         "{}".into(),
@@ -455,7 +455,7 @@ async fn a_policy_that_would_not_be_enforced_is_not_taken() {
         policy(&[conditional(&good, r#"{"StringEquals":{"aws:SourceVpc":"vpc-1"}}"#)]),
         policy(&[conditional(&good, r#"{"StringEquals":{"s3:prefix":"a"}}"#)]),
         policy(&[conditional(&good, r#"{"StringEquals":{}}"#)]),
-        policy(&[statement("Allow", "*", "ListBucket", "/*")]),
+        policy(&[statement("Deny", "*", "ListBucket", "/*")]),
         policy(&[statement("Allow", "stranger", "GetObject", "/*")]),
         policy(&[statement("Allow", "*", "GetObject", "/${aws:username}/*")]).replace("2012", "2008"),
         policy(&vec![good.clone(); 200]),

@@ -29,7 +29,13 @@ impl Administration for Echo {
         user == self.root
     }
 
-    async fn administer(&self, caller: Caller, method: &str, document: Bytes) -> Result<Vec<u8>, Refusal> {
+    async fn administer(
+        &self,
+        caller: Caller,
+        _: ashlar_s3api::administration::Signer,
+        method: &str,
+        document: Bytes,
+    ) -> Result<Vec<u8>, Refusal> {
         if method == "Status" {
             Ok([b"{\"was\": ", &document[..], b"}"].concat())
         } else if ashlar_s3api::admin_action::METHODS.contains(&method) {
@@ -49,7 +55,7 @@ const HERE: &str = "127.0.0.1:4000";
 const ELSEWHERE: &str = "192.0.2.7:4000";
 
 async fn send(ask: Ask<'_>, from: &str, security: Security) -> (u16, String) {
-    let (client, request) = ask.request();
+    let (client, request) = ask.header("host", "localhost:9000").request();
     hand_over(client, request, from, security).await
 }
 
@@ -85,6 +91,14 @@ async fn root_gets_an_answer_over_tls_or_from_the_same_machine() {
     assert_eq!(send(status(&client), ELSEWHERE, Security::Tls13).await.0, 200);
     let (code, told) = send(status(&client), ELSEWHERE, Security::None).await;
     assert!(code == 403 && told.contains("over TLS"), "{code} {told}");
+    let proxied = status(&client).header("x-real-ip", "192.0.2.7");
+    assert_eq!(send(proxied, HERE, Security::None).await.0, 403, "through a proxy on this machine");
+    let (_, for_another_name) = status(&client).request();
+    assert_eq!(
+        hand_over(&client, for_another_name, HERE, Security::None).await.0,
+        403,
+        "through one that adds no header"
+    );
     let (code, told) = send(client.post("/-/admin/Other"), HERE, Security::None).await;
     assert_eq!((code, told.as_str()), (404, r#"{"code":"NotFound","message":"there is no method Other"}"#));
     assert_eq!(send(client.get("/-/admin/Status"), HERE, Security::None).await.0, 405);
@@ -94,7 +108,7 @@ async fn root_gets_an_answer_over_tls_or_from_the_same_machine() {
 async fn a_signature_has_to_be_there_and_to_cover_the_body() {
     // The sender may do everything, so only its signature is at fault.
     let client = client("main");
-    let unsigned = || status(&client).signed_by(Signer::Nobody).request().1;
+    let unsigned = || status(&client).header("host", "localhost").signed_by(Signer::Nobody).request().1;
     let mut without_body = unsigned();
     signer(Signer::Main).unwrap().sign(&mut without_body, START, &SignedPayload::Unsigned).unwrap();
     for request in [unsigned(), without_body] {

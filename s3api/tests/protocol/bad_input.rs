@@ -137,7 +137,7 @@ async fn documents_that_are_malformed() {
     expect(client.put("/bucket?versioning").body(long), 400, "MaxMessageLengthExceeded", "long").await;
     let mfa = "<VersioningConfiguration><Status>Enabled</Status><MfaDelete>Enabled</MfaDelete>\
                </VersioningConfiguration>";
-    expect(client.put("/bucket?versioning").body(mfa), 501, "NotImplemented", "MFA").await;
+    expect(client.put("/bucket?versioning").body(mfa), 403, "AccessDenied", "MFA").await;
 }
 
 #[tokio::test]

@@ -178,7 +178,7 @@ impl<'a> Ask<'a> {
         if carries && !self.headers.contains_key("content-length") {
             self.headers.insert("content-length", HeaderValue::from(self.body.len()));
         }
-        self.headers.insert("host", HeaderValue::from_static("s3.test"));
+        self.headers.entry("host").or_insert(HeaderValue::from_static("s3.test"));
         let payload = SignedPayload::of(&self.body);
         let mut request = Request::new(Full::new(self.body));
         *request.method_mut() = self.method;

@@ -10,12 +10,13 @@ mod uploads;
 
 use ashlar_runtime::clock::Sleep;
 use ashlar_s3api::{
-    backend::{BucketPage, Buckets, Health, Identities},
+    backend::{BucketPage, Buckets, Health, Identities, Rejected},
     health::{Check, Question},
 };
 use ashlar_types::{
     BodyFrame, BucketId, BucketName, Checksum, ETagPolicy, GroupId, ObjectError, PartInfo, Revision,
     Sequence, Timestamp, UploadId, UploadInfo, VersionId, VersionInfo, Versioning, WriteCondition,
+    identity::Credentials,
     service::{
         AccessKey, BucketInfo, BucketSettings, CreateBucket, ExpectedChecksum, Payload, PolicyDocument, User,
     },
@@ -47,6 +48,7 @@ pub(crate) struct Memory {
     copying: Mutex<Option<Sleep>>,
     blocks_new_buckets: AtomicBool,
     encrypts_by_default: AtomicBool,
+    lists_usable_buckets: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -270,10 +272,9 @@ impl Health for Memory {
     }
 }
 
-#[async_trait]
-impl Identities for Memory {
-    async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ObjectError> {
-        Ok(USERS.iter().find(|(key, ..)| *key == id).map(|(key, secret, user)| AccessKey {
+impl Memory {
+    fn access_key(&self, id: &str) -> Option<AccessKey> {
+        USERS.iter().find(|(key, ..)| *key == id).map(|(key, secret, user)| AccessKey {
             id: (*key).to_owned(),
             secret: (*secret).to_owned(),
             user: User {
@@ -282,12 +283,27 @@ impl Identities for Memory {
                 email: format!("{user}@example.com"),
             },
             policies: self.policies.lock().unwrap().clone(),
-        }))
+        })
+    }
+
+    /// As after `ashlar cluster set list-buckets usable`.
+    pub(crate) fn list_usable_buckets(&self) {
+        self.lists_usable_buckets.store(true, Ordering::Relaxed);
+    }
+}
+
+#[async_trait]
+impl Identities for Memory {
+    async fn credentials(&self, id: &str, token: Option<&str>) -> Result<Credentials, Rejected> {
+        if token.is_some() {
+            return Err(Rejected::InvalidToken);
+        }
+        self.access_key(id).map(Credentials::from).ok_or(Rejected::NoSuchKey)
     }
 
     async fn user(&self, id: &str) -> Result<Option<User>, ObjectError> {
         let key = USERS.iter().find(|(_, _, user)| *user == id).map(|(key, ..)| *key);
-        Ok(self.access_key(key.unwrap_or_default()).await?.map(|key| key.user))
+        Ok(self.access_key(key.unwrap_or_default()).map(|key| key.user))
     }
 
     async fn users_by_email(&self, email: &str) -> Result<Vec<User>, ObjectError> {
@@ -298,6 +314,32 @@ impl Identities for Memory {
 
 #[async_trait]
 impl Buckets for Memory {
+    async fn list_all_buckets(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BucketInfo>, ObjectError> {
+        let is_wanted =
+            |info: &BucketInfo| info.name.as_str() > after && info.name.as_str().starts_with(prefix);
+        Ok(self
+            .state()
+            .buckets
+            .values()
+            .map(|bucket| bucket.info.clone())
+            .filter(is_wanted)
+            .take(limit)
+            .collect())
+    }
+
+    fn lists_usable_buckets(&self) -> bool {
+        self.lists_usable_buckets.load(Ordering::Relaxed)
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+
     async fn list_buckets(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
         Ok(page.select(self.state().buckets.values().map(|bucket| bucket.info.clone())))
     }

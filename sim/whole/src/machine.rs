@@ -378,6 +378,8 @@ impl Machine {
             s3_domain: None,
             sigv2: None,
             customer_keys_over_http: false,
+            sts_over_http: false,
+            trusted_proxies: Default::default(),
             conformance: false,
             tag_hashing: ashlar_datapath::TagHashing::default(),
             times: Times {

@@ -9,13 +9,15 @@ use std::{ffi::OsString, path::PathBuf};
 pub(in crate::cli) struct Keys {
     pub(in crate::cli) access_key: String,
     pub(in crate::cli) secret_key: String,
+    /// Of temporary credentials.
+    pub(in crate::cli) token: Option<String>,
 }
 
 /// Reads the environment first, then the profile's section of the credentials file.
 pub(in crate::cli) fn find(variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Keys> {
     let text = |name: &str| variable(name).and_then(|value| value.into_string().ok());
     if let (Some(access_key), Some(secret_key)) = (text("AWS_ACCESS_KEY_ID"), text("AWS_SECRET_ACCESS_KEY")) {
-        return Ok(Keys { access_key, secret_key });
+        return Ok(Keys { access_key, secret_key, token: text("AWS_SESSION_TOKEN") });
     }
     let of_home = || Some(PathBuf::from(variable("HOME")?).join(".aws/credentials"));
     let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(of_home);
@@ -49,7 +51,11 @@ fn section(content: &str, profile: &str) -> Option<Keys> {
             .find(|(known, _)| known.eq_ignore_ascii_case(name))
             .map(|(_, value)| (*value).to_owned())
     };
-    Some(Keys { access_key: value("aws_access_key_id")?, secret_key: value("aws_secret_access_key")? })
+    Some(Keys {
+        access_key: value("aws_access_key_id")?,
+        secret_key: value("aws_secret_access_key")?,
+        token: value("aws_session_token"),
+    })
 }
 
 #[cfg(test)]

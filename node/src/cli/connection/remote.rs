@@ -45,7 +45,11 @@ impl Remote {
         let endpoint =
             Endpoint::new(&url.text, variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)?;
         let keys = keys::find(variable)?;
-        Ok(Self { url, endpoint, signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION) })
+        Ok(Self {
+            url,
+            endpoint,
+            signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION).with_token(keys.token),
+        })
     }
 
     /// Returns the reply in JSON.

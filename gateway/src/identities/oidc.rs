@@ -1,0 +1,139 @@
+//! OpenID Connect providers: their signing keys, and the check of a token against them.
+//!
+//! Each node caches the keys of each provider, so a provider that is down delays only logins that need a new key.
+
+use super::{
+    jwt::{Jwt, invalid},
+    provider::{Person, TIME_MAX, unreachable},
+};
+use anyhow::Context;
+use ashlar_member::http_client::{Endpoint, trust_pem};
+use ashlar_proto::admin as wire;
+use ashlar_runtime::{Clock, sync::lock};
+use ashlar_s3api::error::S3Result;
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// Tokens that no known key verifies cause at most one fetch in this time.
+const FETCH_PAUSE: Duration = Duration::from_secs(10);
+const FRESH: Duration = Duration::from_mins(10);
+/// How long keys are used while the provider cannot be reached.
+const USABLE: Duration = Duration::from_hours(24);
+const CLAIMS: [&str; 8] = ["sub", "iss", "aud", "azp", "email", "name", "preferred_username", "upn"];
+
+/// By issuer and CA, so that a changed provider starts with no keys.
+#[derive(Default)]
+pub(super) struct KeySets(Mutex<BTreeMap<(String, String), SharedKeySet>>);
+
+/// Locked during a fetch, so that concurrent logins share it.
+type SharedKeySet = Arc<tokio::sync::Mutex<KeySet>>;
+
+#[derive(Default)]
+struct KeySet {
+    keys: Vec<Value>,
+    fetched: Option<Duration>,
+    tried: Option<Duration>,
+    failure: Option<String>,
+}
+
+pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/') == other.trim_end_matches('/')
+}
+
+pub(super) async fn fetch_keys(oidc: &wire::OidcProvider, ca: &str) -> anyhow::Result<Vec<Value>> {
+    let get = async |url: &str| {
+        let body = Endpoint::get(url, trust_pem(ca)?, "--ca-file", TIME_MAX).await?;
+        serde_json::from_slice::<Value>(&body).with_context(|| format!("{url} is not JSON"))
+    };
+    let discovery =
+        get(&format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/'))).await?;
+    let issuer = discovery["issuer"].as_str().unwrap_or_default();
+    anyhow::ensure!(
+        is_same_issuer(issuer, &oidc.issuer),
+        "it calls itself `{issuer}`: configure that as the issuer"
+    );
+    let url = discovery["jwks_uri"].as_str().context("its discovery document has no jwks_uri")?;
+    anyhow::ensure!(
+        url.starts_with("https://") || oidc.issuer.starts_with("http://"),
+        "its jwks_uri does not use https"
+    );
+    get(url).await?["keys"].as_array().cloned().with_context(|| format!("{url} has no keys"))
+}
+
+impl KeySets {
+    /// The caller has chosen the provider by the token's issuer and audience.
+    pub(super) async fn check(
+        &self,
+        jwt: &Jwt<'_>,
+        provider: &wire::Provider,
+        oidc: &wire::OidcProvider,
+        clock: &dyn Clock,
+    ) -> S3Result<Person> {
+        let set = Arc::clone(lock(&self.0).entry((oidc.issuer.clone(), provider.ca.clone())).or_default());
+        let mut set = set.lock().await;
+        let within = |time: Option<Duration>, limit| {
+            time.is_some_and(|time| clock.monotonic().saturating_sub(time) < limit)
+        };
+        let mut is_signed = jwt.is_signed_by(&set.keys);
+        if !(is_signed && within(set.fetched, FRESH) || within(set.tried, FETCH_PAUSE)) {
+            // Before the fetch too: its client may hang up meanwhile.
+            (set.tried, set.failure) =
+                (Some(clock.monotonic()), Some("its keys could not be fetched in time".into()));
+            match fetch_keys(oidc, &provider.ca).await {
+                Ok(keys) => (set.keys, set.fetched, set.failure) = (keys, Some(clock.monotonic()), None),
+                Err(error) => {
+                    tracing::warn!(
+                        provider = provider.name,
+                        error = format!("{error:#}"),
+                        "cannot fetch the keys of an identity provider"
+                    );
+                    set.failure = Some(format!("{error:#}"));
+                }
+            }
+            set.tried = Some(clock.monotonic());
+            is_signed = jwt.is_signed_by(&set.keys);
+        }
+        if !(is_signed && within(set.fetched, USABLE)) {
+            return Err(match &set.failure {
+                Some(failure) => unreachable(&provider.name, failure),
+                None => {
+                    invalid(format!("The token is not signed by a key of the provider {}.", provider.name))
+                }
+            });
+        }
+        jwt.check_times(clock.wall())?;
+        person(jwt, oidc)
+    }
+}
+
+fn person(jwt: &Jwt<'_>, oidc: &wire::OidcProvider) -> S3Result<Person> {
+    let subject = jwt.claims["sub"].as_str().filter(|subject| (1..=255).contains(&subject.len()));
+    let subject = subject.ok_or_else(|| invalid("The token has no subject (sub) of 1 to 255 characters."))?;
+    let groups = jwt.texts(&oidc.groups_claim);
+    let named = if oidc.policy_claim.is_empty() { Vec::new() } else { jwt.texts(&oidc.policy_claim) };
+    let claims = CLAIMS
+        .iter()
+        .map(|name| (format!("jwt:{name}"), jwt.texts(name)))
+        .chain([("jwt:groups".into(), groups.clone())]);
+    Ok(Person {
+        subject: subject.to_owned(),
+        name: ["preferred_username", "email", "sub"]
+            .iter()
+            .find_map(|name| jwt.texts(name).pop())
+            .unwrap_or_default(),
+        policies: named
+            .iter()
+            .flat_map(|names| names.split(','))
+            .map(|name| name.trim().to_owned())
+            .collect(),
+        claims: claims
+            .filter(|(_, values)| !values.is_empty())
+            .map(|(name, values)| (name, Some(values)))
+            .collect(),
+        groups,
+    })
+}

@@ -1,0 +1,132 @@
+//! Issues sessions, and writes each one and each failed login to the audit log.
+
+use super::{
+    credentials::of_key,
+    store::{Identities, Read, WRONG_ANSWER},
+    token::{Parent, Token, fingerprint},
+};
+use ashlar_catalog::rights::{RightsChange, Secret};
+use ashlar_member::cluster::{
+    credentials::{new_secret, session_key_id},
+    error::ChangeError,
+};
+use ashlar_s3api::{
+    auth::refusal,
+    backend::Rejected,
+    error::{ErrorCode, S3Error, S3Result},
+    http_date,
+    sts::{Grant, Proof, Session, SessionRequest},
+};
+use ashlar_types::{Timestamp, identity::CredentialKind};
+use serde_json::json;
+
+/// Session policies in one token. Each makes every request longer.
+const LIMITS_MAX: usize = 4;
+/// Anybody can fail a login, so the log takes only so many in five minutes.
+const LOGGED_FAILURES_MAX: u32 = 1000;
+
+pub(super) fn denied(why: impl Into<String>) -> S3Error {
+    S3Error::new(ErrorCode::AccessDenied).message(why)
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "every other error is a refusal by group 0")]
+pub(super) fn not_changed(error: ChangeError) -> S3Error {
+    match error {
+        ChangeError::Metadata(error) => error.into(),
+        error => denied(error.to_string()),
+    }
+}
+
+impl Identities {
+    pub async fn issue(&self, request: SessionRequest) -> S3Result<Grant> {
+        if !self.are_enabled() {
+            let why = "Temporary credentials need feature level 5: run `ashlar upgrade finalize`.";
+            return Err(S3Error::new(ErrorCode::NotImplemented).message(why));
+        }
+        let SessionRequest { proof, policy, duration, client } = request;
+        let env = &self.member.env;
+        let (parent, kind, web_identity) = match &proof {
+            Proof::Signed { access_key, token, kind } => {
+                let parent = self
+                    .of_signer(access_key, token.as_deref())
+                    .await
+                    .map_err(|why| refusal(why, access_key))?;
+                if parent.kind.is_session() && *kind == CredentialKind::SessionToken {
+                    return Err(denied("GetSessionToken cannot be called with session credentials."));
+                }
+                (parent, kind.clone(), None)
+            }
+            Proof::WebIdentity { .. } | Proof::Ldap { .. } => match self.log_in(&proof, client).await {
+                Ok((token, web_identity)) => (token, CredentialKind::Login, web_identity),
+                Err(error) => {
+                    if self.attempts.begin("failed logins", LOGGED_FAILURES_MAX, env.clock.monotonic()) {
+                        let name = if let Proof::Ldap { username, .. } = &proof {
+                            Some(format!("{username:.128}"))
+                        } else {
+                            None
+                        };
+                        let (code, reason) = (error.code.name(), format!("{:.500}", error.message));
+                        let entry = json!({ "LoginFailed": { "client": client, "username": name, "code": code, "reason": reason } });
+                        self.log("anonymous", entry).await;
+                    }
+                    return Err(error);
+                }
+            },
+        };
+        let token = parent.narrowed(kind, policy, env.clock.wall().plus(duration));
+        if token.limits.len() > LIMITS_MAX {
+            let why = format!("A chain of sessions can have at most {LIMITS_MAX} policies.");
+            return Err(S3Error::new(ErrorCode::PackedPolicyTooLarge).message(why));
+        }
+        let access_key = session_key_id(&*env.rng);
+        let (text, secret_key) = token.seal(&self.secret_for_sealing().await?, &access_key, &*env.rng);
+        let from = match &token.parent {
+            Parent::Key { id, .. } => json!({ "key": id }),
+            Parent::Login(login) => {
+                json!({ "provider": login.provider, "groups": login.groups, "policies": login.policies })
+            }
+        };
+        let expires = http_date::format_iso(token.expires);
+        let entry = json!({ "id": access_key, "kind": token.kind, "from": from, "client": client, "expires": expires, "limits": token.limits });
+        self.log(&token.user, json!({ "Session": entry })).await;
+        let session = Session { access_key, secret_key, token: text, expires: token.expires };
+        Ok(Grant { session, user: token.user, web_identity })
+    }
+
+    /// Ends the sessions of all users.
+    pub async fn revoke_all_sessions(&self) -> Result<bool, ChangeError> {
+        let secret = Secret(new_secret(&*self.member.env.rng));
+        self.change(RightsChange::SetSessionSecret { secret, replace: true }).await
+    }
+
+    /// The signer's credentials as a token to narrow. The read is linearizable: what was just revoked makes no session.
+    async fn of_signer(&self, id: &str, token: Option<&str>) -> Result<Token, Rejected> {
+        if let Some(token) = token {
+            return Ok(self.session(id, token, Read::Linearizable).await?.1);
+        }
+        let key = self.key(id).await?.ok_or(Rejected::NoSuchKey)?;
+        let parent = Parent::Key { id: id.to_owned(), fingerprint: fingerprint(&key.secret) };
+        let generation = key.rights.state.sessions_from;
+        let credentials = of_key(id, key, self.member.env.clock.wall())?;
+        let expires = credentials.scope.expires.unwrap_or(Timestamp(u64::MAX));
+        // A service account's policy is read from its row with each request.
+        Ok(Token {
+            kind: credentials.scope.kind,
+            user: credentials.key.user.id,
+            generation,
+            expires,
+            parent,
+            limits: Vec::new(),
+        })
+    }
+
+    /// The cluster's first session creates the secret.
+    async fn secret_for_sealing(&self) -> S3Result<Secret> {
+        if let Some(secret) = self.session_secret(Read::Linearizable).await? {
+            return Ok(secret);
+        }
+        let secret = Secret(new_secret(&*self.member.env.rng));
+        self.change(RightsChange::SetSessionSecret { secret, replace: false }).await.map_err(not_changed)?;
+        Ok(self.session_secret(Read::Linearizable).await?.ok_or(WRONG_ANSWER)?)
+    }
+}

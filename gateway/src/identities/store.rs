@@ -1,0 +1,125 @@
+//! The node's state for identities, and its questions and commands to group 0.
+
+use super::{attempts::Attempts, oidc::KeySets};
+use crate::audit::AuditLog;
+use ashlar_catalog::{
+    Ask, ask,
+    command::{FEATURE_LEVEL_GUARDS, SystemCommand},
+    rights::{
+        KeyRights, PolicyNames, Provider, RightsAnswer, RightsChange, RightsQuery, RightsRefusal, UserRights,
+    },
+};
+use ashlar_datapath::query_error;
+use ashlar_member::{cluster::error::ChangeError, member::Member};
+use ashlar_types::{GroupId, ObjectError, identity::Login};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::Mutex;
+
+pub(super) const DEADLINE: Duration = Duration::from_secs(5);
+pub(super) const WRONG_ANSWER: ObjectError =
+    ObjectError::Internal("metadata group 0 returned an answer of the wrong type");
+
+pub struct Identities {
+    pub(super) member: Arc<Member>,
+    audit: Arc<AuditLog>,
+    /// Held while a session is logged, so that a burst of them blocks one thread at most.
+    logging: Mutex<()>,
+    pub(super) attempts: Attempts,
+    pub(super) key_sets: KeySets,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Read {
+    /// From this node's copy, if that has the row.
+    Local,
+    Linearizable,
+}
+
+impl Identities {
+    pub fn new(member: Arc<Member>, audit: Arc<AuditLog>) -> Self {
+        Self {
+            member,
+            audit,
+            logging: Mutex::new(()),
+            attempts: Attempts::default(),
+            key_sets: KeySets::default(),
+        }
+    }
+
+    /// Whether the cluster's feature level has groups, sessions and providers.
+    pub fn are_enabled(&self) -> bool {
+        self.member.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+    }
+
+    /// Returns whether anything changed. In force on this node on return.
+    pub async fn change(&self, change: RightsChange) -> Result<bool, ChangeError> {
+        if !self.are_enabled() {
+            return Err(ChangeError::OldLevel);
+        }
+        self.member.raise_level(GroupId::SYSTEM).await?;
+        match self.member.system(SystemCommand::Rights(change)).await {
+            Err(ChangeError::Rights(RightsRefusal::Unchanged)) => Ok(false),
+            Err(error) => Err(error),
+            Ok(_) => {
+                // This node's replica answers, so it has applied the change afterwards.
+                drop(self.member.system_query(ask::GroupState).await);
+                Ok(true)
+            }
+        }
+    }
+
+    /// Linearizable. Below feature level 5 nothing of this exists.
+    pub async fn ask(&self, query: RightsQuery) -> Result<RightsAnswer, ObjectError> {
+        self.read(query, Read::Linearizable).await
+    }
+
+    pub(super) async fn read(&self, query: RightsQuery, read: Read) -> Result<RightsAnswer, ObjectError> {
+        if !self.are_enabled() {
+            return Ok(RightsAnswer::Absent);
+        }
+        let (metadata, question) = (&self.member.metadata, ask::Rights { query });
+        match read {
+            Read::Local => metadata.ask_local(question, DEADLINE).await,
+            Read::Linearizable => metadata.ask(GroupId::SYSTEM, question, DEADLINE).await,
+        }
+        .map_err(query_error)
+    }
+
+    pub async fn key(&self, id: &str) -> Result<Option<KeyRights>, ObjectError> {
+        self.read_key(id, Read::Linearizable).await
+    }
+
+    pub(super) async fn read_key(&self, id: &str, read: Read) -> Result<Option<KeyRights>, ObjectError> {
+        let answer = self.read(RightsQuery::Key { id: id.to_owned() }, read).await?;
+        Ok(if let RightsAnswer::Key(key) = answer { Some(*key) } else { None })
+    }
+
+    pub async fn user(&self, id: &str) -> Result<Option<UserRights>, ObjectError> {
+        self.read_user(id, None, Read::Linearizable).await
+    }
+
+    pub(super) async fn read_user(
+        &self,
+        id: &str,
+        login: Option<&Login>,
+        read: Read,
+    ) -> Result<Option<UserRights>, ObjectError> {
+        let answer = self.read(RightsQuery::User { id: id.to_owned(), login: login.cloned() }, read).await?;
+        Ok(if let RightsAnswer::User(user) = answer { Some(*user) } else { None })
+    }
+
+    /// The answer to `Groups` or `Mappings`.
+    pub async fn groups(&self, query: RightsQuery) -> Result<Vec<(String, PolicyNames)>, ObjectError> {
+        Ok(if let RightsAnswer::Groups(groups) = self.ask(query).await? { groups } else { Vec::new() })
+    }
+
+    pub async fn providers(&self) -> Result<Vec<Provider>, ObjectError> {
+        let answer = self.ask(RightsQuery::Providers).await?;
+        Ok(if let RightsAnswer::Providers(providers) = answer { providers } else { Vec::new() })
+    }
+
+    pub(super) async fn log(&self, by: &str, entry: serde_json::Value) {
+        let _turn = self.logging.lock().await;
+        self.audit.write(by, entry);
+    }
+}

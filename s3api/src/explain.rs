@@ -1,0 +1,227 @@
+//! Explains a decision: which statements match a request, and which rule decides.
+//!
+//! The outcome comes from the functions that decide real requests.
+
+use crate::{
+    access::{Bucket, Decision, Origin, Request, RequestTags, Sender},
+    action::{Action, Level},
+    admin_action, administration,
+    auth::{AuthMode, Identity},
+    connection::Security,
+    policy::{Context, Known, Matched, Policy, PolicyOf, Principal, Question},
+    settings::{Ownership, SettingsCache},
+    table::{Operation, TABLE},
+    target::Query,
+};
+use ashlar_types::{
+    BucketName, ObjectKey, Timestamp,
+    identity::Credentials,
+    service::{BucketInfo, BucketSettings},
+};
+use http::HeaderMap;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::{net::IpAddr, sync::Arc};
+
+/// A request without optional headers.
+#[derive(Debug)]
+pub struct Example {
+    pub credentials: Credentials,
+    pub is_root: bool,
+    /// `s3:GetObject`, `GetObject` or `admin:Status`.
+    pub action: String,
+    pub bucket_name: Option<BucketName>,
+    /// The object key, or the prefix of a listing.
+    pub key: String,
+    /// `None`: it does not exist.
+    pub bucket: Option<(BucketInfo, BucketSettings)>,
+    pub client: Option<IpAddr>,
+    pub is_tls: bool,
+    pub now: Timestamp,
+}
+
+#[derive(Debug)]
+pub struct Explanation {
+    /// `Unknown`: it depends on the object or the request's body.
+    pub allowed: Known,
+    pub reason: String,
+    /// Each with the name of its policy.
+    pub statements: Vec<(String, Matched)>,
+}
+
+const OF_BUCKET: &str = "the bucket policy";
+const OF_LIMIT: &str = "the service account's policy";
+
+/// The error says what is wrong with the example.
+pub fn explain(example: Example) -> Result<Explanation, String> {
+    let Example { credentials, is_root, action, bucket_name, key, bucket, client, is_tls, now } = example;
+    let identity = Identity::of_key(credentials, AuthMode::Header, now);
+    let parse =
+        |text: &String| Policy::parse(text, PolicyOf::User).map(Arc::new).map_err(|error| error.to_string());
+    let policies =
+        identity.policies.iter().map(|policy| parse(&policy.text)).collect::<Result<Vec<_>, _>>()?;
+    let limits = identity.scope.limits.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    let security = if is_tls { Security::Tls13 } else { Security::None };
+    let matching = |action: &str, resource: &str, context: &dyn Context, of_bucket: Option<&Policy>| {
+        let question = Question { principal: Principal::User(&identity.user.id), action, resource, context };
+        let names = identity.policies.iter().map(|policy| format!("policy {}", policy.name));
+        let all = names
+            .zip(policies.iter().map(|policy| &**policy))
+            .chain(of_bucket.map(|policy| (OF_BUCKET.to_owned(), policy)))
+            .chain(limits.iter().map(|policy| (OF_LIMIT.to_owned(), &**policy)));
+        all.flat_map(|(name, policy)| {
+            policy.matching(&question).into_iter().map(move |found| (name.clone(), found))
+        })
+        .collect::<Vec<_>>()
+    };
+    let has_limits = !limits.is_empty();
+
+    if admin_action::is_one(&action) {
+        let method = admin_action::METHODS
+            .iter()
+            .find(|method| admin_action::named(method).eq_ignore_ascii_case(&action));
+        let method = *method.ok_or_else(|| format!("there is no action {action}"))?;
+        let sender = Sender { identity: &identity, client, security, now };
+        let allowed = if admin_action::ROOT_ONLY.contains(&method) {
+            Known::from(is_root && !has_limits)
+        } else {
+            administration::verdict(sender, (!is_root).then_some(&policies[..]), &limits, method).permits()
+        };
+        let related = [admin_action::covered_by(method), admin_action::denied_with(method)];
+        let mut statements = Vec::new();
+        for other in
+            admin_action::METHODS.iter().filter(|other| **other == method || related.contains(&Some(**other)))
+        {
+            let found = matching(&admin_action::named(other), admin_action::RESOURCE, &sender, None);
+            let counts = |found: &Matched| found.denies || *other == method || related[0] == Some(*other);
+            statements.extend(found.into_iter().filter(|(_, found)| counts(found)));
+        }
+        return Ok(conclude(
+            allowed,
+            statements,
+            has_limits,
+            "root may call every admin method",
+            "no statement allows it",
+        ));
+    }
+
+    let name = if action.contains(':') { action.clone() } else { format!("s3:{action}") };
+    let action = Action::ALL
+        .iter()
+        .copied()
+        .find(|known| known.name().eq_ignore_ascii_case(&name))
+        .ok_or_else(|| {
+            let nearest =
+                Action::ALL.iter().min_by_key(|known| strsim::damerau_levenshtein(known.name(), &name));
+            format!("there is no action {name}; the nearest is {}", nearest.map_or("", |known| known.name()))
+        })?;
+    let lists = matches!(action, Action::ListBucket | Action::ListBucketVersions);
+    let (name, level) = (action.name(), action.level());
+    let object = match (level, &bucket_name) {
+        (Level::Service, _) => None,
+        (Level::Object, Some(_)) if !key.is_empty() => {
+            Some(ObjectKey::parse(&key).map_err(|error| error.to_string())?)
+        }
+        (Level::Object, _) => {
+            return Err(format!("{name} is about an object: give the resource as BUCKET/KEY"));
+        }
+        (Level::Bucket, Some(_)) if key.is_empty() || lists => None,
+        (Level::Bucket, _) => return Err(format!("{name} is about a bucket: give the resource as BUCKET")),
+    };
+    let bucket = match (bucket, &bucket_name) {
+        _ if level == Level::Service || action == Action::CreateBucket => None,
+        (Some((info, kept)), _) => {
+            let settings = Arc::new(SettingsCache::new(Ownership::default()).read(&info, kept));
+            Some(Bucket { info: Arc::new(info), settings })
+        }
+        (None, _) => return Err("no such bucket; `ashlar bucket list` shows the existing buckets".to_owned()),
+    };
+    let row = TABLE.iter().find(|row| {
+        (row.action == action || row.version_action == Some(action))
+            && !row.operation.is_preflight()
+            && row.method != http::Method::HEAD
+    });
+    let query =
+        if lists { format!("prefix={}", utf8_percent_encode(&key, NON_ALPHANUMERIC)) } else { String::new() };
+    let request = Request {
+        identity: &identity,
+        policies: &policies,
+        limits: &limits,
+        bucket: bucket.as_ref(),
+        key: object.as_ref(),
+        operation: row.map_or(Operation::HeadBucket, |row| row.operation),
+        version: None,
+        key_is_free: false,
+        is_initiator: false,
+        headers: &HeaderMap::new(),
+        query: &Query::parse(&query).map_err(|error| error.message)?,
+        tags: RequestTags::InHeaders,
+        origin: Origin::Request,
+        client,
+        security,
+        now,
+        writers_overwrite: false,
+    };
+    let resource = match &bucket_name {
+        Some(bucket) if action == Action::CreateBucket => format!("arn:aws:s3:::{bucket}"),
+        Some(_) | None => request.resource(),
+    };
+    let allowed = match request.decide_about(action.into(), &resource, None, None) {
+        Decision::Allowed => Known::Yes,
+        Decision::Denied => Known::No,
+        Decision::Depends => Known::Unknown,
+    };
+    let of_bucket = bucket.as_ref().and_then(|bucket| bucket.settings.policy()?.ok());
+    let statements = matching(name, &resource, &request.context(action, None), of_bucket);
+    let (granted, refused) = match (request.has_default_rights(), &bucket) {
+        (true, None) => {
+            ("a user without policies may create buckets and list their own", "no statement allows it")
+        }
+        (true, Some(bucket)) if bucket.info.owner == identity.user.id => {
+            ("the user has no policies and owns the bucket", "no statement allows it")
+        }
+        (true, Some(_)) => {
+            ("an ACL grants it", "no statement allows it, and the user does not own the bucket")
+        }
+        (false, _) => {
+            ("a public ACL grants it", "no statement allows it, and this user gets nothing from ownership")
+        }
+    };
+    Ok(conclude(allowed, statements, has_limits, granted, refused))
+}
+
+/// `granted` and `refused` are the reasons where no statement decides.
+fn conclude(
+    allowed: Known,
+    statements: Vec<(String, Matched)>,
+    has_limits: bool,
+    granted: &str,
+    refused: &str,
+) -> Explanation {
+    let first = |denies: bool, is_meant: &dyn Fn(&str) -> bool| {
+        let mut applying =
+            statements.iter().filter(|(_, found)| found.applies == Known::Yes && found.denies == denies);
+        applying.find(|(policy, _)| is_meant(policy)).map(|(policy, found)| {
+            let sid = found.sid.as_ref().map(|sid| format!(" ({sid})")).unwrap_or_default();
+            format!(
+                "statement {}{sid} of {policy} {} it",
+                found.statement,
+                if denies { "denies" } else { "allows" }
+            )
+        })
+    };
+    let allowing = first(false, &|policy| policy != OF_LIMIT);
+    let reason = match allowed {
+        Known::Yes => allowing.unwrap_or_else(|| granted.to_owned()),
+        Known::Unknown => "it depends on the object's owner, ACL or tags".to_owned(),
+        Known::No => first(true, &|_| true).unwrap_or_else(|| match allowing {
+            _ if has_limits && first(false, &|policy| policy == OF_LIMIT).is_none() => {
+                format!("{OF_LIMIT} does not allow it")
+            }
+            Some(allowing) => {
+                format!("{allowing}, but only its owner may do this, or public access is blocked")
+            }
+            None => refused.to_owned(),
+        }),
+    };
+    Explanation { allowed, reason, statements }
+}
