@@ -1,0 +1,34 @@
+// An OpenID provider for tests: `node server.js PORT`. Each client stands for one person, and gets JWT access tokens.
+import { generateKeyPairSync, randomUUID } from "node:crypto";
+import process from "node:process";
+import Provider from "oidc-provider";
+
+const port = Number(process.argv[2]);
+const claims = {
+  ann: { groups: ["staff", "unmapped"], preferred_username: "ann" },
+  ben: { groups: ["unmapped"] },
+  cem: { policy: "readonly, missing" },
+};
+// A new key at every start, which is a key rotation.
+const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+
+new Provider(`http://127.0.0.1:${port}`, {
+  jwks: { keys: [{ ...key, kid: randomUUID() }] },
+  clients: Object.keys(claims).map((name) => ({
+    client_id: name,
+    client_secret: "secret",
+    grant_types: ["client_credentials"],
+    redirect_uris: [],
+    response_types: [],
+  })),
+  features: {
+    devInteractions: { enabled: false },
+    clientCredentials: { enabled: true },
+    resourceIndicators: {
+      enabled: true,
+      getResourceServerInfo: (_, resource) => ({ audience: resource, scope: "", accessTokenFormat: "jwt" }),
+    },
+  },
+  extraTokenClaims: (_, token) => claims[token.clientId],
+  ttl: { ClientCredentials: 600 },
+}).listen(port, "127.0.0.1");
