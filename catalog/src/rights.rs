@@ -193,7 +193,7 @@ pub enum RightsRefusal {
     InGroup,
     #[error("the user already has an MFA device: remove it first")]
     HasMfaDevice,
-    #[error("a different policy has the name that this command would use: rename or delete it")]
+    #[error("a different policy has the name bucket-BUCKET-read, -write or -readwrite: delete it first")]
     PolicyDiffers,
     #[error(
         "the user has no policy and owns other buckets, and a first policy would end that access: choose a new user"

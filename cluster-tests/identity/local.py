@@ -18,7 +18,7 @@ def groups(world):
     world.reads(ann, "shared", "AccessDenied")
     assert world.say("user", "group", "create", "staff")["changed"]
     assert not world.say("user", "group", "create", "staff")["changed"]
-    world.say("user", "group", "add", "staff", "--user", "ann")
+    assert "own buckets" in world.say("user", "group", "add", "staff", "--user", "ann")["warnings"][0]
     world.say("policy", "attach", "readonly", "--group", "staff")
     world.reads(ann, "shared")
     assert "shared" in [bucket["Name"] for bucket in world.s3(ann).list_buckets()["Buckets"]]
@@ -48,6 +48,7 @@ def service_accounts(world):
     app = keys_of(world.say("bucket", "allow", "one", "--user", "app", "--read", "--write"))
     world.say("bucket", "allow", "two", "--user", "app", "--read")
     world.reads(app, "one")
+    assert world.say("policy", "check") == []
     world.reads(app, "two", "AccessDenied")
     world.s3(app).create_bucket(Bucket="one")
     world.s3(app).put_object(Bucket="one", Key="new", Body=b"")

@@ -120,7 +120,10 @@ fn to_wire(finding: Finding) -> wire::PolicyFinding {
 /// Policies of users, by name.
 async fn documents(gateway: &Gateway) -> Result<BTreeMap<String, String>, ChangeError> {
     let policies = gateway.member.system_query(ask::Policies).await?;
-    Ok(policies.into_iter().map(|policy| (policy.name, policy.text)).collect())
+    // No older build stored those of `bucket allow`.
+    let written =
+        policies.into_iter().filter(|policy| !crate::users::allow::is_generated(&policy.name, &policy.text));
+    Ok(written.map(|policy| (policy.name, policy.text)).collect())
 }
 
 /// Sets of policies that apply together, each with a user who has them. An unattached policy is its own set.

@@ -3,6 +3,7 @@
 //! Each change is one command that checks its preconditions when applied, from feature level 5 on. Below that
 //! level the same checks run before the older commands are proposed, one change at a time on each node.
 
+pub mod allow;
 pub mod syntax;
 
 use crate::gateway::Gateway;
@@ -178,6 +179,11 @@ impl Gateway {
             // Built-in policies exist once group 0 has the level too.
             self.member.raise_level(ashlar_types::GroupId::SYSTEM).await?;
             return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
+        }
+        if ashlar_types::identity::built_in_policy(&policy).is_some() && !self.has_policy(&policy).await? {
+            return Err(ChangeError::Identities(
+                "no such policy; built-in policies exist after `ashlar upgrade finalize`",
+            ));
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;

@@ -311,6 +311,7 @@ fn print_removed<T>(admin: &Admin, result: anyhow::Result<T>, if_exists: bool) -
 
 /// Reports a change that may have been in force already; `already` says so.
 fn print_updated(admin: &Admin, updated: &ashlar_proto::admin::Updated, already: &str) -> anyhow::Result<()> {
+    print_warnings(&updated.warnings);
     if !updated.changed {
         eprintln!("nothing changed: {already}");
     }

@@ -70,7 +70,7 @@ pub enum ChangeError {
     OwnsBucket { bucket: BucketName },
     #[error(
         "a user with this id was deleted, and objects, grants and policies may still refer to it: choose \
-         another id, or add --restore to give the new user the old one's access"
+         another id, or use `ashlar user create --restore` to give the new user the old one's access"
     )]
     UserWasDeleted,
     #[error(

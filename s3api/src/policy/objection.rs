@@ -28,7 +28,10 @@ pub(super) struct Objections {
 impl Objections {
     fn add(&mut self, is_harmless: bool, why: String) {
         if is_harmless {
-            self.warnings.push(format!("{why}, so it has no effect"))
+            let why = why
+                .trim_start_matches("Policy has invalid action: ")
+                .trim_start_matches("Policy has invalid resource: ");
+            self.warnings.push(format!("{why}, so it has no effect"));
         } else {
             self.errors.push(why)
         }

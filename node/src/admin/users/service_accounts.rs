@@ -3,7 +3,10 @@
 use super::{IdentityService, given};
 use crate::admin::{bucket, refused};
 use ashlar_catalog::rights::{RightsChange, Secret, ServiceAccount};
-use ashlar_gateway::{identities::provider, users::syntax};
+use ashlar_gateway::{
+    identities::provider,
+    users::{allow::bucket_policy, syntax},
+};
 use ashlar_member::cluster::{
     credentials::{access_key, root_user},
     error::ChangeError,
@@ -14,11 +17,7 @@ use ashlar_s3api::{
     administration::{Caller, Signer},
     policy::{Policy, PolicyOf},
 };
-use ashlar_types::{
-    BucketName,
-    identity::{CredentialKind, Login},
-};
-use serde_json::json;
+use ashlar_types::identity::{CredentialKind, Login};
 use std::time::Duration;
 use tonic::Status;
 
@@ -51,6 +50,12 @@ impl IdentityService {
             return Err(Status::permission_denied(NOT_PERSONAL));
         }
         Ok(())
+    }
+
+    async fn disabled_warning(&self, user: &str) -> Result<Option<String>, ChangeError> {
+        let is_disabled = self.identities()?.user(user).await?.is_some_and(|known| known.state.disabled);
+        Ok(is_disabled
+            .then(|| format!("{user} is disabled, so the key does not work until `ashlar user enable`")))
     }
 
     fn new_key(&self) -> Result<(String, Secret), ChangeError> {
@@ -111,7 +116,7 @@ impl IdentityService {
             access_key: id.clone(),
             secret_key: secret.0.clone(),
             expires_ms: expires.map(|expires| expires.0),
-            warnings: warnings.unwrap_or_default(),
+            warnings: warnings.into_iter().flatten().chain(self.disabled_warning(&user).await?).collect(),
         };
         let account = Box::new(ServiceAccount { description, policy, expires, login });
         self.update(RightsChange::CreateServiceAccount { id, secret, user, account }).await?;
@@ -159,7 +164,7 @@ impl IdentityService {
         self.may_manage(&user)?;
         self.may_change(&user)?;
         self.running()?.gateway.delete_access_key(request.access_key).await?;
-        Ok(wire::Updated { changed: true })
+        Ok(wire::Updated { changed: true, warnings: Vec::new() })
     }
 
     pub(super) async fn add_bucket_account(
@@ -175,7 +180,7 @@ impl IdentityService {
         self.refuse_sessions_of_keys()?;
         let gateway = &self.running()?.gateway;
         let info = gateway.buckets.get_fresh(&name).await.map_err(|error| refused(&name, &error))?;
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.disabled_warning(&user).await?);
         match gateway.identities.user(&user).await.map_err(ChangeError::from)? {
             None => {
                 syntax::user_id(&user)?;
@@ -199,31 +204,4 @@ impl IdentityService {
         self.update(RightsChange::AllowBucket { bucket: info.id, user, policy, text, id, secret }).await?;
         Ok(reply)
     }
-}
-
-/// The name and text of the policy for one bucket. Writers get CreateBucket because rclone and others begin with it.
-fn bucket_policy(bucket: &BucketName, read: bool, write: bool) -> Option<(String, String)> {
-    const READ: &[&str] =
-        &["s3:GetObject*", "s3:ListBucket", "s3:ListBucketVersions", "s3:GetBucketVersioning"];
-    const WRITE: &[&str] = &[
-        "s3:PutObject",
-        "s3:PutObjectTagging",
-        "s3:DeleteObject",
-        "s3:AbortMultipartUpload",
-        "s3:ListMultipartUploadParts",
-        "s3:ListBucketMultipartUploads",
-        "s3:CreateBucket",
-    ];
-    let (access, actions) = match (read, write) {
-        (true, true) => ("readwrite", [READ, WRITE].concat()),
-        (true, false) => ("read", READ.to_vec()),
-        (false, true) => ("write", WRITE.to_vec()),
-        (false, false) => return None,
-    };
-    let resources = [format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")];
-    let document = json!({ "Version": "2012-10-17", "Statement": [
-        { "Effect": "Allow", "Action": "s3:ListAllMyBuckets", "Resource": "*" },
-        { "Effect": "Allow", "Action": ([&["s3:GetBucketLocation"], &actions[..]].concat()), "Resource": resources },
-    ]});
-    Some((format!("bucket-{bucket}-{access}"), document.to_string()))
 }

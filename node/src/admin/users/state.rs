@@ -20,7 +20,22 @@ impl IdentityService {
     }
 
     pub(super) async fn update(&self, change: RightsChange) -> Result<wire::Updated, Status> {
-        Ok(wire::Updated { changed: self.identities()?.change(change).await? })
+        self.update_warning(change, None).await
+    }
+
+    /// The warning is given only if something changed.
+    async fn update_warning(
+        &self,
+        change: RightsChange,
+        warning: Option<String>,
+    ) -> Result<wire::Updated, Status> {
+        let changed = self.identities()?.change(change).await?;
+        Ok(wire::Updated { changed, warnings: warning.into_iter().filter(|_| changed).collect() })
+    }
+
+    async fn has_default_rights(&self, user: &str) -> Result<bool, ChangeError> {
+        let known = self.identities()?.user(user).await?;
+        Ok(known.is_some_and(|known| known.policies.is_empty() && !known.state.restricted))
     }
 
     async fn user_states(&self) -> Result<Vec<(String, UserState)>, ChangeError> {
@@ -72,7 +87,12 @@ impl IdentityService {
         let wire::SetUserStateRequest { user, disabled, default_rights } = request;
         self.may_change(&user)?;
         match (disabled, default_rights) {
-            (Some(disabled), None) => self.update(RightsChange::SetUserDisabled { user, disabled }).await,
+            (Some(disabled), None) => {
+                let warning =
+                    "root's keys are rejected now; `ashlar user enable root` works on a node's admin socket";
+                let warning = (disabled && user == ROOT_USER).then(|| warning.to_owned());
+                self.update_warning(RightsChange::SetUserDisabled { user, disabled }, warning).await
+            }
             (None, Some(allowed)) => self.update(RightsChange::SetDefaultRights { user, allowed }).await,
             _ => Err(Status::invalid_argument("give exactly one of `disabled` and `default_rights`")),
         }
@@ -88,7 +108,10 @@ impl IdentityService {
         }
         self.may_change(if all { ROOT_USER } else { &user })?;
         if all {
-            return Ok(wire::Updated { changed: self.identities()?.revoke_all_sessions().await? });
+            return Ok(wire::Updated {
+                changed: self.identities()?.revoke_all_sessions().await?,
+                warnings: Vec::new(),
+            });
         }
         self.update(RightsChange::RevokeSessions { user }).await
     }
@@ -126,7 +149,13 @@ impl IdentityService {
         request: wire::RemoveMfaDeviceRequest,
     ) -> Result<wire::Updated, Status> {
         self.may_change(&request.user)?;
-        self.update(RightsChange::SetMfaDevice { user: request.user, device: None }).await
+        let warning =
+            "in this user's buckets with MFA delete, no version can be deleted until `ashlar user mfa add`";
+        self.update_warning(
+            RightsChange::SetMfaDevice { user: request.user, device: None },
+            Some(warning.into()),
+        )
+        .await
     }
 
     pub(super) async fn groups(&self) -> Result<wire::ListUserGroupsReply, Status> {
@@ -168,7 +197,9 @@ impl IdentityService {
                 "root cannot be in a group: others could change its rights through it",
             ));
         }
-        self.update(RightsChange::SetGroupMember { group, user, member: !remove }).await
+        let warning = format!("{user} now has only what policies allow, also in their own buckets");
+        let warning = self.has_default_rights(&user).await?.then_some(warning);
+        self.update_warning(RightsChange::SetGroupMember { group, user, member: !remove }, warning).await
     }
 
     pub(super) async fn change_group_policy(
@@ -186,6 +217,10 @@ impl IdentityService {
         let name = bucket(&request.bucket)?;
         let info =
             self.running()?.gateway.buckets.get_fresh(&name).await.map_err(|error| refused(&name, &error))?;
-        self.update(RightsChange::SetBucketOwner { bucket: info.id, owner: request.owner }).await
+        let owner = request.owner;
+        let warning =
+            format!("{owner} has only what policies allow, and gets nothing from owning the bucket");
+        let warning = (!self.has_default_rights(&owner).await?).then_some(warning);
+        self.update_warning(RightsChange::SetBucketOwner { bucket: info.id, owner }, warning).await
     }
 }
