@@ -7,7 +7,9 @@ import pathlib
 import socket
 import subprocess
 import sys
+import tempfile
 import time
+import traceback
 
 import boto3
 from botocore.config import Config
@@ -151,3 +153,28 @@ class World:
         text = "".join(log.read_text() for log in logs)
         assert "PutAccessKey" in text
         assert [secret for secret in self.secrets if secret in text] == []
+
+
+def run_parts(usage, port, usual, sets, kind=World):
+    """Runs the sets and test functions that the command line names, or else `usual`. Returns the exit code."""
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    known = sets | {part.__name__: [part] for parts in (usual, *sets.values()) for part in parts}
+    if "ASHLAR_BIN" not in os.environ or not set(sys.argv[1:]) <= set(known):
+        sys.exit(f"{usage}\nParts: {', '.join(known)}")
+    failed = 0
+    with tempfile.TemporaryDirectory(prefix="ashlar-world-") as folder:
+        port = int(os.environ.get("ASHLAR_TEST_PORT", port))
+        world = kind(os.path.abspath(os.environ["ASHLAR_BIN"]), pathlib.Path(folder), port)
+        try:
+            world.cluster.form(3)
+            for part in [*([part for name in sys.argv[1:] for part in known[name]] or usual), kind.check_logs]:
+                began = time.monotonic()
+                try:
+                    part(world)
+                    print(f"ok {part.__name__}, {time.monotonic() - began:.0f} s", flush=True)
+                except Exception:  # noqa: BLE001
+                    failed += 1
+                    print(f"{traceback.format_exc()}FAILED part {part.__name__}", flush=True)
+        finally:
+            world.cluster.stop()
+    return 1 if failed else 0
