@@ -141,6 +141,14 @@ questions! {
         => Transfers(Vec<Transfer>);
 }
 
+// Event notifications.
+questions! {
+    Targets => Targets(Vec<crate::notify::Target>);
+    Queues => Queues(crate::notify::Queues);
+    Queued { queue: String, after: u64, limit: u32 } => Queued(crate::notify::EventPage);
+    NotificationDocument { bucket: BucketId } => NotificationDocument(Option<String>);
+}
+
 /// Asks [`Query::Transferred`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transferred(pub Transfer);

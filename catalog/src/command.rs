@@ -23,7 +23,8 @@ pub use upkeep::{
 
 use crate::{
     event::{EventRecording, OutboxLimits},
-    rights::RightsChange,
+    notify::NotifyCommand,
+    rights::{RightsChange, Secret},
 };
 use ashlar_placement::{ClusterMap, Labels};
 use ashlar_types::{
@@ -31,10 +32,11 @@ use ashlar_types::{
     DriveUuid, ETag, ETagPolicy, GroupId, MapEpoch, MissingSlot, ObjectChecksum, ObjectKey, ObjectMetadata,
     PieceTag, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId, VersionId,
     VersionUid, Versioning, WriteCondition, WriteEpoch,
+    event::Cause,
     service::{BucketInfo, DeleteKey, ObjectChange, Quota, User},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// What one entry of a group's log has applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,11 +94,9 @@ impl Command {
     /// that its release adds.
     pub fn feature_level(&self) -> u32 {
         match self {
+            Self::Partition(command) => command.feature_level(),
             // What it takes to get anywhere.
             Self::Nothing | Self::AdvanceWriteEpoch { .. } | Self::SetFeatureLevel { .. } => 0,
-            Self::Partition(PartitionCommand::WalkReverse(_) | PartitionCommand::HoldBlobs { .. }) => {
-                FEATURE_LEVEL_UPKEEP
-            }
             Self::System(
                 SystemCommand::CreateUser { .. }
                 | SystemCommand::AddAccessKey { .. }
@@ -106,23 +106,50 @@ impl Command {
                 | SystemCommand::DetachPolicy { .. }
                 | SystemCommand::ReplaceBucketDocument { .. }
                 | SystemCommand::ListRecovered { .. }
-                | SystemCommand::Rights(_),
-            )
-            | Self::Partition(
-                PartitionCommand::Age { step: AgeStep::ExpireSeen { .. }, .. }
-                | PartitionCommand::ChangeQuota { .. }
-                | PartitionCommand::FillMisplaced(_)
-                | PartitionCommand::KeepShards(_),
+                | SystemCommand::Rights(_)
+                | SystemCommand::PutTarget { .. }
+                | SystemCommand::DeleteTarget { .. },
             ) => FEATURE_LEVEL_GUARDS,
-            Self::System(SystemCommand::PutSetting { .. })
-            | Self::Partition(
-                PartitionCommand::FillSlots(_)
-                | PartitionCommand::DeleteBypassing { .. }
-                | PartitionCommand::Age { .. }
-                | PartitionCommand::TransferBlob(_)
-                | PartitionCommand::EndTransfer { .. },
-            ) => FEATURE_LEVEL_SETTINGS,
-            Self::Partition(PartitionCommand::ChangeVersion(change)) => match change.change {
+            Self::System(SystemCommand::PutSetting { .. }) => FEATURE_LEVEL_SETTINGS,
+            Self::System(_) | Self::DigestMark { .. } => 1,
+        }
+    }
+
+    /// Whether it brings new objects, uploads or buckets. All else goes on where space is short: most of it frees some.
+    pub fn adds(&self) -> bool {
+        if let Self::Partition(command) = self {
+            return matches!(
+                command.without_cause(),
+                PartitionCommand::PutVersion(_)
+                    | PartitionCommand::PutPart(_)
+                    | PartitionCommand::CreateUpload(_)
+                    | PartitionCommand::BeginUpload(_)
+                    | PartitionCommand::AppendVersion(_)
+                    | PartitionCommand::CompleteUpload(_)
+                    | PartitionCommand::CrowdedWrite(_)
+                    | PartitionCommand::TransferBlob(_)
+            );
+        }
+        matches!(self, Self::System(SystemCommand::ReserveBucket { .. }))
+    }
+}
+
+impl PartitionCommand {
+    #[allow(clippy::wildcard_enum_match_arm, reason = "all other commands are of the first level")]
+    fn feature_level(&self) -> u32 {
+        match self.without_cause() {
+            Self::WalkReverse(_) | Self::HoldBlobs { .. } => FEATURE_LEVEL_UPKEEP,
+            Self::Age { step: AgeStep::ExpireSeen { .. }, .. }
+            | Self::ChangeQuota { .. }
+            | Self::FillMisplaced(_)
+            | Self::KeepShards(_)
+            | Self::Notify(_) => FEATURE_LEVEL_GUARDS,
+            Self::FillSlots(_)
+            | Self::DeleteBypassing { .. }
+            | Self::Age { .. }
+            | Self::TransferBlob(_)
+            | Self::EndTransfer { .. } => FEATURE_LEVEL_SETTINGS,
+            Self::ChangeVersion(change) => match change.change {
                 ObjectChange::Acl(_) | ObjectChange::Tags(_) => 1,
                 ObjectChange::Retention { .. }
                 | ObjectChange::LegalHold(_)
@@ -130,32 +157,14 @@ impl Command {
                 | ObjectChange::Restore(_) => FEATURE_LEVEL_SETTINGS,
             },
             // A write with crowded slots and the begin of an upload too: see there.
-            Self::System(_) | Self::Partition(_) | Self::DigestMark { .. } => 1,
+            _ => 1,
         }
     }
-}
 
-impl Command {
-    /// Whether it brings new objects, uploads or buckets. All else goes on where space is short: most of it frees some.
-    pub fn adds(&self) -> bool {
-        matches!(
-            self,
-            Self::System(SystemCommand::ReserveBucket { .. })
-                | Self::Partition(
-                    PartitionCommand::PutVersion(_)
-                        | PartitionCommand::PutPart(_)
-                        | PartitionCommand::CreateUpload(_)
-                        | PartitionCommand::BeginUpload(_)
-                        | PartitionCommand::AppendVersion(_)
-                        | PartitionCommand::CompleteUpload(_)
-                        | PartitionCommand::CrowdedWrite(_)
-                        | PartitionCommand::TransferBlob(_)
-                )
-        )
+    pub fn without_cause(&self) -> &Self {
+        if let Self::Caused { command, .. } = self { command.without_cause() } else { self }
     }
-}
 
-impl PartitionCommand {
     /// The same write, with rows for slots that stand crowded. A command that brings no blobs stays as it is, and so
     /// does one without such slots.
     #[allow(
@@ -328,6 +337,16 @@ pub enum SystemCommand {
         replica: ReplicaId,
     },
     Rights(RightsChange),
+    /// Registers a target of event notifications.
+    PutTarget {
+        name: String,
+        config: String,
+        secret: Secret,
+        replace: bool,
+    },
+    DeleteTarget {
+        name: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -479,6 +498,13 @@ pub enum PartitionCommand {
     /// These old copies are no longer garbage, so that their slots can return to these drives. No garbage collection
     /// of the group may be running meanwhile.
     KeepShards(Vec<(ShardId, DriveId)>),
+    Notify(NotifyCommand),
+    /// A command with the request that its events name. Proposed once the cluster map has reached
+    /// [`FEATURE_LEVEL_GUARDS`], which all replicas understand then.
+    Caused {
+        cause: Arc<Cause>,
+        command: Box<Self>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

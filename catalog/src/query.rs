@@ -235,6 +235,20 @@ pub enum Query {
         after: String,
         limit: u32,
     },
+    /// Group 0: the targets of event notifications.
+    Targets,
+    /// Partition group: its queues of events, counted.
+    Queues,
+    /// The events of one queue after a number.
+    Queued {
+        queue: String,
+        after: u64,
+        limit: u32,
+    },
+    /// The document that a bucket's notification rules were made from.
+    NotificationDocument {
+        bucket: BucketId,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -273,10 +287,14 @@ impl Query {
             | Self::Ages { .. }
             | Self::Transferred(_)
             | Self::GarbageSize
+            | Self::Queues
+            | Self::NotificationDocument { .. }
             | Self::GroupState => false,
             Self::Rights { query } => !query.names_one(),
             Self::Buckets { .. }
             | Self::AllBucketsPage { .. }
+            | Self::Targets
+            | Self::Queued { .. }
             | Self::BucketRows
             | Self::BucketPage { .. }
             | Self::Users

@@ -40,6 +40,7 @@ mod inspect;
 mod install;
 mod join;
 mod listing;
+mod notify;
 mod outbox;
 mod overlay;
 mod owners;

@@ -32,6 +32,8 @@ pub const CHUNK_LAYOUTS: &[u8] = b"chunk/";
 pub const LAYOUT_COUNTS: &[u8] = b"layout/";
 /// Followed by a drive and a shard: that slot has a row in `Repair` and references this drive. From feature level 5 on.
 pub const QUEUED_ON: &[u8] = b"drive/";
+/// The queues of event notifications, counted. From feature level 5 on.
+pub const QUEUES: &[u8] = b"queues";
 /// The only row of [`Table::Map`](ashlar_kv::Table::Map).
 pub const MAP: &[u8] = b"map";
 
@@ -48,6 +50,20 @@ pub fn pg(pg: PgId) -> Vec<u8> {
 /// `Outbox`: in the order in which events happened.
 pub fn outbox(number: u64) -> Vec<u8> {
     number.to_be_bytes().to_vec()
+}
+
+/// `Outbox`: what the rows of a queue of event notifications begin with.
+pub fn queue(name: &str) -> Vec<u8> {
+    [&[NOTIFICATIONS, EVENT_QUEUE], name.as_bytes(), &[0]].concat()
+}
+
+pub fn queued(name: &str, number: u64) -> Vec<u8> {
+    [queue(name), outbox(number)].concat()
+}
+
+/// `Outbox`: the notification rules of a bucket, or their document.
+pub fn of_events(kind: u8, bucket: BucketId) -> Vec<u8> {
+    [&[NOTIFICATIONS, kind][..], &bucket.0.to_be_bytes()].concat()
 }
 
 /// `Current`, `Null`: nothing follows the key.
@@ -360,6 +376,12 @@ pub const PROVIDER_GROUPS: &[u8] = &[7];
 /// Followed by a user, a zero byte and the id of a service account.
 pub const SERVICE_ACCOUNTS: &[u8] = &[8];
 pub const SESSION_SECRET: &[u8] = &[9];
+pub const TARGETS: &[u8] = &[10];
+/// Begins the rows of `Outbox` that belong to event notifications.
+pub const NOTIFICATIONS: u8 = u8::MAX;
+const EVENT_QUEUE: u8 = 0;
+pub const EVENT_RULES: u8 = 1;
+pub const EVENT_DOCUMENT: u8 = 2;
 
 pub fn push_upload(row: &mut Vec<u8>, upload: UploadId) {
     row.extend_from_slice(&upload.sequence.0.to_be_bytes());

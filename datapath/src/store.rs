@@ -19,13 +19,14 @@ use crate::{
 use ashlar_catalog::{
     Ask, MetadataApi,
     ask::Question,
-    command::{Command, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
+    command::{Command, Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, PartitionCommand},
 };
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
+    cause::current_cause,
     sync::{ReadMostly, lock},
 };
 use ashlar_types::{
@@ -253,6 +254,16 @@ impl Core {
         self.metadata.ask(group, question, self.settings.request_deadline).await.map_err(refusal::query_error)
     }
 
+    /// Adds the request that this task works for, which the command's events name.
+    pub(crate) fn with_cause(&self, command: PartitionCommand) -> Command {
+        Command::Partition(
+            match current_cause().filter(|_| self.map().feature_level >= FEATURE_LEVEL_GUARDS) {
+                Some(cause) => PartitionCommand::Caused { cause, command: Box::new(command) },
+                None => command,
+            },
+        )
+    }
+
     /// Proposes a command that carries no blobs.
     pub(crate) async fn propose(
         &self,
@@ -260,7 +271,7 @@ impl Core {
         request: Option<RequestId>,
         command: PartitionCommand,
     ) -> Result<Done, ObjectError> {
-        let command = Command::Partition(command);
+        let command = self.with_cause(command);
         let outcome = self.metadata.propose(group, request, command, self.settings.request_deadline).await;
         outcome.map_err(refusal::propose_error)?.map_err(refusal::object_error)
     }

@@ -156,3 +156,11 @@ groups:
           summary: Background job {{ $labels.name }} is stuck or overdue on node {{ $labels.node }}
           description: Run `ashlar jobs` to see its last error.
           runbook_url: docs/operations/alerts.md#ashlarjobstuck
+
+      - alert: AshlarEventsLost
+        expr: increase(ashlar_events_lost_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Event notifications for target {{ $labels.target }} were lost
+          description: Run `ashlar target list` and `ashlar jobs`.
+          runbook_url: docs/operations/alerts.md#ashlareventslost

@@ -276,3 +276,20 @@ tests:
               summary: Background job scrub is stuck or overdue on node 1
               description: Run `ashlar jobs` to see its last error.
               runbook_url: docs/operations/alerts.md#ashlarjobstuck
+
+  - name: lost events
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_events_lost_total{instance="n1:9200",node="1",target="down"}', values: 0 0 1x30 }
+      - { series: 'ashlar_events_lost_total{instance="n1:9200",node="1",target="up"}', values: 7x32 }
+    alert_rule_test:
+      - { alertname: AshlarEventsLost, eval_time: 1m }
+      - alertname: AshlarEventsLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: "n1:9200", node: "1", target: down }
+            exp_annotations:
+              summary: Event notifications for target down were lost
+              description: Run `ashlar target list` and `ashlar jobs`.
+              runbook_url: docs/operations/alerts.md#ashlareventslost
+      - { alertname: AshlarEventsLost, eval_time: 18m }

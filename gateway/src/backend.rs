@@ -11,7 +11,7 @@ use ashlar_s3api::{
     sts::{Grant, SessionRequest, TokenService},
 };
 use ashlar_types::{
-    BucketName, Bypass, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, UploadId, UploadInfo,
+    BucketName, Bypass, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, SealWith, UploadId, UploadInfo,
     UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
     identity::Credentials,
     service::{
@@ -40,9 +40,8 @@ impl NodeBackend {
         Self { gateway, health }
     }
 
-    fn gateway(&self) -> Result<&Gateway, ObjectError> {
-        let gateway = self.gateway.get().map(|gateway| &**gateway);
-        gateway.ok_or(ObjectError::Unavailable("this node is not a cluster member yet"))
+    pub(crate) fn gateway(&self) -> Result<&Arc<Gateway>, ObjectError> {
+        self.gateway.get().ok_or(ObjectError::Unavailable("this node is not a cluster member yet"))
     }
 
     fn buckets(&self) -> Result<&Buckets, ObjectError> {
@@ -111,7 +110,7 @@ impl backend::Buckets for NodeBackend {
     }
 
     fn is_finalized(&self) -> bool {
-        self.gateway().is_ok_and(Gateway::has_guards)
+        self.gateway().is_ok_and(|gateway| gateway.has_guards())
     }
 
     async fn list_buckets(&self, page: backend::BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
@@ -132,6 +131,22 @@ impl backend::Buckets for NodeBackend {
 
     fn check_locks(&self) -> Result<(), ObjectError> {
         self.gateway()?.member.store.check_locks()
+    }
+
+    fn check_keys(&self, with: &SealWith) -> Result<(), ObjectError> {
+        self.gateway()?.member.store.keyring().check(with)
+    }
+
+    async fn byte_quota(&self, bucket: &BucketInfo) -> Result<Option<(u64, u64)>, ObjectError> {
+        let question = ask::BucketStats { bucket: bucket.id };
+        let stats = self
+            .gateway()?
+            .member
+            .metadata
+            .ask(bucket.group, question, KEY_DEADLINE)
+            .await
+            .map_err(query_error)?;
+        Ok(stats.quota.bytes.map(|max| (max, stats.counters.bytes + stats.counters.upload_bytes)))
     }
 
     async fn settings(&self, bucket: &BucketInfo) -> Result<BucketSettings, ObjectError> {

@@ -6,6 +6,7 @@ pub mod backend;
 pub mod bucket_logs;
 mod buckets;
 pub mod certificate;
+pub mod events;
 pub mod gateway;
 pub mod identities;
 pub mod policy_check;

@@ -3,7 +3,7 @@
 use crate::{
     bucket_cleanup,
     context::Context,
-    drive_reconcile, drive_upgrade, drive_watch, garbage, keys, levels, lifecycle, log_delivery,
+    drive_reconcile, drive_upgrade, drive_watch, events, garbage, keys, levels, lifecycle, log_delivery,
     metadata_copy, monitor, orphans, placement, policies, reconcile, repair, restored, rewrap,
     runner::{Runner, Spec},
     scrub, transfers, work,
@@ -33,6 +33,7 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         transfers::spec(TransferKind::Restore),
         transfers::spec(TransferKind::Release),
         rewrap::spec(),
+        events::spec(),
         log_delivery::access_logs_spec(),
         log_delivery::audit_copy_spec(),
         metadata_copy::spec(),

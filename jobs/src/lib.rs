@@ -13,6 +13,7 @@ pub mod copies;
 mod drive_reconcile;
 mod drive_upgrade;
 mod drive_watch;
+mod events;
 mod garbage;
 mod host;
 mod keys;

@@ -18,9 +18,13 @@ use ashlar_catalog::{
     query::{AgingVersion, KeyVersions},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_s3api::expiry::{Aging, Before, Calendar, ExpiryRules};
+use ashlar_s3api::{
+    bucket_log::LifecycleLine,
+    expiry::{Aging, Before, Calendar, ExpiryRules},
+};
 use ashlar_types::{
-    ObjectError, ObjectKey, Sequence, StorageClass, Timestamp, VersionId, service::BucketInfo,
+    ObjectError, ObjectKey, Sequence, StorageClass, Timestamp, VersionId,
+    service::{BucketInfo, Deleted},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -44,6 +48,23 @@ struct Over {
 }
 
 impl Over {
+    /// For the bucket's access log, with S3's name of what was done.
+    fn log_line(&self, done: &Deleted) -> LifecycleLine<'_> {
+        let operation = match &self.expiry.what {
+            Expired::Latest if done.delete_marker.is_some() => "S3.CREATE.DELETEMARKER",
+            Expired::Latest | Expired::Version => "S3.EXPIRE.OBJECT",
+            Expired::Class(class) | Expired::Transition(class) => match class.as_str() {
+                "STANDARD_IA" => "S3.TRANSITION_SIA.OBJECT",
+                "ONEZONE_IA" => "S3.TRANSITION_ZIA.OBJECT",
+                "INTELLIGENT_TIERING" => "S3.TRANSITION_INT.OBJECT",
+                "GLACIER_IR" => "S3.TRANSITION_GIR.OBJECT",
+                "DEEP_ARCHIVE" => "S3.TRANSITION_GDA.OBJECT",
+                _ => "S3.TRANSITION.OBJECT",
+            },
+        };
+        LifecycleLine { operation, key: &self.expiry.key, version: self.version, size: self.size }
+    }
+
     fn is_deleted(&self) -> bool {
         !matches!(self.expiry.what, Expired::Class(_) | Expired::Transition(_))
     }

@@ -4,9 +4,11 @@
 
 mod s3_port;
 mod times;
+mod website;
 
 pub use s3_port::{AccessLogConfig, AccessLogTarget, CertificateFiles, CertificateFilesError};
 pub use times::Times;
+pub use website::WebsiteConfig;
 
 use crate::{
     size::parse_size,
@@ -54,6 +56,8 @@ pub struct Config {
     /// and the port of `s3_listen`.
     pub s3_advertise: Option<String>,
     pub metrics_listen: Option<SocketAddr>,
+    /// `None`: this node serves no websites.
+    pub website: Option<WebsiteConfig>,
     pub labels: Labels,
     /// Keys for encryption at rest; `None` disables it.
     pub key_file: Option<PathBuf>,
@@ -127,6 +131,9 @@ struct File {
     rpc_peers: Vec<String>,
     s3_advertise: Option<String>,
     metrics_listen: Option<Listen>,
+    website_listen: Option<Listen>,
+    #[serde(default)]
+    website: website::FileWebsite,
     #[serde(default)]
     labels: FileLabels,
     key_file: Option<PathBuf>,
@@ -395,6 +402,10 @@ impl Config {
             rpc_peers: file.rpc_peers,
             s3_advertise: file.s3_advertise,
             metrics_listen: file.metrics_listen.map(|listen| listen.0),
+            website: file
+                .website
+                .read(file.website_listen.map(|listen| listen.0))
+                .map_err(|(key, problem)| wrong(key, problem))?,
             labels: Labels { rack: file.labels.rack, zone: file.labels.zone },
             key_file: file.key_file,
             vault: file.vault,

@@ -44,6 +44,8 @@ pub struct Member {
     /// Version, commit and date of the program.
     pub build: &'static str,
     pub data_dir: PathBuf,
+    /// Of buckets without a location.
+    pub region: String,
     /// The file with the store's encryption keys.
     pub key_file: Option<PathBuf>,
     /// Why Vault has not unlocked the keys, once it was asked.

@@ -59,6 +59,7 @@ mod service_account;
 mod service_manager;
 mod shell;
 mod status;
+mod target;
 mod upgrade;
 mod user;
 mod version;
@@ -144,6 +145,9 @@ enum Command {
     /// Manage identity providers, for logins with OpenID Connect and LDAP.
     #[command(subcommand)]
     Idp(idp::Idp),
+    /// Manage the targets of event notifications: webhooks, Kafka and NATS.
+    #[command(subcommand)]
+    Target(target::Target),
     /// Manage the access policies of users.
     ///
     /// A user without policies has full access to their own buckets and objects, and to nothing else.
@@ -225,6 +229,7 @@ fn run(command: Command) -> Running {
         Command::Audit(audit) => succeeding(ready(audit.run())),
         Command::User(user) => succeeding(user.run()),
         Command::ServiceAccount(account) => succeeding(account.run()),
+        Command::Target(target) => succeeding(target.run()),
         Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),

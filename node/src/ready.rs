@@ -24,6 +24,8 @@ struct ReadyNode {
     rpc: String,
     admin: String,
     metrics: String,
+    /// Empty if the node serves no websites.
+    website: String,
     drives: Vec<String>,
 }
 
@@ -55,6 +57,10 @@ fn describe(node: &Node) -> ReadyNode {
         rpc: addresses.rpc.to_string(),
         admin: addresses.admin.display().to_string(),
         metrics: addresses.metrics.map(|address| format!("http://{address}/metrics")).unwrap_or_default(),
+        website: addresses
+            .website
+            .map(|(scheme, address)| format!("{scheme}://{address}"))
+            .unwrap_or_default(),
         drives: node.drive_paths().iter().map(|path| path.display().to_string()).collect(),
     }
 }

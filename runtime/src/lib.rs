@@ -5,6 +5,7 @@
 
 pub mod budget;
 pub mod buf;
+pub mod cause;
 pub mod clock;
 pub mod disk;
 pub mod env;

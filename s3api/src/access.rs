@@ -398,9 +398,8 @@ impl Request<'_> {
         }
         match object {
             _ if self.key_is_free => Known::Yes,
-            Some(object) => {
-                (!self.identity.is_anonymous() && object.metadata.owner == self.identity.user.id).into()
-            }
+            // All anonymous writers are one owner, whose id no user can have.
+            Some(object) => (object.metadata.owner == self.identity.user.id).into(),
             None => Known::Unknown,
         }
     }

@@ -207,7 +207,7 @@ impl Drop for AccessRecord {
         self.metrics.record(self.operation, self.status, bytes, duration);
         if let Some(owner) = self.for_owner.take() {
             let took = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-            owner.log.write(owner.logged.record(&Ended {
+            let records = owner.logged.records(&Ended {
                 at: Timestamp(self.clock.wall().0.saturating_sub(took)),
                 request_id: &self.request_id,
                 host_id: &owner.host_id,
@@ -218,7 +218,8 @@ impl Drop for AccessRecord {
                 error: owner.error,
                 sent_bytes: self.sent_bytes,
                 duration,
-            }));
+            });
+            records.into_iter().for_each(|record| owner.log.write(record));
         }
         if let Some((log, signer, asked)) = self.asked.as_deref() {
             log.write(&Line {

@@ -104,6 +104,9 @@ actions! {
     GetInventoryConfiguration None;
     GetMetricsConfiguration None;
     DeleteBucketWebsite None;
+    PutBucketWebsite None;
+    PutReplicationConfiguration None;
+    ListenBucketNotification None;
     PutBucketNotification None;
     PutBucketLogging None;
     PutAccelerateConfiguration None;
@@ -146,11 +149,9 @@ const OTHERS: &[&str] = &[
     "s3:InitiateReplication",
     "s3:ObjectOwnerOverrideToBucketOwner",
     "s3:PutAnalyticsConfiguration",
-    "s3:PutBucketWebsite",
     "s3:PutIntelligentTieringConfiguration",
     "s3:PutInventoryConfiguration",
     "s3:PutMetricsConfiguration",
-    "s3:PutReplicationConfiguration",
     "s3:ReplicateDelete",
     "s3:ReplicateObject",
     "s3:ReplicateTags",

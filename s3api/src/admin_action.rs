@@ -87,6 +87,10 @@ pub const METHODS: &[&str] = &[
     "MapProviderGroup",
     "TestProvider",
     "ExplainPolicy",
+    "ListTargets",
+    "PutTarget",
+    "DeleteTarget",
+    "TestTarget",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -126,6 +130,10 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "MapProviderGroup",
     "TestProvider",
     "ExplainPolicy",
+    "ListTargets",
+    "PutTarget",
+    "DeleteTarget",
+    "TestTarget",
 ];
 
 /// No policy gives these: a backup holds every secret key.

@@ -16,9 +16,8 @@ use crate::{
     conformance::Difference,
     connection::Connection,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
-    headers::{encryption, plain, text, unsupported, version},
+    headers::{BUCKET_REGION, encryption, plain, text, unsupported, version},
     incoming::Incoming,
-    operation::head_bucket,
     policy::{Policy, PolicyOf},
     shared::Shared,
     table::Operation,
@@ -48,6 +47,7 @@ pub(crate) struct Asked<'l> {
     pub(crate) body: Incoming,
     /// Filled in if the owner of the bucket wants a log.
     pub(crate) logged: &'l OnceLock<Box<Logged>>,
+    pub(crate) request_id: &'l str,
 }
 
 /// What is asked of an object that a decision hangs on.
@@ -58,8 +58,28 @@ pub(crate) struct Wanted<'a> {
     pub(crate) version: Option<VersionId>,
 }
 
+impl Call<'_> {
+    /// One of many writes that this request carries, authorised as if it were a request with this key and these headers.
+    pub(crate) async fn for_entry(&self, key: ObjectKey, headers: HeaderMap) -> S3Result<Self> {
+        let asked = Asked {
+            operation: self.operation,
+            resource: Resource::Object(self.bucket_name().clone(), key),
+            query: self.query.clone(),
+            headers,
+            identity: self.identity.clone(),
+            payload: PayloadMode::Unsigned,
+            connection: self.connection,
+            body: self.body.clone(),
+            logged: self.logged,
+            request_id: self.request_id,
+        };
+        let entry = Box::pin(self.shared.let_in(asked)).await?;
+        if entry.bucket().id == self.bucket().id { Ok(entry) } else { Err(ObjectError::BucketBusy.into()) }
+    }
+}
+
 impl Shared {
-    pub(crate) async fn let_in(&self, asked: Asked<'_>) -> S3Result<Call<'_>> {
+    pub(crate) async fn let_in<'a>(&'a self, asked: Asked<'a>) -> S3Result<Call<'a>> {
         let mut bucket = None;
         if let Some(name) = asked.resource.bucket().filter(|_| asked.operation != Operation::CreateBucket) {
             let found = self.place(name).await?;
@@ -68,12 +88,24 @@ impl Shared {
                 let (operation, connection) = (*operation, *connection);
                 let request =
                     bucket_log::Request { operation, resource, query, headers, identity, connection };
-                asked.logged.get_or_init(|| Box::new(Logged::new(&request, &found)));
+                asked
+                    .logged
+                    .get_or_init(|| Box::new(Logged::new(&request, &found, self.config.serves_websites)));
             }
             bucket = Some(found);
         }
-        let Asked { operation, resource, query, mut headers, identity, payload, connection, body, logged: _ } =
-            asked;
+        let Asked {
+            operation,
+            resource,
+            query,
+            mut headers,
+            identity,
+            payload,
+            connection,
+            body,
+            logged,
+            request_id,
+        } = asked;
         if operation == Operation::UploadPart && self.config.has(Difference::EncryptionOnParts) {
             encryption::remove_store_keys(&mut headers);
         }
@@ -125,7 +157,7 @@ impl Shared {
         // SDKs look for a bucket's region so, whoever they work for.
         let permit = permit.map_err(|error| match &bucket {
             Some(bucket) if operation == Operation::HeadBucket => {
-                error.header(head_bucket::REGION, plain(self.region_of(&bucket.info)))
+                error.header(BUCKET_REGION, plain(self.region_of(&bucket.info)))
             }
             _ => error,
         })?;
@@ -155,6 +187,8 @@ impl Shared {
             permit,
             customer_key,
             document_memory: None,
+            logged,
+            request_id,
         })
     }
 
@@ -238,6 +272,15 @@ impl Shared {
                 let request = Request { key_is_free: true, ..*request };
                 return request.permit(rights, None)?.ok_or_else(denied);
             }
+            Err(ObjectError::NoSuchKey { delete_marker: Some(version_id) })
+                if request.operation == Operation::PutObjectAcl =>
+            {
+                return Err(hide(
+                    request,
+                    wanted,
+                    ObjectError::IsDeleteMarker { version_id, last_modified: None },
+                ));
+            }
             found => found.map_err(|error| hide(request, wanted, error))?,
         };
         match request.permit(rights, Some(&object))? {
@@ -270,7 +313,7 @@ impl Shared {
     }
 
     /// The version that a decision hangs on.
-    async fn look_up(&self, wanted: &Wanted<'_>) -> Result<VersionInfo, ObjectError> {
+    pub(crate) async fn look_up(&self, wanted: &Wanted<'_>) -> Result<VersionInfo, ObjectError> {
         let head = GetObject {
             bucket: wanted.bucket.clone(),
             key: wanted.key.clone(),

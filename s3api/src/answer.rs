@@ -32,6 +32,8 @@ pub(crate) enum AnswerBody {
     Withheld {
         len: u64,
     },
+    /// Of unknown length. An error aborts the connection.
+    Open(ReadStream),
     /// A document that is still being worked for. White space keeps the client waiting.
     Late(LateWork),
 }

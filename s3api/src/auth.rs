@@ -38,7 +38,7 @@ pub use chunk::ChunkSigner;
 pub use form::verify_form;
 pub(crate) use hex::decode_32 as decode_signature;
 pub use payload::{PayloadMode, Trailer};
-pub(crate) use token::session_token;
+pub(crate) use token::{is_token_name, session_token};
 
 use crate::{
     backend::{Identities, Rejected},
@@ -50,6 +50,7 @@ use ashlar_types::{
     identity::{Credentials, Scope},
     service::{PolicyDocument, User},
 };
+use canonical::Repeated;
 use claim::Mechanism;
 use http::{HeaderMap, HeaderName, request::Parts};
 use std::time::Duration;
@@ -264,8 +265,11 @@ pub async fn verify<T>(
             claim.check_time(now, config)?;
             let credentials = credentials(identities, claim.access_key_id(), token.as_deref()).await?;
             let key = claim.credential.signing_key(&credentials.key.secret);
-            let string_to_sign = claim.string_to_sign(parts)?;
-            let signature = key.sign(string_to_sign.as_bytes());
+            let string_to_sign = claim.string_to_sign(parts, Repeated::Sorted)?;
+            let mut signature = key.sign(string_to_sign.as_bytes());
+            if !bool::from(signature.ct_eq(&claim.signature)) {
+                signature = key.sign(claim.string_to_sign(parts, Repeated::AsSent)?.as_bytes());
+            }
             if !bool::from(signature.ct_eq(&claim.signature)) {
                 let error = S3Error::new(ErrorCode::SignatureDoesNotMatch)
                     .element("AWSAccessKeyId", credentials.key.id)

@@ -11,8 +11,8 @@
 
 use crate::health::{Check, Question};
 use ashlar_types::{
-    BucketName, Bypass, ListPage, ListQuery, ObjectError, ObjectKey, UploadId, UploadInfo, UploadPage,
-    UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    BucketName, Bypass, ListPage, ListQuery, ObjectError, ObjectKey, SealWith, UploadId, UploadInfo,
+    UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
     identity::Credentials,
     service::{
         BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
@@ -117,6 +117,12 @@ pub trait Buckets: Send + Sync + 'static {
 
     /// Refuses where versions cannot be locked yet, as nodes of an earlier release would delete them.
     fn check_locks(&self) -> Result<(), ObjectError>;
+
+    /// Refuses a default encryption that this store has no keys for.
+    fn check_keys(&self, with: &SealWith) -> Result<(), ObjectError>;
+
+    /// The bucket's limit on bytes, if it has one, and the bytes that it holds.
+    async fn byte_quota(&self, bucket: &BucketInfo) -> Result<Option<(u64, u64)>, ObjectError>;
 
     /// What was set for a bucket, at its revision or a later one. Only asked where [`BucketInfo::settings`] is not 0.
     async fn settings(&self, bucket: &BucketInfo) -> Result<BucketSettings, ObjectError>;

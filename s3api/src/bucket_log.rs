@@ -6,7 +6,8 @@
 mod line;
 mod permission;
 
-pub(crate) use line::{Ended, Logged, Request};
+pub use line::LifecycleLine;
+pub(crate) use line::{DeletedKey, Ended, Logged, Request};
 
 use crate::metrics;
 use ashlar_types::{BucketId, BucketName};
@@ -22,7 +23,7 @@ pub struct LogRecord {
     pub bucket: BucketName,
     /// The name may belong to another owner by the time of the delivery.
     pub id: BucketId,
-    /// With its end.
+    /// One line or several, each with its end.
     pub line: String,
 }
 
@@ -41,8 +42,8 @@ impl BucketLog {
     }
 
     pub fn write(&self, record: LogRecord) {
-        if self.records.try_send(record).is_err() {
-            metrics::lines_dropped(&self.node, 1);
+        if let Err(refused) = self.records.try_send(record) {
+            metrics::lines_dropped(&self.node, refused.into_inner().line.lines().count() as u64);
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use crate::{
     access::{Bucket, Origin, Permit, Request, RequestTags, Right},
-    auth::{Identity, PayloadMode},
+    auth::{self, Identity, PayloadMode},
     body,
+    bucket_log::{self, Logged},
     conformance::Difference,
     connection::Connection,
     document_memory, documents,
@@ -27,7 +28,7 @@ use ashlar_types::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use http_body::Body;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub(crate) struct Call<'a> {
     pub(crate) shared: &'a Shared,
@@ -52,6 +53,9 @@ pub(crate) struct Call<'a> {
     pub(crate) customer_key: Option<Box<CustomerKey>>,
     /// Of a long document, for as long as it is worked on.
     pub(crate) document_memory: Option<Reservation>,
+    /// The request's line in its bucket's access log, if the bucket has one.
+    pub(crate) logged: &'a OnceLock<Box<Logged>>,
+    pub(crate) request_id: &'a str,
 }
 
 /// A source that the sender may read.
@@ -59,6 +63,7 @@ pub(crate) struct Source {
     pub(crate) source: CopySource,
     /// The sender may not learn which keys are there.
     pub(crate) is_hidden: bool,
+    pub(crate) bucket: Bucket,
 }
 
 /// What digest a document comes with, besides the signed one.
@@ -108,6 +113,34 @@ impl Call<'_> {
         }
     }
 
+    pub(crate) async fn check_quota(&self, len: Option<u64>) -> S3Result<()> {
+        let (shared, waits) = (self.shared, self.headers.contains_key(header::EXPECT));
+        shared
+            .unlimited
+            .check(&*shared.backend, self.bucket(), len, waits, shared.env.clock.monotonic())
+            .await
+    }
+
+    /// The token that the request was verified with.
+    pub(crate) fn session_token(&self) -> Option<String> {
+        let in_headers =
+            self.headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+        let mut named = in_headers.chain(self.query.iter()).filter(|(name, _)| auth::is_token_name(name));
+        named.find(|(_, token)| !token.is_empty()).map(|(_, token)| token.to_owned())
+    }
+
+    /// The source of a copy has a line in its own bucket's access log.
+    fn log_source(&self, source: &Source) {
+        if self.shared.config.bucket_log.is_some() && source.bucket.settings.logging().is_some() {
+            let Self { operation, resource, query, headers, identity, connection, .. } = self;
+            let (operation, connection) = (*operation, *connection);
+            let request = bucket_log::Request { operation, resource, query, headers, identity, connection };
+            let of_source = Logged::new(&request, &source.bucket, false);
+            let logged = self.logged.get_or_init(|| Box::new(of_source.clone().without_own_line()));
+            logged.add_source(of_source, &source.source);
+        }
+    }
+
     pub(crate) fn customer_key(&self) -> Option<CustomerKey> {
         self.customer_key.as_deref().cloned()
     }
@@ -124,6 +157,11 @@ impl Call<'_> {
         let of_bucket = self.place().settings.encryption();
         let chosen = encryption::method(&self.headers, of_bucket)?;
         Ok(match self.customer_key() {
+            Some(_) if self.place().settings.blocks_customer_keys() => {
+                return Err(
+                    denied().message("The bucket blocks uploads with customer-provided keys (SSE-C).")
+                );
+            }
             Some(key) => SealWith::Customer(key),
             None => chosen.or_else(|| of_bucket.cloned()).unwrap_or_else(|| {
                 if self.shared.backend.encrypts_by_default() { SealWith::Store } else { SealWith::Nothing }
@@ -173,7 +211,10 @@ impl Call<'_> {
     }
 
     pub(crate) fn take_source(&mut self) -> Source {
-        self.source.take().expect("the service reads the source of operations that the table lets copy")
+        let source =
+            self.source.take().expect("the service reads the source of operations that the table lets copy");
+        self.log_source(&source);
+        source
     }
 
     /// A refusal that concerns the resource's key. Who may not list the bucket is not told whether a key is there.
@@ -252,6 +293,11 @@ impl Call<'_> {
         let BodyKind::Document { len_max } = self.operation.row().body else {
             panic!("only operations with documents ask for one");
         };
+        self.collect(len_max, digest).await
+    }
+
+    /// The same for any body.
+    pub(crate) async fn collect(&mut self, len_max: usize, digest: Digest) -> S3Result<Bytes> {
         let md5 = checksum::content_md5(&self.headers)?;
         let declared = match digest {
             Digest::Optional | Digest::Required => checksum::declared(&self.headers)?,
@@ -282,8 +328,9 @@ impl Call<'_> {
         if let Some(md5) = md5 {
             let mut hasher = EtagHasher::new();
             hasher.update(&bytes);
-            if hasher.finish() != md5 {
-                return Err(ObjectError::BadContentMd5.into());
+            let calculated = hasher.finish();
+            if calculated != md5 {
+                return Err(ObjectError::BadContentMd5 { expected: md5, calculated }.into());
             }
         }
         if let Some(declared) = declared {
@@ -316,6 +363,6 @@ impl Call<'_> {
     }
 
     pub(crate) async fn xml(&mut self, digest: Digest) -> S3Result<Element> {
-        self.optional_xml(digest).await?.ok_or_else(|| S3Error::new(ErrorCode::MalformedXML))
+        self.optional_xml(digest).await?.ok_or_else(|| S3Error::new(ErrorCode::MissingRequestBodyError))
     }
 }

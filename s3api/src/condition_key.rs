@@ -391,7 +391,8 @@ mod tests {
     #[test]
     fn each_action_has_the_keys_that_aws_lists() {
         let reference = reference();
-        for action in Action::ALL {
+        // AWS does not have MinIO's action.
+        for action in Action::ALL.iter().filter(|action| **action != Action::ListenBucketNotification) {
             let listed = &reference[action.name().strip_prefix("s3:").unwrap()];
             for key in reference.values().flatten() {
                 match ConditionKey::parse(&sample(key)) {

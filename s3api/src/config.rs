@@ -5,6 +5,7 @@ use crate::{
     administration::Administration,
     auth::AuthConfig,
     bucket_log::BucketLog,
+    events::EventService,
     proxies::TrustedProxies,
     server::S3Tls,
     settings::{Ownership, lifecycle::expiry::Calendar},
@@ -51,6 +52,12 @@ pub struct S3Config {
     pub proxies: TrustedProxies,
     /// Issues temporary credentials and checks MFA codes. `None`: there are neither.
     pub tokens: Option<Arc<dyn TokenService>>,
+    /// `None`: there are no event notifications.
+    pub events: Option<Arc<dyn EventService>>,
+    /// The URL of this node's S3 port, from which Object Lambda functions fetch objects.
+    pub own_url: String,
+    /// This service is the website port, not the S3 port. `auth.domains` are then those of the websites.
+    pub serves_websites: bool,
     /// Whether STS answers requests from other machines without TLS.
     pub sts_over_http: bool,
     /// Answers as the ceph/s3-tests suite expects; the module `conformance` lists what that changes.
@@ -117,6 +124,9 @@ impl Default for S3Config {
             customer_keys_over_http: false,
             proxies: TrustedProxies::default(),
             tokens: None,
+            events: None,
+            own_url: String::new(),
+            serves_websites: false,
             sts_over_http: false,
             conformance: false,
         }

@@ -112,12 +112,36 @@ differences! {
         "ignored";
     LogTargetCodes:
         "a log target that is missing, or whose policy refuses logs",
-        "`InvalidTargetBucketForLogging`",
+        "`InvalidTargetBucketForLogging`; accepted",
         "`NoSuchKey`, `AccessDenied`";
     LogTargetRestricted:
         "a log target that is the source, is logged itself or has default encryption",
         "accepted",
         "`InvalidArgument`";
+    AbsentKeyMatches:
+        "a delete with `If-Match` of a key that does not exist",
+        "404 `NoSuchKey`",
+        "succeeds";
+    KeyIdAsWritten:
+        "the id of an SSE-KMS key in a response",
+        "its ARN",
+        "as the client wrote it";
+    PartsAlwaysShown:
+        "sizes and checksums of the parts of an object without a `COMPOSITE` checksum",
+        "not shown",
+        "shown";
+    NoPartsCode:
+        "CompleteMultipartUpload without parts",
+        "`InvalidRequest`",
+        "`MalformedXML`";
+    EmptyToken:
+        "an empty `continuation-token`",
+        "`InvalidArgument`",
+        "ignored";
+    PreflightWithoutMethod:
+        "a CORS preflight with `Origin` alone",
+        "403",
+        "400";
 }
 
 impl S3Config {

@@ -4,13 +4,15 @@
 //! it was refused.
 
 use crate::{
+    action::Level,
     answer::Answer,
+    conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{list, plain, text},
     settings::cors::CorsRule,
     shared::Shared,
 };
-use ashlar_types::BucketName;
+use ashlar_types::{BucketName, ObjectKey};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts};
 
 /// A request that a browser sent for a page of some origin.
@@ -54,26 +56,40 @@ fn show(rule: &CorsRule, origin: &str, headers: &mut HeaderMap) {
 }
 
 /// Answers what a browser asks before it sends the page's request.
-pub(crate) async fn preflight(shared: &Shared, bucket: &BucketName, headers: &HeaderMap) -> S3Result<Answer> {
+pub(crate) async fn preflight(
+    shared: &Shared,
+    bucket: &BucketName,
+    key: Option<&ObjectKey>,
+    headers: &HeaderMap,
+) -> S3Result<Answer> {
     let insufficient = |message: &str| S3Error::new(ErrorCode::InvalidRequest).message(message);
     let origin = text(headers, "origin")?
         .ok_or_else(|| insufficient("Insufficient information. Origin request header needed."))?;
-    let method = text(headers, "access-control-request-method")?
-        .ok_or_else(|| insufficient("Invalid Access-Control-Request-Method: null"))?;
+    let method = match text(headers, "access-control-request-method")? {
+        Some(method) => method,
+        None if shared.config.has(Difference::PreflightWithoutMethod) => {
+            return Err(insufficient("Invalid Access-Control-Request-Method: null"));
+        }
+        None => "OPTIONS",
+    };
     let asked = list(headers, "access-control-request-headers")?.unwrap_or_default();
     let asked: Vec<&str> = asked.split(',').map(str::trim_ascii).filter(|name| !name.is_empty()).collect();
 
-    let forbidden = |message: &str| S3Error::new(ErrorCode::AccessForbidden).message(message);
+    let forbidden = |message: &str, about: Level| {
+        let error = S3Error::new(ErrorCode::AccessForbidden).message(message);
+        error.element("Method", method).element("ResourceType", about.resource_type())
+    };
     let place = shared.place(bucket).await?;
     let cors = place
         .settings
         .cors()
-        .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket."))?;
+        .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket.", Level::Bucket))?;
     let rule = cors.rule(origin, method, &asked).ok_or_else(|| {
         forbidden(
             "CORSResponse: This CORS request is not allowed. This is usually because the evaluation of Origin, request \
              method / Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the \
              resource's CORS spec.",
+            if key.is_some() { Level::Object } else { Level::Bucket },
         )
     })?;
     let mut answer = Answer::empty(StatusCode::OK);

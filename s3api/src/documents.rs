@@ -25,6 +25,7 @@ static DOCUMENTS: &[(Operation, &Schema)] = &[
     (Operation::PutBucketEncryption, &ENCRYPTION),
     (Operation::PutObjectLockConfiguration, &OBJECT_LOCK),
     (Operation::PutBucketNotificationConfiguration, &NOTIFICATION),
+    (Operation::PutBucketWebsite, &WEBSITE),
     (Operation::PutBucketLogging, &LOGGING),
     (Operation::PutBucketAccelerateConfiguration, &ACCELERATION),
     (Operation::CompleteMultipartUpload, &COMPLETE),
@@ -177,20 +178,68 @@ static ENCRYPTION: Schema = Schema::elements(
                 &[Schema::text("SSEAlgorithm"), Schema::text("KMSMasterKeyID")],
             ),
             Schema::text("BucketKeyEnabled"),
-            Schema::not_implemented("BlockedEncryptionTypes"),
+            Schema::elements("BlockedEncryptionTypes", &[Schema::text("EncryptionType").often()]),
         ],
     )
     .often()],
 );
 
-/// An empty one asks for what is so.
+const ID: Schema = Schema::text("Id");
+const EVENTS: Schema = Schema::text("Event").often();
+const KEY_FILTER: Schema = Schema::elements(
+    "Filter",
+    &[Schema::elements(
+        "S3Key",
+        &[Schema::elements("FilterRule", &[Schema::text("Name"), Schema::text("Value")]).often()],
+    )],
+);
+
 static NOTIFICATION: Schema = Schema::elements(
     "NotificationConfiguration",
     &[
-        Schema::not_implemented("TopicConfiguration").often(),
-        Schema::not_implemented("QueueConfiguration").often(),
-        Schema::not_implemented("CloudFunctionConfiguration").often(),
+        Schema::elements("TopicConfiguration", &[ID, Schema::text("Topic"), EVENTS, KEY_FILTER]).often(),
+        Schema::elements("QueueConfiguration", &[ID, Schema::text("Queue"), EVENTS, KEY_FILTER]).often(),
+        Schema::elements(
+            "CloudFunctionConfiguration",
+            &[ID, Schema::text("CloudFunction"), EVENTS, KEY_FILTER],
+        )
+        .often(),
         Schema::not_implemented("EventBridgeConfiguration"),
+    ],
+);
+
+const HOST_NAME: Schema = Schema::text("HostName");
+const PROTOCOL: Schema = Schema::text("Protocol");
+
+static WEBSITE: Schema = Schema::elements(
+    "WebsiteConfiguration",
+    &[
+        Schema::elements("RedirectAllRequestsTo", &[HOST_NAME, PROTOCOL]),
+        Schema::elements("IndexDocument", &[Schema::text("Suffix")]),
+        Schema::elements("ErrorDocument", &[KEY]),
+        Schema::elements(
+            "RoutingRules",
+            &[Schema::elements(
+                "RoutingRule",
+                &[
+                    Schema::elements(
+                        "Condition",
+                        &[Schema::text("HttpErrorCodeReturnedEquals"), Schema::text("KeyPrefixEquals")],
+                    ),
+                    Schema::elements(
+                        "Redirect",
+                        &[
+                            HOST_NAME,
+                            PROTOCOL,
+                            Schema::text("HttpRedirectCode"),
+                            Schema::text("ReplaceKeyPrefixWith"),
+                            Schema::text("ReplaceKeyWith"),
+                        ],
+                    ),
+                ],
+            )
+            .often()],
+        ),
     ],
 );
 

@@ -20,6 +20,8 @@ pub(crate) mod version;
 use crate::error::{S3Error, S3Result};
 use http::{HeaderMap, HeaderName, HeaderValue, header::GetAll};
 
+pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
+
 /// The name of a header that is there. Most that are asked for are not: comparing the few names of a request is cheaper
 /// than making one of text to look up.
 fn find<'a>(headers: &'a HeaderMap, name: &'static str) -> Option<&'a HeaderName> {

@@ -2,14 +2,16 @@
 
 use crate::{
     access::Bucket,
+    bucket_log::{LifecycleLine, LogRecord},
     error::{ErrorCode, S3Error},
     service::S3Service,
     settings::logging::Piece,
 };
+use ashlar_runtime::RngExt;
 use ashlar_types::{
     BodyFrame, BucketId, BucketName, Lock, ObjectHeaders, ObjectKey, ObjectMetadata, SealWith, Timestamp,
     WriteCondition,
-    service::{Payload, PutObject},
+    service::{BucketInfo, Payload, PutObject},
 };
 use bytes::Bytes;
 
@@ -62,6 +64,25 @@ impl S3Service {
             unique: &unique,
         });
         self.put_lines(to, &key, lines).await
+    }
+
+    /// Adds what lifecycle rules have done to the bucket's access log, if it has one.
+    pub async fn log_lifecycle(&self, bucket: &BucketInfo, versions: &[LifecycleLine<'_>]) {
+        let shared = self.shared();
+        let Some(log) = shared.config.bucket_log.as_ref().filter(|_| !versions.is_empty()) else { return };
+        // If the settings cannot be read, the delivery decides.
+        if shared
+            .settings
+            .get(&*shared.backend, bucket)
+            .await
+            .is_ok_and(|settings| settings.logging().is_none())
+        {
+            return;
+        }
+        let (now, id) = (shared.env.clock.wall(), format!("{:016x}", shared.env.rng.u64()));
+        let line =
+            versions.iter().map(|version| version.line(bucket, now, &id, &shared.config.host_id)).collect();
+        log.write(LogRecord { bucket: bucket.name.clone(), id: bucket.id, line });
     }
 
     /// Puts lines of a log into a bucket, whatever its policy says.

@@ -16,6 +16,7 @@ mod create_multipart_upload;
 mod delete_bucket;
 mod delete_object;
 mod delete_objects;
+mod extract;
 mod fan_out;
 mod get_bucket_acl;
 mod get_bucket_location;
@@ -33,10 +34,14 @@ mod list_object_versions;
 mod list_objects;
 mod list_objects_v2;
 mod list_parts;
+mod listed_metadata;
+mod listen;
 mod logging;
 mod long_copy;
 mod mfa;
 mod new_object;
+mod notification;
+mod object_lambda;
 mod object_lock;
 mod page;
 mod people;
@@ -47,12 +52,14 @@ mod put_object;
 mod put_object_acl;
 mod put_object_tagging;
 mod recreated;
+mod request;
 mod restore_object;
 mod upload_part;
 mod upload_part_copy;
 mod written;
 
 pub(crate) use post_object::post_object;
+pub(crate) use request::with_request;
 pub use route::route;
 
 use crate::{
@@ -61,7 +68,9 @@ use crate::{
     answer::Answer,
     call::Call,
     error::{ErrorCode, S3Result},
-    settings::{BucketTags, Cors, Encryption, Lifecycle, PublicAccessBlock, RequestPayment},
+    settings::{
+        BucketTags, Cors, Encryption, Lifecycle, PublicAccessBlock, RequestPayment, website::Website,
+    },
     table::Operation,
 };
 use bucket_document as document;
@@ -72,10 +81,20 @@ pub(crate) async fn dispatch(call: Call<'_>) -> S3Result<Answer> {
     let row = call.operation.row();
     let changes_bucket = row.level == Level::Bucket && matches!(row.method, Method::PUT | Method::DELETE);
     if !changes_bucket {
-        return run(call).await;
+        return with_request(call, run).await;
     }
     let user = call.identity.user.id.clone();
-    Box::pin(acting(&user, run(call))).await
+    Box::pin(acting(&user, with_request(call, run))).await
+}
+
+/// GetObject or HeadObject alone, for websites.
+pub(crate) async fn get_object(call: Call<'_>) -> S3Result<Answer> {
+    let want = if call.operation == Operation::HeadObject {
+        get_object::Want::HeadersOnly
+    } else {
+        get_object::Want::Body
+    };
+    get_object::handle(call, want).await
 }
 
 async fn run(call: Call<'_>) -> S3Result<Answer> {
@@ -120,13 +139,24 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::GetBucketRequestPayment => Ok(document::get_payment(&call)),
         Operation::PutBucketRequestPayment => document::put::<RequestPayment>(call, StatusCode::OK).await,
         Operation::GetBucketEncryption => document::get_encryption(&call),
-        Operation::PutBucketEncryption => document::put::<Encryption>(call, StatusCode::OK).await,
+        Operation::PutBucketEncryption => document::put_encryption(call).await,
         Operation::DeleteBucketEncryption => document::delete::<Encryption>(call).await,
-        Operation::GetBucketReplication => Err(ErrorCode::ReplicationConfigurationNotFoundError.into()),
-        Operation::GetBucketWebsite => Err(ErrorCode::NoSuchWebsiteConfiguration.into()),
+        Operation::GetBucketReplication => {
+            Err(document::absent(&call, ErrorCode::ReplicationConfigurationNotFoundError))
+        }
+        Operation::GetBucketWebsite => document::get::<Website>(&call),
+        Operation::PutBucketWebsite => {
+            call.shared.check_finalized("Websites")?;
+            document::put::<Website>(call, StatusCode::OK).await
+        }
+        Operation::DeleteBucketWebsite => document::delete::<Website>(call).await,
         Operation::GetObjectLockConfiguration => object_lock::get_configuration(&call),
         Operation::PutObjectLockConfiguration => object_lock::put_configuration(call).await,
-        Operation::GetBucketNotificationConfiguration => Ok(document::never_set("NotificationConfiguration")),
+        Operation::GetBucketNotificationConfiguration => notification::get(call).await,
+        Operation::PutBucketNotificationConfiguration => Box::pin(notification::put(call)).await,
+        Operation::ListenNotification | Operation::ListenBucketNotification => {
+            Box::pin(listen::handle(call)).await
+        }
         Operation::GetBucketLogging => Ok(logging::get(&call)),
         Operation::PutBucketLogging => logging::put(call).await,
         Operation::GetBucketAccelerateConfiguration => Ok(document::never_set("AccelerateConfiguration")),
@@ -142,13 +172,13 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::ListBucketMetricsConfigurations => {
             document::no_configuration(&call, "ListMetricsConfigurationsResult")
         }
-        Operation::DeleteBucketWebsite => Ok(Answer::empty(StatusCode::NO_CONTENT)),
-        Operation::PutBucketNotificationConfiguration | Operation::PutBucketAccelerateConfiguration => {
-            document::put_what_is_so(call).await
-        }
+        Operation::DeleteBucketReplication => Ok(Answer::empty(StatusCode::NO_CONTENT)),
+        Operation::PutBucketAccelerateConfiguration => document::put_what_is_so(call).await,
 
         Operation::GetObject => get_object::handle(call, get_object::Want::Body).await,
         Operation::HeadObject => get_object::handle(call, get_object::Want::HeadersOnly).await,
+        Operation::GetObjectLambda => Box::pin(object_lambda::handle(call)).await,
+        Operation::PutObject if extract::is_requested(&call) => Box::pin(extract::handle(call)).await,
         Operation::PutObject => put_object::handle(call).await,
         Operation::CopyObject => copy_object::handle(call).await,
         Operation::DeleteObject => delete_object::handle(call).await,

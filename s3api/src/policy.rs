@@ -187,6 +187,11 @@ impl From<bool> for Known {
     }
 }
 
+/// Whether a policy's text names `s3:ListenBucketNotification`, which builds below feature level 5 cannot read.
+pub fn names_listening(text: &str) -> bool {
+    text.to_ascii_lowercase().contains("\"s3:listen")
+}
+
 impl Policy {
     /// A policy that is put now. Refuses what would not be enforced.
     pub fn accept(text: &str, of: PolicyOf<'_>) -> Result<Self, PolicyError> {

@@ -32,7 +32,7 @@ impl Shared {
         bucket: &BucketName,
         connection: Connection,
         body: Incoming,
-        logged: &OnceLock<Box<Logged>>,
+        (logged, request_id): (&OnceLock<Box<Logged>>, &str),
     ) -> S3Result<Answer> {
         // The bucket is looked at before bytes are taken, and nothing about it is told that its name does not tell.
         let place = self.place(bucket).await?;
@@ -72,11 +72,12 @@ impl Shared {
             connection,
             body,
             logged,
+            request_id,
         };
         let call = self.let_in(asked).await?;
         // The name may have another bucket by now than the one that was looked at before the form was read.
         check_expected_owner(text(&headers, "x-amz-expected-bucket-owner")?, call.bucket())?;
-        operation::post_object(call, form).await
+        operation::with_request(call, |call| operation::post_object(call, form)).await
     }
 }
 

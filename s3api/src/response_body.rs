@@ -29,6 +29,7 @@ enum Content {
         remaining: u64,
     },
     Late(LateDocument),
+    Open(ReadStream),
     /// All of it was passed on. The stream goes last: it has memory reserved for what it gave.
     Whole {
         _stream: ReadStream,
@@ -43,6 +44,7 @@ impl ResponseBody {
             AnswerBody::Bytes(bytes) if bytes.is_empty() => Content::Done,
             AnswerBody::Bytes(bytes) => Content::Bytes(bytes),
             AnswerBody::Stream { len: 0, .. } | AnswerBody::Withheld { .. } => Content::Done,
+            AnswerBody::Open(stream) => Content::Open(stream),
             AnswerBody::Late(_) => unreachable!("the service makes a late document of it"),
             AnswerBody::Stream { stream, len } => Content::Stream { stream, remaining: len },
         };
@@ -111,6 +113,20 @@ impl Body for ResponseBody {
                 }
                 return Poll::Ready(Some(Ok(Frame::data(piece))));
             }
+            Content::Open(stream) => {
+                return match std::task::ready!(stream.as_mut().poll_next(cx)) {
+                    Some(Ok(piece)) => {
+                        this.sent(piece.len());
+                        Poll::Ready(Some(Ok(Frame::data(piece))))
+                    }
+                    Some(Err(error)) => this.fail(ResponseError::Read(error)),
+                    None => {
+                        this.content = Content::Done;
+                        this.finish();
+                        Poll::Ready(None)
+                    }
+                };
+            }
             Content::Stream { stream, remaining } => (stream, remaining),
         };
         loop {
@@ -147,7 +163,7 @@ impl Body for ResponseBody {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact(match &self.content {
-            Content::Late(_) => return SizeHint::default(),
+            Content::Late(_) | Content::Open(_) => return SizeHint::default(),
             Content::Bytes(bytes) => bytes.len() as u64,
             Content::Stream { remaining, .. } => *remaining,
             Content::Whole { .. } | Content::Done => 0,

@@ -1,7 +1,14 @@
 //! From the head of a request to the operation that it means and what that is about.
 
-use crate::{error::S3Result, headers::hoisted, operation, table::Operation, target::Target};
-use http::{HeaderMap, HeaderValue, header, request::Parts};
+use crate::{
+    error::S3Result,
+    headers::hoisted,
+    operation,
+    table::Operation,
+    target::{Query, Resource, Target},
+    website,
+};
+use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 
 /// What a request means, as far as that is known before anybody is asked.
 pub(crate) struct Routed {
@@ -28,6 +35,14 @@ impl Routed {
         let read = headers.as_ref().unwrap_or(&parts.headers);
         let operation = operation::route(&parts.method, target.resource.level(), &target.query, read)?;
         Ok(Self { operation, target, headers })
+    }
+
+    /// Only the bucket is known before its website configuration is read.
+    pub(crate) fn of_website(parts: &Parts, domains: &[String]) -> S3Result<Self> {
+        let resource = Resource::Bucket(website::bucket_of(parts, domains)?);
+        let operation =
+            if parts.method == Method::HEAD { Operation::HeadObject } else { Operation::GetObject };
+        Ok(Self { operation, target: Target { resource, query: Query::default() }, headers: None })
     }
 
     /// As operations read them, once the signature of the request's own was verified.

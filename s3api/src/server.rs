@@ -29,7 +29,10 @@ use std::{
     future::Future,
     net::SocketAddr,
     panic::AssertUnwindSafe,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use stream::ClientStream;
@@ -99,7 +102,8 @@ impl S3Service {
         );
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
-        info!(address = ?listener.local_addr().ok(), "serving S3");
+        let what = if self.shared.config.serves_websites { "websites" } else { "S3" };
+        info!(address = ?listener.local_addr().ok(), "serving {what}");
         let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: ConnectionPermit| {
             let (service, stopping) = (Arc::clone(&self), stopping.clone());
             connections.push(self.shared.env.tasks.spawn("s3-connection", async move {
@@ -136,6 +140,7 @@ impl S3Service {
             begin(accepted, place);
         }
         drop(listener);
+        self.shared.stopping.store(true, Ordering::Relaxed);
         stop.send_replace(true);
         // Each connection bounds its own end.
         connections.join_all().await;

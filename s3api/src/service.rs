@@ -30,6 +30,7 @@ use crate::{
     sts,
     table::Operation,
     target::{Target, bucket_of_host, plus},
+    website::{self, Visit},
     xml::XmlWriter,
 };
 use ashlar_runtime::{ClockExt, Env, RngExt};
@@ -54,7 +55,7 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
 /// The S3 protocol over an object service.
 pub struct S3Service {
-    pub(crate) shared: Shared,
+    pub(crate) shared: Arc<Shared>,
     metrics: Arc<RequestMetrics>,
     /// The next request's. They begin anywhere, and each is far from those beside it.
     next_request_id: AtomicU64,
@@ -89,24 +90,9 @@ impl S3Service {
         let (mut parts, body) = request.into_parts();
         let body = Incoming::new(body);
         self.shared.config.proxies.resolve(&mut parts);
-        if let Some(probe) = Probe::of(&parts, &self.shared.config.auth.domains)
-            && let Some(response) = self.shared.probed(probe, &parts.method, &body).await
-        {
+        let serves_websites = self.shared.config.serves_websites;
+        if !serves_websites && let Some(response) = self.own_page(&parts, &body).await {
             return response;
-        }
-        if let Some(administration) = &self.shared.config.administration
-            && let Some(method) = administration::method_of(&parts, &self.shared.config.auth.domains)
-        {
-            return self.shared.administered(&**administration, method, &parts, body).await;
-        }
-        // In virtual-host style the root is a bucket.
-        if front_page::is_for(&parts)
-            && matches!(
-                bucket_of_host(&parts.uri, &parts.headers, &self.shared.config.auth.domains),
-                Ok(None)
-            )
-        {
-            return self.shared.front_page();
         }
         let mut record = AccessRecord::new(
             Arc::clone(&self.shared.env.clock),
@@ -115,7 +101,9 @@ impl S3Service {
             parts.method.clone(),
             body.clone(),
         );
-        let routed = Routed::of(&parts, &self.shared.config.auth.domains);
+        let domains = &self.shared.config.auth.domains;
+        let routed =
+            if serves_websites { Routed::of_website(&parts, domains) } else { Routed::of(&parts, domains) };
         record.operation = routed.as_ref().ok().map(|routed| routed.operation);
         let bucket = routed.as_ref().ok().and_then(|routed| routed.target.resource.bucket());
         let cross_origin = CrossOrigin::of(&parts, bucket);
@@ -140,8 +128,9 @@ impl S3Service {
         };
         drop(work);
         let close = outcome.as_ref().is_err_and(|error| error.close);
-        if let (Some(log), Some(logged)) = (&self.shared.config.bucket_log, logged.into_inner()) {
+        if let (Some(log), Some(mut logged)) = (&self.shared.config.bucket_log, logged.into_inner()) {
             let error = outcome.as_ref().err().map(|error| error.code.name());
+            logged.answered(outcome.as_ref().ok());
             record.log_for_owner(log, logged, &parts, error, &self.shared.config.host_id);
         }
         let mut answer = outcome.unwrap_or_else(|error| {
@@ -158,6 +147,25 @@ impl S3Service {
         self.finish(answer, &parts, record)
     }
 
+    /// Health checks, admin calls and the front page. `None`: it is an S3 request.
+    async fn own_page(&self, parts: &Parts, body: &Incoming) -> Option<Response<ResponseBody>> {
+        let domains = &self.shared.config.auth.domains;
+        if let Some(probe) = Probe::of(parts, domains)
+            && let Some(response) = self.shared.probed(probe, &parts.method, body).await
+        {
+            return Some(response);
+        }
+        if let Some(administration) = &self.shared.config.administration
+            && let Some(method) = administration::method_of(parts, domains)
+        {
+            return Some(self.shared.administered(&**administration, method, parts, body.clone()).await);
+        }
+        // In virtual-host style the root is a bucket.
+        let is_front = front_page::is_for(parts)
+            && matches!(bucket_of_host(&parts.uri, &parts.headers, domains), Ok(None));
+        is_front.then(|| self.shared.front_page())
+    }
+
     async fn answer(
         &self,
         parts: &mut Parts,
@@ -169,12 +177,19 @@ impl S3Service {
         if let Some(refusal) = self.shared.backend.refusal() {
             return Err(S3Error::new(ErrorCode::ServiceUnavailable).message(refusal));
         }
+        if self.shared.config.serves_websites {
+            let bucket = routed?.target.resource.bucket().cloned().ok_or(ErrorCode::NoSuchBucket)?;
+            return Box::pin(
+                Visit { shared: &self.shared, parts, bucket, body, logged, request_id }.answer(),
+            )
+            .await;
+        }
         if let Ok(Routed { operation, target, headers }) = &routed
             && operation.is_preflight()
             && let Some(bucket) = target.resource.bucket()
         {
             let headers = headers.as_ref().unwrap_or(&parts.headers);
-            return cross_origin::preflight(&self.shared, bucket, headers).await;
+            return cross_origin::preflight(&self.shared, bucket, target.resource.key(), headers).await;
         }
         // Requests for credentials are no operations of the table: they touch no bucket and need no permission.
         if let (Err(_), Some(tokens)) = (&routed, &self.shared.config.tokens) {
@@ -191,8 +206,15 @@ impl S3Service {
             Ok(routed) if routed.operation == Operation::PostObject => {
                 let bucket = routed.target.resource.bucket().cloned().ok_or(ErrorCode::MethodNotAllowed)?;
                 // Rare, and larger: other requests need not carry it.
-                return Box::pin(self.shared.post_object(parts, routed, &bucket, connection, body, logged))
-                    .await;
+                return Box::pin(self.shared.post_object(
+                    parts,
+                    routed,
+                    &bucket,
+                    connection,
+                    body,
+                    (logged, request_id),
+                ))
+                .await;
             }
             routed => routed,
         };
@@ -205,9 +227,22 @@ impl S3Service {
         let condition = condition::only(&headers);
         let method = parts.method.clone();
         let Routed { operation, target: Target { resource, query }, .. } = routed;
-        let asked =
-            Asked { operation, resource, query, headers, identity, payload, connection, body, logged };
-        let answer = operation::dispatch(self.shared.let_in(asked).await?).await;
+        let asked = Asked {
+            operation,
+            resource,
+            query,
+            headers,
+            identity,
+            payload,
+            connection,
+            body,
+            logged,
+            request_id,
+        };
+        let answer = match self.shared.let_in(asked).await {
+            Ok(call) => operation::dispatch(call).await,
+            Err(error) => Err(error),
+        };
         answer.map_err(|error| match condition {
             _ if error.code == ErrorCode::MethodNotAllowed => error.element("Method", method.as_str()),
             Some(name)
@@ -229,7 +264,7 @@ impl S3Service {
         parts: &mut Parts,
         routed: S3Result<Routed>,
     ) -> S3Result<Verified<S3Result<Routed>>> {
-        let Shared { backend, env, config, .. } = &self.shared;
+        let Shared { backend, env, config, .. } = &*self.shared;
         let verified = auth::verify(parts, routed, &**backend, &*env.clock, &config.auth).await;
         let Some(with_spaces) = plus::as_spaces(&parts.uri) else { return verified };
         match verified {
@@ -243,8 +278,13 @@ impl S3Service {
     }
 
     fn refusal(&self, error: &S3Error, parts: &Parts, request_id: &str) -> Answer {
-        let document = error.to_xml(parts.uri.path(), request_id, &self.shared.config.host_id);
-        let mut answer = Answer::document(document);
+        let config = &self.shared.config;
+        if config.serves_websites {
+            return website::error_page(error, None, request_id, &config.host_id);
+        }
+        let minio_admin = front_page::minio_admin(error, parts);
+        let error = minio_admin.as_ref().unwrap_or(error);
+        let mut answer = Answer::document(error.to_xml(parts.uri.path(), request_id, &config.host_id));
         answer.status = error.status();
         answer.headers.extend(error.headers.iter().cloned());
         if self.shared.config.has(Difference::DeleteMarkerFalse) && error.code == ErrorCode::NoSuchKey {
@@ -259,11 +299,15 @@ impl S3Service {
     }
 
     fn finish(&self, answer: Answer, parts: &Parts, record: AccessRecord) -> Response<ResponseBody> {
-        let Answer { status, mut headers, body } = answer;
+        let Answer { status, mut headers, mut body } = answer;
+        // The error pages of websites are made without regard to the method.
+        if let (&Method::HEAD, AnswerBody::Bytes(bytes)) = (&parts.method, &mut body) {
+            bytes.clear();
+        }
         let len = match &body {
             AnswerBody::Bytes(bytes) => Some(bytes.len() as u64),
             AnswerBody::Stream { len, .. } | AnswerBody::Withheld { len } => Some(*len),
-            AnswerBody::Late(_) => None,
+            AnswerBody::Late(_) | AnswerBody::Open(_) => None,
         };
         // RFC 9110 section 8.6: these two have no body, and say nothing of its length. Refused HEADs have none either.
         let bodiless = matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
@@ -285,9 +329,10 @@ impl S3Service {
                 };
                 ResponseBody::late(LateDocument::new(Box::pin(document), clock), record)
             }
-            body @ (AnswerBody::Bytes(_) | AnswerBody::Stream { .. } | AnswerBody::Withheld { .. }) => {
-                ResponseBody::new(body, record)
-            }
+            body @ (AnswerBody::Bytes(_)
+            | AnswerBody::Stream { .. }
+            | AnswerBody::Withheld { .. }
+            | AnswerBody::Open(_)) => ResponseBody::new(body, record),
         };
         let mut response = Response::new(body);
         *response.status_mut() = status;

@@ -13,6 +13,7 @@ mod ownership;
 pub(crate) mod payment;
 pub(crate) mod public_access;
 pub(crate) mod tagging;
+pub(crate) mod website;
 
 use ashlar_runtime::sync::lock;
 pub(crate) use cors::Cors;
@@ -26,6 +27,7 @@ pub(crate) use payment::RequestPayment;
 pub(crate) use public_access::PublicAccessBlock;
 pub use public_access::public_access_block;
 pub(crate) use tagging::BucketTags;
+use website::Website;
 
 use crate::{
     acl,
@@ -88,6 +90,7 @@ pub(crate) struct Settings {
     object_lock: Option<ObjectLock>,
     encryption: Option<Encryption>,
     logging: Option<Logging>,
+    website: Option<Website>,
 }
 
 impl Settings {
@@ -124,6 +127,7 @@ impl Settings {
             object_lock: typed(&kept, lost).map(Result::unwrap_or_default),
             encryption: typed(&kept, lost).map(Result::unwrap_or_default),
             logging: typed(&kept, lost).and_then(Result::ok),
+            website: typed(&kept, lost).and_then(Result::ok),
             acl,
             policy,
             kept,
@@ -177,7 +181,15 @@ impl Settings {
 
     /// How new objects are encrypted whose writers say nothing of it, if the bucket says so.
     pub(crate) fn encryption(&self) -> Option<&SealWith> {
-        self.encryption.as_ref().map(|Encryption(with)| with)
+        self.encryption.as_ref()?.default.as_ref()
+    }
+
+    pub(crate) fn blocks_customer_keys(&self) -> bool {
+        self.encryption.as_ref().is_some_and(|encryption| encryption.blocks_customer_keys == Some(true))
+    }
+
+    pub(crate) fn website(&self) -> Option<&Website> {
+        self.website.as_ref()
     }
 
     pub(crate) fn logging(&self) -> Option<&Logging> {
@@ -220,6 +232,7 @@ impl SettingsCache {
             object_lock: None,
             encryption: None,
             logging: None,
+            website: None,
         };
         Self { unset: Arc::new(unset), ownership, known: Mutex::default() }
     }

@@ -1,12 +1,23 @@
 //! What all requests share: the object service, the node's environment, settings, and what was read before.
 
-use crate::{backend::Backend, config::S3Config, policy::Policy, settings::SettingsCache};
+use crate::{
+    backend::Backend,
+    config::S3Config,
+    error::{ErrorCode, S3Error, S3Result},
+    events::EventService,
+    policy::Policy,
+    quota::Unlimited,
+    settings::SettingsCache,
+};
 use ashlar_hashing::Lanes;
 use ashlar_runtime::Env;
 use ashlar_types::{Revision, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 pub(crate) struct Shared {
@@ -22,14 +33,18 @@ pub(crate) struct Shared {
     pub(crate) limits: Mutex<BTreeMap<String, Arc<Policy>>>,
     /// Names that no bucket had when health was asked for below them.
     pub(crate) free_names: Mutex<BTreeSet<&'static str>>,
+    pub(crate) unlimited: Unlimited,
+    /// The server accepts no more connections.
+    pub(crate) stopping: AtomicBool,
+    this: Weak<Self>,
 }
 
 impl Shared {
-    pub(crate) fn new(backend: Arc<dyn Backend>, env: Env, config: S3Config) -> Self {
+    pub(crate) fn new(backend: Arc<dyn Backend>, env: Env, config: S3Config) -> Arc<Self> {
         let config = config.with_profile();
         let lanes = Lanes::new(&env.tasks, config.hashing_threads);
         let settings = SettingsCache::new(config.ownership);
-        Self {
+        Arc::new_cyclic(|this| Self {
             backend,
             env,
             config,
@@ -38,7 +53,33 @@ impl Shared {
             policies: Mutex::default(),
             limits: Mutex::default(),
             free_names: Mutex::default(),
+            unlimited: Unlimited::default(),
+            stopping: AtomicBool::new(false),
+            this: Weak::clone(this),
+        })
+    }
+
+    /// For a response body that outlives its request.
+    pub(crate) fn owned(&self) -> Arc<Self> {
+        self.this.upgrade().expect("it is borrowed from its Arc")
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Refuses what nodes of an older release would not understand.
+    pub(crate) fn check_finalized(&self, what: &str) -> S3Result<()> {
+        if self.backend.is_finalized() {
+            return Ok(());
         }
+        let why = format!("{what} can be used after the operator has run `ashlar upgrade finalize`.");
+        Err(S3Error::new(ErrorCode::NotImplemented).message(why))
+    }
+
+    pub(crate) fn events(&self) -> S3Result<&dyn EventService> {
+        self.check_finalized("Event notifications and Object Lambda")?;
+        self.config.events.as_deref().ok_or_else(|| ErrorCode::NotImplemented.into())
     }
 
     /// Where a bucket is, as clients see it.

@@ -90,6 +90,8 @@ pub const POLICY_LEN_MAX: usize = 20 << 10;
 
 /// Configurations are small.
 const CONFIG: BodyKind = BodyKind::Document { len_max: 64 << 10 };
+/// Up to 100 rules, each with keys in it.
+const RULES: BodyKind = BodyKind::Document { len_max: 256 << 10 };
 /// 1000 keys of 1024 bytes, or 10,000 parts.
 const LIST: BodyKind = BodyKind::Document { len_max: 2 << 20 };
 /// With room for what is wrong with it to be told.
@@ -162,6 +164,7 @@ use Selector::{Header, Parameter, Value};
 const COPY_SOURCE: Selector = Header("x-amz-copy-source");
 const UPLOAD_ID: Selector = Parameter("uploadId");
 const PART_NUMBER: Selector = Parameter("partNumber");
+const LISTEN_PARAMETERS: &[&str] = &["prefix", "suffix", "ping"];
 const VERSION: &[&str] = &["versionId"];
 
 const fn if_set(action: Action, when: When) -> AlsoNeeds {
@@ -218,6 +221,7 @@ macro_rules! operations {
 operations! {
     ListBuckets GET Service [] ListAllMyBuckets
         .reads(&["max-buckets", "continuation-token", "prefix", "bucket-region"]);
+    ListenNotification GET Service [Parameter("events")] ListAllMyBuckets.reads(LISTEN_PARAMETERS);
 
     CreateBucket PUT Bucket [] CreateBucket.takes(CONFIG).needs(OF_NEW_BUCKET);
     HeadBucket HEAD Bucket [] ListBucket;
@@ -226,9 +230,9 @@ operations! {
     ListObjects GET Bucket [] ListBucket
         .reads(&["prefix", "delimiter", "marker", "max-keys", "encoding-type"]);
     ListObjectsV2 GET Bucket [Value("list-type", "2")] ListBucket
-        .reads(&["prefix", "delimiter", "continuation-token", "start-after", "fetch-owner", "max-keys", "encoding-type"]);
+        .reads(&["prefix", "delimiter", "continuation-token", "start-after", "fetch-owner", "max-keys", "encoding-type", "metadata"]);
     ListObjectVersions GET Bucket [Parameter("versions")] ListBucketVersions
-        .reads(&["prefix", "delimiter", "key-marker", "version-id-marker", "max-keys", "encoding-type"]);
+        .reads(&["prefix", "delimiter", "key-marker", "version-id-marker", "max-keys", "encoding-type", "metadata"]);
     ListMultipartUploads GET Bucket [Parameter("uploads")] ListBucketMultipartUploads
         .reads(&["prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type"]);
     DeleteObjects POST Bucket [Parameter("delete")] DeleteObject.of_version(DELETE_VERSION).takes(LIST).needs(&[BYPASS]);
@@ -276,11 +280,15 @@ operations! {
     ListBucketInventoryConfigurations GET Bucket [Parameter("inventory")] GetInventoryConfiguration;
     ListBucketMetricsConfigurations GET Bucket [Parameter("metrics")] GetMetricsConfiguration;
     DeleteBucketWebsite DELETE Bucket [Parameter("website")] DeleteBucketWebsite;
-    PutBucketNotificationConfiguration PUT Bucket [Parameter("notification")] PutBucketNotification.takes(CONFIG);
+    PutBucketNotificationConfiguration PUT Bucket [Parameter("notification")] PutBucketNotification.takes(RULES);
+    ListenBucketNotification GET Bucket [Parameter("events")] ListenBucketNotification.reads(LISTEN_PARAMETERS);
+    PutBucketWebsite PUT Bucket [Parameter("website")] PutBucketWebsite.takes(RULES);
+    DeleteBucketReplication DELETE Bucket [Parameter("replication")] PutReplicationConfiguration;
     PutBucketLogging PUT Bucket [Parameter("logging")] PutBucketLogging.takes(CONFIG);
     PutBucketAccelerateConfiguration PUT Bucket [Parameter("accelerate")] PutAccelerateConfiguration.takes(CONFIG);
 
     GetObject GET Object [] GetObject.of_version(Action::GetObjectVersion).reads(READ_PARAMETERS);
+    GetObjectLambda GET Object [Parameter("lambdaArn")] GetObject.of_version(Action::GetObjectVersion).reads(VERSION);
     HeadObject HEAD Object [] GetObject.of_version(Action::GetObjectVersion).reads(READ_PARAMETERS);
     PutObject PUT Object [] PutObject.takes(BodyKind::Streaming).needs(OF_NEW_OBJECT);
     CopyObject PUT Object [COPY_SOURCE] PutObject.needs(OF_NEW_OBJECT), copies;

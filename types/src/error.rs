@@ -56,7 +56,7 @@ pub enum ObjectError {
     #[error("the object cannot be appended to: {0}")]
     NotAppendable(&'static str),
     #[error("the body does not match its Content-MD5")]
-    BadContentMd5,
+    BadContentMd5 { expected: [u8; 16], calculated: [u8; 16] },
     #[error("the body does not match its {} checksum", .0.name())]
     BadChecksum(ChecksumAlgorithm),
     /// A checksum value that does not parse, is missing from the promised trailer, or is not of the upload's kind.
@@ -140,7 +140,7 @@ pub enum BodyError {
     TooLarge,
     /// Shorter than the policy of its form allows; known at the end only.
     #[error("the body is smaller than the policy allows")]
-    TooSmall,
+    TooSmall { len: u64, min: u64 },
     #[error("timed out waiting for the body")]
     Timeout,
     #[error("the client disconnected")]

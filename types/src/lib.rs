@@ -10,6 +10,7 @@ mod class;
 pub mod condition;
 pub mod error;
 pub mod etag;
+pub mod event;
 pub mod identity;
 pub mod ids;
 pub mod key;

@@ -53,6 +53,14 @@ pub struct NamedKey {
 }
 
 impl NamedKey {
+    /// The key of clients who name none.
+    pub const DEFAULT: &str = "default";
+
+    /// `aws/s3` is what AWS calls that key.
+    pub fn is_default(name: &str) -> bool {
+        matches!(name, Self::DEFAULT | "aws/s3")
+    }
+
     /// The name in an alias or an ARN, as tools write them: `arn:aws:kms:us-east-1:111122223333:key/NAME`.
     /// The keyring and policies both use it, so that no spelling finds a key and passes a Deny of it.
     pub fn bare(id: &str) -> &str {

@@ -10,7 +10,9 @@ use ashlar_placement::{Node, NodeState};
 use ashlar_types::{
     Blob, BlobId, Bypass, Chunk, ChunkId, ClusterId, DriveId, ETagPolicy, EtagCondition, ExtentSource,
     Interval, Lock, LockMode, Manifest, ManifestEntry, PgId, PieceTag, ProfileId, Retention, Revision, Seal,
-    Sealer, Sequence, SlotIndex, service::User,
+    Sealer, Sequence, SlotIndex,
+    event::{EventName, EventRule},
+    service::User,
 };
 
 const BUCKET: BucketId = BucketId(300);
@@ -185,6 +187,16 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             SystemCommand::Rights(crate::rights::RightsChange::RevokeSessions { user: "u".into() }),
             "03001b 02 0175",
         ),
+        (
+            SystemCommand::PutTarget {
+                name: "t".into(),
+                config: "c".into(),
+                secret: Secret("s".into()),
+                replace: true,
+            },
+            "03001c 0174 0163 0173 01",
+        ),
+        (SystemCommand::DeleteTarget { name: "t".into() }, "03001d 0174"),
     ]
 }
 
@@ -523,10 +535,56 @@ fn guards() -> Vec<(PartitionCommand, &'static str)> {
     ]
 }
 
+fn notifications() -> Vec<(PartitionCommand, &'static str)> {
+    let rule = EventRule {
+        id: "i".into(),
+        target: "t".into(),
+        events: [EventName::Put, EventName::Delete].into_iter().collect(),
+        prefix: "p".into(),
+        suffix: "s".into(),
+    };
+    let cause = Cause {
+        user: "u".into(),
+        bucket_owner: "o".into(),
+        client: "c".into(),
+        user_agent: "a".into(),
+        request_id: "r".into(),
+        host_id: "h".into(),
+        name: Some(EventName::Copy),
+    };
+    let notify = PartitionCommand::Notify;
+    let command = Box::new(PartitionCommand::ChangeQuota { bucket: BUCKET, bytes: None, objects: None });
+    vec![
+        (
+            notify(NotifyCommand::SetRules { bucket: BUCKET, rules: vec![rule], document: Some("d".into()) }),
+            "030122 00 ac02 01 0169 0174 11 0170 0173 010164",
+        ),
+        (notify(NotifyCommand::Listen { bucket: Some(BUCKET), for_ms: 5 }), "030122 01 01ac02 05"),
+        (
+            notify(NotifyCommand::Remove { queue: "t".into(), through: 5, are_lost: true }),
+            "030122 02 0174 05 01",
+        ),
+        (notify(NotifyCommand::SetLimit { bytes: 300 }), "030122 03 ac02"),
+        (
+            PartitionCommand::Caused { cause: Arc::new(cause), command },
+            "030123 0175 016f 0163 0161 0172 0168 0102 1f ac02 00 00",
+        ),
+    ]
+}
+
 /// At least one command of each kind, with its bytes.
 pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
-    let partition =
-        [buckets(), objects(), shards_and_settings(), upkeep(), owners(), settings(), guards()].concat();
+    let partition = [
+        buckets(),
+        objects(),
+        shards_and_settings(),
+        upkeep(),
+        owners(),
+        settings(),
+        guards(),
+        notifications(),
+    ]
+    .concat();
     any_group()
         .into_iter()
         .chain(system().into_iter().map(|(command, bytes)| (Command::System(command), bytes)))
@@ -549,7 +607,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 27), (1, 33)] {
+    for (kind, last) in [(0, 29), (1, 35)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

@@ -37,6 +37,8 @@ pub enum Done {
     Changed(Option<VersionId>),
     /// Answers for the slots of a `FillSlots`, in its order; `false`: nothing needs the shard.
     Filled(Vec<bool>),
+    /// The number of the group's newest event.
+    LastEvent(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

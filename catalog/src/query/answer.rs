@@ -68,6 +68,10 @@ pub enum Answer {
     DriveChunks(DrivePage),
     Excerpt(Box<Excerpt>),
     Rights(crate::rights::RightsAnswer),
+    Targets(Vec<crate::notify::Target>),
+    Queues(crate::notify::Queues),
+    Queued(crate::notify::EventPage),
+    NotificationDocument(Option<String>),
 }
 
 /// Layouts, each with the number of chunks that have it.

@@ -128,6 +128,10 @@ fn questions() -> Vec<(Query, &'static str)> {
         ),
         (Query::Rights { query: crate::rights::RightsQuery::Key { id: "k".into() } }, "032f 00 016b"),
         (Query::AllBucketsPage { prefix: "p".into(), after: "a".into(), limit: 2 }, "0330 0170 0161 02"),
+        (Query::Targets, "0331"),
+        (Query::Queues, "0332"),
+        (Query::Queued { queue: "t".into(), after: 300, limit: 2 }, "0333 0174 ac02 02"),
+        (Query::NotificationDocument { bucket: BUCKET }, "0334 ac02"),
     ]
 }
 
@@ -269,8 +273,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=48).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 49]);
+    assert_eq!(tags, (0..=52).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 53]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

@@ -31,7 +31,8 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_types::{
-    Archived, BucketId, Bypass, ObjectKey, Sequence, Timestamp, Versioning, WriteCondition, service::Deleted,
+    Archived, BucketId, Bypass, ObjectKey, Sequence, Timestamp, Versioning, WriteCondition, event::EventName,
+    service::Deleted,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -286,6 +287,7 @@ impl Apply<'_> {
         salt: u128,
     ) -> Applied<Result<Deleted, Refusal>> {
         let mut place = self.place(bucket, record, &expiry.key)?;
+        place.expires = true;
         match self.expire_version(&mut place, expiry, &record.info.owner, salt) {
             Ok(deleted) => {
                 self.put_counters(bucket, &place.counts);
@@ -355,7 +357,8 @@ impl Apply<'_> {
                 sequence,
             });
         }
-        found.write(&mut self.tables);
+        let changed = found.write(&mut self.tables);
+        self.notify_of(place, EventName::Transition, &changed)?;
         Ok(deleted)
     }
 
@@ -367,6 +370,7 @@ impl Apply<'_> {
         self.drop_noncurrent(place, found)?;
         let version_id = (place.versioning != Versioning::Unversioned).then_some(found.version_id);
         self.record_event(place, EventKind::Deleted { version_id })?;
+        self.notify_of(place, EventName::Delete, found)?;
         let delete_marker = found.is_delete_marker().then_some(found.version_id);
         Ok(Deleted { key: place.key.clone(), version_id: Some(found.version_id), delete_marker })
     }

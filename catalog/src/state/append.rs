@@ -21,6 +21,7 @@ use ashlar_hashing::{combine_checksum, combine_crc64nvme};
 use ashlar_kv::{KvRead, Table};
 use ashlar_types::{
     Bypass, ChecksumKind, Content, ExtentSource, Manifest, ObjectChecksum, ObjectMetadata, Versioning,
+    event::EventName,
     limits::{OBJECT_MAX_LEN, PIECES_MAX, PUT_MAX_LEN},
 };
 use bytes::Bytes;
@@ -95,6 +96,7 @@ impl Apply<'_> {
         let etag = written.etag.clone();
         let kind = EventKind::Created { by: Creation::Put, version_id: None, size, etag };
         self.record_event(&place, kind)?;
+        self.notify_of(&place, EventName::Put, &record)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))
     }

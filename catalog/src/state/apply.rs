@@ -14,6 +14,7 @@ use crate::{
         FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal, SystemCommand,
     },
     encoding::{Row, encode_row},
+    notify::Target,
     planted::{Plant, planted},
     tables::{
         self,
@@ -23,7 +24,9 @@ use crate::{
 use ashlar_kv::{Batch, KeyRange, KvError, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::Arc;
-use ashlar_types::{Blob, BucketId, Bypass, GroupId, RequestId, Timestamp, WriteEpoch, service::Quota};
+use ashlar_types::{
+    Blob, BucketId, Bypass, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause, service::Quota,
+};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Rows forgotten with each entry: more than an entry makes, so that they never pile up.
@@ -51,6 +54,8 @@ pub(super) struct Apply<'a> {
     counters: BTreeMap<BucketId, CounterRecord>,
     /// What the present entry made garbage.
     pub(super) garbage: Vec<Blob>,
+    /// Of the present entry.
+    pub(super) cause: Option<std::sync::Arc<Cause>>,
     recent: &'a mut Recent,
 }
 
@@ -93,6 +98,7 @@ impl<'a> Apply<'a> {
             mark,
             counters: BTreeMap::new(),
             garbage: Vec::new(),
+            cause: None,
             recent,
         }
     }
@@ -220,6 +226,11 @@ impl<'a> Apply<'a> {
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
             SystemCommand::ListRecovered { group, replica } => self.list_recovered(*group, *replica),
             SystemCommand::Rights(change) => self.change_rights(change),
+            SystemCommand::PutTarget { name, config, secret, replace } => self.put_target(
+                &Target { name: name.clone(), config: config.clone(), secret: secret.clone() },
+                *replace,
+            ),
+            SystemCommand::DeleteTarget { name } => self.delete_target(name),
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),
             SystemCommand::ReserveBucket { name, owner, location, group, documents } => {
@@ -259,6 +270,13 @@ impl<'a> Apply<'a> {
 
     fn partition(&mut self, command: &PartitionCommand) -> Applied {
         match command {
+            PartitionCommand::Caused { cause, command } => {
+                self.cause = Some(cause.clone());
+                let applied = self.partition(command);
+                self.cause = None;
+                applied
+            }
+            PartitionCommand::Notify(command) => self.notify_command(command),
             PartitionCommand::CreateBucket { bucket } => self.create_bucket(bucket),
             PartitionCommand::SealBucket { bucket } => self.seal_bucket(*bucket),
             PartitionCommand::UnsealBucket { bucket } => self.unseal_bucket(*bucket),
@@ -447,19 +465,17 @@ impl<'a> Apply<'a> {
 }
 
 /// What becomes garbage if the command is refused.
+#[allow(clippy::wildcard_enum_match_arm, reason = "no other command brings blobs")]
 fn blobs_of(command: &Command) -> impl Iterator<Item = &Blob> {
-    let content = match command {
-        Command::Partition(PartitionCommand::PutVersion(put)) => Some(&put.content),
-        Command::Partition(PartitionCommand::PutPart(part)) => Some(&part.content),
-        Command::Partition(PartitionCommand::AppendVersion(append)) => Some(&append.content),
-        Command::Partition(PartitionCommand::TransferBlob(blob)) => Some(&blob.content),
-        Command::Partition(PartitionCommand::CrowdedWrite(write)) => Some(write.write.content()),
-        Command::Partition(_)
-        | Command::System(_)
-        | Command::AdvanceWriteEpoch { .. }
-        | Command::Nothing
-        | Command::DigestMark { .. }
-        | Command::SetFeatureLevel { .. } => None,
-    };
+    let command =
+        if let Command::Partition(command) = command { Some(command.without_cause()) } else { None };
+    let content = command.and_then(|command| match command {
+        PartitionCommand::PutVersion(put) => Some(&put.content),
+        PartitionCommand::PutPart(part) => Some(&part.content),
+        PartitionCommand::AppendVersion(append) => Some(&append.content),
+        PartitionCommand::TransferBlob(blob) => Some(&blob.content),
+        PartitionCommand::CrowdedWrite(write) => Some(write.write.content()),
+        _ => None,
+    });
     content.into_iter().flat_map(|content| content.manifest.blobs())
 }

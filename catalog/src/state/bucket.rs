@@ -26,6 +26,7 @@ use crate::{
 use ashlar_kv::{KeyRange, Table};
 use ashlar_types::{
     BucketId, ShardOwner, Timestamp, Versioning,
+    event::EventName,
     service::{BucketInfo, Quota},
 };
 use bytes::Bytes;
@@ -68,6 +69,7 @@ impl Apply<'_> {
             kept: Extensions::default(),
         };
         self.put(Table::Buckets, row, &record);
+        self.notify(info.id, EventName::BucketCreated, "", None)?;
         Ok(Done::Bucket(record.info))
     }
 
@@ -128,6 +130,7 @@ impl Apply<'_> {
             return Ok(Done::Purged { more: true });
         }
         self.remove_counters(bucket);
+        self.drop_rules(&record)?;
         self.remove(Table::Buckets, tables::bucket(bucket));
         let purged = self.now();
         self.put(Table::Purged, tables::bucket(bucket), &PurgedRecord { purged });

@@ -9,7 +9,7 @@ use crate::{
     tables::{self, record::VersionBody},
 };
 use ashlar_kv::Table;
-use ashlar_types::{Archived, Versioning, service::ObjectChange};
+use ashlar_types::{Archived, Versioning, event::EventName, service::ObjectChange};
 
 impl Apply<'_> {
     pub(super) fn change_version(&mut self, change: &ChangeVersion) -> Applied {
@@ -43,6 +43,14 @@ impl Apply<'_> {
         if seen.is_some_and(|seen| seen != object.uid) {
             return Err(Refusal::Conflict.into());
         }
+        let event = match change {
+            ObjectChange::Acl(acl) => (*acl != object.metadata.acl).then_some(EventName::PutAcl),
+            ObjectChange::Tags(_) => Some(EventName::PutTags),
+            ObjectChange::Retention { .. } => Some(EventName::PutRetention),
+            ObjectChange::LegalHold(_) => Some(EventName::PutLegalHold),
+            ObjectChange::Restore(_) => Some(EventName::RestoreBegun),
+            ObjectChange::Seal(_) => None,
+        };
         match change {
             ObjectChange::Acl(acl) => object.metadata.acl = acl.clone(),
             ObjectChange::Tags(tags) => object.metadata.tags.clone_from(tags),
@@ -74,6 +82,9 @@ impl Apply<'_> {
             (Table::Versions, tables::version(*bucket, key, record.sequence))
         };
         self.put(table, row, &record);
+        if let Some(name) = event.filter(|_| self.notifies(&place)) {
+            self.notify(*bucket, name, key.as_str(), Some(&record))?;
+        }
         // Tags and locks say whether it may expire.
         if place.keeps_ages()? {
             self.look_again(*bucket, now, key);

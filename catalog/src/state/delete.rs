@@ -6,7 +6,7 @@ use super::{
     query,
 };
 use crate::{
-    command::{Done, Refusal},
+    command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
     event::EventKind,
     planted::{Plant, planted},
     tables::record::VersionRecord,
@@ -14,6 +14,7 @@ use crate::{
 use ashlar_types::{
     BucketId, Bypass, ETag, Existing, VersionId, Versioning, WriteCondition,
     condition::ConditionOutcome,
+    event::EventName,
     service::{DeleteKey, Deleted},
 };
 
@@ -62,7 +63,15 @@ impl Apply<'_> {
             None if !condition.is_empty() => self.newest_noncurrent(place.bucket, place.key)?,
             _ => None,
         };
-        if !condition_holds(condition, current.as_ref().or(marker.as_ref()))? {
+        let holds = condition_holds(condition, current.as_ref().or(marker.as_ref()))?;
+        // Of two clients that delete one lock file, only one may succeed.
+        if current.is_none()
+            && condition.if_match.is_some()
+            && self.group.feature_level >= FEATURE_LEVEL_GUARDS
+        {
+            return Err(Refusal::NoSuchKey { delete_marker: marker.map(|marker| marker.version_id) }.into());
+        }
+        if !holds {
             return Ok(deleted);
         }
         match place.versioning {
@@ -71,6 +80,7 @@ impl Apply<'_> {
                     self.check_unlocked(&current, Bypass::Nothing)?;
                     self.drop_current(place, &current)?;
                     self.record_event(place, EventKind::Deleted { version_id: None })?;
+                    self.notify_of(place, EventName::Delete, &current)?;
                 }
             }
             Versioning::Enabled | Versioning::Suspended => {
@@ -114,6 +124,7 @@ impl Apply<'_> {
         }
         let shown = (place.versioning != Versioning::Unversioned).then_some(version);
         self.record_event(place, EventKind::Deleted { version_id: shown })?;
+        self.notify_of(place, EventName::Delete, &found)?;
         Ok(deleted)
     }
 
@@ -126,8 +137,8 @@ impl Apply<'_> {
     }
 }
 
-/// Whether there is something to delete under the condition. What does not exist (`If-Match` finds nothing) is deleted
-/// already: success, and nothing is done. A delete marker does exist, as a version without a tag and without bytes.
+/// Whether there is something to delete under the condition. A delete marker
+/// exists, as a version without a tag and without bytes.
 fn condition_holds(condition: &WriteCondition, found: Option<&VersionRecord>) -> Applied<bool> {
     let no_tag = ETag::parse("");
     let existing = found.map(|record| {

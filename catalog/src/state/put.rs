@@ -25,7 +25,7 @@ use ashlar_kv::Table;
 use ashlar_types::{
     BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata,
     Sequence, ShardOwner, VersionId, Versioning, WriteCondition, condition::ConditionOutcome,
-    limits::PUT_MAX_LEN, seal::sealed_len, service::Quota,
+    event::EventName, limits::PUT_MAX_LEN, seal::sealed_len, service::Quota,
 };
 
 /// A key of a bucket, with what every change of it needs.
@@ -37,6 +37,10 @@ pub(super) struct KeyContext<'a> {
     pub(super) counts: CounterRecord,
     pub(super) quota: Quota,
     pub(super) events: EventRecording,
+    /// A change may have an event notification.
+    notifies: bool,
+    /// A lifecycle rule makes the change.
+    pub(super) expires: bool,
     /// Versions have rows by age.
     pub(super) keeps_ages: bool,
 }
@@ -65,7 +69,35 @@ impl Apply<'_> {
     ) -> Applied<KeyContext<'k>> {
         let BucketRecord { versioning, quota, events, .. } = *record;
         let keeps_ages = record.keeps_ages()?;
-        Ok(KeyContext { bucket, versioning, key, counts: self.counters(bucket)?, quota, events, keeps_ages })
+        let (counts, notifies) = (self.counters(bucket)?, self.notifies(record));
+        Ok(KeyContext {
+            bucket,
+            versioning,
+            key,
+            counts,
+            quota,
+            events,
+            notifies,
+            expires: false,
+            keeps_ages,
+        })
+    }
+
+    pub(super) fn notify_of(
+        &mut self,
+        place: &KeyContext<'_>,
+        name: EventName,
+        version: &VersionRecord,
+    ) -> Result<(), StateError> {
+        if !place.notifies {
+            return Ok(());
+        }
+        let name = match (place.expires, name) {
+            (true, EventName::Delete) => EventName::Expired,
+            (true, EventName::DeleteMarker) => EventName::ExpiredWithMarker,
+            _ => name,
+        };
+        self.notify(place.bucket, name, place.key.as_str(), Some(version))
     }
 
     pub(super) fn put_version(&mut self, put: &PutVersion) -> Applied {
@@ -147,6 +179,11 @@ impl Apply<'_> {
         self.put_age(place, &record);
         let WrittenVersion { version_id, size, etag, .. } = written.clone();
         self.record_event(place, EventKind::Created { by, version_id, size, etag })?;
+        let name = match by {
+            Creation::Put => EventName::Put,
+            Creation::CompleteUpload => EventName::CompleteUpload,
+        };
+        self.notify_of(place, name, &record)?;
         Ok(written)
     }
 
@@ -184,6 +221,7 @@ impl Apply<'_> {
         self.put(Table::Versions, tables::version(place.bucket, place.key, sequence), &record);
         self.put_age(place, &record);
         self.record_event(place, EventKind::DeleteMarkerCreated { version_id })?;
+        self.notify_of(place, EventName::DeleteMarker, &record)?;
         Ok(version_id)
     }
 

@@ -54,6 +54,15 @@ impl<'a> Reader<'a> {
             Query::AllBucketsPage { prefix, after, limit } => {
                 Answer::Buckets(self.bucket_page(prefix, after, ROWS_MAX.min(*limit as usize))?)
             }
+            Query::Targets => Answer::Targets(self.identities(tables::TARGETS, |_, target| target)?),
+            Query::Queues => Answer::Queues(self.queues()?),
+            Query::Queued { queue, after, limit } => Answer::Queued(self.queued(queue, *after, *limit)?),
+            Query::NotificationDocument { bucket } => match self.bucket(*bucket)? {
+                Some(_) => Answer::NotificationDocument(
+                    self.record(Table::Outbox, &tables::of_events(tables::EVENT_DOCUMENT, *bucket))?,
+                ),
+                None => Answer::NoSuchBucket,
+            },
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),
             Query::BucketState { bucket } => Answer::BucketState(self.bucket_state(*bucket)?),

@@ -17,6 +17,7 @@ mod locks;
 mod long_scans;
 mod many_versions;
 mod model;
+mod notify;
 mod objects;
 mod outbox;
 mod outcomes;

@@ -28,7 +28,9 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
-use ashlar_types::{Archived, BucketId, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp};
+use ashlar_types::{
+    Archived, BucketId, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp, event::EventName,
+};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -60,9 +62,10 @@ impl Located {
         Ok(None)
     }
 
-    pub(super) fn write(self, tables: &mut Overlay<'_>) {
+    pub(super) fn write(self, tables: &mut Overlay<'_>) -> VersionRecord {
         let record = VersionRecord { body: VersionBody::Object(self.object), ..self.record };
         tables.put_record(self.table, self.row, &record);
+        record
     }
 
     fn is_restoring(&self) -> bool {
@@ -206,7 +209,9 @@ impl Apply<'_> {
         }
         found.object.metadata.archived =
             Some(until.map_or(Archived::Stored, |until| Archived::Restored { until }));
-        found.write(&mut self.tables);
+        let changed = found.write(&mut self.tables);
+        let name = if until.is_some() { EventName::RestoreCompleted } else { EventName::RestoreEnded };
+        self.notify(transfer.bucket, name, transfer.key.as_str(), Some(&changed))?;
         Ok(until)
     }
 }

@@ -7,7 +7,8 @@ use super::{
 };
 use crate::{
     command::{
-        BeginUpload, CreateUpload, Done, FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_SETTINGS, PutPart, Refusal,
+        BeginUpload, CreateUpload, Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_SETTINGS,
+        PutPart, Refusal,
     },
     encoding::Extensions,
     planted::{Plant, planted},
@@ -52,6 +53,9 @@ impl Apply<'_> {
         }
         if self.group.feature_level >= FEATURE_LEVEL_SETTINGS {
             record = record.begun_over(object_sequence(current.as_ref()));
+        }
+        if self.group.feature_level >= FEATURE_LEVEL_GUARDS && current.is_some() {
+            record = record.begun_over_object();
         }
         self.put(Table::Uploads, tables::upload(place.bucket, place.key, upload), &record);
         self.put_counters(place.bucket, &place.counts);

@@ -161,6 +161,8 @@ const INITIATOR: u32 = 1;
 /// Tag of the field of an [`UploadRecord`] with the sequence number of the object that its key had when it was begun, 8 bytes,
 /// little-endian; 0 where there was none.
 const BEGUN_OVER: u32 = 2;
+/// Tag of the field that marks an [`UploadRecord`] whose key had an object, which may have the number 0. From feature level 5 on.
+const BEGUN_OVER_OBJECT: u32 = 3;
 
 impl UploadRecord {
     /// `None`: it was begun before that was kept.
@@ -180,11 +182,18 @@ impl UploadRecord {
         self
     }
 
+    #[must_use]
+    pub fn begun_over_object(mut self) -> Self {
+        self.kept.set(BEGUN_OVER_OBJECT);
+        self
+    }
+
     /// Whether the key has another object now than when the upload was begun, or none in its place. `false` also where that was
     /// not kept.
     pub fn is_overtaken(&self, object: Option<Sequence>) -> bool {
         let now = object.map_or(0, |sequence| sequence.0).to_le_bytes();
         self.kept.get(BEGUN_OVER).is_some_and(|then| then != now)
+            || self.kept.has(BEGUN_OVER_OBJECT) && object.is_none()
     }
 }
 

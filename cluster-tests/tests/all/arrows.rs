@@ -127,6 +127,7 @@ const WHOLE: &[&str] = &[
     "types",
     "runtime",
     "placement",
+    "proto",
     "rpc",
     "storage",
     "kv",

@@ -103,11 +103,7 @@ async fn upload_part(client: &Client, upload: &str, number: i32, content: Conten
     let part = client.upload_part().bucket(BUCKET).key(MULTIPART_KEY).upload_id(upload);
     let part = part.part_number(number).body(ByteStream::from(bytes)).send();
     let output = part.await.map_err(sdk_error).with_context(|| format!("part {number}"))?;
-    Ok(CompletedPart::builder()
-        .part_number(number)
-        .set_e_tag(output.e_tag)
-        .set_checksum_crc32(output.checksum_crc32)
-        .build())
+    Ok(CompletedPart::builder().part_number(number).set_e_tag(output.e_tag).build())
 }
 
 /// Overwrites its own keys until an answer stays away after the kill.

@@ -117,11 +117,7 @@ async fn upload_in_parts(content: Content, clients: &Arc<Vec<Client>>) -> Result
             let part = client.upload_part().bucket(BUCKET).key(MULTIPART_KEY).upload_id(upload);
             let part = part.part_number(number).body(ByteStream::from(bytes));
             let output = part.send().await.map_err(sdk_error).with_context(|| format!("part {number}"))?;
-            Ok(CompletedPart::builder()
-                .part_number(number)
-                .set_e_tag(output.e_tag)
-                .set_checksum_crc32(output.checksum_crc32)
-                .build())
+            Ok(CompletedPart::builder().part_number(number).set_e_tag(output.e_tag).build())
         });
     }
     let mut parts = workers::join_all(tasks).await?;

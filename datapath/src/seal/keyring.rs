@@ -1,6 +1,6 @@
 //! The keys of a store, with which nodes encrypt those of versions where no client brings one.
 
-use ashlar_types::{NamedKey, ObjectError, Sealer};
+use ashlar_types::{NamedKey, ObjectError, SealWith, Sealer};
 use ring::hmac;
 use std::{
     borrow::Borrow,
@@ -174,7 +174,29 @@ impl Keyring {
     fn named(&self, chosen: &NamedKey) -> Result<&Kept, ObjectError> {
         let named =
             |name: &str| self.found(ObjectError::NoNamedKey, |known| known.name.as_deref() == Some(name));
-        named(&chosen.id).or_else(|_| named(NamedKey::bare(&chosen.id)))
+        let bare = NamedKey::bare(&chosen.id);
+        let found = named(&chosen.id).or_else(|_| named(bare));
+        if found.is_ok() || !NamedKey::is_default(bare) {
+            return found;
+        }
+        // S3 always has a default key. Without one of that name, the key of SSE-S3 serves.
+        named(NamedKey::DEFAULT).or_else(|_| self.unnamed()).or(found)
+    }
+
+    /// Whether a bucket could encrypt like this by default. As in S3, the name of a key is not checked. Locked keys may
+    /// have all that is needed.
+    pub fn check(&self, with: &SealWith) -> Result<(), ObjectError> {
+        match with {
+            _ if self.is_locked() => Ok(()),
+            SealWith::Nothing | SealWith::Customer(_) => Ok(()),
+            SealWith::Store => self.unnamed().map(drop),
+            SealWith::Named(key)
+                if self.kept().is_empty() || NamedKey::is_default(NamedKey::bare(&key.id)) =>
+            {
+                self.named(key).map(drop)
+            }
+            SealWith::Named(_) => Ok(()),
+        }
     }
 
     fn used(&self, key: &Kept) -> Sealer {

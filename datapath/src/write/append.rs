@@ -18,8 +18,8 @@ use ashlar_catalog::{
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagPolicy, EtagCondition, ObjectError, PieceTag, Seal,
-    SealWith, Sealer, ShardOwner, Versioning, WriteCondition,
+    Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagPolicy, EtagCondition, NamedKey, ObjectError,
+    PieceTag, Seal, SealWith, Sealer, ShardOwner, Versioning, WriteCondition,
     service::{PutObject, Written},
 };
 use std::sync::Arc;
@@ -113,7 +113,8 @@ fn data_key(core: &Core, seal: Option<&Seal>, asked: &SealWith) -> Result<Option
         (Some(_), SealWith::Customer(key)) => Some(key),
         (_, SealWith::Nothing) | (Some(Sealer::Store { .. }), SealWith::Store) => None,
         (Some(Sealer::Named { chosen, .. }), SealWith::Named(asked))
-            if (&chosen.id, &chosen.context) == (&asked.id, &asked.context) =>
+            if (NamedKey::bare(&chosen.id), &chosen.context)
+                == (NamedKey::bare(&asked.id), &asked.context) =>
         {
             None
         }

@@ -11,7 +11,7 @@ use crate::{
 };
 use ashlar_catalog::{
     MetadataError,
-    command::{Command, Done, FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal},
+    command::{Done, FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal},
 };
 use ashlar_types::ObjectError;
 use std::sync::Arc;
@@ -37,12 +37,12 @@ pub(crate) async fn commit(
     } else {
         command
     };
+    let command = core.with_cause(command);
     blob.proposed();
     let (done, result) = oneshot::channel();
     let (group, request, worker) = (target.group, target.request, Arc::clone(core));
     let task = async move {
         let deadline = worker.settings.request_deadline;
-        let command = Command::Partition(command);
         let proposed = worker.metadata.propose(group, Some(request), command, deadline).await;
         // The client may have gone; the blob is settled all the same.
         let _ = done.send(settle(proposed, blob));

@@ -57,8 +57,8 @@ impl Expected {
 
     /// Fails if anything declared is not true.
     pub(crate) fn verify(&self, digests: &Digests, trailers: &[(String, String)]) -> Result<(), ObjectError> {
-        if self.content_md5.is_some() && self.content_md5 != digests.md5 {
-            return Err(ObjectError::BadContentMd5);
+        if let Some(expected) = self.content_md5.filter(|md5| Some(*md5) != digests.md5) {
+            return Err(ObjectError::BadContentMd5 { expected, calculated: digests.md5.unwrap_or_default() });
         }
         let declared = match &self.value {
             ExpectedChecksum::Compute => return Ok(()),
@@ -124,7 +124,10 @@ mod tests {
             hasher.finish()
         };
         assert!(verify(b"abc", Some(md5(b"abc")), None, &[]).is_ok());
-        assert_eq!(verify(b"abc", Some(md5(b"abd")), None, &[]), Err(ObjectError::BadContentMd5));
+        assert_eq!(
+            verify(b"abc", Some(md5(b"abd")), None, &[]),
+            Err(ObjectError::BadContentMd5 { expected: md5(b"abd"), calculated: md5(b"abc") })
+        );
     }
 
     #[test]

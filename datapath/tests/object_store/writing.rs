@@ -293,7 +293,7 @@ async fn a_body_that_fails_leaves_nothing() {
         let mut wrong = body(vec![bytes.clone()], Some(len));
         wrong.content_md5 = Some([7; 16]);
         let refused = world.store.put_object(put("k", wrong)).await;
-        assert_eq!(refused, Err(ObjectError::BadContentMd5));
+        assert!(matches!(refused, Err(ObjectError::BadContentMd5 { .. })), "{refused:?}");
         world.until_nothing_is_left().await;
         assert!(matches!(world.open("k", Selection::Whole).await.err(), Some(ObjectError::NoSuchKey { .. })));
         assert_eq!(world.garbage_rows(), 0);

@@ -1,6 +1,9 @@
 //! Redaction: selects the commands that are audited and strips their secrets.
 
-use ashlar_catalog::command::{Command, PartitionCommand, SystemCommand};
+use ashlar_catalog::{
+    command::{Command, PartitionCommand, SystemCommand},
+    notify::NotifyCommand,
+};
 use ashlar_member::cluster::upkeep::JOB_RECORD;
 use ashlar_types::BucketId;
 use serde_json::{Value, json};
@@ -26,6 +29,9 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
             let changed = changed.filter_map(|(name, limit)| Some((name.to_owned(), json!((*limit)?))));
             of_bucket("SetQuota", bucket, Value::Object(changed.collect()))
         }
+        Command::Partition(PartitionCommand::Notify(NotifyCommand::SetRules {
+            bucket, document, ..
+        })) => of_bucket("SetNotifications", bucket, json!(document)),
         Command::Partition(_)
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing

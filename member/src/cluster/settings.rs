@@ -12,13 +12,15 @@ use crate::{
         inline,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
-            LIST_BUCKETS, NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, OWNED, Pace, USABLE, Upkeep,
+            EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, OWNED, Pace,
+            USABLE, Upkeep,
         },
     },
     config::Times,
     member::Member,
+    size::parse_size,
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_catalog::{command::FEATURE_LEVEL_GUARDS, notify::QUEUE_BYTES_DEFAULT};
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
 use ashlar_types::{BucketName, DriveId, StorageClass, limits::INLINE_MAX};
 use duration::{DurationError, parse_duration, show_duration};
@@ -146,7 +148,30 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    Spec {
+        key: EVENT_QUEUE,
+        meaning: "size of the event notifications that may wait in each metadata group; beyond it the oldest are lost",
+        default: || exact_size(QUEUE_BYTES_DEFAULT),
+        storage: Storage::AsText { check: check_event_queue },
+    },
 ];
+
+/// In the largest unit that loses nothing.
+fn exact_size(bytes: u64) -> String {
+    let unit =
+        [(30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(bits, _)| bytes.trailing_zeros() >= *bits);
+    unit.map_or_else(|| bytes.to_string(), |(bits, unit)| format!("{} {unit}", bytes >> bits))
+}
+
+fn check_event_queue(value: &str, caution: Caution) -> Result<String, SettingError> {
+    let bytes = parse_size(value).map_err(|error| SettingError::Refused(error.to_string()))?;
+    if bytes < 1 << 20 && caution == Caution::Careful {
+        return Err(SettingError::Refused(
+            "with less than 1 MiB, a burst of writes loses events even if their target is up; use --force to set it anyway".into(),
+        ));
+    }
+    Ok(exact_size(bytes))
+}
 
 const NO_ENCRYPTION: &str = "none";
 

@@ -3,7 +3,8 @@
 //!
 //! Stored as text in group 0. Each node has a copy that may be a few seconds old.
 
-use crate::cluster::settings::duration::parse_duration;
+use crate::{cluster::settings::duration::parse_duration, size::parse_size};
+use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_datapath::Background;
 use ashlar_runtime::sync;
 use ashlar_types::NodeId;
@@ -18,6 +19,7 @@ pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
 pub(crate) const DEFAULT_ENCRYPTION: &str = "default-encryption";
 pub(crate) const LIST_BUCKETS: &str = "list-buckets";
+pub(crate) const EVENT_QUEUE: &str = "event-queue";
 pub(crate) const USABLE: &str = "usable";
 pub(crate) const OWNED: &str = "owned";
 pub(crate) const AES256: &str = "aes256";
@@ -144,6 +146,11 @@ impl Upkeep {
 
     pub fn lists_usable_buckets(&self) -> bool {
         self.get(LIST_BUCKETS).is_some_and(|value| value == USABLE)
+    }
+
+    /// The bytes of events that may wait in each metadata group.
+    pub fn event_queue_bytes(&self) -> u64 {
+        self.get(EVENT_QUEUE).and_then(|text| parse_size(&text).ok()).unwrap_or(QUEUE_BYTES_DEFAULT)
     }
 
     pub fn new_buckets(&self) -> NewBuckets {

@@ -116,6 +116,7 @@ impl Member {
             identity,
             build,
             data_dir: config.data_dir.clone(),
+            region: config.region.clone(),
             key_file: config.key_file.clone(),
             vault_trouble: watch::Sender::new(None),
             env: env.clone(),

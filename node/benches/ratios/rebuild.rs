@@ -114,6 +114,7 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         rpc_peers: Vec::new(),
         s3_advertise: None,
         metrics_listen: None,
+        website: None,
         labels: Labels::default(),
         key_file: None,
         vault: Default::default(),

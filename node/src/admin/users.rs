@@ -5,6 +5,7 @@ mod explain;
 mod providers;
 mod service_accounts;
 mod state;
+mod targets;
 
 use crate::{
     admin::limits::checked,
@@ -26,7 +27,7 @@ use ashlar_proto::{
 use ashlar_s3api::{
     admin_action::{METHODS, SINCE_LEVEL_5},
     administration::{Caller, Signer},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, names_listening},
 };
 use ashlar_types::{
     identity::BUILT_IN_POLICIES,
@@ -194,6 +195,11 @@ impl IdentityServiceTrait for IdentityService {
                 "older builds cannot read a policy that names {}: run `ashlar upgrade finalize` first",
                 SINCE_LEVEL_5.join(", ")
             )));
+        }
+        if !running.gateway.has_guards() && names_listening(&document) {
+            return Err(Status::failed_precondition(
+                "older builds cannot read a policy that names s3:ListenBucketNotification: run `ashlar upgrade finalize` first",
+            ));
         }
         if !running.gateway.has_guards() && policy.needs_level_5() {
             return Err(Status::failed_precondition(format!(
@@ -398,5 +404,33 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::ExplainPolicyRequest>,
     ) -> Result<Response<wire::ExplainPolicyReply>, Status> {
         self.explain(checked(request)?).await.map(Response::new)
+    }
+
+    async fn list_targets(
+        &self,
+        _: Request<wire::ListTargetsRequest>,
+    ) -> Result<Response<wire::ListTargetsReply>, Status> {
+        self.targets().await.map(Response::new)
+    }
+
+    async fn put_target(
+        &self,
+        request: Request<wire::PutTargetRequest>,
+    ) -> Result<Response<wire::Target>, Status> {
+        self.store_target(checked(request)?).await.map(Response::new)
+    }
+
+    async fn delete_target(
+        &self,
+        request: Request<wire::DeleteTargetRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        self.remove_target(checked(request)?).await.map(Response::new)
+    }
+
+    async fn test_target(
+        &self,
+        request: Request<wire::TestTargetRequest>,
+    ) -> Result<Response<wire::Changed>, Status> {
+        self.try_target(checked(request)?).await.map(Response::new)
     }
 }

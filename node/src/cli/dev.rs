@@ -17,7 +17,9 @@ use ashlar_gateway::self_signed;
 use ashlar_member::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
-    config::{CertificateFiles, Config, DriveConfig, Times, default_memory_limit, parse_listen},
+    config::{
+        CertificateFiles, Config, DriveConfig, Times, WebsiteConfig, default_memory_limit, parse_listen,
+    },
     sizing::{Machine, Sizing, Tuning},
     store_keys,
 };
@@ -270,8 +272,14 @@ impl Dev {
         let env = Env { net: Arc::new(Moved { net: Arc::clone(&env.net), now }), ..env.clone() };
         let mut nodes = Vec::new();
         for node in &made.nodes {
-            let config =
-                Config { s3_certificate: certificate.cloned(), ..self.config(&env, dir, made, node, above)? };
+            let listen = self.website_address(&env, above, node.number).await;
+            let website =
+                WebsiteConfig { listen, domain: Some("localhost".into()), certificate: certificate.cloned() };
+            let config = Config {
+                s3_certificate: certificate.cloned(),
+                website: Some(website),
+                ..self.config(&env, dir, made, node, above)?
+            };
             match Node::start(config, env.clone(), budgets.clone()).await {
                 Ok(node) => nodes.push(node),
                 Err(error) => {
@@ -298,6 +306,14 @@ impl Dev {
             }
         }
         Ok(PORT_STEP)
+    }
+
+    /// One step above the metrics port. If that is in use, any free port: few runs need a website.
+    async fn website_address(&self, env: &Env, above: u16, number: u16) -> SocketAddr {
+        match self.address(above + 2 * PORT_STEP, number) {
+            Ok(address) if env.net.listen(address).await.is_ok() => address,
+            Ok(_) | Err(_) => SocketAddr::new(self.listen.ip(), 0),
+        }
     }
 
     /// The address `above` ports above a node's S3 port.
@@ -339,6 +355,7 @@ impl Dev {
             rpc_peers: Vec::new(),
             s3_advertise: None,
             metrics_listen: Some(self.address(above + PORT_STEP, node.number)?),
+            website: None,
             labels: Labels::default(),
             key_file: Some(dir.join(STORE_KEYS)),
             vault: Default::default(),

@@ -121,6 +121,7 @@ impl Preflight {
             data_dir: Some(config.data_dir),
             listeners: listeners
                 .chain(config.metrics_listen.map(|address| ("metrics_listen", address)))
+                .chain(config.website.map(|website| ("website_listen", website.listen)))
                 .collect(),
             peers: self.peer.clone(),
             memory_limit_bytes: config.memory_limit,

@@ -46,6 +46,9 @@ use tokio::sync::{Mutex, watch};
 /// File name of the admin socket in the data directory.
 pub const ADMIN_SOCKET: &str = "admin.sock";
 
+/// The website port may have this fraction of the S3 port's connections in addition.
+const WEBSITE_SHARE: usize = 4;
+
 pub struct Node {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
@@ -53,7 +56,8 @@ pub struct Node {
     /// Raised after everything else has stopped.
     end: watch::Sender<bool>,
     last_tasks: TaskSet,
-    certificate: Option<Arc<ServedCertificate>>,
+    /// Of the S3 port and the website port.
+    certificates: Vec<Arc<ServedCertificate>>,
     access_log: Option<AccessLogWriter>,
     bucket_logs: BucketLogWriter,
     _lock: Box<dyn Debug + Send + Sync>,
@@ -74,7 +78,8 @@ impl Node {
         let addresses = ports.addresses(&config)?;
         let admin = env.net.listen_unix(&addresses.admin).await.map_err(unusable(&config))?;
 
-        let Ports { s3, s3_label, certificate, rpc, rpc_identity, metrics } = ports;
+        let Ports { s3, s3_label, certificate, rpc, rpc_identity, metrics, website } = ports;
+        let of_website = website.as_ref().and_then(|website| website.certificate.clone());
         let shared = Shared {
             config,
             env,
@@ -93,14 +98,19 @@ impl Node {
             tasks: TaskSet::new(),
             end: watch::Sender::new(false),
             last_tasks: TaskSet::new(),
-            certificate,
+            certificates: certificate.iter().cloned().chain(of_website).collect(),
             access_log: log_writer,
             bucket_logs,
             _lock: lock,
         };
         let backend = node.backend(identity.as_ref());
         node.serve_metrics(metrics, &backend);
-        node.serve_s3(s3, backend, node.s3_config(s3_label, access_log, bucket_log));
+        let tls = certificate.map(|certificate| certificate.tls());
+        let s3_config = S3Config { tls, ..node.s3_config(s3_label, access_log, bucket_log) };
+        if let Some(website) = website {
+            node.serve_websites(website, Arc::clone(&backend), &s3_config);
+        }
+        node.serve_s3(s3, backend, s3_config);
 
         if let Some(identity) = identity
             && let Err(error) = node.shared.run(identity).await
@@ -112,7 +122,7 @@ impl Node {
             return Err(error);
         }
         node.serve_admin(admin);
-        node.watch_certificate();
+        node.watch_certificates();
         Ok(node)
     }
 
@@ -151,6 +161,8 @@ impl Node {
             sts_over_http: shared.config.sts_over_http,
             proxies: shared.config.trusted_proxies.clone(),
             tokens: Some(self.backend(None)),
+            events: Some(self.backend(None)),
+            own_url: shared.advertised_s3(),
             connections: ConnectionLimits {
                 open_max: shared.config.sizing.client_connections,
                 wide_max: shared.budgets.wide_connections,
@@ -163,7 +175,6 @@ impl Node {
                 domains: shared.config.s3_domain.iter().cloned().collect(),
                 ..AuthConfig::default()
             },
-            tls: self.certificate.as_ref().map(|certificate| certificate.tls()),
             access_log,
             bucket_log: Some(bucket_log),
             administration: Some(Arc::new(JsonCalls::new(shared))),
@@ -182,6 +193,32 @@ impl Node {
         }));
     }
 
+    /// A service of its own, so that visitors cannot use up the connections of S3 clients.
+    fn serve_websites(&self, port: WebsitePort, backend: Arc<NodeBackend>, of_s3: &S3Config) {
+        let (env, limits) = (&self.shared.env, &of_s3.connections);
+        let domains =
+            self.shared.config.website.iter().filter_map(|website| website.domain.clone()).collect();
+        let config = S3Config {
+            serves_websites: true,
+            auth: AuthConfig { domains, ..AuthConfig::default() },
+            tls: port.certificate.map(|certificate| certificate.tls()),
+            connections: ConnectionLimits {
+                open_max: limits.open_max.div_ceil(WEBSITE_SHARE),
+                wide_max: limits.wide_max.div_ceil(WEBSITE_SHARE),
+                ..limits.clone()
+            },
+            hashing_threads: 1,
+            administration: None,
+            tokens: None,
+            events: None,
+            ..of_s3.clone()
+        };
+        let (service, stopped) =
+            (Arc::new(S3Service::new(backend, env.clone(), config)), until(self.stop.subscribe()));
+        self.tasks
+            .push(env.tasks.spawn("websites", async move { service.serve(port.listener, stopped).await }));
+    }
+
     fn serve_admin(&self, listener: Box<dyn Listener>) {
         let (shared, stopped) = (Arc::clone(&self.shared), until(self.stop.subscribe()));
         self.tasks.push(self.shared.env.tasks.spawn("admin", async move {
@@ -193,22 +230,21 @@ impl Node {
         }));
     }
 
-    fn watch_certificate(&self) {
-        let Some(certificate) = self.certificate.clone() else { return };
-        let stopped = until(self.stop.subscribe());
-        self.tasks.push(self.shared.env.tasks.spawn("s3-certificate", async move {
-            tokio::select! {
-                () = certificate.run() => {}
-                () = stopped => {}
-            }
-        }));
+    fn watch_certificates(&self) {
+        for certificate in self.certificates.clone() {
+            let stopped = until(self.stop.subscribe());
+            self.tasks.push(self.shared.env.tasks.spawn("s3-certificate", async move {
+                tokio::select! {
+                    () = certificate.run() => {}
+                    () = stopped => {}
+                }
+            }));
+        }
     }
 
-    /// Reloads the certificate of the S3 port and reopens the access log.
+    /// Reloads the certificates of the S3 and website ports, and reopens the access log.
     pub fn reload(&self) {
-        if let Some(certificate) = &self.certificate {
-            certificate.reload();
-        }
+        self.certificates.iter().for_each(|certificate| certificate.reload());
         if let Some(access_log) = &self.access_log {
             access_log.reopen();
         }
@@ -270,6 +306,23 @@ struct Ports {
     rpc: Box<dyn Listener>,
     rpc_identity: RpcIdentity,
     metrics: Option<Box<dyn Listener>>,
+    website: Option<WebsitePort>,
+}
+
+struct WebsitePort {
+    listener: Box<dyn Listener>,
+    address: SocketAddr,
+    certificate: Option<Arc<ServedCertificate>>,
+}
+
+impl WebsitePort {
+    async fn bind(config: &Config, env: &Env) -> Result<Option<Self>, StartError> {
+        let Some(website) = &config.website else { return Ok(None) };
+        let listener = listen(env, website.listen, "websites", "website_listen").await?;
+        let address = listener.local_addr().map_err(unusable(config))?;
+        let load = |files| ServedCertificate::load(env, address.to_string().into(), files).map(Arc::new);
+        Ok(Some(Self { listener, address, certificate: website.certificate.clone().map(load).transpose()? }))
+    }
 }
 
 impl Ports {
@@ -291,7 +344,8 @@ impl Ports {
             }
             None => None,
         };
-        Ok(Self { s3, s3_label, certificate, rpc, rpc_identity, metrics })
+        let website = WebsitePort::bind(config, env).await?;
+        Ok(Self { s3, s3_label, certificate, rpc, rpc_identity, metrics, website })
     }
 
     fn addresses(&self, config: &Config) -> Result<Addresses, StartError> {
@@ -302,6 +356,10 @@ impl Ports {
             rpc: bound(&*self.rpc)?,
             admin: config.data_dir.join(ADMIN_SOCKET),
             metrics: self.metrics.as_deref().map(bound).transpose()?,
+            website: self
+                .website
+                .as_ref()
+                .map(|port| (if port.certificate.is_some() { "https" } else { "http" }, port.address)),
         })
     }
 }

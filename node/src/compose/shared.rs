@@ -61,6 +61,8 @@ pub struct Addresses {
     pub rpc: SocketAddr,
     pub admin: PathBuf,
     pub metrics: Option<SocketAddr>,
+    /// With its scheme.
+    pub website: Option<(&'static str, SocketAddr)>,
 }
 
 impl Addresses {

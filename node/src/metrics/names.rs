@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 93] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 95] = [
     ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
     ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
     (
@@ -39,6 +39,12 @@ pub(crate) const METRICS: [(&str, Kind, &str); 93] = [
         "s3_certificate_expiry_timestamp_seconds",
         Gauge,
         "Expiry of the S3 port's certificate, in seconds since 1970",
+    ),
+    ("events_delivered_total", Counter, "Event notifications that their `target` has acknowledged"),
+    (
+        "events_lost_total",
+        Counter,
+        "Event notifications dropped because the queue was full or the `target` was removed",
     ),
     ("lifecycle_expired_versions_total", Counter, "Object versions deleted by lifecycle rules"),
     ("lifecycle_aborted_uploads_total", Counter, "Multipart uploads aborted by lifecycle rules"),

@@ -102,6 +102,14 @@ impl Identities for Nothing {
 
 #[async_trait]
 impl Buckets for Nothing {
+    fn check_keys(&self, _: &ashlar_types::SealWith) -> Result<()> {
+        Ok(())
+    }
+
+    async fn byte_quota(&self, _: &BucketInfo) -> Result<Option<(u64, u64)>> {
+        Ok(None)
+    }
+
     async fn list_all_buckets(&self, _: &str, _: &str, _: usize) -> Result<Vec<BucketInfo>> {
         Err(NOT_HERE)
     }

@@ -77,7 +77,7 @@ impl Shared {
         if let Some(object) = &judged {
             pin(&mut source, object);
         }
-        Ok(Source { source, is_hidden })
+        Ok(Source { source, is_hidden, bucket })
     }
 
     /// Tags are read at the source and written at the target, which are rights of their own. An object without tags

@@ -8,7 +8,8 @@
 
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
-    target::host,
+    headers::hoisted,
+    target::{Query, host},
 };
 use http::{HeaderMap, HeaderName, Uri, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -34,28 +35,40 @@ pub(super) struct Signed<'a> {
 
 /// SHA-256 of the canonical request.
 pub(super) fn digest(signed: &Signed<'_>) -> S3Result<[u8; 32]> {
+    digest_with(signed, Repeated::Sorted)
+}
+
+/// The order of the values of a repeated parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Repeated {
+    Sorted,
+    /// As minio-go signs them.
+    AsSent,
+}
+
+pub(super) fn digest_with(signed: &Signed<'_>, repeated: Repeated) -> S3Result<[u8; 32]> {
     let mut hash = Sha256::new();
-    write(signed, |text| hash.update(text))?;
+    write(signed, repeated, |text| hash.update(text))?;
     Ok(hash.finalize().into())
 }
 
 /// The canonical request, for a sender whose own differs. `None`: it holds a key of customer-provided encryption.
 pub(super) fn text(signed: &Signed<'_>) -> Option<String> {
     let mut text = Vec::new();
-    write(signed, |piece| text.extend_from_slice(piece)).ok()?;
+    write(signed, Repeated::Sorted, |piece| text.extend_from_slice(piece)).ok()?;
     let text = String::from_utf8(text).ok()?;
     // As a header, or as a parameter of a presigned URL.
     (!text.to_ascii_lowercase().contains("encryption-customer-key")).then_some(text)
 }
 
-fn write(signed: &Signed<'_>, mut out: impl FnMut(&[u8])) -> S3Result<()> {
+fn write(signed: &Signed<'_>, repeated: Repeated, mut out: impl FnMut(&[u8])) -> S3Result<()> {
     let mut line = |text: &[u8]| {
         out(text);
         out(b"\n");
     };
     line(signed.method.as_str().as_bytes());
     line(path(signed.uri.path())?.as_bytes());
-    line(query(signed.uri.query().unwrap_or_default())?.as_bytes());
+    line(query(signed.uri.query().unwrap_or_default(), repeated)?.as_bytes());
     for name in signed.signed_headers {
         let mut value = name.as_str().as_bytes().to_vec();
         value.push(b':');
@@ -79,6 +92,11 @@ fn append_value(out: &mut Vec<u8>, name: &HeaderName, signed: &Signed<'_>) -> S3
     }
     let mut values = signed.headers.get_all(name).iter();
     let Some(first) = values.next() else {
+        let query = Query::parse(signed.uri.query().unwrap_or_default())?;
+        if let Some(value) = hoisted::signed_value(&query, name.as_str()) {
+            append_collapsed(out, value.as_bytes());
+            return Ok(());
+        }
         return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
             .message(format!("The signed header {name} is not in the request.")));
     };
@@ -106,7 +124,7 @@ pub(super) fn path(raw: &str) -> S3Result<String> {
 }
 
 /// Sorted by encoded name, then by encoded value.
-fn query(raw: &str) -> S3Result<String> {
+fn query(raw: &str, repeated: Repeated) -> S3Result<String> {
     let mut pairs = Vec::new();
     for pair in raw.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -115,7 +133,10 @@ fn query(raw: &str) -> S3Result<String> {
             pairs.push((encode(&name), encode(&decode(value)?)));
         }
     }
-    pairs.sort_unstable();
+    match repeated {
+        Repeated::Sorted => pairs.sort_unstable(),
+        Repeated::AsSent => pairs.sort_by(|(a, _), (b, _)| a.cmp(b)),
+    }
     let pairs: Vec<String> = pairs.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
     Ok(pairs.join("&"))
 }
@@ -168,7 +189,7 @@ mod tests {
             ("prefix=a/b+c&&x=1=2", "prefix=a%2Fb%2Bc&x=1%3D2"),
             ("X-Amz-Signature=00&X-Amz-Date=1", "X-Amz-Date=1"),
         ] {
-            assert_eq!(query(raw).unwrap(), canonical, "{raw}");
+            assert_eq!(query(raw, Repeated::Sorted).unwrap(), canonical, "{raw}");
         }
     }
 

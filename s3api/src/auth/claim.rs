@@ -101,8 +101,9 @@ impl Claim {
 
     /// A header that means something to S3 and is not signed could have been added by anyone who saw the request.
     fn check_coverage(&self, parts: &Parts) -> S3Result<()> {
-        let must_be_signed =
-            |name: &HeaderName| name.as_str().starts_with("x-amz-") && *name != AMZ_CONTENT_SHA256;
+        // CloudFront adds its request id on the way.
+        let is_exempt = |name: &HeaderName| *name == AMZ_CONTENT_SHA256 || name == "x-amz-cf-id";
+        let must_be_signed = |name: &HeaderName| name.as_str().starts_with("x-amz-") && !is_exempt(name);
         let mut missing: Vec<&str> = parts
             .headers
             .keys()
@@ -153,8 +154,8 @@ impl Claim {
         }
     }
 
-    pub(super) fn string_to_sign(&self, parts: &Parts) -> S3Result<String> {
-        let digest = canonical::digest(&self.signed(parts))?;
+    pub(super) fn string_to_sign(&self, parts: &Parts, repeated: canonical::Repeated) -> S3Result<String> {
+        let digest = canonical::digest_with(&self.signed(parts), repeated)?;
         Ok(string_to_sign(&self.timestamp, &self.credential.scope(), &digest))
     }
 }

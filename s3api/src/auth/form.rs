@@ -139,8 +139,13 @@ impl Claim {
         if holds {
             return Ok(());
         }
+        let provided = match &self.proof {
+            Proof::Version2 { signature } => signature.clone(),
+            Proof::Version4 { signature, .. } => hex::encode(signature),
+        };
         Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
             .element("AWSAccessKeyId", &access_key.id)
-            .element("StringToSign", &self.policy))
+            .element("StringToSign", &self.policy)
+            .element("SignatureProvided", provided))
     }
 }

@@ -11,6 +11,10 @@ use std::borrow::Cow;
 pub(super) static NAMES: [HeaderName; 2] =
     [HeaderName::from_static("x-amz-security-token"), HeaderName::from_static("x-amz-s3session-token")];
 
+pub(crate) fn is_token_name(name: &str) -> bool {
+    NAMES.iter().any(|known| name.eq_ignore_ascii_case(known.as_str()))
+}
+
 /// An empty token is none: clients send one when their variable is set to nothing. Two tokens are refused.
 pub(crate) fn session_token(parts: &Parts) -> S3Result<Option<Cow<'_, str>>> {
     let invalid = || S3Error::new(ErrorCode::InvalidToken);
@@ -23,7 +27,7 @@ pub(crate) fn session_token(parts: &Parts) -> S3Result<Option<Cow<'_, str>>> {
     for (name, value) in
         parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='))
     {
-        if NAMES.iter().any(|known| name.eq_ignore_ascii_case(known.as_str())) {
+        if is_token_name(name) {
             let value = String::from_utf8(canonical::decode(value)?).map_err(|_| invalid())?;
             if found.replace(Cow::Owned(value)).is_some() {
                 return Err(invalid());

@@ -123,6 +123,7 @@ impl Claim {
         let path = parts.uri.path();
         // Clients that send `/bucket` sign `/bucket/`, some of them; it means the same.
         let is_bucket = bucket.is_none() && path.len() > 1 && path.rfind('/') == Some(0);
+        let mut first = None;
         for path in [Some(path.to_owned()), is_bucket.then(|| format!("{path}/"))].into_iter().flatten() {
             let text = string_to_sign(&Signed {
                 method: &parts.method,
@@ -135,11 +136,14 @@ impl Claim {
             if is_signature(&self.signature, &access_key.secret, &text) {
                 return Ok(());
             }
+            first.get_or_insert(text);
         }
-        // The string to sign is kept out: it can hold the keys of customer-provided encryption.
-        Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
-            .element("AWSAccessKeyId", &access_key.id)
-            .element("SignatureProvided", &self.signature))
+        let error = S3Error::new(ErrorCode::SignatureDoesNotMatch).element("AWSAccessKeyId", &access_key.id);
+        let text = String::from_utf8_lossy(first.unwrap_or_default().as_ref()).into_owned();
+        // It can hold the keys of customer-provided encryption, and a session token.
+        let is_secret = ["customer-key", "token"].iter().any(|secret| text.contains(secret));
+        let error = if is_secret { error } else { error.element("StringToSign", text) };
+        Err(error.element("SignatureProvided", &self.signature))
     }
 }
 

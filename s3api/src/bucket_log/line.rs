@@ -4,18 +4,23 @@ use super::LogRecord;
 use crate::{
     access::Bucket,
     action::Level,
+    answer::{Answer, AnswerBody},
     auth::Identity,
     connection::Connection,
+    error::ErrorCode,
     headers::text,
     http_date::format_log,
     redact,
     table::{Operation, Selector},
     target::{Query, Resource},
 };
-use ashlar_types::{BucketId, BucketName, Timestamp};
-use http::{HeaderMap, Method, Uri, Version, header, uri::PathAndQuery};
+use ashlar_types::{
+    BucketId, BucketName, ObjectKey, Timestamp, VersionId,
+    service::{BucketInfo, CopySource},
+};
+use http::{HeaderMap, Method, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::OnceLock, time::Duration};
 
 const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 const TEXT_LEN_MAX: usize = 4 << 10;
@@ -31,7 +36,7 @@ pub(crate) struct Request<'a> {
 }
 
 /// What the head of a request to such a bucket says.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Logged {
     bucket: BucketName,
     id: BucketId,
@@ -47,8 +52,28 @@ pub(crate) struct Logged {
     signature: Option<&'static str>,
     authentication: Option<&'static str>,
     tls: Option<&'static str>,
-    /// Of a body.
-    len: Option<u64>,
+    /// Of the object.
+    size: Option<u64>,
+    is_website: bool,
+    /// `false`: only the source of a copy has a log.
+    has_own_line: bool,
+    /// Set by the operation.
+    more: OnceLock<More>,
+}
+
+/// The further lines of a request.
+#[derive(Clone, Debug)]
+enum More {
+    Source(Box<Logged>),
+    Deleted(Vec<DeletedKey>),
+}
+
+/// One key of a DeleteObjects.
+#[derive(Clone, Debug)]
+pub(crate) struct DeletedKey {
+    pub(crate) key: String,
+    pub(crate) version_id: Option<String>,
+    pub(crate) error: Option<ErrorCode>,
 }
 
 /// How the request ended.
@@ -66,7 +91,7 @@ pub(crate) struct Ended<'a> {
 }
 
 impl Logged {
-    pub(crate) fn new(asked: &Request<'_>, bucket: &Bucket) -> Self {
+    pub(crate) fn new(asked: &Request<'_>, bucket: &Bucket, is_website: bool) -> Self {
         let header = |name| text(asked.headers, name).ok().flatten().map(str::to_owned);
         let length = |name| text(asked.headers, name).ok().flatten().and_then(|len| len.parse().ok());
         let is_signed = !asked.identity.is_anonymous();
@@ -89,34 +114,88 @@ impl Logged {
             signature: is_signed.then_some(if is_version_2 { "SigV2" } else { "SigV4" }),
             authentication: is_signed.then_some(if in_query { "QueryString" } else { "AuthHeader" }),
             tls: asked.connection.security.tls_version(),
-            len: length("x-amz-decoded-content-length").or_else(|| length("content-length")),
+            size: length("x-amz-decoded-content-length")
+                .or_else(|| length("content-length"))
+                .filter(|_| matches!(asked.operation.row().method, Method::PUT | Method::POST)),
+            is_website,
+            has_own_line: true,
+            more: OnceLock::new(),
         }
     }
 
-    pub(crate) fn record(self, ended: &Ended<'_>) -> LogRecord {
+    pub(crate) fn without_own_line(self) -> Self {
+        Self { has_own_line: false, ..self }
+    }
+
+    /// `of_source` is this request as the source's bucket logs it.
+    pub(crate) fn add_source(&self, of_source: Self, source: &CopySource) {
+        let (key, version_id) =
+            (Some(source.key.to_string()), source.version.map(|version| version.to_string()));
+        self.more.get_or_init(|| More::Source(Box::new(Self { key, version_id, size: None, ..of_source })));
+    }
+
+    pub(crate) fn add_deleted(&self, keys: Vec<DeletedKey>) {
+        self.more.get_or_init(|| More::Deleted(keys));
+    }
+
+    /// Takes the size of an object that is read from the answer.
+    pub(crate) fn answered(&mut self, answer: Option<&Answer>) {
+        let reads = matches!(self.operation, Operation::GetObject | Operation::HeadObject);
+        let Some(answer) = answer.filter(|_| reads) else { return };
+        let range = text(&answer.headers, "content-range").ok().flatten();
+        let whole = range.and_then(|range| range.rsplit('/').next()?.parse().ok());
+        if let AnswerBody::Stream { len, .. } | AnswerBody::Withheld { len } = answer.body {
+            self.size = whole.or(Some(len));
+        }
+    }
+
+    /// At most one record for each bucket, however many lines it has.
+    pub(crate) fn records(mut self, ended: &Ended<'_>) -> Vec<LogRecord> {
+        let name = name(ended.method, self.operation);
+        let own = if self.is_website { name.replace("REST.", "WEBSITE.") } else { name.clone() };
+        let (mut records, mut lines) = (Vec::new(), self.line(&own, ended));
+        match self.more.take() {
+            Some(More::Source(source)) => {
+                let line = source.line(&format!("{name}_GET"), &Ended { sent_bytes: 0, ..*ended });
+                records.push(LogRecord { bucket: source.bucket, id: source.id, line });
+            }
+            Some(More::Deleted(keys)) => {
+                for DeletedKey { key, version_id, error } in keys {
+                    (self.key, self.version_id, self.size) = (Some(key), version_id, None);
+                    let status = error.map_or(StatusCode::NO_CONTENT, ErrorCode::status).as_u16();
+                    let ended = Ended { status, error: error.map(ErrorCode::name), sent_bytes: 0, ..*ended };
+                    lines += &self.line("BATCH.DELETE.OBJECT", &ended);
+                }
+            }
+            None => {}
+        }
+        records.extend(self.has_own_line.then_some(LogRecord {
+            bucket: self.bucket,
+            id: self.id,
+            line: lines,
+        }));
+        records
+    }
+
+    fn line(&self, name: &str, ended: &Ended<'_>) -> String {
         let Ended { at, request_id, host_id, method, uri, version, status, error, sent_bytes, duration } =
             ended;
-        let word = |word: Option<&str>| match word {
-            None | Some("") => "-".to_owned(),
-            Some(word) => utf8_percent_encode(cut(word), KEPT).to_string(),
-        };
         let quoted = |text: Option<&str>| format!("\"{}\"", text.map_or_else(|| "-".to_owned(), printable));
         let client = self.client.map_or_else(|| "-".to_owned(), |client| client.to_string());
         let number = |number: u64| if number == 0 { "-".to_owned() } else { number.to_string() };
-        let size = if *method == Method::PUT || *method == Method::POST { self.len } else { None };
         let tls = self.tls.map_or_else(|| "-".to_owned(), |version| format!("TLSv{version}"));
-        let line = format!(
+        format!(
             "{} {} [{}] {client} {} {request_id} {} {} {} {status} {} {} {} {} - {} {} {} {host_id} {} - {} {} {tls} - -\n",
             word(Some(&self.owner)),
             self.bucket,
             format_log(*at),
             word(self.requester.as_deref()),
-            name(method, self.operation),
+            name,
             word(self.key.as_deref()),
             quoted(Some(&format!("{method} {} {version:?}", target(uri)))),
             error.unwrap_or("-"),
             number(*sent_bytes),
-            size.map_or_else(|| "-".to_owned(), |size| size.to_string()),
+            self.size.map_or_else(|| "-".to_owned(), |size| size.to_string()),
             duration.as_millis(),
             quoted(self.referer.as_deref()),
             quoted(self.user_agent.as_deref()),
@@ -124,8 +203,36 @@ impl Logged {
             self.signature.unwrap_or("-"),
             self.authentication.unwrap_or("-"),
             word(self.host.as_deref()).replace("%3A", ":"),
-        );
-        LogRecord { bucket: self.bucket, id: self.id, line }
+        )
+    }
+}
+
+/// A version that a lifecycle rule has deleted or moved.
+#[derive(Debug)]
+pub struct LifecycleLine<'a> {
+    /// As S3 calls it, such as `S3.EXPIRE.OBJECT`.
+    pub operation: &'static str,
+    pub key: &'a ObjectKey,
+    pub version: VersionId,
+    pub size: u64,
+}
+
+impl LifecycleLine<'_> {
+    pub(crate) fn line(&self, bucket: &BucketInfo, at: Timestamp, request_id: &str, host_id: &str) -> String {
+        let Self { operation, key, version, size } = self;
+        let (owner, key) = (word(Some(&bucket.owner)), word(Some(key.as_str())));
+        format!(
+            "{owner} {} [{}] - AmazonS3 {request_id} {operation} {key} \"-\" - - - {size} - - \"-\" \"-\" {version} {host_id} - - - - - - -\n",
+            bucket.name,
+            format_log(at),
+        )
+    }
+}
+
+fn word(word: Option<&str>) -> String {
+    match word {
+        None | Some("") => "-".to_owned(),
+        Some(word) => utf8_percent_encode(cut(word), KEPT).to_string(),
     }
 }
 

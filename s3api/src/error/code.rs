@@ -74,6 +74,7 @@ error_codes! {
     ExpiredTokenException BAD_REQUEST "The web identity token has expired.";
     IDPCommunicationError BAD_REQUEST "The identity provider cannot be reached.";
     IDPRejectedClaim FORBIDDEN "The login maps to no policy.";
+    IllegalVersioningConfigurationException BAD_REQUEST "The Versioning element must be specified";
     IncompleteBody BAD_REQUEST
         "You did not provide the number of bytes specified by the Content-Length HTTP header.";
     InternalError INTERNAL_SERVER_ERROR "We encountered an internal error. Please try again.";
@@ -115,12 +116,12 @@ error_codes! {
     KeyTooLongError BAD_REQUEST "Your key is too long.";
     LambdaFunctionStatusError BAD_REQUEST "The function answered with an error status.";
     MalformedACLError BAD_REQUEST
-        "The XML you provided was not well-formed or did not validate against our published schema.";
+        "The XML you provided was not well-formed or did not validate against our published schema";
     MalformedPOSTRequest BAD_REQUEST "The body of your POST request is not well-formed multipart/form-data.";
     MalformedPolicy BAD_REQUEST "Policy has invalid resource.";
     MalformedPolicyDocument BAD_REQUEST "The policy document is malformed.";
     MalformedXML BAD_REQUEST
-        "The XML you provided was not well-formed or did not validate against our published schema.";
+        "The XML you provided was not well-formed or did not validate against our published schema";
     MaxMessageLengthExceeded BAD_REQUEST "Your request was too big.";
     MaxPostPreDataLengthExceededError BAD_REQUEST
         "Your POST request fields preceding the upload file were too large.";

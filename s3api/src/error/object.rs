@@ -2,7 +2,8 @@
 
 use super::{ErrorCode, S3Error};
 use crate::{headers::plain, http_date};
-use ashlar_types::{BodyError, ObjectError, VersionId, limits::PART_MIN_LEN};
+use ashlar_types::{BodyError, ETag, ObjectError, VersionId, limits::PART_MIN_LEN};
+use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header};
 
 const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
@@ -81,8 +82,10 @@ impl From<ObjectError> for S3Error {
                 Self::new(ErrorCode::InvalidWriteOffset).element("ObjectSize", size.to_string())
             }
             ObjectError::NotAppendable(why) => Self::new(ErrorCode::InvalidRequest).message(why),
-            ObjectError::BadContentMd5 => Self::new(ErrorCode::BadDigest)
-                .message("The Content-MD5 you specified did not match what we received."),
+            ObjectError::BadContentMd5 { expected, calculated } => Self::new(ErrorCode::BadDigest)
+                .message("The Content-MD5 you specified did not match what we received.")
+                .element("ExpectedDigest", ETag::from_md5(expected).as_str())
+                .element("CalculatedDigest", STANDARD.encode(calculated)),
             ObjectError::BadChecksum(algorithm) => Self::new(ErrorCode::BadDigest).message(format!(
                 "The {} you specified did not match the calculated checksum.",
                 algorithm.name()
@@ -116,7 +119,10 @@ impl From<BodyError> for S3Error {
         let (code, message) = match error {
             BodyError::ContentSha256 => return Self::new(ErrorCode::XAmzContentSHA256Mismatch),
             BodyError::TooLarge => return Self::new(ErrorCode::EntityTooLarge),
-            BodyError::TooSmall => return Self::new(ErrorCode::EntityTooSmall),
+            BodyError::TooSmall { len, min } => {
+                let error = Self::new(ErrorCode::EntityTooSmall).element("ProposedSize", len.to_string());
+                return error.element("MinSizeAllowed", min.to_string());
+            }
             BodyError::Incomplete => (ErrorCode::IncompleteBody, None),
             BodyError::TooLong => (
                 ErrorCode::IncompleteBody,
@@ -187,7 +193,7 @@ mod tests {
         for (error, code) in [
             (BodyError::ContentSha256, ErrorCode::XAmzContentSHA256Mismatch),
             (BodyError::TooLarge, ErrorCode::EntityTooLarge),
-            (BodyError::TooSmall, ErrorCode::EntityTooSmall),
+            (BodyError::TooSmall { len: 1, min: 2 }, ErrorCode::EntityTooSmall),
         ] {
             let error = S3Error::from(ObjectError::Body(error));
             assert_eq!((error.code, error.close), (code, false));
@@ -196,7 +202,10 @@ mod tests {
 
     #[test]
     fn checksum_failures_are_bad_digests() {
-        for error in [ObjectError::BadContentMd5, ObjectError::BadChecksum(ChecksumAlgorithm::Crc32c)] {
+        for error in [
+            ObjectError::BadContentMd5 { expected: [0; 16], calculated: [1; 16] },
+            ObjectError::BadChecksum(ChecksumAlgorithm::Crc32c),
+        ] {
             assert_eq!(S3Error::from(error).code, ErrorCode::BadDigest);
         }
     }

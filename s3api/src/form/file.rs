@@ -117,7 +117,9 @@ impl Stream for Limited {
         }
         let item = match item {
             Some(Ok(_)) if self.len > self.sizes.max => Some(Err(BodyError::TooLarge)),
-            None if self.len < self.sizes.min => Some(Err(BodyError::TooSmall)),
+            None if self.len < self.sizes.min => {
+                Some(Err(BodyError::TooSmall { len: self.len, min: self.sizes.min }))
+            }
             item => item,
         };
         self.over = !matches!(item, Some(Ok(_)));

@@ -63,8 +63,12 @@ fn of_fields(fields: &Fields) -> S3Result<HeaderMap> {
         }
         let name =
             HeaderName::try_from(name).map_err(|_| refuse("The field does not stand for a header."))?;
-        let value = HeaderValue::from_bytes(value.as_bytes())
-            .map_err(|_| refuse("The value cannot be that of a header."))?;
+        let value = match HeaderValue::from_bytes(value.as_bytes()) {
+            Ok(value) => value,
+            // The operation takes it from the field.
+            Err(_) if name.as_str().starts_with("x-amz-meta-") => continue,
+            Err(_) => return Err(refuse("The value cannot be that of a header.")),
+        };
         if headers.insert(name, value).is_some() {
             return Err(refuse("Two fields stand for the same header."));
         }
@@ -125,7 +129,7 @@ mod tests {
             &[("x-amz-content-sha256", "UNSIGNED-PAYLOAD")],
             &[("x-amz-write-offset-bytes", "0")],
             &[("x-amz-meta-a b", "c")],
-            &[("x-amz-meta-a", "b\r\nc: d")],
+            &[("content-type", "b\r\nc: d")],
             &[("acl", "private"), ("x-amz-acl", "public-read")],
             &[("tagging", "<Tagging><TagSet/></Tagging>"), ("x-amz-tagging", "a=b")],
         ] {

@@ -141,7 +141,8 @@ impl Condition {
             }
             _ => return Err(refuse()),
         };
-        let field = first.as_str().and_then(|field| field.strip_prefix('$')).ok_or_else(refuse)?;
+        let field = first.as_str().ok_or_else(refuse)?.strip_prefix('$');
+        let field = field.ok_or_else(|| denied(&format!("Policy Condition failed: {value}")))?;
         let text = second.as_str().ok_or_else(refuse)?;
         Ok(Self::Field { field: field.to_ascii_lowercase(), test, text: text.to_owned() })
     }

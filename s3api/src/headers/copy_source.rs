@@ -66,7 +66,7 @@ fn read(headers: &HeaderMap, plus: &str, now: Timestamp) -> S3Result<NamedSource
                 .strip_prefix("versionId=")
                 .ok_or_else(|| invalid("Copy Source has no parameter but versionId."))?;
             let id = decode(id).map_err(|_| invalid("Invalid version id specified"))?;
-            Some(id.parse::<VersionId>().map_err(|_| invalid("Invalid version id specified"))?)
+            Some(super::version::parse(&id).ok_or_else(|| invalid("Invalid version id specified"))?)
         }
     };
     Ok(NamedSource { bucket, key: parse_key(key)?, version, condition: condition::of_source(headers, now)? })

@@ -36,8 +36,6 @@ pub(crate) const NAMED: &str = "aws:kms";
 pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
-/// The name of the key that a client gets who names none.
-pub(crate) const DEFAULT_KEY: &str = "default";
 /// As the longest that a key management service takes.
 const CONTEXT_MAX_LEN: usize = 8192;
 
@@ -128,7 +126,7 @@ pub(crate) fn method(headers: &HeaderMap, of_bucket: Option<&SealWith>) -> S3Res
         Some(SealWith::Named(key)) => Some(key),
         Some(SealWith::Nothing | SealWith::Customer(_) | SealWith::Store) | None => None,
     };
-    let id = text(headers, KEY_ID)?.or(of_bucket.map(|key| &*key.id)).unwrap_or(DEFAULT_KEY);
+    let id = text(headers, KEY_ID)?.or(of_bucket.map(|key| &*key.id)).unwrap_or(NamedKey::DEFAULT);
     let bucket_key = match text(headers, BUCKET_KEY)? {
         None => of_bucket.is_some_and(|key| key.bucket_key),
         Some(value) if value.eq_ignore_ascii_case("true") => true,
@@ -192,7 +190,7 @@ pub(crate) fn key_name(mut id: &str) -> &str {
     loop {
         let bare = NamedKey::bare(id);
         if bare.len() == id.len() {
-            return id;
+            return if NamedKey::is_default(id) { NamedKey::DEFAULT } else { id };
         }
         id = bare;
     }
@@ -240,6 +238,14 @@ pub(crate) fn show_sealer(sealer: Option<&Sealer>, out: &mut HeaderMap) {
         }
         Some(Sealer::Store { .. }) => show_store(out),
         Some(Sealer::Named { chosen, .. }) => show_named(chosen, out),
+    }
+}
+
+/// S3 always answers with the ARN of a key. One that the client wrote stays.
+pub(crate) fn show_key_as_arn(region: &str, out: &mut HeaderMap) {
+    let Ok(Some(id)) = text(out, KEY_ID) else { return };
+    if !(id.starts_with("arn:") && id.contains(":key/")) {
+        out.insert(KEY_ID, plain(format!("arn:aws:kms:{region}:000000000000:key/{}", key_name(id))));
     }
 }
 

@@ -3,7 +3,7 @@
 //! SDKs move `x-amz-*` headers of a presigned request into its query (`x-amz-checksum-crc32`, `x-amz-acl`), where the
 //! signature covers them: V4 signs the whole query, V2 signs them as the headers that they stand for. They mean what the
 //! header means, so they are read as headers; dropping them silently would ignore what the signer asked for. The one exception is a
-//! checksum's value: the JavaScript SDK computes it before there is a body, and S3 ignores it.
+//! checksum's value: the JavaScript SDK computes it before there is a body, and S3 ignores it unless it is a signed header.
 
 use crate::{
     error::{S3Error, S3Result},
@@ -31,6 +31,24 @@ const OF_THE_SIGNATURE: &[&str] = &[
 /// Conditions: a URL that may only create must not overwrite.
 const CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
+/// Headers of an object, which the JavaScript SDK v2 moves into the query too.
+const OF_OBJECT: &[&str] = &[
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+];
+
+/// The value in a presigned query of a header that the request does not have.
+pub(crate) fn signed_value<'a>(query: &'a Query, header: &str) -> Option<&'a str> {
+    let may_move =
+        header.starts_with("x-amz-") || OF_OBJECT.contains(&header) || CONDITIONS.contains(&header);
+    let found = query.iter().find(|(name, _)| name.eq_ignore_ascii_case(header));
+    found.filter(|_| may_move && query.has("X-Amz-Signature")).map(|(_, value)| value)
+}
+
 /// Whether the query is a presigned one.
 pub(crate) fn may_hold(query: &Query) -> bool {
     query.has("X-Amz-Signature") || query.has("Signature")
@@ -46,8 +64,17 @@ pub(crate) fn merge_signed(headers: &mut HeaderMap, query: &Query) -> S3Result<(
 /// Adds what a presigned query means to `headers`.
 pub(crate) fn merge(headers: &mut HeaderMap, query: &Query) -> S3Result<()> {
     let is_checksum = |name: &str| ChecksumAlgorithm::ALL.iter().any(|algorithm| algorithm.header() == name);
+    let is_signed = |name: &str| {
+        query.get("X-Amz-SignedHeaders").is_some_and(|all| all.split(';').any(|signed| signed == name))
+    };
+    // Version 2 does not sign these parameters. A header that is sent goes first.
+    let is_missing = |name: &&str| query.has("X-Amz-Signature") && !headers.contains_key(*name);
+    let missing: Vec<&str> = OF_OBJECT.iter().copied().filter(is_missing).collect();
     add(headers, query, |name| {
-        (name.starts_with("x-amz-") && !is_checksum(name) && !OF_THE_SIGNATURE.contains(&name))
+        (name.starts_with("x-amz-")
+            && (!is_checksum(name) || is_signed(name))
+            && !OF_THE_SIGNATURE.contains(&name))
+            || missing.contains(&name)
             || CONDITIONS.contains(&name)
     })
 }

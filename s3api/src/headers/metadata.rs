@@ -179,7 +179,37 @@ fn restore(state: Archived) -> Option<String> {
     }
 }
 
-fn fields(headers: &ObjectHeaders) -> [(HeaderName, &Option<String>); 7] {
+/// A header's name as Go writes it, which MinIO's clients expect in JSON and XML: `X-Amz-Meta-Name`.
+pub(crate) fn go_case(name: &str) -> String {
+    let starts = std::iter::once(true).chain(name.chars().map(|c| c == '-'));
+    name.chars().zip(starts).map(|(c, starts)| if starts { c.to_ascii_uppercase() } else { c }).collect()
+}
+
+/// The same for an entry of user metadata.
+pub(crate) fn go_name(name: &str) -> String {
+    go_case(&format!("{USER_PREFIX}{name}"))
+}
+
+/// Adds the user metadata of a form that no header could carry, such as text with line breaks.
+pub(crate) fn add_fields<'a>(
+    metadata: &mut ObjectMetadata,
+    fields: impl Iterator<Item = (&'a str, &'a str)>,
+) -> S3Result<()> {
+    let others = fields.filter(|(_, text)| HeaderValue::from_bytes(text.as_bytes()).is_err());
+    let others = others.filter_map(|(name, text)| Some((name.strip_prefix(USER_PREFIX)?, text)));
+    let before = metadata.user.len();
+    metadata
+        .user
+        .extend(others.map(|(name, text)| (name.to_owned(), stored_text::from_header(text.as_bytes()))));
+    let len = metadata.user.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if metadata.user.len() > before && len > USER_METADATA_MAX_LEN {
+        return Err(too_large(len, USER_METADATA_MAX_LEN));
+    }
+    metadata.user.sort();
+    Ok(())
+}
+
+pub(crate) fn fields(headers: &ObjectHeaders) -> [(HeaderName, &Option<String>); 7] {
     [
         (header::CONTENT_TYPE, &headers.content_type),
         (header::CACHE_CONTROL, &headers.cache_control),

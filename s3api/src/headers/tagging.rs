@@ -26,7 +26,13 @@ pub(crate) fn parse(header: &str) -> S3Result<Vec<(String, String)>> {
                 S3Error::invalid_argument("x-amz-tagging", header, "The header is not a valid query string.")
             })
         };
-        add(&mut tags, part(key)?, part(value)?, Tagged::Object)?;
+        let key = part(key)?;
+        if tags.iter().any(|(known, _)| *known == key) {
+            let why = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters without \
+                       tag name duplicates.";
+            return Err(S3Error::invalid_argument("x-amz-tagging", header, why));
+        }
+        add(&mut tags, key, part(value)?, Tagged::Object)?;
     }
     check_new(&tags)?;
     // The fields of a query string have no order.
@@ -106,7 +112,6 @@ mod tests {
         for bad in [
             &count(11),
             "=v",
-            "a=1&a=2",
             "Aws:a=1",
             "a%2Cb=1",
             "a=b%26c",
@@ -115,6 +120,7 @@ mod tests {
         ] {
             assert_eq!(parse(bad).map_err(|e| e.code), Err(ErrorCode::InvalidTag), "{bad}");
         }
+        assert_eq!(parse("a=1&a=2").map_err(|e| e.code), Err(ErrorCode::InvalidArgument));
         assert_eq!(parse("a=%zz").map_err(|e| e.code), Err(ErrorCode::InvalidArgument));
     }
 }

@@ -11,14 +11,22 @@ use http::{HeaderMap, HeaderName};
 pub(crate) const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
 pub(crate) const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
 
+/// No bucket reaches this number: each of at most 4,095 restores adds less than 2^41.
+const SEQUENCE_MAX: u64 = 1 << 54;
+
+/// `None` also for an id of another store that has the length and alphabet of ours.
+pub(crate) fn parse(id: &str) -> Option<VersionId> {
+    id.parse().ok().filter(|id| !matches!(id, VersionId::Id { sequence, .. } if sequence.0 >= SEQUENCE_MAX))
+}
+
 /// The version that `?versionId=` names.
 pub(crate) fn asked(query: &Query) -> S3Result<Option<VersionId>> {
     match query.get("versionId") {
         None => Ok(None),
         Some("") => Err(S3Error::invalid_argument("versionId", "", "Version id cannot be the empty string")),
-        Some(id) => match id.parse() {
-            Ok(id) => Ok(Some(id)),
-            Err(_) => Err(S3Error::invalid_argument("versionId", id, "Invalid version id specified")),
+        Some(id) => match parse(id) {
+            Some(id) => Ok(Some(id)),
+            None => Err(S3Error::invalid_argument("versionId", id, "Invalid version id specified")),
         },
     }
 }

@@ -20,8 +20,13 @@ use crate::{
 use ashlar_types::Acl;
 use http::{HeaderValue, StatusCode};
 
+/// The error for a bucket without the document.
+pub(super) fn absent(call: &Call<'_>, code: ErrorCode) -> S3Error {
+    S3Error::new(code).element("BucketName", call.bucket_name().as_str())
+}
+
 pub(super) fn get<D: Document>(call: &Call<'_>) -> S3Result<Answer> {
-    let document = call.place().settings.document(D::NAME).ok_or(D::ABSENT)?;
+    let document = call.place().settings.document(D::NAME).ok_or_else(|| absent(call, D::ABSENT))?;
     Ok(Answer::document(document.as_bytes().to_vec()))
 }
 
@@ -33,7 +38,8 @@ pub(super) async fn put<D: Document>(mut call: Call<'_>, answer: StatusCode) -> 
 
 /// How the rules are kept says that they are carried out.
 pub(super) fn get_lifecycle(call: &Call<'_>) -> S3Result<Answer> {
-    let document = call.place().settings.document(Lifecycle::NAME).ok_or(Lifecycle::ABSENT)?;
+    let document =
+        call.place().settings.document(Lifecycle::NAME).ok_or_else(|| absent(call, Lifecycle::ABSENT))?;
     let (rules, smallest) = parted(document);
     Ok(with_smallest_transition(Answer::document(rules.as_bytes().to_vec()), smallest.unwrap_or_default()))
 }
@@ -100,20 +106,31 @@ fn with_smallest_transition(mut answer: Answer, smallest: Smallest) -> Answer {
 
 /// Where the cluster encrypts, so does a bucket whose owner never chose.
 pub(super) fn get_encryption(call: &Call<'_>) -> S3Result<Answer> {
-    let settings = &call.place().settings;
-    let chosen = match settings.encryption() {
-        Some(with) => Encryption(with.clone()),
-        None if call.shared.backend.encrypts_by_default() => Encryption::default(),
-        None => return Err(Encryption::ABSENT.into()),
-    };
-    Ok(Answer::document(chosen.to_text().into_bytes()))
+    if call.place().settings.document(Encryption::NAME).is_none() && call.shared.backend.encrypts_by_default()
+    {
+        return Ok(Answer::document(Encryption::default().to_text().into_bytes()));
+    }
+    get::<Encryption>(call)
+}
+
+pub(super) async fn put_encryption(mut call: Call<'_>) -> S3Result<Answer> {
+    let encryption = Encryption::read(&call.xml(Digest::Optional).await?)?;
+    if encryption.blocks_customer_keys == Some(true) || encryption.default.is_none() {
+        call.shared.check_finalized("BlockedEncryptionTypes")?;
+    }
+    if let Some(default) = &encryption.default {
+        call.shared.backend.check_keys(default)?;
+    }
+    call.set_document(Encryption::NAME, Some(encryption.to_text())).await?;
+    Ok(Answer::empty(StatusCode::OK))
 }
 
 /// A bucket whose owner never chose has controls too.
 pub(super) fn get_ownership(call: &Call<'_>) -> S3Result<Answer> {
     let settings = &call.place().settings;
     let is_shown = !call.shared.config.has(Difference::NoDefaultOwnership) || settings.ownership_is_chosen();
-    let controls = settings.ownership_controls().filter(|_| is_shown).ok_or(Ownership::ABSENT)?;
+    let controls =
+        settings.ownership_controls().filter(|_| is_shown).ok_or_else(|| absent(call, Ownership::ABSENT))?;
     Ok(Answer::document(controls.to_text().into_bytes()))
 }
 

@@ -14,7 +14,11 @@ use http::{HeaderValue, StatusCode, header};
 
 /// Exactly the text that was put.
 pub(super) fn get(call: &Call<'_>) -> S3Result<Answer> {
-    let text = call.place().settings.document(POLICY).ok_or(ErrorCode::NoSuchBucketPolicy)?;
+    let text = call
+        .place()
+        .settings
+        .document(POLICY)
+        .ok_or_else(|| super::bucket_document::absent(call, ErrorCode::NoSuchBucketPolicy))?;
     let mut answer = Answer::empty(StatusCode::OK);
     answer.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     answer.body = AnswerBody::Bytes(Bytes::copy_from_slice(text.as_bytes()));
@@ -39,6 +43,9 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     if policy.needs_level_5() && !call.shared.backend.is_finalized() {
         let warnings = warnings.join("; ");
         return Err(malformed(format!("{warnings}. Remove that, or run `ashlar upgrade finalize` first")));
+    }
+    if crate::policy::names_listening(text) {
+        call.shared.check_finalized("s3:ListenBucketNotification")?;
     }
     if !is_unchecked {
         for id in policy.users() {

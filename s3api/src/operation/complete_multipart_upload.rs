@@ -11,7 +11,7 @@ use crate::{
     xml::{Element, XmlWriter},
 };
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, CompletedPart, ETag, Sealer, UploadId, UploadInfo,
+    Checksum, ChecksumAlgorithm, CompletedPart, ETag, ObjectError, Sealer, UploadId, UploadInfo,
     limits::{PAGE_MAX, PART_NUMBER_MAX},
     service::{CompleteUpload, ListParts},
 };
@@ -19,12 +19,24 @@ use ashlar_types::{
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let upload = call.upload()?;
     // The checksum headers of this request are of the object, not of the document.
-    let root = call.xml(Digest::OfObject).await?;
+    let root = match call.optional_xml(Digest::OfObject).await? {
+        Some(root) if !root.elements().is_empty() => root,
+        _ if call.shared.config.has(Difference::NoPartsCode) => return Err(ErrorCode::MalformedXML.into()),
+        _ => {
+            return Err(S3Error::new(ErrorCode::InvalidRequest).message("You must specify at least one part"));
+        }
+    };
     let mut parts = parts(&root)?;
     if call.shared.config.has(Difference::PartChecksumsOptional) {
         add_checksums(&call, upload, &mut parts).await;
     }
-    let begun = checked_upload(&call, upload).await?;
+    let summed = parts.iter().find(|part| part.checksum.is_some()).map(|part| part.part_number);
+    let begun = checked_upload(&call, upload, summed.is_some()).await?;
+    if let Some(part_number) = summed.filter(|_| begun.as_ref().is_some_and(|begun| begun.checksum.is_none()))
+    {
+        let error = refusal(&call, upload, &parts, ObjectError::InvalidPart { part_number }).await;
+        return Err(error.message("The upload was created without a checksum algorithm, so its parts cannot be completed with checksums."));
+    }
     let complete = CompleteUpload {
         bucket: call.bucket().clone(),
         key: call.key().clone(),
@@ -41,10 +53,12 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         size: text(&call.headers, "x-amz-mp-object-size")?
             .map(|size| number("x-amz-mp-object-size", size))
             .transpose()?,
-        parts,
+        parts: parts.clone(),
     };
-    let done =
-        call.shared.backend.complete_upload(complete).await.map_err(|error| call.about_upload(error))?;
+    let done = match call.shared.backend.complete_upload(complete).await {
+        Ok(done) => done,
+        Err(error) => return Err(refusal(&call, upload, &parts, error).await),
+    };
     if let Some(period) = begun.and_then(|begun| begun.metadata.lock.period) {
         object_lock::complete_years(&call, period, &done).await?;
     }
@@ -68,13 +82,43 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     Ok(answer)
 }
 
+/// With the details of the part that it is about.
+async fn refusal(call: &Call<'_>, upload: UploadId, parts: &[CompletedPart], error: ObjectError) -> S3Error {
+    let (ObjectError::InvalidPart { part_number } | ObjectError::EntityTooSmall { part_number }) = error
+    else {
+        let names_key = error == ObjectError::ConditionalConflict;
+        let refusal = call.about_upload(error);
+        return if names_key { refusal.element("Key", call.key().as_str()) } else { refusal };
+    };
+    let part = parts.iter().find(|part| part.part_number == part_number);
+    let refusal = S3Error::from(error).element("ETag", part.map_or("", |part| part.etag.as_str()));
+    if refusal.code == ErrorCode::InvalidPart {
+        return refusal.element("UploadId", upload.to_string());
+    }
+    let (bucket, key, part_number_after) =
+        (call.bucket().clone(), call.key().clone(), part_number.saturating_sub(1));
+    let page = call
+        .shared
+        .backend
+        .list_parts(ListParts { bucket, key, upload, part_number_after, max_parts: 1 })
+        .await;
+    match page.ok().and_then(|page| page.parts.into_iter().next()) {
+        Some(part) => refusal.element("ProposedSize", part.size.to_string()),
+        None => refusal,
+    }
+}
+
 /// The upload as it was created, where the request or the bucket needs that. `None` also for one that is gone: the
 /// backend knows whether this is a repeated completion.
-async fn checked_upload(call: &Call<'_>, upload: UploadId) -> S3Result<Option<UploadInfo>> {
+async fn checked_upload(
+    call: &Call<'_>,
+    upload: UploadId,
+    has_checksums: bool,
+) -> S3Result<Option<UploadInfo>> {
     let needs_key = call.shared.config.has(Difference::CompleteNeedsCustomerKey);
     let names_encryption = call.headers.keys().any(|name| name.as_str().starts_with(encryption::METHOD));
     let counts_years = call.place().settings.object_lock().is_some_and(|lock| lock.counts_years());
-    if !(needs_key || names_encryption || counts_years) {
+    if !(has_checksums || needs_key || names_encryption || counts_years) {
         return Ok(None);
     }
     let Some(begun) = call.shared.begun(call.bucket(), call.key(), upload).await? else { return Ok(None) };

@@ -5,6 +5,7 @@ use super::{
     new_object, object_lock, page, written,
 };
 use crate::{
+    admit::Wanted,
     answer::Answer,
     call::{Call, Source},
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
@@ -39,7 +40,7 @@ impl Directive {
 }
 
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
-    let Source { mut source, is_hidden } = call.take_source();
+    let Source { mut source, is_hidden, .. } = call.take_source();
     let seal = call.seal()?;
     let (owner, acl) = new_object::owner_and_acl(&call).await?;
     let lock = object_lock::of_new_object(&call)?;
@@ -61,10 +62,17 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         source,
         seal: seal.clone(),
     };
+    // With `If-Match` either key can be the missing one.
+    let expects_target = copy.condition.if_match.is_some() && exists(&call, &copy.source).await;
     let backend = Arc::clone(&call.shared.backend);
     let copying = async move {
-        let source_key = copy.source.key.clone();
-        let refuse = |error| source_refusal(error, is_hidden).element("Key", source_key.as_str());
+        let (source_key, target_key) = (copy.source.key.clone(), copy.key.clone());
+        let refuse = |error: ObjectError| {
+            let is_of_target = error == ObjectError::ConditionalConflict
+                || expects_target && matches!(error, ObjectError::NoSuchKey { .. });
+            source_refusal(error, is_hidden)
+                .element("Key", if is_of_target { &target_key } else { &source_key }.as_str())
+        };
         backend.copy_object(copy).await.map_err(refuse)
     };
     let copied = match long_copy::wait(&call, copying, document).await? {
@@ -79,6 +87,11 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         answer.headers.insert(SOURCE_VERSION_ID, plain(id.to_string()));
     }
     Ok(answer)
+}
+
+async fn exists(call: &Call<'_>, source: &CopySource) -> bool {
+    let CopySource { bucket, key, version, .. } = source;
+    call.shared.look_up(&Wanted { rights: &[], bucket, key, version: *version }).await.is_ok()
 }
 
 fn document(copied: &Copied) -> XmlWriter {

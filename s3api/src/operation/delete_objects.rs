@@ -1,19 +1,20 @@
 //! DeleteObjects: up to 1000 keys, one outcome each.
 
-use super::mfa;
+use super::{delete_object, mfa};
 use crate::{
     access::{Request, RequestTags, Right},
     admit::Wanted,
     answer::Answer,
+    bucket_log::DeletedKey,
     call::{Call, Digest},
     error::{ErrorCode, S3Error, S3Result},
-    headers::{condition, lock},
+    headers::{condition, lock, version},
     http_date,
     target::parse_key,
     xml::{Element, XmlWriter},
 };
 use ashlar_types::{
-    ETag, EtagCondition, ObjectError, Versioning, WriteCondition,
+    ETag, EtagCondition, Versioning, WriteCondition,
     limits::PAGE_MAX,
     service::{DeleteKey, Deleted},
 };
@@ -55,21 +56,25 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         call.shared.backend.delete_objects(call.bucket(), keys, lock::bypass(&call.headers)?).await?
     };
 
-    let mut outcomes = outcomes.into_iter();
+    let (mut outcomes, mut logged) = (outcomes.into_iter(), Vec::new());
     let mut xml = XmlWriter::new("DeleteResult");
     for asked in &asked {
         let outcome = match &asked.delete {
             Err(error) => Err(error.clone()),
-            Ok(_) => outcomes
-                .next()
-                .unwrap_or(Err(ObjectError::Internal("a delete returned no result")))
-                .map_err(S3Error::from),
+            Ok(delete) => delete_object::outcome(&call, &delete.key, outcomes.next()).map_err(S3Error::from),
         };
+        if call.logged.get().is_some() {
+            let error = outcome.as_ref().err().map(|error| error.code);
+            logged.push(DeletedKey { key: asked.key.clone(), version_id: asked.version.clone(), error });
+        }
         match outcome {
             Ok(_) if quiet => {}
             Ok(deleted) => show_deleted(&mut xml, asked, &deleted),
             Err(error) => show_error(&mut xml, asked, &error),
         }
+    }
+    if let Some(line) = call.logged.get() {
+        line.add_deleted(logged);
     }
     Ok(Answer::xml(xml))
 }
@@ -104,7 +109,7 @@ fn read(object: &Element) -> S3Result<Asked> {
         let version = match &version {
             None => None,
             // An id that does not parse is the id of no version.
-            Some(id) => Some(id.parse().map_err(|_| S3Error::new(ErrorCode::NoSuchVersion))?),
+            Some(id) => Some(version::parse(id).ok_or(ErrorCode::NoSuchVersion)?),
         };
         let condition =
             WriteCondition { if_match, if_none_match: None, if_match_size, if_match_last_modified };

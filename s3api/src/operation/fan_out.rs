@@ -3,7 +3,7 @@
 //! The file is written once, under the first key, and copied from there, so it may be of any size. The field has to be
 //! covered by the form's policy like any other: whoever was given a form for one key must not write others with it.
 
-use super::post_object::payload;
+use super::{object_lock, post_object::payload};
 use crate::{
     access::{Request, RequestTags, Right},
     admit::Wanted,
@@ -11,7 +11,7 @@ use crate::{
     call::Call,
     error::{ErrorCode, S3Error, S3Result},
     form::Form,
-    headers::tagging,
+    headers::{lock, tagging},
     http_date,
     target::parse_key,
 };
@@ -21,7 +21,7 @@ use ashlar_types::{
     service::{CopyObject, CopySource, PutObject, Written},
 };
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -39,6 +39,8 @@ struct Entry {
     content_disposition: Option<String>,
     content_language: Option<String>,
     cache_control: Option<String>,
+    retention: Option<String>,
+    retain_until: Option<String>,
 }
 
 /// What became of a key.
@@ -66,11 +68,14 @@ pub(super) async fn handle(
     let mut targets = Vec::new();
     for entry in entries(list)? {
         let key = parse_key(&entry.key)?;
-        let metadata = metadata(entry, &of_form)?;
-        let request = Request { key: Some(&key), ..call.request(RequestTags::Are(&metadata.tags)) };
+        let headers = lock_headers(&entry, &call.headers)?;
+        let mut metadata = metadata(entry, &of_form)?;
+        let request =
+            Request { key: Some(&key), headers: &headers, ..call.request(RequestTags::Are(&metadata.tags)) };
         let rights: Vec<Right> = request.rights().collect();
         let wanted = Wanted { rights: &rights, bucket: call.bucket(), key: &key, version: None };
         call.shared.permit_on_key(&request, &wanted).await?;
+        metadata.lock = object_lock::of_headers(&call, &headers)?;
         targets.push((key, metadata));
     }
     let mut targets = targets.into_iter();
@@ -118,6 +123,20 @@ fn entries(list: &str) -> S3Result<Vec<Entry>> {
         return Err(malformed("it has 1 to 1000 keys"));
     }
     Ok(entries)
+}
+
+/// The form's headers with the entry's retention, so that policies judge it as that of a PutObject.
+fn lock_headers(entry: &Entry, of_form: &HeaderMap) -> S3Result<HeaderMap> {
+    let mut headers = of_form.clone();
+    for (name, value) in [(lock::MODE, &entry.retention), (lock::UNTIL, &entry.retain_until)] {
+        if let Some(value) = value {
+            headers.insert(
+                name,
+                HeaderValue::from_str(value).map_err(|_| malformed("a retention is not valid"))?,
+            );
+        }
+    }
+    Ok(headers)
 }
 
 /// What the entry says, and for the rest what the form does.

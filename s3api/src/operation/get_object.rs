@@ -13,7 +13,7 @@ use crate::{
     target::Query,
 };
 use ashlar_types::{
-    Checksum, ObjectError, OpenWith, RangeRequest, ReadCondition, VersionId, VersionInfo,
+    Checksum, ChecksumKind, ObjectError, OpenWith, RangeRequest, ReadCondition, VersionId, VersionInfo,
     service::{GetObject, ObjectRead, Selection},
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -54,6 +54,11 @@ pub(super) async fn handle(call: Call<'_>, want: Want) -> S3Result<Answer> {
         Ok(found) => judged(&call, found)?,
         Err(ObjectError::InvalidRange) => {
             return out_of_range(&call, version, condition, overrides, want).await;
+        }
+        Err(error @ ObjectError::InvalidPartNumber { .. }) => {
+            let head = read(&call, version, Selection::Whole, condition, Want::HeadersOnly).await;
+            let count = head.ok().and_then(|head| head.info.parts_count).unwrap_or(1);
+            return Err(refusal(&call, version, error).element("ActualPartCount", count.to_string()));
         }
         Err(error) => return Err(refusal(&call, version, error)),
     };
@@ -123,7 +128,10 @@ async fn out_of_range(
         .await
         .map_err(|error| refusal(call, version, error))
         .and_then(|found| judged(call, found))?;
-    if !condition::allows_range(&call.headers, &head.info)? {
+    // The last bytes of an empty object are all of it. Readers of Parquet files rely on that.
+    let is_tail =
+        head.info.size == 0 && matches!(selection(call)?, Selection::Range(RangeRequest::Last(1..)));
+    if is_tail || !condition::allows_range(&call.headers, &head.info)? {
         let whole = read(call, version, Selection::Whole, condition, want)
             .await
             .map_err(|error| refusal(call, version, error))
@@ -217,7 +225,9 @@ fn answer(
         headers.insert(header::CONTENT_RANGE, plain(format!("bytes {}-{last}/{size}", range.start)));
         answer.status = StatusCode::PARTIAL_CONTENT;
     }
-    if checksum::wanted(&call.headers) {
+    let hides_part =
+        matches!(selection, Selection::Part(_)) && range.len() != info.size && !shows_parts(call, &info);
+    if checksum::wanted(&call.headers) && !hides_part {
         show_checksum(
             selection,
             range.len() == info.size,
@@ -234,6 +244,12 @@ fn answer(
         (Want::Body, None) => return Err(ObjectError::Internal("a read returned no body").into()),
     };
     Ok(answer)
+}
+
+/// S3 keeps the sizes and checksums of parts only for a `COMPOSITE` checksum.
+pub(super) fn shows_parts(call: &Call<'_>, info: &VersionInfo) -> bool {
+    info.checksum.as_ref().is_some_and(|checksum| checksum.kind == ChecksumKind::Composite)
+        || call.shared.config.has(Difference::PartsAlwaysShown)
 }
 
 fn may_read_tags(call: &Call<'_>, info: &VersionInfo) -> bool {

@@ -1,6 +1,6 @@
 //! GetObjectAttributes: chosen facts about an object, its parts among them.
 
-use super::head::head;
+use super::{get_object::shows_parts, head::head};
 use crate::{
     answer::Answer,
     call::Call,
@@ -72,6 +72,10 @@ fn parts(call: &Call<'_>, found: &ObjectRead, xml: &mut XmlWriter) -> S3Result<(
     };
     let max = header("x-amz-max-parts")?.unwrap_or(PAGE_MAX).min(PAGE_MAX);
     let marker = header("x-amz-part-number-marker")?.unwrap_or(0);
+    if !shows_parts(call, &found.info) {
+        xml.open("ObjectParts").element("PartsCount", found.parts.len()).close();
+        return Ok(());
+    }
     let rest = found.parts.iter().filter(|part| u32::from(part.part_number) > marker);
     let shown = rest.clone().take(usize::try_from(max).unwrap_or(usize::MAX));
     let last = shown.clone().last().map_or(marker, |part| u32::from(part.part_number));

@@ -1,17 +1,21 @@
 //! HeadBucket.
 
-use crate::{answer::Answer, call::Call, error::S3Result, headers::plain};
+use crate::{
+    answer::Answer,
+    call::Call,
+    error::S3Result,
+    headers::{BUCKET_REGION, plain},
+};
 use ashlar_types::BucketName;
 use http::{HeaderName, StatusCode};
 
 pub(super) const ARN: HeaderName = HeaderName::from_static("x-amz-bucket-arn");
-pub(crate) const REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
 
 pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     // The bucket the call was authorised for may have come from a cache; its group knows whether it is still there.
     call.shared.backend.versioning(call.bucket()).await?;
     let mut answer = Answer::empty(StatusCode::OK);
-    answer.headers.insert(REGION, plain(call.shared.region_of(call.bucket())));
+    answer.headers.insert(BUCKET_REGION, plain(call.shared.region_of(call.bucket())));
     answer.headers.insert(ARN, plain(arn(call.bucket_name())));
     Ok(answer)
 }

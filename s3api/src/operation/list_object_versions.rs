@@ -69,6 +69,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
             xml.element("LastModified", http_date::format_iso_seconds(info.last_modified));
         } else {
             object(&call, &mut xml, info);
+            super::listed_metadata::show(&call, info, &mut xml);
         }
         people.write(&mut xml, "Owner", &info.metadata.owner);
         xml.close();

@@ -2,13 +2,14 @@
 
 use super::{
     list_objects::list,
+    listed_metadata,
     page::{Encoding, object, owners, page_size, prefixes, versions},
 };
 use crate::{
     answer::Answer,
     call::Call,
     conformance::Difference,
-    error::{S3Error, S3Result},
+    error::{ErrorCode, S3Error, S3Result},
     people::People,
     xml::XmlWriter,
 };
@@ -34,7 +35,9 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         }
     };
     let after = match token {
-        Some(token) if !token.is_empty() => continue_after(token)?,
+        Some(token) if !(token.is_empty() && call.shared.config.has(Difference::EmptyToken)) => {
+            continue_after(token)?
+        }
         _ => start_after.unwrap_or_default().to_owned(),
     };
     let page =
@@ -62,6 +65,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     for info in versions(&page.entries) {
         xml.open("Contents").text("Key", &encoding.encode(info.key.as_str()));
         object(&call, &mut xml, info);
+        listed_metadata::show(&call, info, &mut xml);
         if fetch_owner {
             people.write(&mut xml, "Owner", &info.metadata.owner);
         }
@@ -74,6 +78,8 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
 fn continue_after(token: &str) -> S3Result<String> {
     let text = URL_SAFE_NO_PAD.decode(token).ok().and_then(|text| String::from_utf8(text).ok());
     text.as_deref().and_then(|text| text.strip_prefix(TOKEN_FORM)).map(str::to_owned).ok_or_else(|| {
-        S3Error::invalid_argument("continuation-token", token, "The continuation token provided is incorrect")
+        let error =
+            S3Error::new(ErrorCode::InvalidArgument).message("The continuation token provided is incorrect");
+        error.element("ArgumentName", "continuation-token")
     })
 }

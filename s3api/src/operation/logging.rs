@@ -58,15 +58,9 @@ async fn check_target(call: &Call<'_>, logging: &Logging) -> S3Result<()> {
         }
     })?;
     let invalid = |why| Err(S3Error::invalid_argument("TargetBucket", logging.bucket.as_str(), why));
-    if !target.takes_logs_of(call.bucket(), &logging.prefix) {
-        return Err(if config.has(Difference::LogTargetCodes) {
-            denied()
-        } else {
-            S3Error::new(ErrorCode::InvalidTargetBucketForLogging).message(
-                "The policy of the target bucket does not allow s3:PutObject to the service logging.s3.amazonaws.com \
-                 for this bucket and prefix.",
-            )
-        });
+    // The target's policy may come later: lines are delivered once it allows them.
+    if config.has(Difference::LogTargetCodes) && !target.takes_logs_of(call.bucket(), &logging.prefix) {
+        return Err(denied());
     }
     if target.settings.payment() == RequestPayment::Requester {
         return invalid("Requesters pay for the target bucket.");

@@ -7,7 +7,10 @@ use crate::{
     error::{ErrorCode, S3Result},
     xml::XmlWriter,
 };
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{
+    ClockExt,
+    cause::{current_cause, with_cause},
+};
 use http::{HeaderValue, StatusCode, header};
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +33,7 @@ pub(super) async fn wait<T>(
 where
     T: Send + 'static,
 {
-    let mut copying = Box::pin(copying);
+    let mut copying = Box::pin(with_cause(current_cause(), copying));
     if let Ok(done) = call.shared.env.clock.timeout(SILENCE_MAX, &mut copying).await {
         return done.map(Progress::Done);
     }

@@ -15,11 +15,15 @@ use ashlar_types::{
     Bypass, Lock, LockMode, ObjectError, Retention, RetentionPeriod, Versioning,
     service::{ChangeObject, ObjectChange, Selection, Written},
 };
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 
 /// What protects a new version: what its writer says, or else its bucket.
 pub(crate) fn of_new_object(call: &Call<'_>) -> S3Result<Lock> {
-    let said = lock::of_object(&call.headers)?;
+    of_headers(call, &call.headers)
+}
+
+pub(super) fn of_headers(call: &Call<'_>, headers: &HeaderMap) -> S3Result<Lock> {
+    let said = lock::of_object(headers)?;
     match call.place().settings.object_lock() {
         Some(bucket) if said.retention.is_none() => {
             Ok(Lock { period: bucket.period(call.shared.env.clock.wall()), ..said })

@@ -6,7 +6,7 @@ use crate::{
     call::Call,
     error::{S3Error, S3Result},
     form::Form,
-    headers::{checksum, encryption, plain},
+    headers::{checksum, encryption, metadata, plain},
     xml::XmlWriter,
 };
 use ashlar_types::{
@@ -17,7 +17,8 @@ use http::{StatusCode, Uri, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub(crate) async fn post_object(call: Call<'_>, form: Form) -> S3Result<Answer> {
-    let metadata = new_object::metadata(&call).await?;
+    let mut metadata = new_object::metadata(&call).await?;
+    metadata::add_fields(&mut metadata, form.fields.iter())?;
     if let Some(list) = form.fields.get("x-minio-fanout-list") {
         let list = list.to_owned();
         return fan_out::handle(call, form, metadata, &list).await;

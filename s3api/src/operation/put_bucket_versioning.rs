@@ -22,7 +22,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let versioning = match root.child("Status").map(|status| status.trimmed()) {
         Some("Enabled") => Versioning::Enabled,
         Some("Suspended") => Versioning::Suspended,
-        Some(_) | None => return Err(S3Error::new(ErrorCode::MalformedXML)),
+        Some(_) => return Err(ErrorCode::MalformedXML.into()),
+        None => return Err(ErrorCode::IllegalVersioningConfigurationException.into()),
     };
     if versioning == Versioning::Suspended && call.place().settings.object_lock().is_some() {
         return Err(S3Error::new(ErrorCode::InvalidBucketState).message(

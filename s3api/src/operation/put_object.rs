@@ -27,6 +27,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         payload: call.object_payload()?,
         seal: seal.clone(),
     };
+    call.check_quota(put.payload.len).await?;
     let done = call.shared.backend.put_object(put).await.map_err(|error| call.about_key(error))?;
     let mut answer = Answer::empty(StatusCode::OK);
     written::show(&done.etag, done.version_id, done.checksum.as_ref(), &mut answer.headers);

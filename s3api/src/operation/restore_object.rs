@@ -13,9 +13,9 @@ use ashlar_types::{
     service::{ChangeObject, ObjectChange, Selection},
 };
 use http::StatusCode;
-use std::ops::RangeInclusive;
 
-const DAYS: RangeInclusive<u32> = 1..=7;
+/// 100 years. The end of a longer restore could not be written as a date.
+const DAYS_MAX: u32 = 36_500;
 
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let root = call.xml(Digest::Optional).await?;
@@ -42,8 +42,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
 
 fn days(root: &Element) -> S3Result<u32> {
     let text = root.child("Days").map(Element::trimmed).unwrap_or_default();
-    text.parse().ok().filter(|days| DAYS.contains(days)).ok_or_else(|| {
-        let message = "A restore needs Days, from 1 to 7. To keep the object readable for longer, restore it again or copy it.";
+    text.parse().ok().filter(|days| *days > 0).map(|days: u32| days.min(DAYS_MAX)).ok_or_else(|| {
+        let message = "A restore needs Days, a positive number.";
         S3Error::invalid_argument("Days", text, message)
     })
 }
@@ -52,13 +52,11 @@ fn days(root: &Element) -> S3Result<u32> {
 fn check_tiers(root: &Element, class: StorageClass) -> S3Result<()> {
     let parents = root.child("GlacierJobParameters").into_iter().chain([root]);
     parents.filter_map(|parent| parent.child("Tier")).try_for_each(|tier| match tier.trimmed() {
-        tier @ ("Bulk" | "Expedited") if class == StorageClass::DeepArchive => {
-            Err(S3Error::invalid_argument(
-                "Tier",
-                tier,
-                "Objects in DEEP_ARCHIVE are restored with the tier Standard.",
-            ))
-        }
+        tier @ "Expedited" if class == StorageClass::DeepArchive => Err(S3Error::invalid_argument(
+            "Tier",
+            tier,
+            "Objects in DEEP_ARCHIVE are restored with the tier Standard or Bulk.",
+        )),
         "Standard" | "Bulk" | "Expedited" => Ok(()),
         _ => Err(ErrorCode::MalformedXML.into()),
     })

@@ -21,6 +21,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         payload: call.object_payload()?,
         customer_key: call.customer_key(),
     };
+    call.check_quota(part.payload.len).await?;
     let WrittenPart { info: part, sealer } = call
         .shared
         .backend

@@ -21,7 +21,7 @@ use ashlar_types::{
 use std::sync::Arc;
 
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
-    let Source { source, is_hidden } = call.take_source();
+    let Source { source, is_hidden, .. } = call.take_source();
     let (source_key, source_version) = (source.key.clone(), source.version);
     let copy = UploadPartCopy {
         bucket: call.bucket().clone(),

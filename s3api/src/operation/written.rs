@@ -4,7 +4,7 @@ use crate::{
     call::Call,
     headers::{checksum, plain, version},
     http_date,
-    settings::lifecycle::{Expiring, expiry::Calendar},
+    settings::lifecycle::{Expiring, encoded_id, expiry::Calendar},
     target::bucket_of_host,
 };
 use ashlar_types::{
@@ -68,7 +68,7 @@ pub(super) fn show_end_of_upload(call: &Call<'_>, initiated: Timestamp, headers:
         lifecycle.and_then(|rules| rules.end_of_upload(Calendar::REAL, call.key(), initiated))
     {
         headers.insert("x-amz-abort-date", plain(http_date::format_http(at)));
-        headers.insert("x-amz-abort-rule-id", plain(utf8_percent_encode(rule, NON_ALPHANUMERIC).to_string()));
+        headers.insert("x-amz-abort-rule-id", plain(encoded_id(rule)));
     }
 }
 

@@ -61,6 +61,8 @@ pub(super) struct StatementDocument {
 pub(super) enum PrincipalDocument {
     Everybody,
     Named(Fields<Many<String>>),
+    /// Another string, or a list: as JSON.
+    Invalid(String),
 }
 
 /// One or an array of them.
@@ -214,6 +216,9 @@ fn names(document: PrincipalDocument) -> Result<Names, PolicyError> {
     let mut names = Names::default();
     match document {
         PrincipalDocument::Everybody => names.everybody = true,
+        PrincipalDocument::Invalid(text) => {
+            return Err(error(format!("Invalid principal in policy: {text}; write {{\"AWS\": {text}}}")));
+        }
         PrincipalDocument::Named(kinds) => {
             for (kind, ids) in kinds.0 {
                 match kind.as_str() {
@@ -331,8 +336,14 @@ impl<'de> Deserialize<'de> for PrincipalDocument {
                 if text == "*" {
                     Ok(PrincipalDocument::Everybody)
                 } else {
-                    Err(E::custom(format!("Invalid principal in policy: {text}")))
+                    Ok(PrincipalDocument::Invalid(serde_json::Value::from(text).to_string()))
                 }
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Self::Value, A::Error> {
+                let list =
+                    serde_json::Value::deserialize(serde::de::value::SeqAccessDeserializer::new(list))?;
+                Ok(PrincipalDocument::Invalid(list.to_string()))
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {

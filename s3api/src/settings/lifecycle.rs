@@ -17,7 +17,7 @@ use crate::{
 };
 use ashlar_types::{ObjectKey, Timestamp, VersionInfo};
 use calendar::Calendar;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 const RULES_MAX: usize = 1000;
 const ID_LEN_MAX: usize = 255;
@@ -108,6 +108,12 @@ impl<'a> Expiring<'a> {
     }
 }
 
+/// A rule's id in a header.
+pub(crate) fn encoded_id(id: &str) -> String {
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(id, ENCODED).to_string()
+}
+
 impl Lifecycle {
     /// The value of `x-amz-expiration`: the rule that expires the object first, and when.
     pub(crate) fn expiration(&self, object: Expiring<'_>) -> Option<String> {
@@ -121,7 +127,7 @@ impl Lifecycle {
         });
         let (date, rule) = dated.min_by_key(|(date, _)| *date)?;
         // The id is any text of its author's; a header takes less.
-        let id = utf8_percent_encode(&rule.id, NON_ALPHANUMERIC);
+        let id = encoded_id(&rule.id);
         Some(format!("expiry-date=\"{}\", rule-id=\"{id}\"", http_date::format_http(date)))
     }
 }

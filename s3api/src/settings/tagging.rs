@@ -29,8 +29,7 @@ impl Document for BucketTags {
 pub(crate) fn read(root: &Element, of: Tagged) -> S3Result<Vec<(String, String)>> {
     match root.child("TagSet") {
         Some(set) => read_set(set, of),
-        None if of == Tagged::Bucket => Ok(Vec::new()),
-        None => Err(ErrorCode::MalformedXML.into()),
+        None => Ok(Vec::new()),
     }
 }
 

@@ -24,7 +24,11 @@ impl Query {
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(value)?);
-            if is_known_parameter(&name) && parameters.iter().any(|(known, _)| *known == name) {
+            // `events` is a list.
+            if name != "events"
+                && is_known_parameter(&name)
+                && parameters.iter().any(|(known, _)| *known == name)
+            {
                 let value = redact::value(&name, &value);
                 return Err(S3Error::invalid_argument(name, value, "The parameter is there more than once."));
             }

@@ -105,6 +105,16 @@ impl XmlWriter {
         self
     }
 
+    /// As [`Self::text`], with a name that a user chose. Writes nothing if XML does not allow the name.
+    pub(crate) fn named(&mut self, name: &str, text: &str) {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(is_allowed) {
+            self.out.extend(["<", name, ">"]);
+            escape(&mut self.out, text);
+            self.out.extend(["</", name, ">"]);
+        }
+    }
+
     /// An element with text in quotes.
     #[inline]
     pub fn quoted(&mut self, name: &'static str, text: &str) -> &mut Self {

@@ -54,6 +54,7 @@ fn has_meaning(inputs: &[[&str; 3]], row: &Row, addition: &Addition) -> bool {
     };
     lists(addition.name)
         || (row.name == "CreateMultipartUpload" && addition.name.starts_with("if-"))
+        || (row.name == "GetObjectLambda" && addition.name == "versionId")
         || (addition.name == "x-amz-grant-write" && lists("x-amz-grant-read"))
 }
 

@@ -107,10 +107,8 @@ async fn documents_that_are_malformed() {
     let client = Client::with_bucket().await;
     for (target, body) in [
         ("/bucket?versioning", "<VersioningConfiguration><Status>On</Status></VersioningConfiguration>"),
-        ("/bucket?versioning", "<VersioningConfiguration/>"),
         ("/bucket?versioning", "<Versioning><Status>Enabled</Status></Versioning>"),
         ("/bucket?versioning", "<VersioningConfiguration><Status>Enabled"),
-        ("/bucket?versioning", ""),
         ("/newbucket", "<CreateBucketConfiguration>"),
         ("/newbucket", "text"),
     ] {

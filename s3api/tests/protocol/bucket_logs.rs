@@ -43,15 +43,12 @@ fn delivery(source: &str, id: BucketId) -> Delivery {
 }
 
 #[tokio::test]
-async fn a_log_needs_a_target_that_allows_it() {
+async fn a_log_needs_a_target_that_exists() {
     let (client, _records) = client().await;
     let put = || client.put("/bucket?logging").body(ENABLED);
     let invalid = (400, "InvalidTargetBucketForLogging".to_owned());
-    assert_eq!(put().refused().await, invalid, "there is no policy");
-    for (service, source) in [("ec2.amazonaws.com", "*"), (SERVICE, "other")] {
-        client.put("/logs?policy").body(policy(service, source)).ok().await;
-        assert_eq!(put().refused().await, invalid, "{service} {source}");
-    }
+    // Tools set the log and the target's policy in any order.
+    put().ok().await;
     client.put("/logs?policy").body(policy(SERVICE, "buck*")).ok().await;
     assert_eq!(put().signed_by(Signer::Other).refused().await.0, 403);
     let granting = |grants: &str| {

@@ -8,16 +8,17 @@ use crate::client::{
 use ashlar_s3api::table::TABLE;
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// Names of the functions in the Rust files below a folder.
+/// Names of the functions in the Rust and Python files below a folder.
 fn functions(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             functions(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        } else if let Some(extension @ ("rs" | "py")) = path.extension().and_then(|text| text.to_str()) {
+            let keyword = if extension == "rs" { "fn " } else { "def " };
             let text = fs::read_to_string(&path).unwrap();
             let names =
-                text.split("fn ").skip(1).filter_map(|rest| rest.split_once('(')).map(|(name, _)| name);
+                text.split(keyword).skip(1).filter_map(|rest| rest.split_once('(')).map(|(name, _)| name);
             found.extend(names.map(str::to_owned));
         }
     }
@@ -28,7 +29,7 @@ fn the_table_of_features_names_tests_that_exist_and_every_operation() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let document = fs::read_to_string(root.join("docs/s3-compatibility.md")).unwrap();
     let mut tests = BTreeSet::new();
-    for folder in ["s3api/src", "s3api/tests", "datapath/tests"] {
+    for folder in ["s3api/src", "s3api/tests", "datapath/tests", "cluster-tests/features"] {
         functions(&root.join(folder), &mut tests);
     }
     for list in ["core.txt", "advanced.txt"] {

@@ -286,7 +286,7 @@ async fn one_file_is_stored_under_every_key_of_a_list() {
         ("", 400, "MalformedPOSTRequest"),
         ("[]", 400, "MalformedPOSTRequest"),
         (r#"{"key":"a"}{"key":"#, 400, "MalformedPOSTRequest"),
-        (r#"{"key":"a","retainUntil":"2030"}"#, 400, "MalformedPOSTRequest"),
+        (r#"{"key":"a","retainUntil":"2030"}"#, 400, "InvalidArgument"),
         (r#"{"key":"a"}{"key":"secret/b"}"#, 403, "AccessDenied"),
         (r#"{"key":"a"}{"key":"b","tags":{"level":"secret"}}"#, 403, "AccessDenied"),
         (r#"{"key":"a"}{"key":"b","tags":{"":"v"}}"#, 400, "InvalidTag"),

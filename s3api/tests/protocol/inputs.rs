@@ -38,7 +38,8 @@ fn inputs(operation: &str) -> impl Iterator<Item = Input> {
 }
 
 fn rows() -> impl Iterator<Item = &'static Row> {
-    TABLE.iter().filter(|row| !OF_BROWSERS.contains(&row.name))
+    let of_minio = ["ListenNotification", "ListenBucketNotification", "GetObjectLambda"];
+    TABLE.iter().filter(move |row| !OF_BROWSERS.contains(&row.name) && !of_minio.contains(&row.name))
 }
 
 #[test]

@@ -91,14 +91,12 @@ async fn pages_of_both_versions_join_to_the_whole() {
 
         let (mut token, mut found, mut counted) = (String::new(), Vec::new(), 0);
         loop {
-            let page = client
-                .get(format!("/bucket?list-type=2&max-keys={size}&continuation-token={token}"))
-                .ok()
-                .await;
+            let more = if token.is_empty() { String::new() } else { format!("&continuation-token={token}") };
+            let page = client.get(format!("/bucket?list-type=2&max-keys={size}{more}")).ok().await;
             found.extend(keys(&page));
             let xml: Element = page.xml();
             counted += xml.child_text("KeyCount").unwrap().parse::<usize>().unwrap();
-            assert_eq!(xml.child_text("ContinuationToken"), Some(token.as_str()));
+            assert_eq!(xml.child_text("ContinuationToken").unwrap_or_default(), token);
             match xml.child_text("NextContinuationToken") {
                 Some(next) => token = next.to_owned(),
                 None => break,

@@ -162,6 +162,9 @@ pub(crate) fn body(row: &Row) -> &'static str {
              </SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
         }
         "PutBucketNotificationConfiguration" => "<NotificationConfiguration/>",
+        "PutBucketWebsite" => {
+            "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix></IndexDocument></WebsiteConfiguration>"
+        }
         "PutBucketLogging" => "<BucketLoggingStatus/>",
         "PutBucketAccelerateConfiguration" => {
             "<AccelerateConfiguration><Status>Suspended</Status></AccelerateConfiguration>"

@@ -233,8 +233,8 @@ async fn receive(payload: Payload) -> Result<(Bytes, ObjectDigests, Option<Check
         }
     }
     let digests = hasher.finish();
-    if content_md5.is_some_and(|md5| md5 != digests.md5) {
-        return Err(ObjectError::BadContentMd5);
+    if let Some(expected) = content_md5.filter(|md5| *md5 != digests.md5) {
+        return Err(ObjectError::BadContentMd5 { expected, calculated: digests.md5 });
     }
     let actual = digests.declared.clone();
     if let (Some(declared), Some(actual)) = (checksum, &actual) {
@@ -314,6 +314,14 @@ impl Identities for Memory {
 
 #[async_trait]
 impl Buckets for Memory {
+    fn check_keys(&self, _: &ashlar_types::SealWith) -> Result<(), ObjectError> {
+        Ok(())
+    }
+
+    async fn byte_quota(&self, _: &BucketInfo) -> Result<Option<(u64, u64)>, ObjectError> {
+        Ok(None)
+    }
+
     async fn list_all_buckets(
         &self,
         prefix: &str,

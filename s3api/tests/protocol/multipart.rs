@@ -115,14 +115,14 @@ async fn a_complete_that_does_not_fit_is_refused() {
         (vec![(1, &*one), (9, &*two)], 400, "InvalidPart"),
         (vec![(1, &*two)], 400, "InvalidPart"),
         (vec![(2, &*two), (3, &*three)], 400, "EntityTooSmall"),
-        (vec![], 400, "MalformedXML"),
+        (vec![], 400, "InvalidRequest"),
         (vec![(0, &*one)], 400, "InvalidArgument"),
         (vec![(10001, &*one)], 400, "InvalidArgument"),
     ] {
         let reply = complete(&client, "key", &upload, &parts).await;
         assert_eq!(code(&reply), (status, expected.to_owned()), "{parts:?}");
     }
-    for body in ["", "<CompleteMultipartUpload>", "<Other/>"] {
+    for body in ["<CompleteMultipartUpload>", "<Other/>"] {
         let refused = client.post(format!("/bucket/key?uploadId={upload}")).body(body).refused().await;
         assert_eq!(refused, (400, "MalformedXML".into()), "{body}");
     }

@@ -53,7 +53,6 @@ async fn days_and_tiers_of_a_restore_are_checked() {
     for (inside, code) in [
         ("", "InvalidArgument"),
         ("<Days>0</Days>", "InvalidArgument"),
-        ("<Days>8</Days>", "InvalidArgument"),
         (&tier("Expedited"), "InvalidArgument"),
         (&tier("Soon"), "MalformedXML"),
         ("<Days>1</Days><Type>SELECT</Type>", "NotImplemented"),

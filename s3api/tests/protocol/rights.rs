@@ -50,7 +50,18 @@ fn rights() -> Vec<Right> {
         Right { operation, action, resource, conditions }
     };
     let refuses = |right: &Right| !right.conditions.iter().any(|word| word.starts_with("to show "));
-    include_str!("../reference/rights.tsv").lines().skip(2).map(read).filter(refuses).collect()
+    let of_minio = [
+        "ListenBucketNotification\tListenBucketNotification\tbucket\t\t",
+        "GetObjectLambda\tGetObject\tobject\tno version\t",
+        "GetObjectLambda\tGetObjectVersion\tobject\tversion\t",
+    ];
+    include_str!("../reference/rights.tsv")
+        .lines()
+        .skip(2)
+        .chain(of_minio)
+        .map(read)
+        .filter(refuses)
+        .collect()
 }
 
 /// A request for an operation.
@@ -226,7 +237,8 @@ async fn wrong(case: &Case, client: &Client, without: &str, expected: bool) -> V
 #[tokio::test]
 async fn an_operation_is_refused_exactly_where_one_of_its_rights_is_missing() {
     let rights = rights();
-    let in_buckets = TABLE.iter().filter(|row| !matches!(row.name, "ListBuckets" | "CreateBucket"));
+    let in_buckets =
+        TABLE.iter().filter(|row| !matches!(row.name, "ListBuckets" | "ListenNotification" | "CreateBucket"));
     // Whoever asks for a browser needs no right.
     let in_buckets = in_buckets.filter(|row| !row.operation.is_preflight());
     let cases: Vec<Case> = in_buckets.flat_map(|row| Case::all(row, &rights)).collect();

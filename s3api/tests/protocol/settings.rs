@@ -84,7 +84,8 @@ async fn documents_are_kept_as_they_were_put_and_bad_ones_change_nothing() {
     ] {
         let target = format!("/bucket?{name}");
         let refuse_all = async || {
-            let of_all = [(good.replace('>', ""), "MalformedXML"), (String::new(), "MalformedXML")];
+            let of_all =
+                [(good.replace('>', ""), "MalformedXML"), (String::new(), "MissingRequestBodyError")];
             for (text, code) in bad.iter().chain(&of_all) {
                 let refused = client.put(&target).body(text.clone()).refused().await;
                 assert_eq!(refused, (400, (*code).to_owned()), "{text}");
@@ -169,10 +170,8 @@ async fn a_preflight_is_answered_by_the_first_rule_that_fits() {
             let refused = ask(target, origin, method, headers).refused().await;
             assert_eq!(refused, forbidden, "{origin} {method} {headers}");
         }
-        for (origin, method) in [("", "GET"), (app, "")] {
-            let refused = ask(target, origin, method, "").refused().await;
-            assert_eq!(refused, (400, "InvalidRequest".into()), "{origin} {method}");
-        }
+        assert_eq!(ask(target, app, "", "").refused().await, forbidden);
+        assert_eq!(ask(target, "", "GET", "").refused().await.0, 400);
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
 };
 
 const METHOD: &str = "x-amz-server-side-encryption";
+const ARN: &str = "arn:aws:kms:us-east-1:000000000000:key/";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
@@ -75,7 +76,7 @@ async fn a_writer_can_choose_a_key_by_name() {
     };
     let key_of = |reply: &Reply| {
         assert_eq!(reply.header(METHOD), "aws:kms");
-        reply.header(KEY_ID).to_owned()
+        reply.header(KEY_ID).strip_prefix(ARN).unwrap().to_owned()
     };
     assert_eq!(key_of(&put(KEY_ID, "photos").ok().await), "photos");
     assert_eq!(key_of(&client.head("/bucket/key").ok().await), "photos");
@@ -111,7 +112,11 @@ async fn a_bucket_can_choose_a_key_by_name() {
         let put = client.put("/bucket/key").body("x");
         let put = if let Some(method) = method { put.header(METHOD, method) } else { put };
         let reply = put.ok().await;
-        assert_eq!(reply.headers.get(KEY_ID).map(|id| id.to_str().unwrap()), id, "{method:?}");
+        assert_eq!(
+            reply.headers.get(KEY_ID).map(|id| id.to_str().unwrap().strip_prefix(ARN).unwrap()),
+            id,
+            "{method:?}"
+        );
         assert_eq!(reply.headers.contains_key(BUCKET_KEY), id.is_some());
     }
 }

@@ -44,6 +44,15 @@ impl Cluster {
         Self { sim, machines, shared }
     }
 
+    /// A host that is no node. No fault befalls it.
+    pub fn add_host<F>(&mut self, name: &str, run: impl Fn() -> F + 'static) -> std::net::IpAddr
+    where
+        F: Future<Output = turmoil::Result> + 'static,
+    {
+        self.sim.host(name, run);
+        self.sim.lookup(name)
+    }
+
     pub fn millis(&self) -> u64 {
         self.shared.time.millis()
     }

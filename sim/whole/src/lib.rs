@@ -12,6 +12,7 @@ pub mod buckets;
 pub mod clients;
 pub mod cluster;
 pub mod content;
+pub mod events;
 pub mod losses;
 pub mod machine;
 pub mod mounts;

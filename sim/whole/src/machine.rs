@@ -10,6 +10,7 @@ pub(crate) use devices::{CALLS, ail};
 
 use crate::{
     buckets::DAY,
+    events::Writers,
     machine::{
         operator::Operator,
         shared::{BACKUPS, Shared},
@@ -331,6 +332,7 @@ impl Machine {
             );
         }
         owned.extend(self.shared.clients.start(self.index, &running));
+        owned.extend(Writers::start(&self.shared, &running));
         loop {
             tokio::select! {
                 biased;
@@ -360,6 +362,7 @@ impl Machine {
             rpc_peers: Vec::new(),
             s3_advertise: None,
             metrics_listen: None,
+            website: None,
             labels: Labels::default(),
             key_file: None,
             vault: Default::default(),

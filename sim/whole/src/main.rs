@@ -1,12 +1,13 @@
 //! ```text
 //! ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]       one seed with an operator
+//! ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]               events, with a target down for so long
 //! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
 //! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]   many, a process each
 //! ```
 
 use ashlar_sim::world::trace::Echo;
 use ashlar_sim_whole::{
-    Settings,
+    Settings, events,
     operations::{self, Plan},
     run,
     soak::soak,
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         eprintln!(
             "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]\n\
              ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]\n\
+             ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]\n\
              ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
@@ -70,6 +72,9 @@ fn one(args: &Args) -> Option<ExitCode> {
     }
     let report = match args.of("--case") {
         Some(name) => operations::run(seed, &Plan::case(name)?, echo),
+        None if args.has("--events") => {
+            events::run(seed, Duration::from_secs(args.of("--events")?.parse().ok()?), echo)
+        }
         None if args.has("--operator") => operations::run(seed, &Plan::random(seed), echo),
         None => run(seed, settings, echo),
     };

@@ -62,3 +62,14 @@ fn random_operators_meet_no_false_claim() {
     );
     assert!(sums.trials.len() >= 10, "{sums:?}");
 }
+
+#[test]
+fn events_survive_faults_and_a_target_that_is_down_for_an_hour() {
+    let mut met = std::collections::BTreeSet::new();
+    for (seed, outage) in [(1, "3600"), (2, "60"), (3, "60"), (4, "60"), (5, "60"), (6, "60")] {
+        let report = run(Path::new(PROGRAM), seed, &["--events", outage]).unwrap();
+        assert!(report.violations.is_empty() && report.done > 0, "{report:?}");
+        met.extend(report.trials.into_keys());
+    }
+    assert!(["kill", "cut_off", "power_cut_all"].iter().all(|fault| met.contains(*fault)), "{met:?}");
+}

@@ -34,3 +34,9 @@ fn status_stays_true_through_the_second_step() {
         check(&["remove-one-of-three", "cancelled-drain"]);
     });
 }
+
+#[test]
+fn every_commit_and_nothing_else_reaches_its_targets_in_order() {
+    let report = run(Path::new(PROGRAM), 1, &["--events", "60"]).unwrap();
+    assert!(report.violations.is_empty() && report.done > 200, "{report:?}");
+}

@@ -317,7 +317,7 @@ impl Model {
                 assert_eq!(result, Err(Refusal::PreconditionFailed));
                 return;
             }
-            Some(Refusal::NoSuchKey { .. }) => {
+            Some(Refusal::NoSuchKey { .. }) if !self.raised => {
                 assert_eq!(result.unwrap().delete_marker, None);
                 return;
             }

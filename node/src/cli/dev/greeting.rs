@@ -21,6 +21,9 @@ pub(super) fn greet(
     for node in nodes {
         println!("  {}", node.addresses().s3_url());
     }
+    if let Some((scheme, address)) = nodes[0].addresses().website {
+        println!("Websites are at {scheme}://BUCKET.localhost:{}", address.port());
+    }
     println!("\nPaste these credentials into a shell:\n");
     println!("export AWS_ACCESS_KEY_ID={}", keys.access_key);
     println!("export AWS_SECRET_ACCESS_KEY={}", keys.secret_key);

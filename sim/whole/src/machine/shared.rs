@@ -1,9 +1,12 @@
 //! The settings of a run, and the state that all of its machines share.
 
-use crate::{clients::Clients, machine::operator::Operator};
+use crate::{clients::Clients, events::Writers, machine::operator::Operator};
 use ashlar_runtime::SimDisk;
 use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 pub const BACKUPS: &str = "/backups";
 
@@ -56,6 +59,8 @@ pub struct Shared {
     pub trace: Trace,
     pub operator: Operator,
     pub clients: Clients,
+    /// Only in a run about event notifications.
+    pub writers: OnceLock<Arc<Writers>>,
     /// Every machine has it mounted at [`BACKUPS`].
     pub backups: SimDisk,
 }
@@ -67,6 +72,7 @@ impl Shared {
             trace: Trace::new(time.clone(), echo),
             operator: Operator::default(),
             clients: Clients::new(seed, time.clone(), settings.clients_per_machine),
+            writers: OnceLock::new(),
             backups: SimDisk::new(),
             settings,
             time,

@@ -1,0 +1,88 @@
+//! Event notifications: a queue for each target in each partition group, the commands that change the queues and
+//! their rules, and the targets in group 0. All exist from feature level 5 on: `docs/formats/events.md`.
+
+use crate::{encoding::Row, rights::Secret};
+use ashlar_types::{
+    BucketId, Timestamp,
+    event::{EventRule, ObjectEvent},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The queue that all listeners of a group read. No target can have this name.
+pub const LISTENERS: &str = "";
+pub const QUEUE_BYTES_DEFAULT: u64 = 1 << 30;
+pub const TARGETS_MAX: usize = 100;
+pub const TARGET_NAME_LEN_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NotifyCommand {
+    /// Replaces the rules of a bucket, and the document that they were made from. Events that wait stay.
+    SetRules { bucket: BucketId, rules: Vec<EventRule>, document: Option<String> },
+    /// Records all events of a bucket, or of all buckets, in the queue [`LISTENERS`] for at least this long. Answers
+    /// `LastEvent`.
+    Listen { bucket: Option<BucketId>, for_ms: u64 },
+    /// Removes a bounded number of events up to this one. Answers `Purged`.
+    Remove { queue: String, through: u64, are_lost: bool },
+    /// The size of all queues together. Also drops a bounded number of events beyond it, and answers `Purged`.
+    SetLimit { bytes: u64 },
+}
+
+/// A row of `Meta`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queues {
+    /// The number of the newest event.
+    pub last: u64,
+    pub limit_bytes: u64,
+    /// A queue is here while a rule names it or an event waits in it.
+    pub by_name: BTreeMap<String, Queue>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queue {
+    /// Those with a rule for it.
+    pub buckets: u64,
+    pub events: u64,
+    /// Of their rows, keys included.
+    pub bytes: u64,
+    /// The numbers of its newest event, and of the newest that was removed.
+    pub last: u64,
+    pub removed: u64,
+    /// Removed without being delivered.
+    pub lost: u64,
+    pub last_loss: Option<Timestamp>,
+}
+
+impl Default for Queues {
+    fn default() -> Self {
+        Self { last: 0, limit_bytes: QUEUE_BYTES_DEFAULT, by_name: BTreeMap::new() }
+    }
+}
+
+impl Queues {
+    pub fn bytes(&self) -> u64 {
+        self.by_name.values().map(|queue| queue.bytes).sum()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventPage {
+    pub events: Vec<ObjectEvent>,
+    /// A reader whose cursor is before this number has missed events.
+    pub removed: u64,
+}
+
+/// A row of `Identities`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Target {
+    pub name: String,
+    /// JSON, which only gateways interpret.
+    pub config: String,
+    pub secret: Secret,
+}
+
+impl Row for Queues {}
+impl Row for Target {}
+impl Row for ObjectEvent {}
+impl Row for Vec<EventRule> {}
+impl Row for String {}

@@ -1,0 +1,109 @@
+//! A listener's subscription: keeps its groups recording events, and reads them with a cursor of its own.
+//!
+//! All listeners of a group share one queue, so their number adds nothing to a write.
+
+use super::targets::DEADLINE;
+use crate::gateway::Gateway;
+use ashlar_catalog::{
+    Ask, ask,
+    command::Done,
+    notify::{LISTENERS, NotifyCommand},
+};
+use ashlar_datapath::query_error;
+use ashlar_s3api::events::Subscription;
+use ashlar_types::{BucketId, GroupId, ObjectError, event::ObjectEvent, service::BucketInfo};
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use std::{sync::Arc, time::Duration};
+
+/// A group records events for so long after a listener has last asked.
+const LEASE_MS: u64 = 60_000;
+const RENEW: Duration = Duration::from_secs(15);
+/// Leaves room for the difference between this node's clock and the group's.
+const LEASE_TRUSTED: Duration = Duration::from_secs(45);
+const POLL: Duration = Duration::from_millis(100);
+/// Of all groups together.
+const EVENTS_AT_ONCE: usize = 512;
+const MISSED: ObjectError = ObjectError::Unavailable("a listener has fallen behind and missed events");
+
+pub(super) struct Listener {
+    gateway: Arc<Gateway>,
+    bucket: Option<BucketId>,
+    /// Each with the last event that was read.
+    groups: Vec<(GroupId, u64)>,
+    /// By the monotonic clock.
+    renewed: Duration,
+    has_more: bool,
+}
+
+impl Listener {
+    pub(super) async fn begin(
+        gateway: Arc<Gateway>,
+        bucket: Option<&BucketInfo>,
+    ) -> Result<Self, ObjectError> {
+        let all: Vec<GroupId> = gateway.member.map.borrow().groups.keys().copied().collect();
+        let groups = all
+            .into_iter()
+            .filter(|group| bucket.map_or(*group != GroupId::SYSTEM, |bucket| bucket.group == *group));
+        let (groups, bucket) = (groups.map(|group| (group, 0)).collect(), bucket.map(|bucket| bucket.id));
+        let mut listener = Self { gateway, bucket, groups, renewed: Duration::ZERO, has_more: false };
+        listener.groups = listener.renew().await?;
+        Ok(listener)
+    }
+
+    /// Returns each group with its newest event.
+    async fn renew(&mut self) -> Result<Vec<(GroupId, u64)>, ObjectError> {
+        let (gateway, bucket, began) =
+            (&*self.gateway, self.bucket, self.gateway.member.env.clock.monotonic());
+        let renew = |group| async move {
+            let Done::LastEvent(last) =
+                gateway.notify(group, NotifyCommand::Listen { bucket, for_ms: LEASE_MS }).await?
+            else {
+                return Err(ObjectError::Internal("metadata returned an outcome of the wrong type"));
+            };
+            Ok((group, last))
+        };
+        let renewing: Vec<_> = self.groups.iter().map(|(group, _)| renew(*group)).collect();
+        let newest = try_join_all(renewing).await?;
+        self.renewed = began;
+        Ok(newest)
+    }
+}
+
+#[async_trait]
+impl Subscription for Listener {
+    async fn next(&mut self) -> Result<Vec<ObjectEvent>, ObjectError> {
+        let (member, renewed) = (Arc::clone(&self.gateway.member), self.renewed);
+        if !self.has_more {
+            member.env.clock.sleep(POLL).await;
+        }
+        if member.env.clock.monotonic() >= renewed + RENEW {
+            self.renew().await?;
+            if member.env.clock.monotonic() >= renewed + LEASE_TRUSTED {
+                return Err(MISSED);
+            }
+        }
+        let limit = u32::try_from(EVENTS_AT_ONCE / self.groups.len().max(1)).unwrap_or(u32::MAX).max(32);
+        let read = |(group, after): &(GroupId, u64)| {
+            member.metadata.ask(
+                *group,
+                ask::Queued { queue: LISTENERS.to_owned(), after: *after, limit },
+                DEADLINE,
+            )
+        };
+        let reading: Vec<_> = self.groups.iter().map(read).collect();
+        let pages = try_join_all(reading).await.map_err(query_error)?;
+        self.has_more = pages.iter().any(|page| page.events.len() == limit as usize);
+        let mut events = Vec::new();
+        for ((_, cursor), page) in self.groups.iter_mut().zip(pages) {
+            if page.removed > *cursor {
+                return Err(MISSED);
+            }
+            *cursor = page.events.last().map_or(*cursor, |event| event.number);
+            events.extend(
+                page.events.into_iter().filter(|event| self.bucket.is_none_or(|id| id == event.bucket_id)),
+            );
+        }
+        Ok(events)
+    }
+}

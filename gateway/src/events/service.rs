@@ -1,0 +1,86 @@
+//! The node's side of the S3 operations for event notifications.
+
+use super::{listener::Listener, targets::DEADLINE};
+use crate::{backend::NodeBackend, gateway::Gateway};
+use ashlar_catalog::{
+    Ask, ask,
+    command::{Command, Done, PartitionCommand, Refusal},
+    notify::NotifyCommand,
+};
+use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_s3api::events::{EventService, Subscription, TargetInfo};
+use ashlar_types::{GroupId, ObjectError, ReadStream, event::EventRule, service::BucketInfo};
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::sync::Arc;
+
+impl Gateway {
+    /// Proposes a command about the queues of a group. The cluster map must have feature level 5.
+    pub async fn notify(&self, group: GroupId, command: NotifyCommand) -> Result<Done, ObjectError> {
+        let metadata = &self.member.metadata;
+        // Only new rules must not be applied twice: a late repetition would undo newer ones.
+        let is_once = matches!(command, NotifyCommand::SetRules { .. });
+        let command = Command::Partition(PartitionCommand::Notify(command));
+        let propose = async || {
+            let request =
+                if is_once { Some(metadata.begin(group).await.map_err(query_error)?) } else { None };
+            metadata.propose(group, request, command.clone(), DEADLINE).await.map_err(propose_error)
+        };
+        match propose().await? {
+            // The group follows the map a moment after `upgrade finalize`.
+            Err(Refusal::NotUnderstood) => {
+                self.member.raise_level(group).await?;
+                propose().await?
+            }
+            outcome => outcome,
+        }
+        .map_err(object_error)
+    }
+}
+
+#[async_trait]
+impl EventService for NodeBackend {
+    async fn targets(&self) -> Result<Vec<TargetInfo>, ObjectError> {
+        Ok(self.gateway()?.targets.list().await?.iter().map(|target| target.info.clone()).collect())
+    }
+
+    async fn test(&self, target: &str, message: Option<Bytes>) -> Result<(), String> {
+        let gateway = self.gateway().map_err(|error| error.to_string())?;
+        let testing = async { gateway.targets.known(target)?.test(&gateway.member.env, message).await };
+        testing.await.map_err(|error| format!("{error:#}"))
+    }
+
+    async fn call(&self, target: &str, document: Bytes) -> Result<http::Response<ReadStream>, String> {
+        let gateway = self.gateway().map_err(|error| error.to_string())?;
+        let calling =
+            async { gateway.targets.known(target)?.webhook(&gateway.member.env)?.call(document).await };
+        calling.await.map_err(|error| format!("{error:#}"))
+    }
+
+    async fn set_rules(
+        &self,
+        bucket: &BucketInfo,
+        rules: Vec<EventRule>,
+        document: Option<String>,
+    ) -> Result<(), ObjectError> {
+        let gateway = self.gateway()?;
+        let set = gateway
+            .notify(bucket.group, NotifyCommand::SetRules { bucket: bucket.id, rules, document })
+            .await;
+        gateway.buckets.settle(bucket, set).await.map(drop)
+    }
+
+    async fn document(&self, bucket: &BucketInfo) -> Result<Option<String>, ObjectError> {
+        let gateway = self.gateway()?;
+        let read = gateway
+            .member
+            .metadata
+            .ask(bucket.group, ask::NotificationDocument { bucket: bucket.id }, DEADLINE)
+            .await;
+        gateway.buckets.settle(bucket, read.map_err(query_error)).await
+    }
+
+    async fn listen(&self, bucket: Option<&BucketInfo>) -> Result<Box<dyn Subscription>, ObjectError> {
+        Ok(Box::new(Listener::begin(Arc::clone(self.gateway()?), bucket).await?))
+    }
+}

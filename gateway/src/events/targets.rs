@@ -1,0 +1,120 @@
+//! The registered targets: reads them from group 0, and connects to them.
+
+use super::{
+    config::{KAFKA, NATS, Secrets, WEBHOOK},
+    kafka::Kafka,
+    nats::Nats,
+    sink::{Message, SEND_TIME_MAX, Sink},
+    webhook::Webhook,
+};
+use anyhow::{Context, bail};
+use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_GUARDS, notify::Target};
+use ashlar_datapath::query_error;
+use ashlar_member::member::Member;
+use ashlar_proto::admin as wire;
+use ashlar_runtime::{ClockExt, Env, RngExt, sync::lock};
+use ashlar_s3api::events::{Dialect, TargetInfo};
+use ashlar_types::{GroupId, ObjectError};
+use bytes::Bytes;
+use std::{
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
+
+pub(super) const DEADLINE: Duration = Duration::from_secs(10);
+
+pub struct Targets {
+    member: Arc<Member>,
+    /// As they were read last. One that has not changed keeps its connections.
+    known: Mutex<Vec<Arc<Registered>>>,
+}
+
+pub struct Registered {
+    stored: Target,
+    /// Without secrets.
+    pub config: wire::Target,
+    pub info: TargetInfo,
+    secrets: Secrets,
+    webhook: OnceLock<Arc<Webhook>>,
+}
+
+impl Targets {
+    pub fn new(member: Arc<Member>) -> Self {
+        Self { member, known: Mutex::default() }
+    }
+
+    /// Linearizable, sorted by name.
+    pub async fn list(&self) -> Result<Vec<Arc<Registered>>, ObjectError> {
+        if self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+            return Ok(Vec::new());
+        }
+        let stored =
+            self.member.metadata.ask(GroupId::SYSTEM, ask::Targets, DEADLINE).await.map_err(query_error)?;
+        let mut known = lock(&self.known);
+        let registered = |stored: Target| {
+            let same = known.iter().find(|known| known.stored == stored).cloned();
+            same.unwrap_or_else(|| Arc::new(Registered::new(stored)))
+        };
+        *known = stored.into_iter().map(registered).collect();
+        Ok(known.clone())
+    }
+
+    /// From the last [`Self::list`] of this node.
+    pub(super) fn known(&self, name: &str) -> anyhow::Result<Arc<Registered>> {
+        lock(&self.known)
+            .iter()
+            .find(|known| known.info.name == name)
+            .cloned()
+            .context("the target was removed")
+    }
+}
+
+impl Registered {
+    /// A target that this release cannot read has no kind, and every connection to it fails.
+    pub fn new(stored: Target) -> Self {
+        let mut config: wire::Target = serde_json::from_str(&stored.config).unwrap_or_default();
+        let secrets: Secrets = serde_json::from_str(&stored.secret.0).unwrap_or_default();
+        let kind = [WEBHOOK, KAFKA, NATS].into_iter().find(|kind| *kind == config.kind).unwrap_or_default();
+        let info = TargetInfo {
+            name: stored.name.clone(),
+            kind,
+            dialect: if config.dialect == "minio" { Dialect::Minio } else { Dialect::Aws },
+            url: (kind == WEBHOOK).then(|| secrets.url.clone()),
+        };
+        (config.name, config.arn) = (stored.name.clone(), info.arn());
+        Self { stored, config, info, secrets, webhook: OnceLock::new() }
+    }
+
+    pub(super) fn webhook(&self, env: &Env) -> anyhow::Result<Arc<Webhook>> {
+        if let Some(known) = self.webhook.get() {
+            return Ok(Arc::clone(known));
+        }
+        let webhook = Arc::new(Webhook::new(env, &self.config, &self.secrets)?);
+        Ok(Arc::clone(self.webhook.get_or_init(|| webhook)))
+    }
+
+    /// Also checks that the topic or stream exists. After a failure, connect again.
+    pub async fn connect(&self, env: &Env) -> anyhow::Result<Arc<dyn Sink>> {
+        let connecting = async {
+            Ok(match self.info.kind {
+                WEBHOOK => self.webhook(env)?.connected().await? as Arc<dyn Sink>,
+                KAFKA => Arc::new(Box::pin(Kafka::connect(&self.config, &self.secrets)).await?),
+                NATS => Arc::new(Box::pin(Nats::connect(&self.config, &self.secrets)).await?),
+                _ => bail!("this release does not know the kind of the target"),
+            })
+        };
+        let connected = env.clock.timeout(SEND_TIME_MAX, Box::pin(connecting)).await;
+        connected
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .with_context(|| format!("cannot connect to {}", self.config.address))
+    }
+
+    /// Connects, and sends the message if there is one.
+    pub async fn test(&self, env: &Env, body: Option<Bytes>) -> anyhow::Result<()> {
+        let sink = self.connect(env).await?;
+        let Some(body) = body else { return Ok(()) };
+        let id = format!("test-{:016X}", env.rng.u64());
+        let message = Message { key: id.clone(), id, time: env.clock.wall(), body };
+        env.clock.timeout(SEND_TIME_MAX, sink.send(&[message])).await?.map(drop)
+    }
+}

@@ -1,0 +1,200 @@
+//! The task that delivers one queue to its target: reads a page, sends it, and removes it from the queue.
+//!
+//! An event is removed only after the target has acknowledged it and all before it. A new leader therefore repeats some
+//! events, and skips none. The first delivery of each event is in order for its key.
+
+use crate::{context::Context, runner::JobError};
+use ashlar_catalog::{Ask, ask, command::Done, notify::NotifyCommand};
+use ashlar_gateway::{
+    events::{
+        sink::{Message, Sink, send_all},
+        targets::Registered,
+    },
+    gateway::Gateway,
+};
+use ashlar_member::text::with_causes;
+use ashlar_runtime::{TaskHandle, sync::lock};
+use ashlar_s3api::events::{event_id, message};
+use ashlar_types::{GroupId, Timestamp, event::ObjectEvent};
+use metrics::{Counter, counter};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+const PAGE: u32 = 512;
+/// Between two reads of a queue that has no whole page, and of one that has been empty for a while.
+const POLL: Duration = Duration::from_millis(10);
+const IDLE_POLL: Duration = Duration::from_millis(50);
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// Between two commands that remove delivered events. A new leader repeats those of so long.
+const REMOVE_INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Longer than the job's back-off.
+const LEASE: Duration = Duration::from_secs(2);
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// Dropping it ends the task.
+pub(super) struct Delivery {
+    target: Arc<Registered>,
+    status: Arc<Mutex<Status>>,
+    task: TaskHandle,
+}
+
+#[derive(Default)]
+struct Status {
+    /// By the monotonic clock.
+    lease_end: Duration,
+    /// Since the job has last asked.
+    delivered: u64,
+    error: Option<String>,
+    oldest: Option<Timestamp>,
+}
+
+impl Delivery {
+    pub(super) fn start(context: &Context, group: GroupId, target: &Arc<Registered>) -> Self {
+        let status = Arc::new(Mutex::new(Status { lease_end: context.now() + LEASE, ..Status::default() }));
+        let labels =
+            [("node", context.member.identity.node.to_string()), ("target", target.info.name.clone())];
+        let worker = Worker {
+            gateway: Arc::clone(&context.gateway),
+            group,
+            target: Arc::clone(target),
+            status: Arc::clone(&status),
+            metric: counter!("events_delivered_total", &labels),
+            sink: None,
+            unsent: Vec::new(),
+            read: 0,
+            removed: 0,
+            last_removal: Duration::ZERO,
+        };
+        Self {
+            target: Arc::clone(target),
+            status,
+            task: context.member.env.tasks.spawn("event-delivery", worker.run()),
+        }
+    }
+
+    /// `false` also after a panic.
+    pub(super) fn serves(&self, target: &Arc<Registered>) -> bool {
+        Arc::ptr_eq(&self.target, target) && !self.task.is_finished()
+    }
+
+    /// Extends the lease. Returns the events delivered since the last call, and the present error.
+    pub(super) fn renew(&self, now: Duration) -> (u64, Option<String>) {
+        let mut status = lock(&self.status);
+        status.lease_end = now + LEASE;
+        (std::mem::take(&mut status.delivered), status.error.clone())
+    }
+
+    pub(super) fn oldest(&self) -> Option<Timestamp> {
+        lock(&self.status).oldest
+    }
+}
+
+struct Worker {
+    gateway: Arc<Gateway>,
+    group: GroupId,
+    target: Arc<Registered>,
+    status: Arc<Mutex<Status>>,
+    metric: Counter,
+    sink: Option<Arc<dyn Sink>>,
+    /// What is left of the last page.
+    unsent: Vec<Message>,
+    /// The numbers of the last event that was read, and of the last that this task has removed.
+    read: u64,
+    removed: u64,
+    last_removal: Duration,
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let clock = Arc::clone(&self.gateway.member.env.clock);
+        let (mut retry, mut last_event) = (RETRY_MIN, clock.monotonic());
+        loop {
+            if clock.monotonic() >= lock(&self.status).lease_end || !self.gateway.member.leads(self.group) {
+                clock.sleep(IDLE_POLL).await;
+                continue;
+            }
+            let before = (self.read, self.unsent.len());
+            let result = self.page().await;
+            lock(&self.status).error = result.as_ref().err().map(|error| with_causes(&**error));
+            let Ok(events) = result else {
+                self.sink = None;
+                // A target that takes some events is not down.
+                if before != (self.read, self.unsent.len()) {
+                    retry = RETRY_MIN;
+                }
+                clock.sleep(retry).await;
+                retry = RETRY_MAX.min(2 * retry);
+                continue;
+            };
+            retry = RETRY_MIN;
+            if events > 0 {
+                last_event = clock.monotonic();
+            }
+            if events < PAGE as usize {
+                clock.sleep(if clock.monotonic() < last_event + IDLE_AFTER { POLL } else { IDLE_POLL }).await;
+            }
+        }
+    }
+
+    /// Returns the number of events sent.
+    async fn page(&mut self) -> Result<usize, JobError> {
+        let gateway = Arc::clone(&self.gateway);
+        let (member, name) = (&gateway.member, self.target.info.name.clone());
+        if self.unsent.is_empty() {
+            self.remove_delivered().await?;
+            // The local read is free; the other one also proves that this node still leads.
+            let queues = super::queues(member, self.group)?;
+            if queues.by_name.get(&name).is_none_or(|queue| queue.events == 0 || queue.last <= self.read) {
+                return Ok(0);
+            }
+            let page = member
+                .metadata
+                .ask(self.group, ask::Queued { queue: name, after: self.read, limit: PAGE }, DEADLINE)
+                .await?;
+            self.unsent = page.events.iter().map(|event| self.message(event)).collect();
+            self.read = page.events.last().map_or(self.read, |event| event.number);
+        }
+        let events = self.unsent.len();
+        lock(&self.status).oldest = self.unsent.iter().map(|message| message.time).min();
+        let sink = match self.sink.clone() {
+            Some(sink) => sink,
+            None => Arc::clone(self.sink.insert(self.target.connect(&member.env).await?)),
+        };
+        let sent = send_all(&*sink, &*member.env.clock, &mut self.unsent).await;
+        let delivered = (events - self.unsent.len()) as u64;
+        self.metric.increment(delivered);
+        let mut status = lock(&self.status);
+        status.delivered += delivered;
+        sent?;
+        status.oldest = None;
+        Ok(events)
+    }
+
+    fn message(&self, event: &ObjectEvent) -> Message {
+        let body = message(event, self.target.info.dialect, &self.gateway.member.region);
+        Message {
+            id: event_id(event),
+            key: format!("{}/{}", event.bucket, event.key),
+            time: event.time,
+            body,
+        }
+    }
+
+    async fn remove_delivered(&mut self) -> Result<(), JobError> {
+        let now = self.gateway.member.env.clock.monotonic();
+        if self.read > self.removed && now >= self.last_removal + REMOVE_INTERVAL {
+            let remove = NotifyCommand::Remove {
+                queue: self.target.info.name.clone(),
+                through: self.read,
+                are_lost: false,
+            };
+            while self.gateway.notify(self.group, remove.clone()).await? == (Done::Purged { more: true }) {}
+            (self.removed, self.last_removal) = (self.read, now);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,232 @@
+//! A run about event notifications: writers on every machine, two webhooks, and the usual faults.
+//!
+//! The bucket keeps all versions, so its final listing is the truth: each webhook must have received exactly the events of
+//! those versions, and first received those of each key in their order. One webhook is down for a long time.
+
+mod receiver;
+
+use crate::{
+    Report, Settings,
+    buckets::{BUCKETS, OWNER},
+    cluster::Cluster,
+    machine::{Failure, shared::Shared},
+    trials::Trials,
+};
+use ashlar_catalog::{command::SystemCommand, notify::NotifyCommand};
+use ashlar_gateway::events::config::{WEBHOOK, to_stored};
+use ashlar_node::compose::running::Running;
+use ashlar_runtime::{RngExt, TaskHandle, sync::lock};
+use ashlar_sim::world::{Seed, trace::Echo};
+use ashlar_types::{
+    BodyFrame, BucketName, Bypass, EtagCondition, ListEntry, ObjectKey, ObjectMetadata, VersionId,
+    VersionQuery, WriteCondition,
+    event::{EventName, EventRule},
+    service::{BucketInfo, DeleteKey, Payload, PutObject},
+};
+use bytes::Bytes;
+use receiver::Receiver;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+const KEYS: u64 = 12;
+const STEP: Duration = Duration::from_secs(120);
+/// For all events to arrive once nothing is wrong.
+const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
+
+/// The ids of the versions of each key, the oldest first.
+type Versions = BTreeMap<String, Vec<String>>;
+
+/// The clients of such a run.
+#[derive(Default)]
+pub struct Writers {
+    /// `None` while they rest.
+    bucket: Mutex<Option<Arc<BucketInfo>>>,
+    acknowledged: Mutex<Vec<(ObjectKey, VersionId)>>,
+}
+
+impl Writers {
+    pub(crate) fn start(shared: &Arc<Shared>, running: &Arc<Running>) -> Option<TaskHandle> {
+        let (writers, node) = (Arc::clone(shared.writers.get()?), Arc::clone(running));
+        Some(running.env.tasks.spawn("event-writer", async move {
+            loop {
+                node.env.clock.sleep(Duration::from_millis(20 + node.env.rng.below(100))).await;
+                let Some(bucket) = lock(&writers.bucket).clone() else { continue };
+                let key = ObjectKey::parse(&format!("k{}", node.env.rng.below(KEYS))).expect("it is a key");
+                if let Some(version) = Box::pin(write(&node, bucket, key.clone())).await {
+                    lock(&writers.acknowledged).push((key, version));
+                }
+            }
+        }))
+    }
+}
+
+/// A delete, a put, or a put that is refused if the key exists.
+async fn write(node: &Running, bucket: Arc<BucketInfo>, key: ObjectKey) -> Option<VersionId> {
+    let (kind, mut condition) = (node.env.rng.below(4), WriteCondition::default());
+    if kind == 0 {
+        let deleted = node
+            .store
+            .delete_objects(
+                &bucket,
+                vec![DeleteKey { key, version: None, condition }],
+                OWNER,
+                Bypass::Nothing,
+            )
+            .await;
+        return deleted.ok()?.pop()?.ok()?.delete_marker;
+    }
+    condition.if_none_match = (kind == 1).then_some(EtagCondition::Any);
+    let body = Box::pin(futures_util::stream::iter([Ok(BodyFrame::Data(Bytes::from_static(b"x")))]));
+    let payload = Payload { body, len: Some(1), content_md5: None, checksum: None };
+    let put = PutObject {
+        bucket,
+        key,
+        metadata: ObjectMetadata::default(),
+        condition,
+        append_at: None,
+        seal: Default::default(),
+        payload,
+    };
+    node.store.put_object(put).await.ok()?.version_id
+}
+
+/// Runs a seed. Blocks; one run a process.
+pub fn run(seed: u64, outage: Duration, echo: Echo) -> Report {
+    let mut random = Seed::new(seed);
+    let settings = Settings {
+        machines: 3,
+        founders: 3,
+        drives: 3,
+        profile: "4+2",
+        clients_per_machine: 0,
+        ..Settings::of(seed, 1)
+    };
+    let shared = Arc::new(Shared::new(settings, random.fork(), echo));
+    let writers = Arc::clone(shared.writers.get_or_init(Arc::default));
+    let mut cluster = Cluster::new(Arc::clone(&shared), &mut random);
+    let mut trials = Trials::new(random.fork(), random.fork());
+    let mut report = Report { seed, ..Report::default() };
+    if let Err(violation) = steps(&mut cluster, &mut trials, &writers, outage) {
+        report.violations.push(violation.to_string());
+    }
+    report.done = lock(&writers.acknowledged).len() as u64;
+    (report.trials, report.trace) = (trials.counts(), shared.trace.hash());
+    report.simulated_seconds = cluster.millis() as f64 / 1000.0;
+    report
+}
+
+fn steps(
+    cluster: &mut Cluster,
+    trials: &mut Trials,
+    writers: &Writers,
+    outage: Duration,
+) -> Result<(), Failure> {
+    let [steady, late] = ["steady", "late"].map(|name| Receiver::start(cluster, name));
+    if !cluster.until(STEP, |cluster| cluster.shared.operator.is_ready())? {
+        return Err("the cluster does not form".into());
+    }
+    let targets = [&steady, &late].map(|receiver| (receiver.name, receiver.url.clone()));
+    let bucket = on_a_node(cluster, trials, move |node| configure(node, targets.clone()))?;
+    let write_through_faults = |cluster: &mut Cluster, trials: &mut Trials| {
+        *lock(&writers.bucket) = Some(Arc::clone(&bucket));
+        trials.round(cluster)?;
+        *lock(&writers.bucket) = None;
+        // Longer than the deadline of a write, so that none is still on its way.
+        wait(cluster, trials, Duration::from_secs(40), || false)?;
+        let bucket = Arc::clone(&bucket);
+        on_a_node(cluster, trials, move |node| versions(node, Arc::clone(&bucket)))
+    };
+
+    late.set_down(true);
+    let back = Duration::from_millis(cluster.millis()) + outage;
+    let truth = write_through_faults(cluster, trials)?;
+    wait(cluster, trials, DELIVERED_WITHIN, || steady.received() == truth)?;
+    steady.check(&truth)?;
+    let rest = back.saturating_sub(Duration::from_millis(cluster.millis()));
+    wait(cluster, trials, rest, || false)?;
+    late.check(&Versions::new())?;
+
+    late.set_down(false);
+    let truth = write_through_faults(cluster, trials)?;
+    wait(cluster, trials, DELIVERED_WITHIN, || steady.received() == truth && late.received() == truth)?;
+    let is_kept = |(key, id): &&(ObjectKey, VersionId)| {
+        truth.get(key.as_str()).is_some_and(|ids| ids.contains(&id.to_string()))
+    };
+    if let Some(lost) = lock(&writers.acknowledged).iter().find(|written| !is_kept(written)) {
+        return Err(format!("an acknowledged version is lost: {lost:?}").into());
+    }
+    steady.check(&truth).and(late.check(&truth))
+}
+
+/// Also restarts machines that have stopped.
+fn wait(
+    cluster: &mut Cluster,
+    trials: &mut Trials,
+    limit: Duration,
+    is_over: impl Fn() -> bool,
+) -> Result<(), Failure> {
+    let end = Duration::from_millis(cluster.millis()) + limit;
+    while Duration::from_millis(cluster.millis()) < end && !is_over() {
+        cluster.run_for(Duration::from_millis(500))?;
+        trials.mend(cluster);
+    }
+    Ok(())
+}
+
+fn on_a_node<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
+    cluster: &mut Cluster,
+    trials: &mut Trials,
+    work: impl FnOnce(Arc<Running>) -> F + Send + 'static,
+) -> Result<T, Failure> {
+    let result = Arc::new(Mutex::new(None));
+    let set = Arc::clone(&result);
+    let machine =
+        cluster.machines.iter().find(|machine| machine.running().is_some()).ok_or("no machine runs")?;
+    machine.order(Box::new(move |node| {
+        Box::pin(async move {
+            let done = work(node).await;
+            *lock(&set) = Some(done);
+        })
+    }));
+    wait(cluster, trials, STEP, || lock(&result).is_some())?;
+    lock(&result).take().ok_or("a node does not answer")?
+}
+
+async fn configure(node: Arc<Running>, targets: [(&str, String); 2]) -> Result<Arc<BucketInfo>, Failure> {
+    let mut rules = Vec::new();
+    for (name, address) in targets {
+        let target = ashlar_proto::admin::Target {
+            name: name.into(),
+            kind: WEBHOOK.into(),
+            address,
+            ..Default::default()
+        };
+        let ashlar_catalog::notify::Target { name, config, secret } = to_stored(target, String::new())?;
+        let events = [EventName::Put, EventName::DeleteMarker].into_iter().collect();
+        rules.push(EventRule { target: name.clone(), events, ..EventRule::default() });
+        node.system(SystemCommand::PutTarget { name, config, secret, replace: false }).await?;
+    }
+    let bucket = node.gateway.buckets.get_fresh(&BucketName::parse(BUCKETS[1])?).await?;
+    node.gateway
+        .notify(bucket.group, NotifyCommand::SetRules { bucket: bucket.id, rules, document: None })
+        .await?;
+    Ok(Arc::new(bucket))
+}
+
+async fn versions(node: Arc<Running>, bucket: Arc<BucketInfo>) -> Result<Versions, Failure> {
+    let (mut all, mut query) =
+        (Versions::new(), VersionQuery { max_entries: 1000, ..VersionQuery::default() });
+    loop {
+        let page = node.store.list_versions(&bucket, query.clone()).await?;
+        for entry in page.entries {
+            if let ListEntry::Object(info) = entry {
+                all.entry(info.key.to_string()).or_default().insert(0, info.version_id.to_string());
+            }
+        }
+        let Some(next) = page.next else { return Ok(all) };
+        (query.key_after, query.version_after) = next;
+    }
+}

@@ -1,0 +1,141 @@
+//! Event notifications: the kinds of events, the rules that select them, and what is recorded of each.
+//!
+//! All of these are stored from feature level 5 on. New kinds go to the end.
+
+use crate::{BucketId, BucketName, ETag, StorageClass, Timestamp, VersionId};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventName {
+    Put,
+    Post,
+    Copy,
+    CompleteUpload,
+    Delete,
+    DeleteMarker,
+    PutTags,
+    DeleteTags,
+    PutAcl,
+    PutRetention,
+    PutLegalHold,
+    RestoreBegun,
+    RestoreCompleted,
+    RestoreEnded,
+    Expired,
+    ExpiredWithMarker,
+    Transition,
+    /// Only for listeners of all buckets.
+    BucketCreated,
+}
+
+/// A set of [`EventName`]s, one bit each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventSet(u64);
+
+impl EventSet {
+    pub fn has(self, name: EventName) -> bool {
+        self.0 & 1 << name as u32 != 0
+    }
+
+    pub fn overlaps(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+impl FromIterator<EventName> for EventSet {
+    fn from_iter<I: IntoIterator<Item = EventName>>(names: I) -> Self {
+        Self(names.into_iter().fold(0, |bits, name| bits | 1 << name as u32))
+    }
+}
+
+/// Which events of a bucket go to a target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRule {
+    pub id: String,
+    pub target: String,
+    pub events: EventSet,
+    pub prefix: String,
+    pub suffix: String,
+}
+
+impl EventRule {
+    pub fn matches(&self, name: EventName, key: &str) -> bool {
+        self.events.has(name) && key.starts_with(&self.prefix) && key.ends_with(&self.suffix)
+    }
+
+    /// Whether one event can match both rules.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.events.overlaps(other.events)
+            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
+            && (self.suffix.ends_with(&other.suffix) || other.suffix.ends_with(&self.suffix))
+    }
+}
+
+/// The request that causes a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cause {
+    pub user: String,
+    pub bucket_owner: String,
+    pub client: String,
+    pub user_agent: String,
+    pub request_id: String,
+    pub host_id: String,
+    /// Replaces the name of the event, where the metadata command is the same for several operations.
+    pub name: Option<EventName>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectEvent {
+    pub name: EventName,
+    /// Counts the events of its metadata group.
+    pub number: u64,
+    /// By the group's clock.
+    pub time: Timestamp,
+    pub bucket_id: BucketId,
+    pub bucket: BucketName,
+    /// Empty: the default region.
+    pub location: String,
+    /// Empty for an event of the bucket itself.
+    pub key: String,
+    /// `None` also for the null version.
+    pub version: Option<VersionId>,
+    /// `None` for deletions.
+    pub object: Option<EventObject>,
+    /// The id of the rule that selected it.
+    pub rule: String,
+    /// Background work has one without a user.
+    pub cause: Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventObject {
+    pub size: u64,
+    pub etag: ETag,
+    pub content_type: Option<String>,
+    pub user_metadata: Vec<(String, String)>,
+    /// As [`StorageClass::name`] has it.
+    pub class: String,
+    pub restored_until: Option<Timestamp>,
+}
+
+impl EventObject {
+    pub fn new(size: u64, etag: &ETag, metadata: &crate::ObjectMetadata) -> Self {
+        let restored_until = match metadata.archived {
+            Some(crate::Archived::Restored { until }) => Some(until),
+            Some(_) | None => None,
+        };
+        Self {
+            size,
+            etag: etag.clone(),
+            content_type: metadata.headers.content_type.clone(),
+            user_metadata: metadata.user.clone(),
+            class: StorageClass::name(metadata.class()).to_owned(),
+            restored_until,
+        }
+    }
+}
