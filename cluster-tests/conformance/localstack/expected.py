@@ -15,8 +15,8 @@ def resource(*snapshots):
 
 FAILURES = {
     "website/test_validate_website_configuration": (
-        f"{RESOURCE}; the message of MalformedXML ends with a period",
-        [*resource(*(f"invalid-website-conf-{index}" for index in range(8))), "invalid-website-conf-7/Error/Message"],
+        RESOURCE,
+        resource(*(f"invalid-website-conf-{index}" for index in range(8))),
     ),
     "website/test_crud_website_configuration": (RESOURCE, resource("get-no-such-website-config")),
     "sqs/test_delete_objects": ("deleting a key that does not exist causes no event", ["AssertionError in line 332"]),

@@ -1,0 +1,75 @@
+"""What a webhook costs 4 KiB PUTs, and how long their events take. Run it alone, with a release build."""
+
+import asyncio
+import contextlib
+import datetime
+import statistics
+import threading
+import time
+
+from receiver import notify, rule, target
+from world import until
+
+SECONDS = 8
+ROUNDS = 5
+
+
+@contextlib.contextmanager
+def cheap_receiver(port):
+    """Shares the processors with the nodes, so it parses nothing. Yields each event's arrival and its time as text."""
+    arrivals = []
+
+    class Hook(asyncio.Protocol):
+        def connection_made(self, transport):
+            self.transport, self.read = transport, b""
+
+        def data_received(self, data):
+            self.read += data
+            if self.read.endswith(b"}"):
+                arrivals.append((time.time(), self.read.partition(b'"eventTime":"')[2][:24]))
+                self.transport.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+                self.read = b""
+
+    loop = asyncio.new_event_loop()
+    server = loop.run_until_complete(loop.create_server(Hook, "127.0.0.1", port))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    try:
+        yield arrivals
+    finally:
+        loop.call_soon_threadsafe(server.close)
+
+
+def event_cost(world):
+    def puts(*more):
+        words = ["--bucket", "speed", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
+        (operation,) = world.cluster.load(*words, "--time", f"{SECONDS}s", *more)
+        assert not operation["errors"]
+        return operation["requests"] / SECONDS
+
+    def delays(arrivals):
+        written = [(at, datetime.datetime.fromisoformat(text.decode())) for at, text in arrivals if text]
+        return statistics.quantiles([(at - committed.timestamp()) * 1000 for at, committed in written], n=100)
+
+    world.s3().create_bucket(Bucket="speed")
+    with cheap_receiver(world.port + 25) as arrivals:
+        arn = world.say("target", "add", "speed", "--webhook", f"http://127.0.0.1:{world.port + 25}/")["arn"]
+        rounds = []
+        for _ in range(ROUNDS):
+            notify(world, "speed")
+            plain = puts()
+            notify(world, "speed", rule(arn, ["s3:ObjectCreated:*"]))
+            rounds.append((puts() / plain, plain))
+            until("the delivery", lambda: target(world, "speed")["waiting"] == 0)
+        full, (ratio, plain) = delays(arrivals), sorted(rounds)[ROUNDS // 2]
+        arrivals.clear()
+        puts("--rate", str(round(plain / 2)))
+        half = delays(arrivals)
+    print(
+        f"with a webhook: {ratio:.2f} of {plain:.0f} PUTs a second; rounds {min(rounds)[0]:.2f} to {max(rounds)[0]:.2f}"
+    )
+    print(f"commit to receiver, p50 and p99: {half[49]:.0f} and {half[98]:.0f} ms at half load, ", end="")
+    print(f"{full[49]:.0f} and {full[98]:.0f} ms at full load")
+    assert ratio >= 0.85 and half[98] < 100 and full[98] < 1000
+
+
+PARTS = [event_cost]
