@@ -7,23 +7,22 @@ mod receiver;
 
 use crate::{
     Report, Settings,
-    buckets::{BUCKETS, OWNER},
+    buckets::BUCKETS,
     cluster::Cluster,
     machine::{Failure, shared::Shared},
     trials::Trials,
+    writers::Writers,
 };
 use ashlar_catalog::{command::SystemCommand, notify::NotifyCommand};
 use ashlar_gateway::events::config::{WEBHOOK, to_stored};
 use ashlar_node::compose::running::Running;
-use ashlar_runtime::{RngExt, TaskHandle, sync::lock};
+use ashlar_runtime::sync::lock;
 use ashlar_sim::world::{Seed, trace::Echo};
 use ashlar_types::{
-    BodyFrame, BucketName, Bypass, EtagCondition, ListEntry, ObjectKey, ObjectMetadata, VersionId,
-    VersionQuery, WriteCondition,
+    BucketName, ListEntry, ObjectKey, VersionId, VersionQuery,
     event::{EventName, EventRule},
-    service::{BucketInfo, DeleteKey, Payload, PutObject},
+    service::BucketInfo,
 };
-use bytes::Bytes;
 use receiver::Receiver;
 use std::{
     collections::BTreeMap,
@@ -31,67 +30,12 @@ use std::{
     time::Duration,
 };
 
-const KEYS: u64 = 12;
 const STEP: Duration = Duration::from_secs(120);
 /// For all events to arrive once nothing is wrong.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The ids of the versions of each key, the oldest first.
 type Versions = BTreeMap<String, Vec<String>>;
-
-/// The clients of such a run.
-#[derive(Default)]
-pub struct Writers {
-    /// `None` while they rest.
-    bucket: Mutex<Option<Arc<BucketInfo>>>,
-    acknowledged: Mutex<Vec<(ObjectKey, VersionId)>>,
-}
-
-impl Writers {
-    pub(crate) fn start(shared: &Arc<Shared>, running: &Arc<Running>) -> Option<TaskHandle> {
-        let (writers, node) = (Arc::clone(shared.writers.get()?), Arc::clone(running));
-        Some(running.env.tasks.spawn("event-writer", async move {
-            loop {
-                node.env.clock.sleep(Duration::from_millis(20 + node.env.rng.below(100))).await;
-                let Some(bucket) = lock(&writers.bucket).clone() else { continue };
-                let key = ObjectKey::parse(&format!("k{}", node.env.rng.below(KEYS))).expect("it is a key");
-                if let Some(version) = Box::pin(write(&node, bucket, key.clone())).await {
-                    lock(&writers.acknowledged).push((key, version));
-                }
-            }
-        }))
-    }
-}
-
-/// A delete, a put, or a put that is refused if the key exists.
-async fn write(node: &Running, bucket: Arc<BucketInfo>, key: ObjectKey) -> Option<VersionId> {
-    let (kind, mut condition) = (node.env.rng.below(4), WriteCondition::default());
-    if kind == 0 {
-        let deleted = node
-            .store
-            .delete_objects(
-                &bucket,
-                vec![DeleteKey { key, version: None, condition }],
-                OWNER,
-                Bypass::Nothing,
-            )
-            .await;
-        return deleted.ok()?.pop()?.ok()?.delete_marker;
-    }
-    condition.if_none_match = (kind == 1).then_some(EtagCondition::Any);
-    let body = Box::pin(futures_util::stream::iter([Ok(BodyFrame::Data(Bytes::from_static(b"x")))]));
-    let payload = Payload { body, len: Some(1), content_md5: None, checksum: None };
-    let put = PutObject {
-        bucket,
-        key,
-        metadata: ObjectMetadata::default(),
-        condition,
-        append_at: None,
-        seal: Default::default(),
-        payload,
-    };
-    node.store.put_object(put).await.ok()?.version_id
-}
 
 /// Runs a seed. Blocks; one run a process.
 pub fn run(seed: u64, outage: Duration, echo: Echo) -> Report {

@@ -20,6 +20,7 @@ pub mod operations;
 pub mod run;
 pub mod soak;
 pub mod trials;
+pub mod writers;
 
 pub use machine::shared::Settings;
 pub use run::{Report, run};

@@ -10,7 +10,6 @@ pub(crate) use devices::{CALLS, ail};
 
 use crate::{
     buckets::DAY,
-    events::Writers,
     machine::{
         operator::Operator,
         shared::{BACKUPS, Shared},
@@ -332,7 +331,7 @@ impl Machine {
             );
         }
         owned.extend(self.shared.clients.start(self.index, &running));
-        owned.extend(Writers::start(&self.shared, &running));
+        owned.extend(self.shared.writers.get().map(|writers| writers.start(&running)));
         loop {
             tokio::select! {
                 biased;

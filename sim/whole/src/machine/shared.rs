@@ -1,6 +1,6 @@
 //! The settings of a run, and the state that all of its machines share.
 
-use crate::{clients::Clients, events::Writers, machine::operator::Operator};
+use crate::{clients::Clients, machine::operator::Operator, writers::Writers};
 use ashlar_runtime::SimDisk;
 use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
 use std::{
