@@ -7,6 +7,7 @@ import urllib3
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
 from logins import certificate
 from receiver import by_key, notify, overwrite, receiver, rule, size, target
 from world import ROOT_KEYS, error, keys_of, policy, until
@@ -114,6 +115,31 @@ def targets_and_rules(world):
         until("the rule to go with its bucket", lambda: world.run("target", "remove", "safe").returncode == 0)
 
 
+def changed_target(world):
+    """An address gets no event of a write that began after the target was replaced or removed."""
+    world.s3().create_bucket(Bucket="moved")
+    with receiver() as old, receiver() as new:
+        arn = world.say("target", "add", "moved", "--webhook", old.url)["arn"]
+        notify(world, "moved", rule(arn))
+        overwrite(world, "moved", [1], 1)
+        old.records(1)
+        until("an empty queue", lambda: target(world, "moved")["waiting"] == 0)
+        world.say("target", "add", "moved", "--webhook", new.url, "--replace")
+        overwrite(world, "moved", [2], 1)
+        assert [size(record) for record in new.records(1) + old.records(1)] == [2, 1]
+        until("an empty queue", lambda: target(world, "moved")["waiting"] == 0)
+        assert "remove their rules" in world.say("target", "remove", "moved", "--force")["warnings"][-1]
+        overwrite(world, "moved", [3], 1)
+        until("the loss", lambda: "target moved has lost 1 " in job(world)["last_error"])
+        new.records(1)
+        try:
+            refusal = notify(world, "moved", rule(arn))
+        except ClientError as refused:
+            refusal = refused.response["Error"]["Message"]
+        assert refusal.endswith(f"{arn}: The destination queue does not exist")
+        notify(world, "moved")
+
+
 def outage_and_restart(world):
     """One target is down while all nodes are killed. The other is not delayed."""
     world.s3().create_bucket(Bucket="outage")
@@ -208,4 +234,4 @@ def object_lambda(world):
         assert signed_get(url).status == 400
 
 
-PARTS = [every_kind, targets_and_rules, outage_and_restart, listening, object_lambda]
+PARTS = [every_kind, targets_and_rules, outage_and_restart, changed_target, listening, object_lambda]

@@ -115,6 +115,8 @@ def routing(world):
     assert {path: seen(world.visit("app.localhost", path)) for path in expected} == expected
     put = world.s3().put_bucket_website
     assert error(put, Bucket="app", WebsiteConfiguration=PAGES | {"RoutingRules": rules * 17}) == "InvalidRequest"
+    path = [{"Redirect": {"ReplaceKeyWith": "/index.html", "HttpRedirectCode": "200"}}]
+    assert error(put, Bucket="app", WebsiteConfiguration=PAGES | {"RoutingRules": path}) == "InvalidRequest"
     put(Bucket="app", WebsiteConfiguration={"RedirectAllRequestsTo": {"HostName": "new.example"}})
     assert seen(world.visit("app.localhost", "/a?b")) == (301, "http://new.example/a?b")
 

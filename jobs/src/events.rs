@@ -179,9 +179,13 @@ impl Events {
             .increment(queue.lost.saturating_sub(counted));
         let why = match self.deliveries.get(name) {
             Some(None) => "it was removed, but buckets still have rules for it",
-            Some(Some(_)) | None => "its queue is full (see the setting event-queue)",
+            Some(Some(_)) | None => {
+                "its queue is full (see the setting event-queue), or it was removed for a time"
+            }
         };
-        is_recent.then(|| format!("target {name} has lost {} events: {why}", queue.lost))
+        is_recent.then(|| {
+            format!("target {name} has lost {} events in all, some in the last minute: {why}", queue.lost)
+        })
     }
 
     async fn trim_listeners(&mut self, context: &Context, queues: &Queues) -> Result<(), ObjectError> {

@@ -8,7 +8,13 @@ use super::{
     webhook::Webhook,
 };
 use anyhow::{Context, bail};
-use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_GUARDS, notify::Target};
+use ashlar_catalog::{
+    Ask,
+    ask::{self, Question},
+    command::FEATURE_LEVEL_GUARDS,
+    notify::Target,
+    query::Query,
+};
 use ashlar_datapath::query_error;
 use ashlar_member::member::Member;
 use ashlar_proto::admin as wire;
@@ -59,6 +65,13 @@ impl Targets {
         Ok(known.clone())
     }
 
+    /// Whether this node's replica of group 0 shows that the target was replaced or removed.
+    pub fn has_changed(&self, target: &Registered) -> bool {
+        let tables = self.member.metadata_node.tables(GroupId::SYSTEM);
+        let stored = tables.and_then(|tables| ask::Targets::unpack(tables.query(&Query::Targets).ok()?).ok());
+        stored.is_some_and(|stored| !stored.contains(&target.stored))
+    }
+
     /// From the last [`Self::list`] of this node.
     pub(super) fn known(&self, name: &str) -> anyhow::Result<Arc<Registered>> {
         lock(&self.known)
@@ -106,7 +119,7 @@ impl Registered {
         let connected = env.clock.timeout(SEND_TIME_MAX, Box::pin(connecting)).await;
         connected
             .unwrap_or_else(|elapsed| Err(elapsed.into()))
-            .with_context(|| format!("cannot connect to {}", self.config.address))
+            .with_context(|| format!("cannot use {}", self.config.address))
     }
 
     /// Connects, and sends the message if there is one.

@@ -158,6 +158,10 @@ impl Worker {
             self.unsent = page.events.iter().map(|event| self.message(event)).collect();
             self.read = page.events.last().map_or(self.read, |event| event.number);
         }
+        // The job replaces this task within seconds. Until then, the old address must get nothing more.
+        if gateway.targets.has_changed(&self.target) {
+            return Ok(0);
+        }
         let events = self.unsent.len();
         lock(&self.status).oldest = self.unsent.iter().map(|message| message.time).min();
         let sink = match self.sink.clone() {

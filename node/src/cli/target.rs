@@ -53,7 +53,7 @@ pub(super) struct Add {
     #[arg(long, value_name = "HOST:PORT", group = "kind", requires = "topic")]
     nats: Option<String>,
     /// The Kafka topic, or the subject of a JetStream stream. It must exist.
-    #[arg(long, visible_alias = "subject", conflicts_with = "webhook")]
+    #[arg(long, visible_alias = "subject", value_name = "TOPIC_OR_SUBJECT", conflicts_with = "webhook")]
     topic: Option<String>,
     /// The format of events.
     #[arg(long, default_value = "aws", value_parser = ["aws", "minio"], ignore_case = true)]

@@ -38,8 +38,12 @@ pub(crate) struct Configuration<'a> {
 
 /// Each destination with what is wrong with it.
 pub(crate) fn invalid_destinations(destinations: Vec<(String, String)>) -> S3Error {
-    let error = S3Error::new(ErrorCode::InvalidArgument)
-        .message("Unable to validate the following destination configurations");
+    let mut message = "Unable to validate the following destination configurations".to_owned();
+    // Command-line clients print only the message. For the ARNs of AWS it stays exactly that of AWS.
+    if let Some((destination, why)) = destinations.iter().find(|(shown, _)| !shown.starts_with("arn:aws:")) {
+        message = format!("{message}: {destination}: {why}");
+    }
+    let error = invalid(message);
     let numbered = ARGUMENTS.into_iter().zip(destinations);
     numbered.fold(error, |error, ((name, value), (destination, why))| {
         error.element(name, destination).element(value, why)

@@ -191,6 +191,11 @@ impl Redirect {
             {
                 "A rule with the code 200 or 404 serves another key of this bucket, so it has neither HostName nor Protocol."
             }
+            Self { prefix: Some(key), .. } | Self { key: Some(key), .. }
+                if redirect.serves_in_place() && key.starts_with('/') =>
+            {
+                "A rule with the code 200 or 404 names a key, not a path: write index.html instead of /index.html."
+            }
             _ if redirect == Self::default() => "Redirect cannot be empty.",
             _ => return Ok(redirect),
         };

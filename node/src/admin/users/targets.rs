@@ -8,7 +8,7 @@ use ashlar_catalog::{
 };
 use ashlar_datapath::object_error;
 use ashlar_gateway::events::{config, targets::Registered};
-use ashlar_member::cluster::error::ChangeError;
+use ashlar_member::{cluster::error::ChangeError, text::with_causes};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::events::test_message;
 use ashlar_types::GroupId;
@@ -83,7 +83,9 @@ impl IdentityService {
         }
         let mut reply = target.config.clone();
         if let Err(error) = target.test(&running.env, None).await {
-            reply.warnings.push(format!("the target is stored, but cannot be used now: {error:#}"));
+            reply
+                .warnings
+                .push(format!("the target is stored, but cannot be used now: {}", with_causes(&*error)));
         }
         if has_secret && !reply.tls {
             reply.warnings.push("the secret is sent without TLS".to_owned());
@@ -112,6 +114,12 @@ impl IdentityService {
         }
         let outcome = self.running()?.propose_system(SystemCommand::DeleteTarget { name }).await;
         outcome.map_err(ChangeError::from)?.map_err(|_| no_such_target())?;
+        if waiting > 0 {
+            warnings.push("the waiting events are discarded".to_owned());
+        }
+        if buckets > 0 {
+            warnings.push("the buckets' further events are lost until you remove their rules".to_owned());
+        }
         Ok(wire::Updated { changed: true, warnings })
     }
 
@@ -121,7 +129,7 @@ impl IdentityService {
         let message = test_message("", env.clock.wall(), "", &format!("ashlar-{}", self.shared.addresses.s3));
         let tested = target.ok_or_else(no_such_target)?.test(env, Some(message)).await;
         tested.map_err(|error| {
-            Status::failed_precondition(format!("the test event was not accepted: {error:#}"))
+            Status::failed_precondition(format!("the test event was not accepted: {}", with_causes(&*error)))
         })?;
         Ok(wire::Changed {})
     }
