@@ -81,6 +81,7 @@ def kafka(world):
         "controller.quorum.voters": f"1@127.0.0.1:{port + 2}",
         "controller.listener.names": "CONTROLLER",
         "listeners": f"SASL_PLAINTEXT://127.0.0.1:{port},PLAINTEXT://{plain},CONTROLLER://127.0.0.1:{port + 2}",
+        "listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.sasl_plaintext.plain.sasl.jaas.config": login,
         "log.dirs": world.folder / "kafka",
@@ -110,7 +111,7 @@ def kafka(world):
     )
     world.secrets.append(PASSWORD)
     with broker():
-        assert "cannot connect" in world.say(*add, "--secret-file", world.file("password", "wrong"))["warnings"][0]
+        assert "cannot use" in world.say(*add, "--secret-file", world.file("password", "wrong"))["warnings"][0]
         assert "does not exist" in world.say(*add, "--secret-file", world.file("password", PASSWORD))["warnings"][0]
         tool("TopicCommand", "--create", "--partitions", "3")
         world.say("target", "test", "kafka")

@@ -40,7 +40,7 @@ def mc_events(world):
         for name in ("a.txt", "a.jpg"):
             mc(world, "cp", world.file(name, "x"), "store/mc-events/")
         assert by_key(hook.records(1)) == {"a.jpg": ["s3:ObjectCreated:Put"]}
-        mc(world, "event", "rm", "store/mc-events", arn)
+        mc(world, "event", "rm", "store/mc-events", arn, "--suffix", ".jpg")
         assert mc(world, "event", "ls", "store/mc-events") == ""
 
 
