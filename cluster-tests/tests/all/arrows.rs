@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 23] = [
+const ARROWS: [(&str, &[&str]); 24] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -28,6 +28,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
     ("metadata", &["types", "kv", "catalog", "hashing", "placement", "runtime", "proto", "rpc"]),
     ("datapath", &["types", "erasure", "hashing", "placement", "catalog", "runtime"]),
     ("s3api", &["types", "runtime", "hashing"]),
+    ("s3client", &["types", "runtime"]),
     ("preflight", &["runtime"]),
     (
         "member",
@@ -59,6 +60,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
             "metadata",
             "datapath",
             "s3api",
+            "s3client",
             "member",
         ],
     ),
@@ -79,7 +81,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
         ],
     ),
     ("node", LIBRARIES),
-    ("bench", &["types", "runtime"]),
+    ("bench", &["types", "runtime", "s3client"]),
     ("sim", SIMULATED),
     ("sim/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),

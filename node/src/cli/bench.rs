@@ -16,10 +16,8 @@ use ashlar_member::{cluster::settings::duration::parse_duration, size::parse_siz
 use ashlar_runtime::{Env, TaskHandle};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use ashlar_types::Timestamp;
-use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use http::{Request, Uri, uri::Authority};
-use http_body_util::Full;
 use serde::{Deserialize, Serialize};
 use std::{
     ffi::OsString,
@@ -163,7 +161,7 @@ struct Document {
 struct Keys(SigV4Signer);
 
 impl Signer for Keys {
-    fn sign(&self, request: &mut Request<Full<Bytes>>, now: Timestamp) -> Result<(), String> {
+    fn sign(&self, request: &mut Request<()>, now: Timestamp) -> Result<(), String> {
         let signed = self.0.sign(request, now, &SignedPayload::Unsigned);
         signed.map(|_| ()).map_err(|error| error.to_string())
     }

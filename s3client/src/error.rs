@@ -1,0 +1,61 @@
+//! Why a request failed.
+
+use http::StatusCode;
+use std::io;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    #[error("cannot connect: {0}")]
+    Connect(io::Error),
+    #[error("the connection broke")]
+    Broken,
+    #[error("no answer in time")]
+    Timeout,
+    /// The request's own body failed.
+    #[error("{0}")]
+    Source(String),
+    #[error("the answer is malformed or too long")]
+    Malformed,
+    /// `code` and `message` are empty if the answer has no error document.
+    #[error("{} {code}: {message}", status.as_u16())]
+    Refused { status: StatusCode, code: String, message: String, server: String },
+}
+
+impl Error {
+    /// From an error document, whose text is untrusted.
+    pub fn refused(status: StatusCode, server: &str, document: &[u8]) -> Self {
+        let text = |before, after| {
+            let text = between(document, before, after).unwrap_or_default();
+            let text = text.replace("&apos;", "'").replace("&quot;", "\"").replace("&#39;", "'");
+            text.chars().filter(|sign| !sign.is_control()).take(300).collect()
+        };
+        Self::Refused {
+            status,
+            code: text("<Code>", "</Code>"),
+            message: text("<Message>", "</Message>"),
+            server: server.to_owned(),
+        }
+    }
+
+    /// Whether the store as a whole is unreachable or overloaded, so that the same request may succeed later.
+    pub fn is_outage(&self) -> bool {
+        match self {
+            Self::Connect(_) | Self::Broken | Self::Timeout => true,
+            Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
+            Self::Invalid(_) | Self::Source(_) | Self::Malformed => false,
+        }
+    }
+
+    pub fn has_code(&self, wanted: &str) -> bool {
+        matches!(self, Self::Refused { code, .. } if code == wanted)
+    }
+}
+
+/// The first text of a document between two marks.
+pub fn between(document: &[u8], before: &str, after: &str) -> Option<String> {
+    let start = memchr::memmem::find(document, before.as_bytes())? + before.len();
+    let len = memchr::memmem::find(&document[start..], after.as_bytes())?;
+    String::from_utf8(document[start..start + len].to_vec()).ok()
+}
