@@ -149,6 +149,12 @@ questions! {
     NotificationDocument { bucket: BucketId } => NotificationDocument(Option<String>);
 }
 
+// Replication.
+questions! {
+    Remotes => Targets(Vec<crate::notify::Target>);
+    Replication { query: crate::replication::ReplicationQuery } => Replication(crate::replication::ReplicationAnswer);
+}
+
 /// Asks [`Query::Transferred`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transferred(pub Transfer);

@@ -24,6 +24,7 @@ pub use upkeep::{
 use crate::{
     event::{EventRecording, OutboxLimits},
     notify::NotifyCommand,
+    replication::ReplicationCommand,
     rights::{RightsChange, Secret},
 };
 use ashlar_placement::{ClusterMap, Labels};
@@ -108,7 +109,9 @@ impl Command {
                 | SystemCommand::ListRecovered { .. }
                 | SystemCommand::Rights(_)
                 | SystemCommand::PutTarget { .. }
-                | SystemCommand::DeleteTarget { .. },
+                | SystemCommand::DeleteTarget { .. }
+                | SystemCommand::PutRemote { .. }
+                | SystemCommand::DeleteRemote { .. },
             ) => FEATURE_LEVEL_GUARDS,
             Self::System(SystemCommand::PutSetting { .. }) => FEATURE_LEVEL_SETTINGS,
             Self::System(_) | Self::DigestMark { .. } => 1,
@@ -143,7 +146,8 @@ impl PartitionCommand {
             | Self::ChangeQuota { .. }
             | Self::FillMisplaced(_)
             | Self::KeepShards(_)
-            | Self::Notify(_) => FEATURE_LEVEL_GUARDS,
+            | Self::Notify(_)
+            | Self::Replication { .. } => FEATURE_LEVEL_GUARDS,
             Self::FillSlots(_)
             | Self::DeleteBypassing { .. }
             | Self::Age { .. }
@@ -347,6 +351,16 @@ pub enum SystemCommand {
     DeleteTarget {
         name: String,
     },
+    /// Registers another S3 store.
+    PutRemote {
+        name: String,
+        config: String,
+        secret: Secret,
+        replace: bool,
+    },
+    DeleteRemote {
+        name: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -504,6 +518,10 @@ pub enum PartitionCommand {
     Caused {
         cause: Arc<Cause>,
         command: Box<Self>,
+    },
+    Replication {
+        bucket: BucketId,
+        command: ReplicationCommand,
     },
 }
 

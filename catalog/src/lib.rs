@@ -13,6 +13,7 @@ pub mod notify;
 #[doc(hidden)]
 pub mod planted;
 pub mod query;
+pub mod replication;
 pub mod rights;
 pub mod state;
 pub mod tables;

@@ -9,6 +9,7 @@ pub use crate::values::{AgingVersion, BucketPhase, BucketRow, Counters, RepairRe
 
 use crate::{
     command::{GarbageId, Transfer, TransferKind},
+    replication::ReplicationQuery,
     rights::RightsQuery,
 };
 use ashlar_types::{
@@ -249,6 +250,11 @@ pub enum Query {
     NotificationDocument {
         bucket: BucketId,
     },
+    /// Group 0: the other S3 stores that are registered.
+    Remotes,
+    Replication {
+        query: ReplicationQuery,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -294,6 +300,8 @@ impl Query {
             Self::Buckets { .. }
             | Self::AllBucketsPage { .. }
             | Self::Targets
+            | Self::Remotes
+            | Self::Replication { .. }
             | Self::Queued { .. }
             | Self::BucketRows
             | Self::BucketPage { .. }

@@ -6,6 +6,7 @@
 //! bytes of the key first, and no key's rows lie between another's.
 
 pub mod record;
+pub mod replication;
 
 #[cfg(test)]
 mod golden;
@@ -377,6 +378,7 @@ pub const PROVIDER_GROUPS: &[u8] = &[7];
 pub const SERVICE_ACCOUNTS: &[u8] = &[8];
 pub const SESSION_SECRET: &[u8] = &[9];
 pub const TARGETS: &[u8] = &[10];
+pub const REMOTES: &[u8] = &[11];
 /// Begins the rows of `Outbox` that belong to event notifications.
 pub const NOTIFICATIONS: u8 = u8::MAX;
 const EVENT_QUEUE: u8 = 0;

@@ -11,6 +11,7 @@ mod objects;
 pub mod planted;
 mod read;
 mod refusal;
+mod replica;
 mod report;
 mod reports;
 mod rows;
@@ -26,6 +27,7 @@ mod write;
 
 pub use explain::{ExplainedChunk, ExplainedEntry, ExplainedSlot, ExplainedSource, Explanation, SlotState};
 pub use refusal::{object_error, propose_error, query_error};
+pub use replica::{Arriving, Outgoing, sent_len};
 pub use seal::{Keyring, StoreKey};
 pub use settings::{Memory, Settings, TagHashing};
 pub use shard_io::{ShardError, ShardIo, ShardSink, ShardSource, Unit};

@@ -1,6 +1,6 @@
 //! The border from metadata's refusals and failures to those of the object service.
 
-use ashlar_catalog::{MetadataError, command::Refusal};
+use ashlar_catalog::{MetadataError, command::Refusal, replication::ReplicationRefusal};
 use ashlar_types::ObjectError;
 
 const WRONG_ANSWER: ObjectError = ObjectError::Internal("metadata returned an answer of the wrong type");
@@ -41,6 +41,19 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         Refusal::RetentionInPast => ObjectError::RetentionInPast,
         Refusal::NotArchived => ObjectError::NotArchived,
         Refusal::RestoreInProgress => ObjectError::RestoreInProgress,
+        Refusal::Replication(why) => ObjectError::Replication(match why {
+            ReplicationRefusal::NotVersioned => "Versioning must be 'Enabled' on the bucket for replication.",
+            ReplicationRefusal::Configured => {
+                "Versioning cannot be suspended while the bucket has a replication configuration."
+            }
+            ReplicationRefusal::OtherNullVersion => {
+                "The key has a different version with the id null at the destination."
+            }
+            ReplicationRefusal::TooManyNewer => {
+                "The key has over 1,000 newer versions from before the bucket took replicas."
+            }
+            ReplicationRefusal::InvalidTime => "The time of the replica is too far in the future.",
+        }),
         Refusal::MapChanged { .. }
         | Refusal::BadToken
         | Refusal::DriveKnownElsewhere { .. }

@@ -23,10 +23,10 @@ use ashlar_types::{
 use std::sync::Arc;
 
 /// What a part is, besides its bytes.
-struct PartTarget {
+pub(crate) struct PartTarget {
     upload: UploadId,
     part_number: u16,
-    target: Target,
+    pub(crate) target: Target,
 }
 
 /// Whether the checksum of a part is kept.
@@ -46,7 +46,7 @@ impl ObjectStore {
             core.check_finalized("Object locks")?;
         }
         let mut metadata = create.metadata;
-        metadata.archived = core.archived(metadata.class());
+        (metadata.archived, metadata.lineage) = (core.archived(metadata.class()), None);
         let data_key = DataKey::new(&*core.env.rng, &core.settings.keyring, &create.seal)?;
         metadata.seal = data_key.map(|(_, seal)| seal);
         if metadata.seal.is_some() {
@@ -177,7 +177,7 @@ impl ObjectStore {
     }
 }
 
-async fn find_upload(
+pub(crate) async fn find_upload(
     core: &Core,
     bucket: &BucketInfo,
     key: &ObjectKey,
@@ -210,6 +210,8 @@ fn part_key(
     given: Option<&CustomerKey>,
 ) -> Result<Option<DataKey>, ObjectError> {
     match (&upload.metadata.seal, given) {
+        // Only its source adds parts to a replica.
+        _ if upload.metadata.lineage.is_some() => Err(ObjectError::NoSuchUpload),
         (None, None) => Ok(None),
         (None, Some(_)) => Err(ObjectError::KeyOfNothing),
         (Some(seal), given) => DataKey::of(&core.settings.keyring, seal, given).map(Some),
@@ -217,7 +219,7 @@ fn part_key(
 }
 
 /// Begins the request of a part, before its body is read.
-async fn part_target(
+pub(crate) async fn part_target(
     core: &Core,
     bucket: &BucketInfo,
     info: &UploadInfo,

@@ -33,6 +33,7 @@ pub(crate) use digests::{Expected, check_kept};
 pub(crate) use intake::Intake;
 pub(crate) use put::{NewVersion, put_version, written, written_version};
 pub(crate) use rebuild::{Rebuild, Source, rebuild};
+pub(crate) use sealing::add_salt;
 pub(crate) use target::Target;
 
 use crate::{coding::Coding, rows::CodedRow, store::Core};

@@ -157,6 +157,15 @@ groups:
           description: Run `ashlar jobs` to see its last error.
           runbook_url: docs/operations/alerts.md#ashlarjobstuck
 
+      - alert: AshlarReplicationBehind
+        expr: time() - ashlar_replication_recovery_point_timestamp_seconds > 900
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Replication of {{ $labels.bucket }} to {{ $labels.destination }} is behind
+          description: Run `ashlar bucket replication status {{ $labels.bucket }}`.
+          runbook_url: docs/operations/alerts.md#ashlarreplicationbehind
+
       - alert: AshlarEventsLost
         expr: increase(ashlar_events_lost_total[15m]) > 0
         labels: { severity: warning }

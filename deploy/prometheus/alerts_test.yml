@@ -277,6 +277,22 @@ tests:
               description: Run `ashlar jobs` to see its last error.
               runbook_url: docs/operations/alerts.md#ashlarjobstuck
 
+  - name: replication that stands still
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_replication_recovery_point_timestamp_seconds{bucket="a",destination="r/a"}', values: 60x30 }
+      - { series: 'ashlar_replication_recovery_point_timestamp_seconds{bucket="b",destination="r/b"}', values: 0+60x30 }
+    alert_rule_test:
+      - { alertname: AshlarReplicationBehind, eval_time: 15m }
+      - alertname: AshlarReplicationBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, bucket: a, destination: r/a }
+            exp_annotations:
+              summary: Replication of a to r/a is behind
+              description: Run `ashlar bucket replication status a`.
+              runbook_url: docs/operations/alerts.md#ashlarreplicationbehind
+
   - name: lost events
     interval: 1m
     input_series:

@@ -1,6 +1,8 @@
 //! The S3 side of a member: the bucket directory, users and the audit log.
 
-use crate::{audit::AuditLog, buckets::Buckets, events::targets::Targets, identities::Identities};
+use crate::{
+    audit::AuditLog, buckets::Buckets, events::targets::Targets, identities::Identities, remotes::Remotes,
+};
 use ashlar_member::member::Member;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -10,6 +12,7 @@ pub struct Gateway {
     pub buckets: Buckets,
     pub identities: Identities,
     pub targets: Targets,
+    pub remotes: Remotes,
     pub audit: Arc<AuditLog>,
     /// Held while users are read and written back, which takes two steps below feature level 5.
     pub(crate) changing_users: Mutex<()>,
@@ -20,6 +23,7 @@ impl Gateway {
         let buckets = Buckets::new(Arc::clone(&member.metadata), member.env.clone());
         let identities = Identities::new(Arc::clone(&member), Arc::clone(&audit));
         let targets = Targets::new(Arc::clone(&member));
-        Self { member, buckets, identities, targets, audit, changing_users: Mutex::new(()) }
+        let remotes = Remotes::new(Arc::clone(&member));
+        Self { member, buckets, identities, targets, remotes, audit, changing_users: Mutex::new(()) }
     }
 }

@@ -11,5 +11,7 @@ pub mod gateway;
 pub mod identities;
 pub mod policy_check;
 pub mod position;
+pub mod remotes;
+pub mod replication;
 pub mod self_signed;
 pub mod users;

@@ -34,6 +34,7 @@ mod progress;
 mod reconcile;
 mod records;
 pub mod repair;
+mod replication;
 mod restored;
 pub mod rewrap;
 pub mod runner;

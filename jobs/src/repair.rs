@@ -63,7 +63,7 @@ impl Scan {
         batch: &mut Batch,
     ) -> Result<Option<Self>, ObjectError> {
         let began = context.now();
-        let (workers, map) = (workers(context), context.member.map.borrow().clone());
+        let (workers, map) = (workers(&context.member), context.member.map.borrow().clone());
         let nodes = u32::try_from(workers.len()).unwrap_or(u32::MAX);
         let page = context.member.store.repair_page(group, self.after, nodes, lacking).await?;
         let slots: Vec<MissingSlot> = page.rows.iter().map(|(_, (_, row))| row.slot).collect();

@@ -11,6 +11,11 @@ use ashlar_catalog::{
     query::{RepairReason, RepairRow},
 };
 use ashlar_datapath::Repaired;
+use ashlar_gateway::{
+    gateway::Gateway,
+    replication::{Batch, Sent},
+};
+use ashlar_member::member::Member;
 use ashlar_placement::NodeState;
 use ashlar_proto::node::{WorkReply, WorkRequest, job_service_client::JobServiceClient, work_request};
 use ashlar_rpc::{Class, Target};
@@ -41,8 +46,8 @@ pub(crate) struct Shared {
 }
 
 /// The nodes that take rows, this one first.
-pub(crate) fn workers(context: &Context) -> Vec<NodeId> {
-    let (member, map) = (&context.member, context.member.map.borrow().clone());
+pub(crate) fn workers(member: &Member) -> Vec<NodeId> {
+    let map = member.map.borrow().clone();
     let others = map.nodes.iter().filter(|(id, node)| {
         let is_other = **id != member.identity.node && map.feature_level >= FEATURE_LEVEL_GUARDS;
         is_other && node.state == NodeState::Member && member.health.is_up(**id)
@@ -113,17 +118,43 @@ async fn work(context: &Context, group: GroupId, rows: Rows) -> WorkReply {
 }
 
 async fn send(context: &Context, node: NodeId, group: GroupId, rows: Rows) -> Result<WorkReply, String> {
-    let member = &context.member;
-    let address = member.map.borrow().nodes.get(&node).map(|node| node.rpc.clone()).unwrap_or_default();
     let (rows, limit) = match rows {
         Rows::Repairs(rows) => (work_request::Rows::Repairs(encode(&rows).into()), REPAIR_LIMIT),
         Rows::Transfers(rows) => (work_request::Rows::Transfers(encode(&rows).into()), TRANSFER_LIMIT),
     };
+    call(&context.member, node, group, rows, limit).await
+}
+
+/// Has a node send a batch of pending versions.
+pub(crate) async fn replicate(gateway: &Gateway, node: NodeId, batch: &Batch) -> WorkReply {
+    if node == gateway.member.identity.node {
+        return send_batch(gateway, batch).await;
+    }
+    let rows = work_request::Rows::Replication(encode(batch).into());
+    let reply = call(&gateway.member, node, batch.bucket.group, rows, TRANSFER_LIMIT).await;
+    reply.unwrap_or_else(|failure| WorkReply { failed: 1, failure, left: 1, ..WorkReply::default() })
+}
+
+/// `failed` and `left` are 1 if there are any.
+async fn send_batch(gateway: &Gateway, batch: &Batch) -> WorkReply {
+    let Sent { done, bytes, failure, has_left } = Box::pin(batch.send(gateway)).await;
+    let (failed, left) = (failure.is_some().into(), has_left.into());
+    WorkReply { done, written_bytes: bytes, failed, failure: failure.unwrap_or_default(), left }
+}
+
+async fn call(
+    member: &Member,
+    node: NodeId,
+    group: GroupId,
+    rows: work_request::Rows,
+    limit: Duration,
+) -> Result<WorkReply, String> {
+    let address = member.map.borrow().nodes.get(&node).map(|node| node.rpc.clone()).unwrap_or_default();
     let mut client = JobServiceClient::new(member.peers.service(Target::node(node, &address), Class::Small));
     let call = client.work(ashlar_rpc::request(WorkRequest { group: group.0, rows: Some(rows) }, limit));
-    let end = context.now() + limit;
+    let end = member.env.clock.monotonic() + limit;
     let silent = async {
-        while member.health.is_up(node) && context.now() < end {
+        while member.health.is_up(node) && member.env.clock.monotonic() < end {
             member.env.clock.sleep(LIVENESS_INTERVAL).await;
         }
     };
@@ -139,6 +170,10 @@ pub(crate) async fn serve(context: &Context, request: WorkRequest) -> Result<Wor
     let rows = match request.rows.ok_or_else(|| Status::unimplemented("unknown kind of rows"))? {
         work_request::Rows::Repairs(rows) => decode(&rows).map(Rows::Repairs),
         work_request::Rows::Transfers(rows) => decode(&rows).map(Rows::Transfers),
+        work_request::Rows::Replication(batch) => match decode(&batch) {
+            Ok(batch) => return Ok(send_batch(&context.gateway, &batch).await),
+            Err(error) => Err(error),
+        },
     };
     let rows = rows.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(work(context, GroupId(request.group), rows).await)

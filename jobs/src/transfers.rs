@@ -97,7 +97,7 @@ impl Transfers {
 #[async_trait]
 impl Job<Context> for Transfers {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
-        let mut nodes = workers(context);
+        let mut nodes = workers(&context.member);
         if self.kind != TransferKind::Transition {
             nodes.truncate(1);
         }

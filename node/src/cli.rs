@@ -51,6 +51,8 @@ mod passphrase;
 mod plan;
 mod policy;
 mod preflight;
+mod remote;
+mod replication;
 mod restore;
 mod retire;
 mod s3_uri;
@@ -148,6 +150,9 @@ enum Command {
     /// Manage the targets of event notifications: webhooks, Kafka and NATS.
     #[command(subcommand)]
     Target(target::Target),
+    /// Manage remotes: other S3 stores that buckets are replicated to.
+    #[command(subcommand)]
+    Remote(remote::Remote),
     /// Manage the access policies of users.
     ///
     /// A user without policies has full access to their own buckets and objects, and to nothing else.
@@ -230,6 +235,7 @@ fn run(command: Command) -> Running {
         Command::User(user) => succeeding(user.run()),
         Command::ServiceAccount(account) => succeeding(account.run()),
         Command::Target(target) => succeeding(target.run()),
+        Command::Remote(remote) => succeeding(remote.run()),
         Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),

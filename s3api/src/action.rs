@@ -138,6 +138,8 @@ actions! {
     PutObjectLegalHold None;
     BypassGovernanceRetention None;
     RestoreObject None;
+    ReplicateObject None;
+    ReplicateDelete None;
 }
 
 /// Those of operations that do not exist here, which policies written for S3 may name all the same.
@@ -152,8 +154,6 @@ const OTHERS: &[&str] = &[
     "s3:PutIntelligentTieringConfiguration",
     "s3:PutInventoryConfiguration",
     "s3:PutMetricsConfiguration",
-    "s3:ReplicateDelete",
-    "s3:ReplicateObject",
     "s3:ReplicateTags",
 ];
 
@@ -172,7 +172,7 @@ impl Action {
             Level::Service
         } else if of_upload
             || (self.name().contains("Object") && !of_lock)
-            || self == Self::BypassGovernanceRetention
+            || matches!(self, Self::BypassGovernanceRetention | Self::ReplicateDelete)
         {
             Level::Object
         } else {

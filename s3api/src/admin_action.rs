@@ -91,6 +91,16 @@ pub const METHODS: &[&str] = &[
     "PutTarget",
     "DeleteTarget",
     "TestTarget",
+    "ListRemotes",
+    "PutRemote",
+    "DeleteRemote",
+    "TestRemote",
+    "AllowRemote",
+    "ReplicateBucket",
+    "RemoveReplication",
+    "ReplicationStatus",
+    "CompareBucket",
+    "ResendVersions",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -134,6 +144,16 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "PutTarget",
     "DeleteTarget",
     "TestTarget",
+    "ListRemotes",
+    "PutRemote",
+    "DeleteRemote",
+    "TestRemote",
+    "AllowRemote",
+    "ReplicateBucket",
+    "RemoveReplication",
+    "ReplicationStatus",
+    "CompareBucket",
+    "ResendVersions",
 ];
 
 /// No policy gives these: a backup holds every secret key.
@@ -159,7 +179,7 @@ pub(crate) fn denied_with(method: &str) -> Option<&'static str> {
         "AddAccessKey" => Some("CreateUser"),
         // These change somebody's rights too.
         "SetUserState" | "SetGroupMember" | "SetGroupPolicy" | "AllowBucket" | "SetBucketOwner"
-        | "PutProvider" | "MapProviderGroup" => Some("SetUserPolicies"),
+        | "PutProvider" | "MapProviderGroup" | "ReplicateBucket" => Some("SetUserPolicies"),
         _ => covered_by(method),
     }
 }

@@ -254,7 +254,7 @@ impl Call<'_> {
     }
 
     /// The body as a stream of its decoded bytes, and their count where the client declared it.
-    fn stream(&mut self) -> S3Result<(BodyStream, Option<u64>)> {
+    pub(crate) fn stream(&mut self) -> S3Result<(BodyStream, Option<u64>)> {
         let payload = std::mem::replace(&mut self.payload, PayloadMode::Unsigned);
         body::decode(
             self.body.clone(),

@@ -7,6 +7,7 @@ use crate::{
     bucket_log::BucketLog,
     events::EventService,
     proxies::TrustedProxies,
+    replication::ReplicationService,
     server::S3Tls,
     settings::{Ownership, lifecycle::expiry::Calendar},
     sts::TokenService,
@@ -54,6 +55,8 @@ pub struct S3Config {
     pub tokens: Option<Arc<dyn TokenService>>,
     /// `None`: there are no event notifications.
     pub events: Option<Arc<dyn EventService>>,
+    /// `None`: there is no replication.
+    pub replication: Option<Arc<dyn ReplicationService>>,
     /// The URL of this node's S3 port, from which Object Lambda functions fetch objects.
     pub own_url: String,
     /// This service is the website port, not the S3 port. `auth.domains` are then those of the websites.
@@ -125,6 +128,7 @@ impl Default for S3Config {
             proxies: TrustedProxies::default(),
             tokens: None,
             events: None,
+            replication: None,
             own_url: String::new(),
             serves_websites: false,
             sts_over_http: false,

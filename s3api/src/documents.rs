@@ -26,6 +26,7 @@ static DOCUMENTS: &[(Operation, &Schema)] = &[
     (Operation::PutObjectLockConfiguration, &OBJECT_LOCK),
     (Operation::PutBucketNotificationConfiguration, &NOTIFICATION),
     (Operation::PutBucketWebsite, &WEBSITE),
+    (Operation::PutBucketReplication, &REPLICATION),
     (Operation::PutBucketLogging, &LOGGING),
     (Operation::PutBucketAccelerateConfiguration, &ACCELERATION),
     (Operation::CompleteMultipartUpload, &COMPLETE),
@@ -43,6 +44,52 @@ const DATE: Schema = Schema::text("Date");
 const STORAGE_CLASS: Schema = Schema::text("StorageClass");
 const TAG: Schema = Schema::elements("Tag", &[KEY, Schema::text("Value")]);
 const TAGS: &[Schema] = &[TAG.often()];
+
+const STATUS: &[Schema] = &[Schema::text("Status")];
+const MINUTES: &[Schema] = &[Schema::idle("Minutes")];
+
+/// There are no roles or accounts, a replica always belongs to its bucket's owner, and the lag is always measured.
+static REPLICATION: Schema = Schema::elements(
+    "ReplicationConfiguration",
+    &[
+        Schema::idle("Role"),
+        Schema::elements(
+            "Rule",
+            &[
+                Schema::text("ID"),
+                Schema::text("Priority"),
+                Schema::text("Status"),
+                PREFIX,
+                Schema::elements("Filter", &[PREFIX, TAG, Schema::elements("And", &[PREFIX, TAG.often()])]),
+                Schema::elements("DeleteMarkerReplication", STATUS),
+                Schema::elements("DeleteReplication", STATUS),
+                Schema::elements("ExistingObjectReplication", STATUS),
+                Schema::elements(
+                    "SourceSelectionCriteria",
+                    &[
+                        Schema::elements("ReplicaModifications", STATUS),
+                        Schema::elements("SseKmsEncryptedObjects", &[Schema::idle("Status")]),
+                    ],
+                ),
+                REPLICATION_DESTINATION,
+            ],
+        )
+        .often(),
+    ],
+);
+
+const REPLICATION_DESTINATION: Schema = Schema::elements(
+    "Destination",
+    &[
+        Schema::text("Bucket"),
+        STORAGE_CLASS,
+        Schema::idle("Account"),
+        Schema::elements("AccessControlTranslation", &[Schema::idle("Owner")]),
+        Schema::elements("EncryptionConfiguration", &[Schema::text("ReplicaKmsKeyID")]),
+        Schema::elements("Metrics", &[Schema::idle("Status"), Schema::elements("EventThreshold", MINUTES)]),
+        Schema::elements("ReplicationTime", &[Schema::idle("Status"), Schema::elements("Time", MINUTES)]),
+    ],
+);
 
 static CREATE_BUCKET: Schema = Schema::elements(
     "CreateBucketConfiguration",

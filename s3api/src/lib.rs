@@ -42,6 +42,7 @@ mod post_form;
 pub mod proxies;
 mod quota;
 mod redact;
+pub mod replication;
 pub mod response_body;
 mod routed;
 pub mod server;

@@ -52,6 +52,7 @@ mod put_object;
 mod put_object_acl;
 mod put_object_tagging;
 mod recreated;
+mod replication;
 mod request;
 mod restore_object;
 mod upload_part;
@@ -141,9 +142,9 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::GetBucketEncryption => document::get_encryption(&call),
         Operation::PutBucketEncryption => document::put_encryption(call).await,
         Operation::DeleteBucketEncryption => document::delete::<Encryption>(call).await,
-        Operation::GetBucketReplication => {
-            Err(document::absent(&call, ErrorCode::ReplicationConfigurationNotFoundError))
-        }
+        Operation::GetBucketReplication => replication::get(call).await,
+        Operation::PutBucketReplication => Box::pin(replication::put(call)).await,
+        Operation::PutReplica => Box::pin(replication::receive(call)).await,
         Operation::GetBucketWebsite => document::get::<Website>(&call),
         Operation::PutBucketWebsite => {
             call.shared.check_finalized("Websites")?;
@@ -172,7 +173,7 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::ListBucketMetricsConfigurations => {
             document::no_configuration(&call, "ListMetricsConfigurationsResult")
         }
-        Operation::DeleteBucketReplication => Ok(Answer::empty(StatusCode::NO_CONTENT)),
+        Operation::DeleteBucketReplication => replication::delete(call).await,
         Operation::PutBucketAccelerateConfiguration => document::put_what_is_so(call).await,
 
         Operation::GetObject => get_object::handle(call, get_object::Want::Body).await,

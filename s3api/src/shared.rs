@@ -7,6 +7,7 @@ use crate::{
     events::EventService,
     policy::Policy,
     quota::Unlimited,
+    replication::ReplicationService,
     settings::SettingsCache,
 };
 use ashlar_hashing::Lanes;
@@ -80,6 +81,11 @@ impl Shared {
     pub(crate) fn events(&self) -> S3Result<&dyn EventService> {
         self.check_finalized("Event notifications and Object Lambda")?;
         self.config.events.as_deref().ok_or_else(|| ErrorCode::NotImplemented.into())
+    }
+
+    pub(crate) fn replication(&self) -> S3Result<&dyn ReplicationService> {
+        self.check_finalized("Replication")?;
+        self.config.replication.as_deref().ok_or_else(|| ErrorCode::NotImplemented.into())
     }
 
     /// Where a bucket is, as clients see it.

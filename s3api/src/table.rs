@@ -283,6 +283,7 @@ operations! {
     PutBucketNotificationConfiguration PUT Bucket [Parameter("notification")] PutBucketNotification.takes(RULES);
     ListenBucketNotification GET Bucket [Parameter("events")] ListenBucketNotification.reads(LISTEN_PARAMETERS);
     PutBucketWebsite PUT Bucket [Parameter("website")] PutBucketWebsite.takes(RULES);
+    PutBucketReplication PUT Bucket [Parameter("replication")] PutReplicationConfiguration.takes(RULES);
     DeleteBucketReplication DELETE Bucket [Parameter("replication")] PutReplicationConfiguration;
     PutBucketLogging PUT Bucket [Parameter("logging")] PutBucketLogging.takes(CONFIG);
     PutBucketAccelerateConfiguration PUT Bucket [Parameter("accelerate")] PutAccelerateConfiguration.takes(CONFIG);
@@ -318,6 +319,7 @@ operations! {
     GetObjectLegalHold GET Object [Parameter("legal-hold")] GetObjectLegalHold.reads(VERSION);
     PutObjectLegalHold PUT Object [Parameter("legal-hold")] PutObjectLegalHold.reads(VERSION).takes(CONFIG);
     RestoreObject POST Object [Parameter("restore")] RestoreObject.reads(VERSION).takes(CONFIG);
+    PutReplica POST Object [Parameter("ashlar-replica")] ReplicateObject.takes(BodyKind::Streaming);
 }
 
 const DELETE_VERSION: Action = Action::DeleteObjectVersion;

@@ -90,6 +90,9 @@ pub enum ObjectError {
     NotArchived,
     #[error("the version is being restored")]
     RestoreInProgress,
+    /// Replication cannot do this, or forbids it. The text is for the client.
+    #[error("{0}")]
+    Replication(&'static str),
     /// Nodes of the release before could not read what this would write.
     #[error("{0} are there once the upgrade of the cluster is finalized")]
     NotBeforeFinalized(&'static str),

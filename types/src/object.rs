@@ -8,6 +8,7 @@ use crate::{
     etag::ETag,
     ids::VersionUid,
     key::ObjectKey,
+    lineage::Lineage,
     lock::Lock,
     seal::Seal,
     time::Timestamp,
@@ -50,6 +51,8 @@ pub struct ObjectMetadata {
     pub seal: Option<Seal>,
     /// `None`: it lies in no archive, whatever its class is called.
     pub archived: Option<Archived>,
+    /// From feature level 5 on, for versions that are replicated.
+    pub lineage: Option<Box<Lineage>>,
 }
 
 /// Begins the names of entries that are not the writer's.
@@ -57,6 +60,7 @@ pub const LATER: char = '\0';
 const LOCK: &str = "\0lock";
 const SEAL: &str = "\0seal";
 const ARCHIVED: &str = "\0archived";
+const LINEAGE: &str = "\0lineage";
 
 /// [`ObjectMetadata`] as it was read.
 #[derive(Deserialize)]
@@ -89,7 +93,7 @@ impl TryFrom<Kept> for ObjectMetadata {
 
     fn try_from(kept: Kept) -> Result<Self, LaterRelease> {
         let Kept { headers, mut user, tags, storage_class, owner, acl } = kept;
-        let (mut lock, mut seal, mut archived) = (Lock::default(), None, None);
+        let (mut lock, mut seal, mut archived, mut lineage) = (Lock::default(), None, None, None);
         let later = user.iter().take_while(|(name, _)| name.starts_with(LATER)).count();
         for (name, value) in user.drain(..later) {
             let later = || LaterRelease(name.clone());
@@ -97,25 +101,32 @@ impl TryFrom<Kept> for ObjectMetadata {
                 LOCK => lock = Lock::parse(&value).ok_or_else(later)?,
                 SEAL => seal = Some(Seal::parse(&value).ok_or_else(later)?),
                 ARCHIVED => archived = Some(Archived::parse(&value).ok_or_else(later)?),
+                LINEAGE => lineage = Some(Box::new(Lineage::parse(&value).ok_or_else(later)?)),
                 _ => return Err(later()),
             }
         }
-        Ok(Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived })
+        Ok(Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived, lineage })
     }
 }
 
 impl Serialize for ObjectMetadata {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived } = self;
+        let Self { headers, user, tags, storage_class, owner, acl, lock, seal, archived, lineage } = self;
         let whole;
-        let user = if lock.is_unset() && seal.is_none() && archived.is_none() {
+        let user = if lock.is_unset() && seal.is_none() && archived.is_none() && lineage.is_none() {
             user
         } else {
             let lock = (!lock.is_unset()).then(|| (LOCK.to_owned(), lock.to_text()));
             let seal = seal.as_ref().map(|seal| (SEAL.to_owned(), seal.to_text()));
             let archived = archived.map(|state| (ARCHIVED.to_owned(), state.to_text()));
-            whole =
-                lock.into_iter().chain(seal).chain(archived).chain(user.iter().cloned()).collect::<Vec<_>>();
+            let lineage = lineage.as_ref().map(|lineage| (LINEAGE.to_owned(), lineage.to_text()));
+            whole = lock
+                .into_iter()
+                .chain(seal)
+                .chain(archived)
+                .chain(lineage)
+                .chain(user.iter().cloned())
+                .collect::<Vec<_>>();
             &whole
         };
         Keeping { headers, user, tags, storage_class, owner, acl }.serialize(serializer)
@@ -127,7 +138,7 @@ impl ObjectMetadata {
     #[must_use]
     pub fn of_copy(mut self, owner: String, acl: Acl, lock: Lock) -> Self {
         self.headers.website_redirect = None;
-        Self { storage_class: None, owner, acl, lock, seal: None, archived: None, ..self }
+        Self { storage_class: None, owner, acl, lock, seal: None, archived: None, lineage: None, ..self }
     }
 
     /// Refuses the bytes of a version that is archived and not restored.

@@ -197,6 +197,16 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             "03001c 0174 0163 0173 01",
         ),
         (SystemCommand::DeleteTarget { name: "t".into() }, "03001d 0174"),
+        (
+            SystemCommand::PutRemote {
+                name: "r".into(),
+                config: "c".into(),
+                secret: Secret("s".into()),
+                replace: true,
+            },
+            "03001e 0172 0163 0173 01",
+        ),
+        (SystemCommand::DeleteRemote { name: "r".into() }, "03001f 0172"),
     ]
 }
 
@@ -572,6 +582,60 @@ fn notifications() -> Vec<(PartitionCommand, &'static str)> {
     ]
 }
 
+fn replication() -> Vec<(PartitionCommand, &'static str)> {
+    use crate::replication::{Offer, Report};
+    use ashlar_types::{lineage::*, replication::*};
+    let rule = Rule {
+        destination: Destination { remote: Some("r".into()), bucket: name() },
+        prefix: "p".into(),
+        tags: vec![],
+        delete_markers: true,
+        existing: false,
+        replica_changes: true,
+        storage_class: None,
+        key_name: Some("k".into()),
+    };
+    let rules = Rules {
+        rules: vec![rule],
+        author: Author { user: "u".into(), limits: vec![], buckets: vec![BUCKET] },
+    };
+    let origin = Origin {
+        version_id: VersionId::Null,
+        time: Timestamp(5),
+        size: 6,
+        etag: ETag::parse("e"),
+        crc64: 7,
+        checksum: None,
+        is_resent: true,
+    };
+    let offer = Offer {
+        key: key(),
+        origin,
+        marker_of: None,
+        changeable: Changeable::default(),
+        grants: Grants::default(),
+    };
+    let report = Report { number: 1, revision: 2, result: Err("e".into()) };
+    let commands = [
+        (
+            ReplicationCommand::Configure(Some((rules, "d".into()))),
+            "030124ac02 00 01 01 010172 03616263 0170 00 010001 00 01016b 0175 00 01ac02 0164",
+        ),
+        (ReplicationCommand::Advance(LaneId(5)), "030124ac02 01 05"),
+        (ReplicationCommand::Acknowledge(LaneId(5), vec![report]), "030124ac02 02 05 01 0102 010165"),
+        (
+            ReplicationCommand::Resend(LaneId(5), vec![(key(), VersionId::Null)]),
+            "030124ac02 03 05 01 016b 00",
+        ),
+        (ReplicationCommand::Receive, "030124ac02 04"),
+        (
+            ReplicationCommand::Offer(Box::new(offer)),
+            "030124ac02 05 016b 00 05 06 0165 07 00 01 00 000000 000000 0000",
+        ),
+    ];
+    commands.map(|(command, bytes)| (PartitionCommand::Replication { bucket: BUCKET, command }, bytes)).into()
+}
+
 /// At least one command of each kind, with its bytes.
 pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
     let partition = [
@@ -583,6 +647,7 @@ pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
         settings(),
         guards(),
         notifications(),
+        replication(),
     ]
     .concat();
     any_group()
@@ -607,7 +672,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 29), (1, 35)] {
+    for (kind, last) in [(0, 31), (1, 36)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

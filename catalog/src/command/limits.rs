@@ -47,7 +47,11 @@ impl SystemCommand {
             | Self::AbandonBucket { .. }
             | Self::SetETagPolicy { .. } => Ok(()),
             // Every release that knows it refuses long names when it applies it.
-            Self::Rights(_) | Self::PutTarget { .. } | Self::DeleteTarget { .. } => Ok(()),
+            Self::Rights(_)
+            | Self::PutTarget { .. }
+            | Self::DeleteTarget { .. }
+            | Self::PutRemote { .. }
+            | Self::DeleteRemote { .. } => Ok(()),
             Self::JoinNode(join) => check_node(&join.rpc, &join.s3, &join.labels),
             Self::ReserveBucket { name: _, owner, location, group: _, documents } => {
                 name("user id", owner)?;

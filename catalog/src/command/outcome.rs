@@ -1,6 +1,6 @@
 //! Outcomes of commands: the result of an applied command, or the reason why it was refused.
 
-use crate::{encoding::Row, rights::RightsRefusal};
+use crate::{encoding::Row, replication::ReplicationRefusal, rights::RightsRefusal};
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
     BucketName, ChecksumAlgorithm, DriveId, DriveUuid, ETag, GroupId, MapEpoch, NodeId, ObjectChecksum,
@@ -39,6 +39,7 @@ pub enum Done {
     Filled(Vec<bool>),
     /// The number of the group's newest event.
     LastEvent(u64),
+    Presence(ashlar_types::replication::Presence),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,4 +130,5 @@ pub enum Refusal {
     PolicyAttached,
     PolicyNotAttached,
     Rights(RightsRefusal),
+    Replication(ReplicationRefusal),
 }

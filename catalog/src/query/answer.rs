@@ -72,6 +72,7 @@ pub enum Answer {
     Queues(crate::notify::Queues),
     Queued(crate::notify::EventPage),
     NotificationDocument(Option<String>),
+    Replication(crate::replication::ReplicationAnswer),
 }
 
 /// Layouts, each with the number of chunks that have it.

@@ -132,6 +132,8 @@ fn questions() -> Vec<(Query, &'static str)> {
         (Query::Queues, "0332"),
         (Query::Queued { queue: "t".into(), after: 300, limit: 2 }, "0333 0174 ac02 02"),
         (Query::NotificationDocument { bucket: BUCKET }, "0334 ac02"),
+        (Query::Remotes, "0335"),
+        (Query::Replication { query: ReplicationQuery::Rules(BUCKET) }, "0336 01 ac02"),
     ]
 }
 
@@ -273,8 +275,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=52).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 53]);
+    assert_eq!(tags, (0..=54).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 55]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

@@ -321,6 +321,7 @@ impl Apply<'_> {
             return Err(Refusal::NoSuchVersion.into());
         };
         let done = match what {
+            _ if self.awaits_replication(place, &found)? => Err(Refusal::Locked.into()),
             Expired::Latest => self.delete_latest(place, &WriteCondition::default(), owner, salt),
             Expired::Version | Expired::Class(_) | Expired::Transition(_) => {
                 self.expire_noncurrent(place, &found)

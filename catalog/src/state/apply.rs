@@ -184,6 +184,7 @@ impl<'a> Apply<'a> {
             self.recent.forget_before(WriteEpoch(self.group.write_epoch.0.saturating_sub(1)));
             self.forget_purged(limit)?;
             self.cap_outbox(limit)?;
+            self.forget_deleted(limit)?;
         }
         Ok(outcome)
     }
@@ -227,10 +228,17 @@ impl<'a> Apply<'a> {
             SystemCommand::ListRecovered { group, replica } => self.list_recovered(*group, *replica),
             SystemCommand::Rights(change) => self.change_rights(change),
             SystemCommand::PutTarget { name, config, secret, replace } => self.put_target(
+                tables::TARGETS,
                 &Target { name: name.clone(), config: config.clone(), secret: secret.clone() },
                 *replace,
             ),
-            SystemCommand::DeleteTarget { name } => self.delete_target(name),
+            SystemCommand::DeleteTarget { name } => self.delete_target(tables::TARGETS, name),
+            SystemCommand::PutRemote { name, config, secret, replace } => self.put_target(
+                tables::REMOTES,
+                &Target { name: name.clone(), config: config.clone(), secret: secret.clone() },
+                *replace,
+            ),
+            SystemCommand::DeleteRemote { name } => self.delete_target(tables::REMOTES, name),
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),
             SystemCommand::ReserveBucket { name, owner, location, group, documents } => {
@@ -276,6 +284,7 @@ impl<'a> Apply<'a> {
                 self.cause = None;
                 applied
             }
+            PartitionCommand::Replication { bucket, command } => self.replication_command(*bucket, command),
             PartitionCommand::Notify(command) => self.notify_command(command),
             PartitionCommand::CreateBucket { bucket } => self.create_bucket(bucket),
             PartitionCommand::SealBucket { bucket } => self.seal_bucket(*bucket),

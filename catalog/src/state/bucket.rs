@@ -18,6 +18,7 @@ use crate::{
     command::{Done, Refusal},
     encoding::Extensions,
     event::EventRecording,
+    replication::ReplicationRefusal,
     tables::{
         self,
         record::{BucketRecord, PartRecord, PurgedRecord},
@@ -125,6 +126,9 @@ impl Apply<'_> {
         if gone == 0 && self.drop_ages(bucket, limit)? {
             gone = limit;
         }
+        if gone == 0 && self.drop_replication(bucket)? {
+            gone = limit;
+        }
         if gone > 0 {
             self.put_counters(bucket, &counts);
             return Ok(Done::Purged { more: true });
@@ -174,6 +178,9 @@ impl Apply<'_> {
     /// A bucket that was versioned once never goes back to `Unversioned`: it is suspended instead.
     pub(super) fn set_versioning(&mut self, bucket: BucketId, versioning: Versioning) -> Applied {
         let mut record = self.open_bucket(bucket)?;
+        if record.replicates() && versioning != Versioning::Enabled {
+            return Err(Refusal::Replication(ReplicationRefusal::Configured).into());
+        }
         record.versioning = match (record.versioning, versioning) {
             (Versioning::Enabled | Versioning::Suspended, Versioning::Unversioned) => Versioning::Suspended,
             (_, versioning) => versioning,

@@ -76,6 +76,7 @@ impl Apply<'_> {
                 lock.retention = *retention;
             }
         }
+        self.queue_change(&place, key, &mut record, change)?;
         let (table, row) = if is_current {
             (Table::Current, tables::object(*bucket, key))
         } else {

@@ -6,6 +6,7 @@
 
 use super::{
     apply::{Applied, Apply, Halt},
+    arrival::origin,
     checksum,
     put::{KeyContext, object_sequence},
     quota::Growth,
@@ -23,7 +24,7 @@ use ashlar_hashing::{combine_crc64nvme, multipart_etag};
 use ashlar_kv::Table;
 use ashlar_types::{
     ChecksumAlgorithm, ChecksumKind, CompletedPart, ETag, ExtentSource, Manifest, ObjectChecksum, PartInfo,
-    ShardOwner, WriteCondition,
+    Seal, Sealer, ShardOwner, WriteCondition,
     limits::{OBJECT_MAX_LEN, PART_MIN_LEN, PART_NUMBER_MAX, PUT_MAX_LEN},
 };
 use bytes::{Bytes, BytesMut};
@@ -82,11 +83,21 @@ impl Apply<'_> {
         let replaced = self.replaced(&place, current.as_ref())?;
         let objects_freed = replaced.map_or(0, |replaced| u64::from(!replaced.is_delete_marker()));
         place.check_quota(Growth { objects_added: 1, objects_freed, ..Growth::default() })?;
+        let Assembled { manifest, inline, infos, size, mut crc64 } = assemble(&listed);
+        let (mut etag, mut checksum) = (tag(&listed), checksum);
+        let origin = origin(&begun.metadata);
+        if let Some(origin) = origin {
+            // The plain bytes of parts with a customer's key are unknown here.
+            let is_opaque = matches!(begun.metadata.seal, Some(Seal { by: Sealer::Customer { .. }, .. }));
+            if size != origin.size || crc64 != origin.crc64 && !is_opaque {
+                return Err(Refusal::BadChecksum(ChecksumAlgorithm::Crc64Nvme).into());
+            }
+            (etag, checksum, crc64) = (origin.etag.clone(), origin.checksum.clone(), origin.crc64);
+        }
+        let slot = self.slot(&mut place, current.as_ref(), complete.salt, origin)?;
 
         // Nothing is refused from here on.
         let count = u32::try_from(listed.len()).expect("there are at most 10,000 parts");
-        let etag = tag(&listed);
-        let Assembled { manifest, inline, infos, size, crc64 } = assemble(&listed);
         let object = ObjectRecord {
             uid: begun.uid,
             size,
@@ -100,11 +111,10 @@ impl Apply<'_> {
         if !planted(Plant::CompleteNotAtomic) {
             self.end_upload(&mut place, complete, parts)?;
         }
-        let sequence = place.next_sequence();
+        let current = self.clear_slot(&place, current, &slot)?;
         let content = ManifestRecord { manifest, parts: infos, ..ManifestRecord::default() };
-        self.put_content(&place, sequence, &object, content, &inline.freeze())?;
-        let written =
-            self.put_object(&mut place, current, sequence, complete.salt, object, Creation::CompleteUpload)?;
+        self.put_content(&place, slot.sequence, &object, content, &inline.freeze())?;
+        let written = self.put_object(&mut place, current, &slot, object, Creation::CompleteUpload)?;
         self.put_counters(*bucket, &place.counts);
         let completed = CompletedRecord { parts_digest, written };
         self.put(Table::Completed, row.clone(), &completed);

@@ -86,8 +86,10 @@ impl Reader<'_> {
     }
 
     pub(super) fn outbox(&self, after: u64, limit: u32) -> Result<OutboxPage, StateError> {
-        let range =
-            KeyRange { from: tables::outbox(after.saturating_add(1)), to: Some(vec![tables::NOTIFICATIONS]) };
+        let range = KeyRange {
+            from: tables::outbox(after.saturating_add(1)),
+            to: Some(vec![tables::replication::REPLICATION]),
+        };
         let events = self.collect(Table::Outbox, &range, limit, |row, event: Event| {
             Some(OutboxRow { number: tables::parse_outbox(row)?, event })
         })?;

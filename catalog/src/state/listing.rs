@@ -289,10 +289,12 @@ fn sequence_of(
     key: &str,
     version: VersionId,
 ) -> Result<Option<Sequence>, StateError> {
+    let key = ObjectKey::parse(key);
     if let VersionId::Id { sequence, .. } = version {
-        return Ok(Some(sequence));
+        let placed = key.map_or(Ok(None), |key| query::placed(kv, bucket, &key, version))?;
+        return Ok(Some(placed.map_or(sequence, |placed| placed.sequence)));
     }
-    let Ok(key) = ObjectKey::parse(key) else { return Ok(None) };
+    let Ok(key) = key else { return Ok(None) };
     let current: Option<VersionRecord> = record(kv, Table::Current, &tables::object(bucket, &key))?;
     let null = match current.filter(VersionRecord::is_null) {
         Some(current) => Some(current),

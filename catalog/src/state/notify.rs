@@ -251,9 +251,9 @@ impl Apply<'_> {
     }
 
     /// Refused with `Conflict` if it exists and is not to be replaced, and with `QuotaExceeded` if there are too many.
-    pub(super) fn put_target(&mut self, target: &Target, replace: bool) -> Applied {
-        let row = row_key(tables::TARGETS, &target.name)?;
-        let known = self.keys(Table::Identities, &KeyRange::prefix(tables::TARGETS), TARGETS_MAX)?;
+    pub(super) fn put_target(&mut self, kind: &[u8], target: &Target, replace: bool) -> Applied {
+        let row = row_key(kind, &target.name)?;
+        let known = self.keys(Table::Identities, &KeyRange::prefix(kind), TARGETS_MAX)?;
         match known.contains(&row) {
             true if !replace => return Err(Refusal::Conflict.into()),
             false if known.len() == TARGETS_MAX => return Err(Refusal::QuotaExceeded.into()),
@@ -263,8 +263,8 @@ impl Apply<'_> {
     }
 
     /// Refused with `Conflict` if there is none.
-    pub(super) fn delete_target(&mut self, name: &str) -> Applied {
-        let row = row_key(tables::TARGETS, name)?;
+    pub(super) fn delete_target(&mut self, kind: &[u8], name: &str) -> Applied {
+        let row = row_key(kind, name)?;
         self.record::<Target>(Table::Identities, &row)?.ok_or(Refusal::Conflict)?;
         self.remove(Table::Identities, row);
         Ok(Done::Nothing)

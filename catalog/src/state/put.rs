@@ -3,7 +3,9 @@
 use super::{
     StateError,
     apply::{Applied, Apply},
+    arrival::{Slot, is_timed, origin},
     fence::Fenced,
+    overlay::Overlay,
     pages,
     quota::Growth,
 };
@@ -24,8 +26,13 @@ use crate::{
 use ashlar_kv::Table;
 use ashlar_types::{
     BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata,
-    Sequence, ShardOwner, VersionId, Versioning, WriteCondition, condition::ConditionOutcome,
-    event::EventName, limits::PUT_MAX_LEN, seal::sealed_len, service::Quota,
+    Sequence, ShardOwner, VersionId, Versioning, WriteCondition,
+    condition::ConditionOutcome,
+    event::EventName,
+    limits::PUT_MAX_LEN,
+    lineage::{Changed, Lineage, Source},
+    seal::sealed_len,
+    service::Quota,
 };
 
 /// A key of a bucket, with what every change of it needs.
@@ -43,6 +50,10 @@ pub(super) struct KeyContext<'a> {
     pub(super) expires: bool,
     /// Versions have rows by age.
     pub(super) keeps_ages: bool,
+    /// The bucket has replication rules.
+    pub(super) replicates: bool,
+    /// The bucket takes replicas, so the sequences of its versions follow their times.
+    pub(super) receives: bool,
 }
 
 impl KeyContext<'_> {
@@ -52,7 +63,7 @@ impl KeyContext<'_> {
         sequence
     }
 
-    fn version_id(&self, sequence: Sequence, salt: u128) -> VersionId {
+    pub(super) fn version_id(&self, sequence: Sequence, salt: u128) -> VersionId {
         match self.versioning {
             Versioning::Enabled => VersionId::Id { sequence, salt },
             Versioning::Unversioned | Versioning::Suspended => VersionId::Null,
@@ -80,6 +91,8 @@ impl Apply<'_> {
             notifies,
             expires: false,
             keeps_ages,
+            replicates: record.replicates(),
+            receives: record.receives(),
         })
     }
 
@@ -119,6 +132,7 @@ impl Apply<'_> {
             objects_added: 1,
             objects_freed: replaced.map_or(0, |replaced| u64::from(!replaced.is_delete_marker())),
         })?;
+        let slot = self.slot(&mut place, current.as_ref(), put.salt, origin(&put.metadata))?;
         let fenced = self.fenced(&put.content)?;
         let object = ObjectRecord {
             uid: put.uid,
@@ -130,53 +144,41 @@ impl Apply<'_> {
             upload: None,
             stored: stored(&put.content, put.crc64),
         };
-        let sequence = place.next_sequence();
+        let current = self.clear_slot(&place, current, &slot)?;
         self.name_content(&place, ShardOwner::Version(put.uid), &fenced)?;
         let Content { manifest, inline } = fenced.content.into_owned();
         self.put_content(
             &place,
-            sequence,
+            slot.sequence,
             &object,
             ManifestRecord { manifest, ..ManifestRecord::default() },
             &inline,
         )?;
-        let written = self.put_object(&mut place, current, sequence, put.salt, object, Creation::Put)?;
+        let written = self.put_object(&mut place, current, &slot, object, Creation::Put)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))
     }
 
-    /// Makes an object the latest version of its key. Its content is in the tables already.
+    /// Makes an object a version of its key. Its content is in the tables already.
     pub(super) fn put_object(
         &mut self,
         place: &mut KeyContext<'_>,
         current: Option<VersionRecord>,
-        sequence: Sequence,
-        salt: u128,
+        slot: &Slot,
         mut object: ObjectRecord,
         by: Creation,
     ) -> Applied<WrittenVersion> {
-        self.make_room(place, current)?;
         object.metadata.lock = object.metadata.lock.committed(self.now());
-        let version_id = place.version_id(sequence, salt);
+        let (version_id, lineage) = (slot.version_id, object.metadata.lineage.take());
         let written = WrittenVersion {
             etag: object.etag.clone(),
             version_id: (place.versioning != Versioning::Unversioned).then_some(version_id),
-            last_modified: self.now(),
+            last_modified: slot.time,
             size: object.size,
             checksum: object.checksum.clone(),
         };
-        place.counts.counters.objects += 1;
-        place.counts.counters.bytes += object.size;
-        let record = VersionRecord {
-            sequence,
-            version_id,
-            last_modified: self.now(),
-            noncurrent_since: None,
-            body: VersionBody::Object(Box::new(object)),
-            kept: Extensions::default(),
-        };
-        self.put(Table::Current, tables::object(place.bucket, place.key), &record);
-        self.put_age(place, &record);
+        let changed = lineage.map(|lineage| lineage.changed).unwrap_or_default();
+        let record = self.insert(place, current, slot, VersionBody::Object(Box::new(object)), changed)?;
         let WrittenVersion { version_id, size, etag, .. } = written.clone();
         self.record_event(place, EventKind::Created { by, version_id, size, etag })?;
         let name = match by {
@@ -189,7 +191,7 @@ impl Apply<'_> {
 
     /// A retention that is over already protects nothing, which its writer does not expect.
     pub(super) fn check_lock(&self, metadata: &ObjectMetadata) -> Applied<()> {
-        match metadata.lock.retention {
+        match metadata.lock.retention.filter(|_| origin(metadata).is_none()) {
             Some(retention) if retention.until <= self.now() => Err(Refusal::RetentionInPast.into()),
             _ => Ok(()),
         }
@@ -203,26 +205,73 @@ impl Apply<'_> {
         salt: u128,
         owner: &str,
     ) -> Applied<VersionId> {
-        self.make_room(place, current)?;
-        let sequence = place.next_sequence();
-        let version_id = place.version_id(sequence, salt);
-        place.counts.counters.delete_markers += 1;
-        let record = VersionRecord {
-            sequence,
-            version_id,
-            last_modified: self.now(),
-            noncurrent_since: None,
-            body: VersionBody::DeleteMarker { owner: owner.to_owned() },
+        let slot = self.slot(place, current.as_ref(), salt, None)?;
+        self.insert_marker(place, current, &slot, owner)
+    }
+
+    pub(super) fn insert_marker(
+        &mut self,
+        place: &mut KeyContext<'_>,
+        current: Option<VersionRecord>,
+        slot: &Slot,
+        owner: &str,
+    ) -> Applied<VersionId> {
+        let body = VersionBody::DeleteMarker { owner: owner.to_owned() };
+        let record = self.insert(place, current, slot, body, Changed::default())?;
+        self.record_event(place, EventKind::DeleteMarkerCreated { version_id: slot.version_id })?;
+        self.notify_of(place, EventName::DeleteMarker, &record)?;
+        Ok(slot.version_id)
+    }
+
+    /// Writes the row of a new version, and all that follows from it.
+    fn insert(
+        &mut self,
+        place: &mut KeyContext<'_>,
+        current: Option<VersionRecord>,
+        slot: &Slot,
+        body: VersionBody,
+        changed: Changed,
+    ) -> Applied<VersionRecord> {
+        if slot.is_latest {
+            self.make_room(place, current)?;
+        }
+        let mut record = VersionRecord {
+            sequence: slot.sequence,
+            version_id: slot.version_id,
+            last_modified: slot.time,
+            noncurrent_since: (!slot.is_latest).then(|| self.now()),
+            body,
             kept: Extensions::default(),
         };
-        if record.is_null() {
-            self.put(Table::Null, tables::object(place.bucket, place.key), &sequence);
+        let counters = &mut place.counts.counters;
+        counters.bytes += record.size();
+        match (record.is_delete_marker(), slot.is_latest) {
+            (true, _) => counters.delete_markers += 1,
+            (false, true) => counters.objects += 1,
+            (false, false) => counters.noncurrent += 1,
         }
-        self.put(Table::Versions, tables::version(place.bucket, place.key, sequence), &record);
-        self.put_age(place, &record);
-        self.record_event(place, EventKind::DeleteMarkerCreated { version_id })?;
-        self.notify_of(place, EventName::DeleteMarker, &record)?;
-        Ok(version_id)
+        if slot.is_replica {
+            record.set_lineage(&Lineage { source: Source::Replica, changed, ..Lineage::default() });
+            // Its age may be one that the lifecycle rules have passed already.
+            if place.keeps_ages {
+                self.look_again(place.bucket, self.now(), place.key);
+            }
+        } else if place.replicates {
+            self.queue_new(place, &mut record)?;
+        }
+        self.put_placed(place, &record);
+        Ok(record)
+    }
+
+    /// Writes a version that is new, or has a new sequence, with the rows that lead to it.
+    pub(super) fn put_placed(&mut self, place: &KeyContext<'_>, record: &VersionRecord) {
+        let (table, row) = record.row(place.bucket, place.key);
+        if record.is_null() && table == Table::Versions {
+            self.put(Table::Null, tables::object(place.bucket, place.key), &record.sequence);
+        }
+        self.put(table, row, record);
+        self.put_age(place, record);
+        self.index_timed(place, record);
     }
 
     /// The version that a new latest one takes the place of: the null version, if the new one is to be that.
@@ -348,6 +397,8 @@ impl Apply<'_> {
     }
 
     fn drop_content(&mut self, place: &mut KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
+        self.drop_pending(place.bucket, record)?;
+        self.remember_deleted(place, record)?;
         let Some(object) = record.object() else { return Ok(()) };
         place.counts.counters.bytes -= object.size;
         let row = tables::version(place.bucket, place.key, record.sequence);
@@ -388,12 +439,14 @@ impl Apply<'_> {
         inline: &bytes::Bytes,
     ) -> Result<(), StateError> {
         let row = tables::version(place.bucket, place.key, sequence);
+        // A sequence that follows a time may have been another version's.
+        let put = if is_timed(sequence) { Overlay::put } else { Overlay::put_first };
         match object.stored {
             Stored::Nothing => {}
-            Stored::Inline => self.tables.put_first(Table::Inline, row, inline.clone()),
+            Stored::Inline => put(&mut self.tables, Table::Inline, row, inline.clone()),
             Stored::Manifest => {
                 if record.has_inline() {
-                    self.tables.put_first(Table::Inline, row.clone(), inline.clone());
+                    put(&mut self.tables, Table::Inline, row.clone(), inline.clone());
                 }
                 for owner in object.owners(&record.manifest) {
                     self.put(Table::Owners, tables::owner(place.bucket, place.key, owner), &sequence);
@@ -401,7 +454,7 @@ impl Apply<'_> {
                 if record.may_be_long() {
                     return self.put_manifest(row, record);
                 }
-                self.tables.put_first(Table::Manifest, row, encode_row(&record));
+                put(&mut self.tables, Table::Manifest, row, encode_row(&record).into());
             }
         }
         Ok(())

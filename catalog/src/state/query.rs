@@ -7,6 +7,7 @@ use crate::{
         Answer, BucketPhase, BucketRow, BucketState, BucketStats, ContentWanted, Counters, Excerpt,
         PartsAnswer, Query, ReversePosition, ReverseRow, Span, VersionAnswer,
     },
+    replication::Placed,
     tables::{
         self,
         record::{
@@ -17,7 +18,7 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
 use ashlar_types::{
-    Archived, BucketId, Content, ExtentSource, GroupId, ObjectKey, PartInfo, UploadId, VersionId,
+    Archived, BucketId, Content, ExtentSource, GroupId, ObjectKey, PartInfo, Sequence, UploadId, VersionId,
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -55,6 +56,8 @@ impl<'a> Reader<'a> {
                 Answer::Buckets(self.bucket_page(prefix, after, ROWS_MAX.min(*limit as usize))?)
             }
             Query::Targets => Answer::Targets(self.identities(tables::TARGETS, |_, target| target)?),
+            Query::Remotes => Answer::Targets(self.identities(tables::REMOTES, |_, remote| remote)?),
+            Query::Replication { query } => Answer::Replication(self.replication(query)?),
             Query::Queues => Answer::Queues(self.queues()?),
             Query::Queued { queue, after, limit } => Answer::Queued(self.queued(queue, *after, *limit)?),
             Query::NotificationDocument { bucket } => match self.bucket(*bucket)? {
@@ -374,7 +377,23 @@ pub(super) fn noncurrent(
         VersionId::Id { sequence, .. } => Some(sequence),
         VersionId::Null => record(kv, Table::Null, &tables::object(bucket, key))?,
     };
-    let Some(sequence) = sequence else { return Ok(None) };
-    let found: Option<VersionRecord> = record(kv, Table::Versions, &tables::version(bucket, key, sequence))?;
-    Ok(found.filter(|record| record.version_id == version))
+    let at = |sequence: Option<Sequence>| -> Result<_, StateError> {
+        let Some(sequence) = sequence else { return Ok(None) };
+        let found: Option<VersionRecord> =
+            record(kv, Table::Versions, &tables::version(bucket, key, sequence))?;
+        Ok(found.filter(|record| record.version_id == version))
+    };
+    match at(sequence)? {
+        None => at(placed(kv, bucket, key, version)?.map(|placed| placed.sequence)),
+        found => Ok(found),
+    }
+}
+
+pub(super) fn placed(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &ObjectKey,
+    version: VersionId,
+) -> Result<Option<Placed>, StateError> {
+    record(kv, Table::Outbox, &tables::replication::placed(bucket, key, version))
 }

@@ -25,6 +25,7 @@ mod owners;
 mod pages;
 mod questions;
 mod replicas;
+mod replication;
 mod rights;
 mod seen;
 mod steps;

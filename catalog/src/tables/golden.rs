@@ -107,6 +107,7 @@ fn metadata() -> ObjectMetadata {
         lock: ashlar_types::Lock::default(),
         seal: None,
         archived: None,
+        lineage: None,
     }
 }
 

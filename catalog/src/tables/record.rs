@@ -8,7 +8,7 @@
 
 use crate::{
     command::{Command, FEATURE_LEVEL_FIRST, Outcome},
-    encoding::{Extensions, Row, encode, kept},
+    encoding::{Extensions, Row, decode, encode, kept},
     event::{EventRecording, OutboxLimits},
     values::{Counters, RepairReason, Walk},
 };
@@ -17,6 +17,7 @@ use ashlar_types::{
     ExtentSource, GroupId, Interval, Manifest, ManifestEntry, NodeId, ObjectChecksum, ObjectKey,
     ObjectMetadata, PartInfo, PgId, PieceTag, Revision, Sequence, ShardOwner, SlotIndex, Timestamp, UploadId,
     UploadInfo, VersionId, VersionInfo, VersionUid, Versioning, WriteCondition, WriteEpoch,
+    lineage::Lineage,
     service::{BucketInfo, BucketSettings, PolicyDocument, Quota, User},
 };
 use serde::{Deserialize, Serialize};
@@ -436,7 +437,22 @@ impl Row for LayoutRecord {}
 impl Row for ashlar_placement::ChunkLayout {}
 impl Row for PolicyDocument {}
 
+/// Tag of the field of a [`VersionRecord`] with its [`Lineage`].
+const LINEAGE: u32 = 1;
+
 impl VersionRecord {
+    pub fn lineage(&self) -> Option<Lineage> {
+        decode(self.kept.get(LINEAGE)?).ok()
+    }
+
+    pub(crate) fn set_lineage(&mut self, lineage: &Lineage) {
+        if *lineage == Lineage::default() {
+            self.kept.remove(LINEAGE)
+        } else {
+            self.kept.put(LINEAGE, encode(lineage))
+        }
+    }
+
     pub fn is_null(&self) -> bool {
         self.version_id == VersionId::Null
     }
@@ -458,6 +474,7 @@ impl VersionRecord {
     }
 
     pub fn into_info(self, key: ObjectKey, is_latest: bool) -> VersionInfo {
+        let lineage = self.lineage().map(Box::new);
         let Self { version_id, last_modified, body, sequence: _, noncurrent_since: _, kept: _ } = self;
         match body {
             VersionBody::Object(object) => VersionInfo {
@@ -469,7 +486,7 @@ impl VersionRecord {
                 size: object.size,
                 etag: object.etag,
                 last_modified,
-                metadata: object.metadata,
+                metadata: ObjectMetadata { lineage, ..object.metadata },
                 checksum: object.checksum,
                 crc64: Some(object.crc64),
                 parts_count: object.upload.map(|(_, parts)| parts),
@@ -483,7 +500,7 @@ impl VersionRecord {
                 size: 0,
                 etag: ETag::parse(""),
                 last_modified,
-                metadata: ObjectMetadata { owner, ..ObjectMetadata::default() },
+                metadata: ObjectMetadata { owner, lineage, ..ObjectMetadata::default() },
                 checksum: None,
                 crc64: None,
                 parts_count: None,

@@ -82,7 +82,7 @@ pub(crate) async fn put_version(
     if sealed.is_some() {
         core.check_finalized("Encrypted objects")?;
     }
-    metadata.seal = sealed;
+    (metadata.seal, metadata.lineage) = (sealed, None);
     metadata.archived = core.archived(metadata.class());
     let uid = VersionUid(core.env.rng.u128());
     let target = Target {

@@ -7,7 +7,7 @@ use crate::{
 };
 use ashlar_hashing::crc64nvme;
 use ashlar_runtime::sync::lock;
-use ashlar_types::{BodyFrame, ExtentSource, ManifestEntry, ObjectError, seal::SALT_LEN};
+use ashlar_types::{BodyFrame, Content, ExtentSource, ManifestEntry, ObjectError, seal::SALT_LEN};
 use futures_util::stream;
 use std::sync::{Arc, Mutex};
 
@@ -36,19 +36,23 @@ pub(crate) async fn write_sealed(
     let (digests, trailers) =
         plain.ok_or(ObjectError::Internal("the body ended before its checksums were computed"))?;
     expected.verify(&digests, &trailers)?;
-    let content = &mut body.content;
+    add_salt(&mut body.content, part_number, &salt);
+    Ok(Body { digests: Digests { md5: digests.md5.map(|md5| key.tag(md5)), ..digests }, ..body })
+}
+
+/// Puts the salt before the segments of a piece that has any.
+pub(crate) fn add_salt(content: &mut Content, part_number: u16, salt: &[u8; SALT]) {
     if !content.manifest.entries.is_empty() {
         let offset = u32::try_from(content.inline.len()).expect("inline bytes are few");
         let entry = ManifestEntry {
             part_number,
             len: SALT_LEN,
-            crc64: crc64nvme(&salt),
+            crc64: crc64nvme(salt),
             source: ExtentSource::Inline { offset },
         };
         content.manifest.entries.insert(0, entry);
-        content.inline = [&content.inline[..], &salt].concat().into();
+        content.inline = [&content.inline[..], salt].concat().into();
     }
-    Ok(Body { digests: Digests { md5: digests.md5.map(|md5| key.tag(md5)), ..digests }, ..body })
 }
 
 /// The frames of a body, each digested as it passes.

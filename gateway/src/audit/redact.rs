@@ -3,6 +3,7 @@
 use ashlar_catalog::{
     command::{Command, PartitionCommand, SystemCommand},
     notify::NotifyCommand,
+    replication::ReplicationCommand,
 };
 use ashlar_member::cluster::upkeep::JOB_RECORD;
 use ashlar_types::BucketId;
@@ -32,6 +33,10 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
         Command::Partition(PartitionCommand::Notify(NotifyCommand::SetRules {
             bucket, document, ..
         })) => of_bucket("SetNotifications", bucket, json!(document)),
+        Command::Partition(PartitionCommand::Replication {
+            bucket,
+            command: ReplicationCommand::Configure(to),
+        }) => of_bucket("SetReplication", bucket, json!(to.as_ref().map(|(_, document)| document))),
         Command::Partition(_)
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing

@@ -3,6 +3,8 @@
 
 mod explain;
 mod providers;
+mod remotes;
+mod replication;
 mod service_accounts;
 mod state;
 mod targets;
@@ -432,5 +434,75 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::TestTargetRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         self.try_target(checked(request)?).await.map(Response::new)
+    }
+
+    async fn list_remotes(
+        &self,
+        request: Request<wire::ListRemotesRequest>,
+    ) -> Result<Response<wire::ListRemotesReply>, Status> {
+        Box::pin(self.remotes(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn put_remote(
+        &self,
+        request: Request<wire::PutRemoteRequest>,
+    ) -> Result<Response<wire::RemoteReply>, Status> {
+        Box::pin(self.store_remote(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn delete_remote(
+        &self,
+        request: Request<wire::DeleteRemoteRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        Box::pin(self.remove_remote(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn test_remote(
+        &self,
+        request: Request<wire::TestRemoteRequest>,
+    ) -> Result<Response<wire::RemoteReply>, Status> {
+        Box::pin(self.try_remote(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn allow_remote(
+        &self,
+        request: Request<wire::AllowRemoteRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        Box::pin(self.allow_for_remote(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn replicate_bucket(
+        &self,
+        request: Request<wire::ReplicateBucketRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        Box::pin(self.replicate(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn remove_replication(
+        &self,
+        request: Request<wire::RemoveReplicationRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        Box::pin(self.stop_replicating(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn replication_status(
+        &self,
+        request: Request<wire::ReplicationStatusRequest>,
+    ) -> Result<Response<wire::ReplicationStatusReply>, Status> {
+        Box::pin(self.replication_states(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn compare_bucket(
+        &self,
+        request: Request<wire::CompareBucketRequest>,
+    ) -> Result<Response<wire::CompareBucketReply>, Status> {
+        Box::pin(self.compare(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn resend_versions(
+        &self,
+        request: Request<wire::ResendVersionsRequest>,
+    ) -> Result<Response<wire::ResendVersionsReply>, Status> {
+        Box::pin(self.resend(checked(request)?)).await.map(Response::new)
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Admin,
     connection::{is_denied, is_older},
     lifecycle::Lifecycle,
-    print_json, print_removed, print_updated, s3_uri, service_account,
+    print_json, print_removed, print_updated, replication, s3_uri, service_account,
     status::size,
 };
 use anyhow::anyhow;
@@ -45,6 +45,15 @@ pub(super) enum Bucket {
     /// Preview and activate lifecycle rules.
     #[command(subcommand)]
     Lifecycle(Lifecycle),
+    /// Replicate all versions of a bucket, old and new, to another bucket.
+    ///
+    /// Enables versioning on both sides, and creates the destination if it does not exist.
+    Replicate(replication::Replicate),
+    /// Show or remove the replication of a bucket.
+    #[command(subcommand)]
+    Replication(replication::Replication),
+    /// Compare a bucket with its destination, version by version. Exit code 1 if that lacks one or has another.
+    Compare(replication::Compare),
 }
 
 #[derive(Args)]
@@ -169,6 +178,9 @@ pub(super) struct SetOwner {
 impl Bucket {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
+            Self::Replicate(replicate) => replicate.run().await,
+            Self::Replication(replication) => replication.run().await,
+            Self::Compare(compare) => compare.run().await,
             Self::List(list) => list.run().await,
             Self::Create(create) => create.run().await,
             Self::Info(info) => info.run().await,

@@ -120,7 +120,7 @@ impl Admin {
         Ok(client)
     }
 
-    async fn open(&self) -> anyhow::Result<Client> {
+    pub(super) async fn open(&self) -> anyhow::Result<Client> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         let defaults = Defaults { variable: &variable, folder: Path::new(FOLDER), config: Path::new(CONFIG) };
         match self.address(&defaults)? {

@@ -162,6 +162,7 @@ impl Node {
             proxies: shared.config.trusted_proxies.clone(),
             tokens: Some(self.backend(None)),
             events: Some(self.backend(None)),
+            replication: Some(self.backend(None)),
             own_url: shared.advertised_s3(),
             connections: ConnectionLimits {
                 open_max: shared.config.sizing.client_connections,
@@ -211,6 +212,7 @@ impl Node {
             administration: None,
             tokens: None,
             events: None,
+            replication: None,
             ..of_s3.clone()
         };
         let (service, stopped) =

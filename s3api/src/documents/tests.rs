@@ -37,6 +37,8 @@ fn the_schemas_have_all_elements_that_s3_has_and_no_others() {
     for (operation, schema) in DOCUMENTS {
         let (mut here, mut refused) = (BTreeSet::new(), Vec::new());
         elements(schema, "", &mut here, &mut refused);
+        // MinIO's clients always send it.
+        here.retain(|(path, _)| !path.starts_with("ReplicationConfiguration/Rule/DeleteReplication"));
         let mut of_s3 = of_table(*operation);
         of_s3.retain(|(path, _)| !refused.iter().any(|above| path.starts_with(above)));
         assert_eq!(here, of_s3, "{}", operation.name());

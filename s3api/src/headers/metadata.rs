@@ -42,6 +42,7 @@ pub(crate) fn parse(headers: &HeaderMap, written: Text, owner: &str) -> S3Result
         lock: Lock::default(),
         seal: None,
         archived: None,
+        lineage: None,
         acl: Acl::default(),
     })
 }
@@ -163,6 +164,9 @@ pub(crate) fn show(metadata: &ObjectMetadata, written: Text, out: &mut HeaderMap
     }
     if let Some(restore) = metadata.archived.and_then(restore) {
         out.insert("x-amz-restore", plain(restore));
+    }
+    if let Some(status) = metadata.lineage.as_ref().and_then(|lineage| lineage.status()) {
+        out.insert("x-amz-replication-status", HeaderValue::from_static(status));
     }
     if !metadata.tags.is_empty() {
         out.insert("x-amz-tagging-count", HeaderValue::from(metadata.tags.len()));

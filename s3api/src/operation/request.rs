@@ -17,7 +17,8 @@ use std::sync::Arc;
 /// Enough for the name of a program. `mc mirror` recognises its own writes by it.
 const USER_AGENT_LEN_MAX: usize = 160;
 /// The operations that can have events.
-const CHANGES: [Operation; 12] = [
+const CHANGES: [Operation; 13] = [
+    PutReplica,
     PutObject,
     PostObject,
     CopyObject,

@@ -1,5 +1,8 @@
 //! A client that signs requests and hands them to the service.
 
+#[path = "client/replication.rs"]
+mod replication;
+
 use crate::{
     clock::TestClock,
     memory::{Memory, START, USERS},
@@ -79,6 +82,7 @@ impl Client {
         let backend = Arc::new(Memory::default());
         let clock = TestClock::default();
         let env = Env { clock: Arc::new(clock.clone()), rng: Arc::new(Counting::default()), ..Env::real() };
+        let config = S3Config { replication: Some(Arc::new(replication::Documents::default())), ..config };
         let service = Arc::new(S3Service::new(Arc::clone(&backend) as Arc<dyn Backend>, env, config));
         Self { service, backend, clock }
     }

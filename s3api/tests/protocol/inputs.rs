@@ -38,8 +38,8 @@ fn inputs(operation: &str) -> impl Iterator<Item = Input> {
 }
 
 fn rows() -> impl Iterator<Item = &'static Row> {
-    let of_minio = ["ListenNotification", "ListenBucketNotification", "GetObjectLambda"];
-    TABLE.iter().filter(move |row| !OF_BROWSERS.contains(&row.name) && !of_minio.contains(&row.name))
+    let extensions = ["ListenNotification", "ListenBucketNotification", "GetObjectLambda", "PutReplica"];
+    TABLE.iter().filter(move |row| !OF_BROWSERS.contains(&row.name) && !extensions.contains(&row.name))
 }
 
 #[test]

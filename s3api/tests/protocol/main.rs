@@ -33,6 +33,7 @@ mod mfa_delete;
 mod multipart;
 mod objects;
 mod recorded;
+mod replication;
 mod restoring;
 mod rights;
 mod serving;

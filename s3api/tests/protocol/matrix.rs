@@ -131,7 +131,7 @@ async fn no_write_gets_through_with_another_signature_or_a_header_that_is_not_si
 /// A body that the operation takes.
 pub(crate) fn body(row: &Row) -> &'static str {
     match row.name {
-        "PutObject" | "UploadPart" => "body",
+        "PutObject" | "UploadPart" | "PutReplica" => "body",
         "CreateBucket" => "<CreateBucketConfiguration/>",
         "DeleteObjects" => "<Delete><Object><Key>key</Key></Object></Delete>",
         "PutBucketVersioning" => {
@@ -164,6 +164,10 @@ pub(crate) fn body(row: &Row) -> &'static str {
         "PutBucketNotificationConfiguration" => "<NotificationConfiguration/>",
         "PutBucketWebsite" => {
             "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix></IndexDocument></WebsiteConfiguration>"
+        }
+        "PutBucketReplication" => {
+            "<ReplicationConfiguration><Rule><Status>Enabled</Status><Destination><Bucket>arn:aws:s3:::other</Bucket>\
+             </Destination></Rule></ReplicationConfiguration>"
         }
         "PutBucketLogging" => "<BucketLoggingStatus/>",
         "PutBucketAccelerateConfiguration" => {
@@ -225,7 +229,8 @@ async fn every_handler_that_takes_a_body_takes_only_the_one_that_was_signed() {
         client.put_object("/bucket/key", "kept").await;
         let upload = client.post("/bucket/key?uploads").ok().await.xml();
         let upload = format!("uploadId={}", upload.child_text("UploadId").unwrap());
-        for row in rows().filter(|row| row.body != BodyKind::None) {
+        // A signed header and CRCs protect the body of a replica: see `replication`.
+        for row in rows().filter(|row| row.body != BodyKind::None && row.name != "PutReplica") {
             let body = body(row);
             let payload = mode.clone().unwrap_or_else(|| SignedPayload::of(body.as_bytes()));
             let target = selecting(row).0.replace("uploadId", &upload);

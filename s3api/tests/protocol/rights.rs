@@ -50,15 +50,16 @@ fn rights() -> Vec<Right> {
         Right { operation, action, resource, conditions }
     };
     let refuses = |right: &Right| !right.conditions.iter().any(|word| word.starts_with("to show "));
-    let of_minio = [
+    let of_extensions = [
         "ListenBucketNotification\tListenBucketNotification\tbucket\t\t",
         "GetObjectLambda\tGetObject\tobject\tno version\t",
         "GetObjectLambda\tGetObjectVersion\tobject\tversion\t",
+        "PutReplica\tReplicateObject\tobject\t\t",
     ];
     include_str!("../reference/rights.tsv")
         .lines()
         .skip(2)
-        .chain(of_minio)
+        .chain(of_extensions)
         .map(read)
         .filter(refuses)
         .collect()

@@ -1,0 +1,154 @@
+//! Replication in a partition group: a queue of pending versions for each destination of a bucket, and the commands
+//! and queries about it. All exist from feature level 5 on: `docs/formats/replication.md`.
+
+use crate::encoding::Row;
+use ashlar_types::{
+    BucketId, ObjectKey, Sequence, Timestamp, VersionId,
+    lineage::{LaneId, Origin},
+    replication::{Changeable, Destination, Grants, Rules},
+    service::BucketInfo,
+};
+use serde::{Deserialize, Serialize};
+
+/// Of one bucket. Every write of it adds a row for each.
+pub const DESTINATIONS_MAX: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationCommand {
+    /// Replaces the rules and the document that they were made from. A destination that stays keeps its queue.
+    Configure(Option<(Rules, String)>),
+    /// A bounded step of a lane's walk over existing versions, or of its removal. Answers `Purged`.
+    Advance(LaneId),
+    /// Answers `Purged`, with `more` if a version has changed since it was sent.
+    Acknowledge(LaneId, Vec<Report>),
+    /// Queues versions again that the destination lacks. Answers `Filled`: whether each was queued.
+    Resend(LaneId, Vec<(ObjectKey, VersionId)>),
+    /// Prepares the bucket for replicas.
+    Receive,
+    /// Stores a delete marker, or merges changes. Answers `Presence`.
+    Offer(Box<Offer>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    pub key: ObjectKey,
+    pub origin: Origin,
+    /// The owner of a delete marker; `None` for an object.
+    pub marker_of: Option<String>,
+    pub changeable: Changeable,
+    pub grants: Grants,
+}
+
+/// What became of one pending row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    pub number: u64,
+    pub revision: u32,
+    /// The id that another store gave the version, or why it failed.
+    pub result: Result<Option<String>, String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lane {
+    pub destination: Destination,
+    pub created: Timestamp,
+    /// Its rule was removed. Nothing is sent, and its rows are being deleted.
+    pub is_removed: bool,
+    /// The marker of the listing of existing versions, while that lasts.
+    pub walk: Option<(String, Option<VersionId>)>,
+    /// No row has a number below `first`, or from `next` on.
+    pub first: u64,
+    pub next: u64,
+    pub pending: u64,
+    pub pending_bytes: u64,
+    /// Pending rows that were not written in their version's commit.
+    pub existing: u64,
+    /// Pending rows whose last attempt failed.
+    pub failed: u64,
+    pub sent: u64,
+    pub sent_bytes: u64,
+    /// Versions that were deleted before they were sent.
+    pub dropped: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pending {
+    pub number: u64,
+    pub key: ObjectKey,
+    pub version_id: VersionId,
+    /// The bytes to send.
+    pub size: u64,
+    pub since: Timestamp,
+    pub kind: PendingKind,
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PendingKind {
+    Written,
+    Existing,
+    Resent,
+}
+
+/// Where a version is whose sequence is not the one in its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placed {
+    pub sequence: Sequence,
+    pub deleted: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaneState {
+    pub bucket: BucketInfo,
+    pub id: LaneId,
+    pub lane: Lane,
+    /// Of its first row.
+    pub oldest: Option<Timestamp>,
+}
+
+impl LaneState {
+    /// The time before which the destination has everything, for a state that was read after `read`. `None` while
+    /// existing versions are still to be found or sent.
+    pub fn recovery_point(&self, read: Timestamp) -> Option<Timestamp> {
+        (self.lane.walk.is_none() && self.lane.existing == 0).then(|| self.oldest.unwrap_or(read).min(read))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationQuery {
+    /// Of one bucket, or of all.
+    Lanes(Option<BucketId>),
+    Rules(BucketId),
+    Document(BucketId),
+    /// Rows from this number on.
+    Pending {
+        bucket: BucketId,
+        lane: LaneId,
+        from: u64,
+        limit: u32,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationAnswer {
+    Lanes(Vec<LaneState>),
+    Rules(Option<Rules>),
+    Document(Option<String>),
+    Pending(Vec<Pending>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationRefusal {
+    NotVersioned,
+    /// Versioning cannot be suspended.
+    Configured,
+    OtherNullVersion,
+    TooManyNewer,
+    InvalidTime,
+}
+
+impl Row for Rules {}
+impl Row for Lane {}
+impl Row for Pending {}
+impl Row for Placed {}
+impl Row for Vec<LaneId> {}

@@ -1,0 +1,205 @@
+//! Remotes: the other S3 stores that an administrator has registered, each with its client.
+
+pub mod listing;
+
+use anyhow::{Context, bail, ensure};
+use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_GUARDS, notify::Target, rights::Secret};
+use ashlar_datapath::query_error;
+use ashlar_member::{http_client::trust_pem, member::Member};
+use ashlar_proto::admin as wire;
+use ashlar_runtime::sync::lock;
+use ashlar_s3api::{
+    auth::sign::{SigV4Signer, SignedPayload},
+    replication::plain::encoded,
+};
+use ashlar_s3client::{Client, Endpoint, Error, Signer};
+use ashlar_types::{BucketId, BucketName, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::{HeaderMap, Method, Request, Uri};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio_rustls::TlsConnector;
+
+const DEADLINE: Duration = Duration::from_secs(10);
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const BANDWIDTH_MIN: u64 = 64 << 10;
+/// Bytes that a paced stream sends at a time.
+const PACED_LEN: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Ashlar,
+    Minio,
+    S3,
+}
+
+pub struct Remotes {
+    member: Arc<Member>,
+    /// As they were read last. One that has not changed keeps its connections.
+    known: Mutex<Vec<Arc<Remote>>>,
+}
+
+pub struct Remote {
+    member: Arc<Member>,
+    stored: Target,
+    /// Without the secret key.
+    pub config: wire::Remote,
+    pub kind: Kind,
+    pub client: Client,
+    /// By the monotonic clock: when this node's share of the bandwidth is free again.
+    free: Mutex<Duration>,
+}
+
+struct Keys(SigV4Signer);
+
+impl Signer for Keys {
+    fn sign(&self, request: &mut Request<()>, now: Timestamp) -> Result<(), String> {
+        self.0.sign(request, now, &SignedPayload::Unsigned).map(drop).map_err(|error| error.message)
+    }
+}
+
+impl Remotes {
+    pub fn new(member: Arc<Member>) -> Self {
+        Self { member, known: Mutex::default() }
+    }
+
+    /// Linearizable, sorted by name.
+    pub async fn list(&self) -> Result<Vec<Arc<Remote>>, ObjectError> {
+        if self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+            return Ok(Vec::new());
+        }
+        let stored =
+            self.member.metadata.ask(GroupId::SYSTEM, ask::Remotes, DEADLINE).await.map_err(query_error)?;
+        let mut known = lock(&self.known);
+        let remote = |stored: Target| match known.iter().find(|known| known.stored == stored) {
+            Some(same) => Some(Arc::clone(same)),
+            None => {
+                let config = serde_json::from_str(&stored.config).unwrap_or_default();
+                let remote = Remote::new(&self.member, config, stored.secret);
+                remote
+                    .inspect_err(|error| tracing::error!(remote = stored.name, %error, "cannot use a remote"))
+                    .ok()
+                    .map(Arc::new)
+            }
+        };
+        *known = stored.into_iter().filter_map(remote).collect();
+        Ok(known.clone())
+    }
+
+    pub async fn get(&self, name: &str) -> Result<Option<Arc<Remote>>, ObjectError> {
+        Ok(self.list().await?.into_iter().find(|remote| remote.config.name == name))
+    }
+}
+
+impl Remote {
+    /// The error says what is wrong with the settings. An empty kind counts as `s3`.
+    pub fn new(member: &Arc<Member>, config: wire::Remote, secret: Secret) -> anyhow::Result<Self> {
+        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        ensure!(
+            (1..=64).contains(&config.name.len()) && config.name.bytes().all(is_name),
+            "the name of a remote has 1 to 64 letters, digits, dots, hyphens and underscores"
+        );
+        let wrong = "write the URL as https://HOST:PORT, without a bucket or keys";
+        let url: Uri = config.url.parse().ok().context(wrong)?;
+        let host = url.authority().filter(|host| !host.as_str().contains('@')).context(wrong)?.clone();
+        ensure!(matches!(url.path(), "" | "/") && url.query().is_none(), wrong);
+        let tls = match url.scheme_str() {
+            Some("https") => {
+                Some(TlsConnector::from(Arc::new(trust_pem(&config.ca).context("cannot use the CA file")?)))
+            }
+            Some("http") => None,
+            _ => bail!(wrong),
+        };
+        let kind = match config.kind.as_str() {
+            "ashlar" => Kind::Ashlar,
+            "minio" => Kind::Minio,
+            "s3" | "" => Kind::S3,
+            _ => bail!("the kind is ashlar, minio or s3"),
+        };
+        ensure!(
+            !config.access_key.is_empty() && !secret.0.is_empty(),
+            "a remote needs an access key and a secret key"
+        );
+        ensure!(
+            !(1..BANDWIDTH_MIN).contains(&config.bandwidth),
+            "the bandwidth limit is at least 64 KiB a second"
+        );
+        let region = if config.region.is_empty() { "us-east-1" } else { &config.region };
+        let keys = Arc::new(Keys(SigV4Signer::new(&config.access_key, &secret.0, region)));
+        Ok(Self {
+            client: Client::new(&member.env, Endpoint { host, tls }, keys, SILENCE_MAX),
+            stored: Target { name: config.name.clone(), config: serde_json::to_string(&config)?, secret },
+            member: Arc::clone(member),
+            config,
+            kind,
+            free: Mutex::default(),
+        })
+    }
+
+    pub fn stored(&self) -> &Target {
+        &self.stored
+    }
+
+    pub fn allows(&self, source: BucketId, to: &BucketName) -> bool {
+        self.config.allowed.iter().any(|pair| pair.bucket_id == source.0 && pair.to == to.as_str())
+    }
+
+    /// Tries the keys. Returns the kind of store that answers, and whether the keys may list buckets.
+    pub async fn identify(&self) -> Result<(&'static str, bool), Error> {
+        let (server, lists) = match self
+            .client
+            .retrying(Method::GET, "/", HeaderMap::new(), Bytes::new())
+            .await
+        {
+            Ok(mut reply) => {
+                let front = reply.next().await?.unwrap_or_default();
+                if !front.trim_ascii_start().starts_with(b"<?xml") && !front.starts_with(b"<ListAllMyBuckets")
+                {
+                    return Err(Error::Invalid("the address does not answer like an S3 store".to_owned()));
+                }
+                (reply.header("server").unwrap_or_default().to_owned(), true)
+            }
+            Err(Error::Refused { code, server, .. }) if code == "AccessDenied" => (server, false),
+            Err(error) => return Err(error),
+        };
+        let server = server.to_ascii_lowercase();
+        Ok((["ashlar", "minio"].into_iter().find(|kind| server.starts_with(kind)).unwrap_or("s3"), lists))
+    }
+
+    /// This node's share of the bandwidth limit, in bytes a second.
+    pub fn share(&self) -> Option<u64> {
+        let nodes = self.member.map.borrow().nodes.len().max(1) as u64;
+        (self.config.bandwidth > 0).then(|| (self.config.bandwidth / nodes).max(1))
+    }
+
+    /// The same bytes within that share.
+    pub fn paced(self: &Arc<Self>, bytes: ReadStream) -> ReadStream {
+        let Some(share) = self.share() else { return bytes };
+        let len_max = usize::try_from(share).map_or(PACED_LEN, |share| share.min(PACED_LEN));
+        Box::pin(stream::try_unfold(
+            (Arc::clone(self), bytes, Bytes::new()),
+            move |(remote, mut bytes, mut left)| async move {
+                while left.is_empty() {
+                    let Some(next) = bytes.next().await else { return Ok(None) };
+                    left = next?;
+                }
+                let (piece, clock) = (left.split_to(left.len().min(len_max)), &remote.member.env.clock);
+                let wait = {
+                    let (mut free, now) = (lock(&remote.free), clock.monotonic());
+                    *free = now.max(*free) + Duration::from_micros(piece.len() as u64 * 1_000_000 / share);
+                    *free - now
+                };
+                clock.sleep(wait).await;
+                Ok(Some((piece, (remote, bytes, left))))
+            },
+        ))
+    }
+}
+
+/// The path of an object.
+pub fn path(bucket: &BucketName, key: &ObjectKey) -> String {
+    format!("/{bucket}/{}", encoded(key.as_str()).replace("%2F", "/"))
+}

@@ -1,0 +1,15 @@
+//! Replication on a node: checks configurations, sends pending versions, and stores replicas.
+//!
+//! The queues are in `catalog`, and the job that shares them out is in `jobs`.
+
+mod batch;
+pub mod compare;
+mod foreign;
+mod link;
+mod native;
+mod prepare;
+mod receive;
+mod service;
+
+pub use batch::{Batch, Sent};
+pub use link::Failure;

@@ -1,0 +1,224 @@
+//! Sends a version to a store other than Ashlar, by plain S3 requests. MinIO also keeps its time and ETag, under an id
+//! that follows from ours, so that a repeated request stores nothing twice.
+
+use super::{
+    link::{Failure, Link},
+    native::PARTS_AT_ONCE,
+};
+use crate::remotes::{Kind, Remote, path};
+use ashlar_datapath::Outgoing;
+use ashlar_hashing::EtagHasher;
+use ashlar_s3api::{
+    http_date,
+    replication::plain::{self, encoded},
+    xml::XmlWriter,
+};
+use ashlar_s3client::{Body, Error, Reply, between};
+use ashlar_types::{
+    PieceTag, Sealer, VersionId, VersionInfo,
+    replication::{Changeable, Piece, Rule},
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::{HeaderMap, Method, StatusCode};
+use std::sync::Arc;
+
+const ANSWER_LEN_MAX: usize = 1 << 20;
+
+fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
+    headers.insert(name, value.parse().expect("ids, times and digests are ASCII"));
+}
+
+fn with_md5(md5: [u8; 16], mut headers: HeaderMap) -> HeaderMap {
+    set(&mut headers, "content-md5", &STANDARD.encode(md5));
+    headers
+}
+
+/// The id under which MinIO keeps a version.
+pub(super) fn uuid(info: &VersionInfo) -> String {
+    let hash = blake3::hash(format!("{} {} {}", info.version_id, info.last_modified.0, info.key).as_bytes())
+        .to_hex();
+    format!("{}-{}-4{}-8{}-{}", &hash[..8], &hash[8..12], &hash[12..15], &hash[15..18], &hash[18..30])
+}
+
+/// The headers by which MinIO takes a replica.
+fn of_minio(info: &VersionInfo) -> HeaderMap {
+    // It orders versions by their time alone, so the sequence separates those of one millisecond.
+    let nanoseconds =
+        if let VersionId::Id { sequence, .. } = info.version_id { sequence.0 % 1_000_000 } else { 0 };
+    let time = http_date::format_iso(info.last_modified).replace('Z', &format!("{nanoseconds:06}Z"));
+    let mut headers = HeaderMap::new();
+    set(&mut headers, "x-minio-source-mtime", &time);
+    set(&mut headers, "x-minio-source-replication-request", "true");
+    set(&mut headers, "x-amz-replication-status", "REPLICA");
+    match info.delete_marker {
+        true => set(&mut headers, "x-minio-source-deletemarker", "true"),
+        false => set(&mut headers, "x-minio-source-etag", info.etag.as_str()),
+    }
+    headers
+}
+
+/// The requests about one version.
+struct Sending<'a> {
+    link: &'a Link<'a>,
+    remote: &'a Arc<Remote>,
+    version: &'a Outgoing,
+    path: String,
+}
+
+impl Link<'_> {
+    pub(super) async fn probe_foreign(&self, remote: &Remote, has_locks: bool) -> Result<(), Failure> {
+        let bucket = &self.destination.bucket;
+        if remote.document(&format!("/{bucket}?versioning=")).await?.child_text("Status") != Some("Enabled") {
+            return Err(Failure::refused("versioning is not enabled on the destination"));
+        }
+        match has_locks {
+            false => Ok(()),
+            true => match remote.document(&format!("/{bucket}?object-lock=")).await {
+                Err(error) if error.has_code("ObjectLockConfigurationNotFoundError") => {
+                    Err(Failure::refused("the source has object lock, and the destination does not"))
+                }
+                found => Ok(found.map(drop)?),
+            },
+        }
+    }
+
+    /// Returns the id that the version has there.
+    pub(super) async fn send_foreign(
+        &self,
+        remote: &Arc<Remote>,
+        version: &Outgoing,
+        rule: Option<&Rule>,
+    ) -> Result<Option<String>, Failure> {
+        if version.has_customer_key() {
+            return Err(Failure::refused("an object with SSE-C can be replicated only to Ashlar"));
+        }
+        let info = &version.info;
+        let sending =
+            Sending { link: self, remote, version, path: path(&self.destination.bucket, &info.key) };
+        let id = (remote.kind == Kind::Minio).then(|| uuid(info));
+        let origin = if id.is_some() { of_minio(info) } else { HeaderMap::new() };
+        let query = id.as_ref().map(|id| format!("?versionId={id}")).unwrap_or_default();
+        let target = format!("{}{query}", sending.path);
+        let reply = if info.delete_marker {
+            remote.client.send(Method::DELETE, &target, origin, Bytes::new().into()).await?
+        } else {
+            let (class, key) =
+                rule.map_or((None, None), |rule| (rule.storage_class.as_deref(), rule.key_name.as_deref()));
+            let mut headers =
+                plain::headers(&info.metadata, class, key, self.gateway.member.env.clock.wall());
+            headers.extend(origin.clone());
+            match &version.pieces()?[..] {
+                [whole @ Piece { number: 0, .. }] => sending.put(&target, headers, whole).await?,
+                parts => {
+                    let begin = format!("{}?uploads={}", sending.path, query.replace('?', "&"));
+                    sending.upload(&begin, headers, origin, parts).await?
+                }
+            }
+        };
+        Ok(id.or_else(|| reply.header("x-amz-version-id").filter(|id| id.len() <= 1024).map(str::to_owned)))
+    }
+
+    /// A version that is gone there needs no change.
+    pub(super) async fn change_foreign(
+        &self,
+        remote: &Remote,
+        info: &VersionInfo,
+        id: &str,
+    ) -> Result<(), Failure> {
+        for (resource, document) in
+            plain::changes(&Changeable::of(info), self.gateway.member.env.clock.wall())
+        {
+            let target = format!(
+                "{}?{resource}=&versionId={}",
+                path(&self.destination.bucket, &info.key),
+                encoded(id)
+            );
+            let mut md5 = EtagHasher::new();
+            md5.update(&document);
+            match remote
+                .client
+                .retrying(Method::PUT, &target, with_md5(md5.finish(), HeaderMap::new()), document.into())
+                .await
+            {
+                Err(error) if error.has_code("NoSuchVersion") || error.has_code("NoSuchKey") => break,
+                reply => drop(reply?.bytes(ANSWER_LEN_MAX).await?),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Sending<'_> {
+    /// With `Content-MD5`, which every store verifies. Where the ETag is no MD5, the bytes are read twice.
+    async fn put(&self, target: &str, headers: HeaderMap, piece: &Piece) -> Result<Reply, Failure> {
+        let read = || {
+            Box::pin(self.link.gateway.member.store.read_piece(
+                self.link.source.bucket(),
+                self.version,
+                piece,
+            ))
+        };
+        let is_hidden = self
+            .version
+            .info
+            .metadata
+            .seal
+            .as_ref()
+            .is_some_and(|seal| matches!(seal.by, Sealer::Named { .. }));
+        let md5 = match piece.tag {
+            PieceTag::Md5(md5) if !is_hidden => md5,
+            PieceTag::Md5(_) | PieceTag::Opaque(_) => {
+                let (mut bytes, mut md5) = (read().await?, EtagHasher::new());
+                while let Some(bytes) = bytes.try_next().await? {
+                    md5.update(&bytes);
+                }
+                md5.finish()
+            }
+        };
+        let body = Body { len: piece.size, stream: self.remote.paced(read().await?) };
+        let mut reply = self.remote.client.send(Method::PUT, target, with_md5(md5, headers), body).await?;
+        reply.bytes(ANSWER_LEN_MAX).await?;
+        Ok(reply)
+    }
+
+    async fn upload(
+        &self,
+        begin: &str,
+        headers: HeaderMap,
+        origin: HeaderMap,
+        parts: &[Piece],
+    ) -> Result<Reply, Failure> {
+        let client = &self.remote.client;
+        let begun =
+            client.retrying(Method::POST, begin, headers, Bytes::new()).await?.bytes(ANSWER_LEN_MAX).await?;
+        let upload = between(&begun, "<UploadId>", "</UploadId>").ok_or(Error::Malformed)?;
+        let target = &format!("{}?uploadId={}", self.path, encoded(&upload));
+        let completed = async {
+            let sending = stream::iter(parts.to_vec()).map(|part| async move {
+                let reply = self
+                    .put(&format!("{target}&partNumber={}", part.number), HeaderMap::new(), &part)
+                    .await?;
+                Ok::<_, Failure>((part.number, reply.header("etag").ok_or(Error::Malformed)?.to_owned()))
+            });
+            let mut xml = XmlWriter::new("CompleteMultipartUpload");
+            for (number, etag) in sending.buffered(PARTS_AT_ONCE).boxed().try_collect::<Vec<_>>().await? {
+                xml.open("Part").element("PartNumber", number).element("ETag", etag).close();
+            }
+            let mut reply =
+                client.send(Method::POST, target, origin, Bytes::from(xml.finish()).into()).await?;
+            // It may fail after its status was sent.
+            let document = reply.bytes(ANSWER_LEN_MAX).await?;
+            match between(&document, "<Code>", "</Code>") {
+                Some(_) => Err(Error::refused(StatusCode::OK, "", &document).into()),
+                None => Ok(reply),
+            }
+        };
+        let completed: Result<Reply, Failure> = completed.await;
+        if completed.is_err() {
+            drop(client.retrying(Method::DELETE, target, HeaderMap::new(), Bytes::new()).await);
+        }
+        completed
+    }
+}

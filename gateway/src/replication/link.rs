@@ -1,0 +1,246 @@
+//! The way from a source bucket to one destination, with the rights of the rules' author as they are now.
+
+use crate::{
+    gateway::Gateway,
+    remotes::{Kind, Remote, path},
+};
+use ashlar_s3api::{
+    backend::Rejected,
+    replication::{Arrival, BucketRights, wire},
+};
+use ashlar_s3client::{Body, Error};
+use ashlar_types::{
+    BodyError, BodyFrame, BucketName, ObjectError, ObjectKey, ReadStream,
+    replication::{Author, Destination, Message, Receipt, Rules},
+    service::{BucketInfo, BucketSettings},
+};
+use futures_util::{StreamExt, stream};
+use http::{HeaderMap, Method};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
+pub struct Failure {
+    pub why: String,
+    /// A store is down or busy. The version is not at fault, and stays PENDING.
+    pub is_outage: bool,
+}
+
+impl Failure {
+    pub(super) fn refused(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_outage: false }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let is_outage = error.is_outage();
+        let why = match &error {
+            Error::Connect(cause) if cause.to_string().contains("certificate") => {
+                format!("{error}; a private CA needs --ca-file")
+            }
+            Error::Source(cause) => format!("cannot read the version: {cause}"),
+            Error::Refused { .. } => format!("the remote answered {error}"),
+            Error::Connect(_) | Error::Invalid(_) | Error::Broken | Error::Timeout | Error::Malformed => {
+                error.to_string()
+            }
+        };
+        Self { why, is_outage }
+    }
+}
+
+impl From<ObjectError> for Failure {
+    fn from(error: ObjectError) -> Self {
+        use ObjectError::{Ambiguous, BucketBusy, SlowDown, StoreFull, TooFewDrives, Unavailable};
+        let is_outage = matches!(
+            error,
+            Ambiguous(_) | BucketBusy | SlowDown(_) | StoreFull | TooFewDrives | Unavailable(_)
+        );
+        Self { why: error.to_string(), is_outage }
+    }
+}
+
+pub(super) enum Peer {
+    Local(Box<BucketRights>),
+    Remote(Arc<Remote>),
+}
+
+pub(super) struct Link<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) rules: &'a Rules,
+    pub(super) destination: &'a Destination,
+    pub(super) source: BucketRights,
+    pub(super) peer: Peer,
+}
+
+async fn rights(gateway: &Gateway, author: &Author, name: &BucketName) -> Result<BucketRights, Failure> {
+    let info = match gateway.buckets.get_fresh(name).await {
+        Err(ObjectError::NoSuchBucket) => {
+            return Err(Failure::refused(format!("the bucket {name} does not exist")));
+        }
+        found => found?,
+    };
+    let settings = if info.settings.0 == 0 {
+        BucketSettings::default()
+    } else {
+        gateway.buckets.settings(info.id).await?
+    };
+    let unusable = || {
+        Failure::refused(format!(
+            "the user {}, who configured it, is deleted or disabled, or has an invalid policy",
+            author.user
+        ))
+    };
+    let mut user = None;
+    if !author.user.is_empty() {
+        let mut credentials = match gateway.identities.rights_of(&author.user).await {
+            Err(Rejected::Failed(error)) => return Err(error.into()),
+            found => found.ok().flatten().ok_or_else(unusable)?,
+        };
+        credentials.scope.limits.clone_from(&author.limits);
+        user = Some(credentials);
+    }
+    BucketRights::new(user, info, settings, gateway.member.env.clock.wall()).ok_or_else(unusable)
+}
+
+async fn remote(gateway: &Gateway, name: &str) -> Result<Arc<Remote>, Failure> {
+    let absent = || {
+        Failure::refused(format!(
+            "there is no remote {name}; `ashlar remote list` shows the existing remotes"
+        ))
+    };
+    gateway.remotes.get(name).await?.ok_or_else(absent)
+}
+
+impl<'a> Link<'a> {
+    pub(super) async fn open(
+        gateway: &'a Gateway,
+        bucket: &BucketInfo,
+        rules: &'a Rules,
+        destination: &'a Destination,
+    ) -> Result<Self, Failure> {
+        let (author, to) = (&rules.author, &destination.bucket);
+        let source = rights(gateway, author, &bucket.name).await?;
+        let peer = match &destination.remote {
+            _ if source.bucket().id != bucket.id => return Err(ObjectError::BucketBusy.into()),
+            None if *to == bucket.name => {
+                return Err(Failure::refused("a bucket cannot be its own destination"));
+            }
+            None => {
+                let rights = rights(gateway, author, to).await?;
+                if author.user.is_empty() && !author.buckets.contains(&rights.bucket().id) {
+                    return Err(Failure::refused(format!(
+                        "the bucket {to} was deleted, and another one has its name"
+                    )));
+                }
+                Peer::Local(Box::new(rights))
+            }
+            Some(name) => {
+                let remote = remote(gateway, name).await?;
+                if !remote.allows(bucket.id, to) {
+                    let command = format!("ashlar remote allow {} --to {destination}", bucket.name);
+                    return Err(Failure::refused(format!(
+                        "an administrator must allow it first: `{command}`"
+                    )));
+                }
+                Peer::Remote(remote)
+            }
+        };
+        Ok(Self { gateway, rules, destination, source, peer })
+    }
+
+    /// For an operator who only reads, so the destination need not be allowed.
+    pub(super) async fn to_compare(
+        gateway: &'a Gateway,
+        bucket: &BucketInfo,
+        rules: &'a Rules,
+        destination: &'a Destination,
+    ) -> Result<Self, Failure> {
+        let operator = Author::default();
+        let peer = match &destination.remote {
+            None => Peer::Local(Box::new(rights(gateway, &operator, &destination.bucket).await?)),
+            Some(name) => Peer::Remote(remote(gateway, name).await?),
+        };
+        Ok(Self {
+            gateway,
+            rules,
+            destination,
+            source: rights(gateway, &operator, &bucket.name).await?,
+            peer,
+        })
+    }
+
+    /// `None`: the destination is Ashlar.
+    pub(super) fn foreign(&self) -> Option<&Arc<Remote>> {
+        match &self.peer {
+            Peer::Remote(remote) if remote.kind != Kind::Ashlar => Some(remote),
+            Peer::Remote(_) | Peer::Local(_) => None,
+        }
+    }
+
+    pub(super) fn may_not_read(&self) -> Failure {
+        Failure::refused(format!(
+            "the user {} needs s3:GetObject and s3:GetObjectVersion on the source",
+            self.rules.author.user
+        ))
+    }
+
+    /// Checks the rights below each rule's prefix, and that the destination takes replicas.
+    pub(super) async fn probe(&self) -> Result<(), Failure> {
+        let has_locks = self.source.has_object_lock();
+        let rules = self.rules.rules.iter().filter(|rule| rule.destination == *self.destination);
+        for prefix in rules.map(|rule| &rule.prefix).collect::<std::collections::BTreeSet<_>>() {
+            let key = ObjectKey::parse(&format!("{prefix}*"))
+                .map_err(|error| Failure::refused(error.to_string()))?;
+            if !self.source.may_read(&key, None) {
+                return Err(self.may_not_read());
+            }
+            if self.foreign().is_none() {
+                self.exchange(&key, Message::Probe { has_locks }, None).await?;
+            }
+        }
+        match self.foreign() {
+            Some(remote) => self.probe_foreign(remote, has_locks).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends a message to a destination that is Ashlar, with the bytes of its piece and their length.
+    pub(super) async fn exchange(
+        &self,
+        key: &ObjectKey,
+        message: Message,
+        bytes: Option<(ReadStream, u64)>,
+    ) -> Result<Receipt, Failure> {
+        let has_bytes = bytes.is_some();
+        let (bytes, len) = bytes.unwrap_or_else(|| (Box::pin(stream::empty()), 0));
+        let remote = match &self.peer {
+            Peer::Remote(remote) => remote,
+            Peer::Local(rights) => {
+                let lacking = || {
+                    format!("the user {} needs s3:ReplicateObject on the destination", self.rules.author.user)
+                };
+                let terms = rights.terms(key).ok_or_else(|| Failure::refused(lacking()))?;
+                let body = Box::pin(
+                    bytes.map(|bytes| bytes.map(BodyFrame::Data).map_err(|_| BodyError::Incomplete)),
+                );
+                let arrival =
+                    Arrival { bucket: Arc::clone(rights.bucket()), key: key.clone(), terms, message, body };
+                return Ok(Box::pin(self.gateway.receive(arrival)).await?);
+            }
+        };
+        let (header, front) = wire::encode(&message);
+        let mut headers = HeaderMap::new();
+        headers.insert(wire::HEADER, header.parse().expect("it is a number and base64"));
+        let target = format!("{}?{}=", path(&self.destination.bucket, key), wire::PARAMETER);
+        let mut reply = if has_bytes {
+            let len = len + front.len() as u64;
+            let stream = remote.paced(Box::pin(stream::iter([Ok(front)]).chain(bytes)));
+            remote.client.send(Method::POST, &target, headers, Body { len, stream }).await?
+        } else {
+            remote.client.retrying(Method::POST, &target, headers, front).await?
+        };
+        wire::decode_receipt(&reply.bytes(64).await?)
+            .ok_or_else(|| Failure::refused("the remote does not answer like Ashlar; check its --kind"))
+    }
+}

@@ -1,0 +1,103 @@
+//! Creates the destination of `ashlar bucket replicate`, and enables its versioning.
+
+use super::link::{Failure, Link, Peer};
+use crate::{gateway::Gateway, remotes::Remote};
+use ashlar_member::cluster::upkeep::NewBuckets;
+use ashlar_s3api::public_access_block;
+use ashlar_types::{
+    BucketName, ObjectError, Versioning,
+    replication::{Destination, Rules},
+    service::{BucketInfo, CreateBucket},
+};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method};
+
+const LOCK_DOCUMENT: &str = "object-lock";
+const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
+impl Gateway {
+    /// Returns what it has changed, in words.
+    pub async fn prepare_destination(
+        &self,
+        bucket: &BucketInfo,
+        to: &Destination,
+    ) -> Result<Vec<String>, Failure> {
+        let (mut is_new, mut is_enabled) = (false, false);
+        if to.remote.is_none() && to.bucket != bucket.name {
+            let info = match self.buckets.get_fresh(&to.bucket).await {
+                Err(ObjectError::NoSuchBucket) => {
+                    is_new = true;
+                    self.create_like(bucket, &to.bucket).await?
+                }
+                found => found?,
+            };
+            is_enabled = self.buckets.versioning(&info).await? != Versioning::Enabled;
+            self.buckets.set_versioning(&info, Versioning::Enabled).await?;
+        } else if let Link { peer: Peer::Remote(remote), source, .. } =
+            Link::to_compare(self, bucket, &Rules::default(), to).await?
+        {
+            (is_new, is_enabled) = prepare_remote(&remote, &to.bucket, source.has_object_lock()).await?;
+        }
+        let created = is_new.then(|| format!("the bucket {to} was created"));
+        Ok(created.or(is_enabled.then(|| format!("versioning is now enabled on {to}"))).into_iter().collect())
+    }
+
+    async fn create_like(&self, bucket: &BucketInfo, name: &BucketName) -> Result<BucketInfo, ObjectError> {
+        let mut documents = if bucket.settings.0 == 0 {
+            Default::default()
+        } else {
+            self.buckets.settings(bucket.id).await?.documents
+        };
+        documents.retain(|name, _| name == LOCK_DOCUMENT);
+        documents.extend((self.member.upkeep.new_buckets() == NewBuckets::Blocked).then(public_access_block));
+        self.buckets
+            .create(CreateBucket {
+                name: name.clone(),
+                owner: bucket.owner.clone(),
+                location: String::new(),
+                documents,
+            })
+            .await
+    }
+}
+
+/// Returns whether it has created the bucket, and whether it has enabled versioning.
+async fn prepare_remote(
+    remote: &Remote,
+    bucket: &BucketName,
+    has_locks: bool,
+) -> Result<(bool, bool), Failure> {
+    let put = async |target: String, headers, body: String, what: &str| {
+        let put = remote.client.retrying(Method::PUT, &target, headers, Bytes::from(body)).await.map(drop);
+        put.map_err(|error| Failure::refused(format!("cannot {what}: {}", Failure::from(error))))
+    };
+    let is_new = match remote.document(&format!("/{bucket}?versioning=")).await {
+        Ok(versioning) if versioning.child_text("Status") == Some("Enabled") => return Ok((false, false)),
+        Ok(_) => false,
+        Err(error) if error.has_code("NoSuchBucket") => true,
+        // Keys that may only replicate: the probe decides.
+        Err(error) if error.has_code("AccessDenied") => return Ok((false, false)),
+        Err(error) => return Err(error.into()),
+    };
+    if is_new {
+        let (mut headers, region) = (HeaderMap::new(), &remote.config.region);
+        if has_locks {
+            headers.insert("x-amz-bucket-object-lock-enabled", HeaderValue::from_static("true"));
+        }
+        let location = match region.as_str() {
+            "" | "us-east-1" => String::new(),
+            _ => format!(
+                "<CreateBucketConfiguration><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
+            ),
+        };
+        put(format!("/{bucket}"), headers, location, "create the bucket").await?;
+    }
+    put(
+        format!("/{bucket}?versioning="),
+        HeaderMap::new(),
+        VERSIONING.to_owned(),
+        "enable versioning on the destination",
+    )
+    .await?;
+    Ok((is_new, true))
+}

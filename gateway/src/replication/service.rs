@@ -1,0 +1,132 @@
+//! The configuration of a bucket's replication, and the commands and queries of its group.
+
+use super::link::{Failure, Link};
+use crate::{backend::NodeBackend, gateway::Gateway};
+use ashlar_catalog::{
+    Ask, ask,
+    command::{Command, Done, PartitionCommand, Refusal},
+    replication::{DESTINATIONS_MAX, LaneState, ReplicationAnswer, ReplicationCommand, ReplicationQuery},
+};
+use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_runtime::ClockExt;
+use ashlar_s3api::{
+    error::{ErrorCode, S3Error, S3Result},
+    replication::{Arrival, ReplicationService},
+};
+use ashlar_types::{
+    GroupId, ObjectError, Versioning,
+    replication::{Destination, Receipt, Rules},
+    service::BucketInfo,
+};
+use async_trait::async_trait;
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(10);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(15);
+
+impl Gateway {
+    /// The cluster map must have feature level 5.
+    pub async fn replicate(
+        &self,
+        bucket: &BucketInfo,
+        command: ReplicationCommand,
+    ) -> Result<Done, ObjectError> {
+        let (metadata, group) = (&self.member.metadata, bucket.group);
+        // A late repetition of the others changes nothing.
+        let is_once = matches!(command, ReplicationCommand::Configure(_) | ReplicationCommand::Resend(..));
+        let command = Command::Partition(PartitionCommand::Replication { bucket: bucket.id, command });
+        let propose = async || {
+            let request =
+                if is_once { Some(metadata.begin(group).await.map_err(query_error)?) } else { None };
+            metadata.propose(group, request, command.clone(), DEADLINE).await.map_err(propose_error)
+        };
+        match propose().await? {
+            // The group follows the map a moment after `upgrade finalize`.
+            Err(Refusal::NotUnderstood) => {
+                self.member.raise_level(group).await?;
+                propose().await?
+            }
+            outcome => outcome,
+        }
+        .map_err(object_error)
+    }
+
+    pub async fn ask_replication(
+        &self,
+        group: GroupId,
+        query: ReplicationQuery,
+    ) -> Result<ReplicationAnswer, ObjectError> {
+        self.member.metadata.ask(group, ask::Replication { query }, DEADLINE).await.map_err(query_error)
+    }
+
+    pub async fn replication_rules(&self, bucket: &BucketInfo) -> Result<Option<Rules>, ObjectError> {
+        let answer = self.ask_replication(bucket.group, ReplicationQuery::Rules(bucket.id)).await?;
+        Ok(if let ReplicationAnswer::Rules(rules) = answer { rules } else { None })
+    }
+
+    pub async fn replication_document(&self, bucket: &BucketInfo) -> Result<Option<String>, ObjectError> {
+        let answer = self.ask_replication(bucket.group, ReplicationQuery::Document(bucket.id)).await?;
+        Ok(if let ReplicationAnswer::Document(document) = answer { document } else { None })
+    }
+
+    /// Those that are not removed.
+    pub async fn lanes(&self, bucket: &BucketInfo) -> Result<Vec<LaneState>, ObjectError> {
+        let answer = self.ask_replication(bucket.group, ReplicationQuery::Lanes(Some(bucket.id))).await?;
+        let ReplicationAnswer::Lanes(lanes) = answer else {
+            return Err(ObjectError::Internal("metadata returned an answer of the wrong type"));
+        };
+        Ok(lanes.into_iter().filter(|state| !state.lane.is_removed).collect())
+    }
+
+    /// Says what keeps these rules from sending to a destination.
+    pub async fn probe(&self, bucket: &BucketInfo, rules: &Rules, to: &Destination) -> Result<(), Failure> {
+        let probing = Box::pin(async { Link::open(self, bucket, rules, to).await?.probe().await });
+        let probed = self.member.env.clock.timeout(PROBE_TIME_MAX, probing).await;
+        probed.unwrap_or_else(|_| Err(ashlar_s3client::Error::Timeout.into()))
+    }
+
+    /// A destination that the bucket has already may be down, so that another one can be added or removed meanwhile.
+    pub async fn configure_replication(
+        &self,
+        bucket: &BucketInfo,
+        configuration: Option<(Rules, String)>,
+    ) -> S3Result<()> {
+        let invalid = |why: String| S3Error::new(ErrorCode::InvalidRequest).message(why);
+        if let Some((rules, _)) = &configuration {
+            if self.buckets.versioning(bucket).await? != Versioning::Enabled {
+                return Err(invalid(
+                    "Versioning must be 'Enabled' on the bucket to apply a replication configuration".into(),
+                ));
+            }
+            if rules.destinations().len() > DESTINATIONS_MAX {
+                return Err(invalid(format!("A bucket can have at most {DESTINATIONS_MAX} destinations.")));
+            }
+            let before = self.replication_rules(bucket).await?.unwrap_or_default();
+            for to in rules.destinations() {
+                match self.probe(bucket, rules, to).await {
+                    Err(failure) if !failure.is_outage || !before.destinations().contains(&to) => {
+                        return Err(invalid(format!("Cannot replicate to {to}: {failure}")));
+                    }
+                    Ok(()) | Err(_) => {}
+                }
+            }
+        }
+        let configured = self.replicate(bucket, ReplicationCommand::Configure(configuration)).await;
+        Ok(self.buckets.settle(bucket, configured).await.map(drop)?)
+    }
+}
+
+#[async_trait]
+impl ReplicationService for NodeBackend {
+    async fn configure(&self, bucket: &BucketInfo, configuration: Option<(Rules, String)>) -> S3Result<()> {
+        self.gateway()?.configure_replication(bucket, configuration).await
+    }
+
+    async fn configuration(&self, bucket: &BucketInfo) -> Result<Option<String>, ObjectError> {
+        self.gateway()?.replication_document(bucket).await
+    }
+
+    async fn receive(&self, arrival: Arrival) -> Result<Receipt, ObjectError> {
+        self.gateway()?.receive(arrival).await
+    }
+}

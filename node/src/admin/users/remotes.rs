@@ -1,0 +1,191 @@
+//! Remotes: registers, lists, tests and removes them, and allows buckets for them.
+
+use super::IdentityService;
+use ashlar_catalog::{
+    command::{Refusal, SystemCommand},
+    notify::{TARGETS_MAX, Target},
+    rights::Secret,
+};
+use ashlar_datapath::object_error;
+use ashlar_gateway::{gateway::Gateway, remotes::Remote, replication::Failure};
+use ashlar_member::cluster::error::ChangeError;
+use ashlar_proto::admin as wire;
+use ashlar_types::{BucketName, GroupId, ObjectError, replication::Destination, service::BucketInfo};
+use std::sync::Arc;
+use tonic::Status;
+
+pub(super) fn failed(error: ObjectError) -> Status {
+    if let ObjectError::Replication(why) = error {
+        Status::failed_precondition(why)
+    } else if error == ObjectError::NoSuchBucket {
+        Status::not_found("no such bucket; `ashlar bucket list` shows the existing buckets")
+    } else {
+        ChangeError::from(error).into()
+    }
+}
+
+fn bucket_name(name: &str) -> Result<BucketName, Status> {
+    BucketName::parse(name).map_err(|error| Status::invalid_argument(format!("`{name}`: {error}")))
+}
+
+/// `REMOTE/BUCKET` or `BUCKET`.
+pub(super) fn destination(text: &str) -> Result<Destination, Status> {
+    let text = text.strip_prefix("s3://").unwrap_or(text).trim_end_matches('/');
+    if text.contains("://") {
+        return Err(Status::invalid_argument(
+            "write REMOTE/BUCKET, not a URL; `ashlar remote add` registers a remote",
+        ));
+    }
+    let (remote, bucket) =
+        text.split_once('/').map_or((None, text), |(remote, bucket)| (Some(remote.to_owned()), bucket));
+    Ok(Destination { remote, bucket: bucket_name(bucket)? })
+}
+
+impl IdentityService {
+    /// Refuses below feature level 5.
+    pub(super) fn gateway(&self) -> Result<&Gateway, Status> {
+        let gateway = &self.running()?.gateway;
+        if gateway.has_guards() { Ok(gateway) } else { Err(ChangeError::OldLevel.into()) }
+    }
+
+    pub(super) async fn source(&self, bucket: &str) -> Result<BucketInfo, Status> {
+        self.gateway()?.buckets.get_fresh(&bucket_name(bucket)?).await.map_err(failed)
+    }
+
+    pub(super) async fn remote(&self, name: &str) -> Result<Arc<Remote>, Status> {
+        let absent = || {
+            Status::not_found(format!(
+                "there is no remote {name}; `ashlar remote list` shows the existing remotes"
+            ))
+        };
+        self.gateway()?.remotes.get(name).await.map_err(failed)?.ok_or_else(absent)
+    }
+
+    pub(super) async fn remotes(
+        &self,
+        _: wire::ListRemotesRequest,
+    ) -> Result<wire::ListRemotesReply, Status> {
+        let remotes = self.running()?.gateway.remotes.list().await.map_err(failed)?;
+        Ok(wire::ListRemotesReply { remotes: remotes.iter().map(|remote| remote.config.clone()).collect() })
+    }
+
+    fn new_remote(&self, config: wire::Remote, secret: Secret) -> Result<Remote, Status> {
+        Remote::new(&self.gateway()?.member, config, secret)
+            .map_err(|error| Status::invalid_argument(format!("{error:#}")))
+    }
+
+    async fn save(&self, remote: &Remote, replace: bool) -> Result<(), Status> {
+        let (running, Target { name, config, secret }) = (self.running()?, remote.stored().clone());
+        running.raise_level(GroupId::SYSTEM).await.map_err(failed)?;
+        match running
+            .propose_system(SystemCommand::PutRemote { name, config, secret, replace })
+            .await
+            .map_err(failed)?
+        {
+            Ok(_) => Ok(()),
+            Err(Refusal::Conflict) => {
+                Err(Status::already_exists("a remote of this name exists: add --replace to change it"))
+            }
+            Err(Refusal::QuotaExceeded) => {
+                Err(Status::failed_precondition(format!("a cluster can have at most {TARGETS_MAX} remotes")))
+            }
+            Err(refusal) => Err(failed(object_error(refusal))),
+        }
+    }
+
+    /// With a kind, a remote that does not answer is stored with a warning.
+    pub(super) async fn store_remote(
+        &self,
+        request: wire::PutRemoteRequest,
+    ) -> Result<wire::RemoteReply, Status> {
+        let (mut config, secret) = (request.remote.unwrap_or_default(), Secret(request.secret));
+        let known = self.gateway()?.remotes.get(&config.name).await.map_err(failed)?;
+        config.allowed = known.map(|known| known.config.allowed.clone()).unwrap_or_default();
+        let mut warnings = Vec::new();
+        match self.new_remote(config.clone(), secret.clone())?.identify().await.map_err(Failure::from) {
+            Ok((kind, _)) if config.kind.is_empty() => kind.clone_into(&mut config.kind),
+            Ok(_) => {}
+            Err(failure) if config.kind.is_empty() => {
+                return Err(Status::failed_precondition(format!(
+                    "cannot use the remote: {failure}. With --kind it is stored anyway"
+                )));
+            }
+            Err(failure) => warnings.push(format!("the remote is stored, but cannot be used now: {failure}")),
+        }
+        if !config.url.starts_with("https") {
+            warnings.push(
+                "objects travel without TLS, also those that are encrypted with a key of this store"
+                    .to_owned(),
+            );
+        }
+        self.save(&self.new_remote(config.clone(), secret)?, request.replace).await?;
+        Ok(wire::RemoteReply { remote: Some(config), warnings })
+    }
+
+    pub(super) async fn try_remote(
+        &self,
+        request: wire::TestRemoteRequest,
+    ) -> Result<wire::RemoteReply, Status> {
+        let remote = self.remote(&request.name).await?;
+        let unusable =
+            |error| Status::failed_precondition(format!("cannot use the remote: {}", Failure::from(error)));
+        let ((kind, lists), mut warnings) = (remote.identify().await.map_err(unusable)?, Vec::new());
+        if kind != remote.config.kind {
+            warnings.push(format!("it is registered as {}, but answers like {kind}", remote.config.kind));
+        }
+        if !lists {
+            warnings.push("its keys may not list buckets, which replication does not need".to_owned());
+        }
+        Ok(wire::RemoteReply { remote: Some(remote.config.clone()), warnings })
+    }
+
+    pub(super) async fn remove_remote(
+        &self,
+        request: wire::DeleteRemoteRequest,
+    ) -> Result<wire::Updated, Status> {
+        let name = self.remote(&request.name).await?.config.name.clone();
+        let (lanes, mut warnings) = self.all_lanes().await?;
+        let using = lanes.iter().filter(|state| state.lane.destination.remote.as_ref() == Some(&name));
+        warnings
+            .extend(using.take(10).map(|state| format!("the bucket {} replicates to it", state.bucket.name)));
+        if !request.force && !warnings.is_empty() {
+            return Err(Status::failed_precondition(format!(
+                "{}. Run `ashlar bucket replication remove` first, or add --force to let versions wait until the remote is back",
+                warnings.join("; ")
+            )));
+        }
+        let removed =
+            self.running()?.propose_system(SystemCommand::DeleteRemote { name }).await.map_err(failed)?;
+        Ok(wire::Updated { changed: removed.is_ok(), warnings })
+    }
+
+    pub(super) async fn allow_for_remote(
+        &self,
+        request: wire::AllowRemoteRequest,
+    ) -> Result<wire::Updated, Status> {
+        let to = destination(&request.to)?;
+        let remote = self
+            .remote(
+                to.remote
+                    .as_deref()
+                    .ok_or_else(|| Status::invalid_argument("write --to as REMOTE/BUCKET"))?,
+            )
+            .await?;
+        let mut config = remote.config.clone();
+        config.allowed.retain(|pair| pair.bucket != request.bucket || pair.to != to.bucket.as_str());
+        if !request.revoke {
+            let bucket_id = self.source(&request.bucket).await?.id.0;
+            config.allowed.push(wire::AllowedBucket {
+                bucket: request.bucket,
+                bucket_id,
+                to: to.bucket.into(),
+            });
+            config.allowed.sort_by(|a, b| (&a.bucket, &a.to).cmp(&(&b.bucket, &b.to)));
+        }
+        let changed = config != remote.config;
+        if changed {
+            self.save(&self.new_remote(config, remote.stored().secret.clone())?, true).await?;
+        }
+        Ok(wire::Updated { changed, warnings: Vec::new() })
+    }
+}

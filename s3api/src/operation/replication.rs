@@ -1,0 +1,51 @@
+//! GetBucketReplication, PutBucketReplication, DeleteBucketReplication, and the requests that bring replicas.
+
+use super::bucket_document::absent;
+use crate::{
+    access::RequestTags,
+    answer::{Answer, AnswerBody},
+    call::{Call, Digest},
+    error::{ErrorCode, S3Result},
+    headers::text,
+    replication::{Arrival, Terms, document, wire},
+};
+use ashlar_types::replication::Author;
+use http::StatusCode;
+
+pub(super) async fn get(call: Call<'_>) -> S3Result<Answer> {
+    let document = match call.shared.replication() {
+        Ok(service) => service.configuration(call.bucket()).await?,
+        Err(_) => None,
+    };
+    let document = document.ok_or_else(|| absent(&call, ErrorCode::ReplicationConfigurationNotFoundError))?;
+    Ok(Answer::document(document.into_bytes()))
+}
+
+pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
+    let root = call.xml(Digest::Optional).await?;
+    let author = Author {
+        user: call.identity.user.id.clone(),
+        limits: call.identity.scope.limits.clone(),
+        buckets: Vec::new(),
+    };
+    let configuration = document::read(&root, author)?;
+    call.shared.replication()?.configure(call.bucket(), Some(configuration)).await?;
+    Ok(Answer::empty(StatusCode::OK))
+}
+
+pub(super) async fn delete(call: Call<'_>) -> S3Result<Answer> {
+    if let Ok(service) = call.shared.replication() {
+        service.configure(call.bucket(), None).await?;
+    }
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn receive(mut call: Call<'_>) -> S3Result<Answer> {
+    let (body, _) = call.stream()?;
+    let (message, body) = wire::decode(text(&call.headers, wire::HEADER)?.unwrap_or_default(), body).await?;
+    let terms =
+        Terms::new(call.place(), Some(&call.request(RequestTags::InHeaders)), call.shared.env.clock.wall());
+    let arrival = Arrival { bucket: call.bucket().clone(), key: call.key().clone(), terms, message, body };
+    let receipt = call.shared.replication()?.receive(arrival).await?;
+    Ok(Answer { body: AnswerBody::Bytes(wire::encode_receipt(receipt)), ..Answer::empty(StatusCode::OK) })
+}

@@ -1,0 +1,167 @@
+//! The document of PutBucketReplication, and the rules that it stands for.
+
+use crate::{
+    documents,
+    error::{ErrorCode, S3Error, S3Result},
+    table::Operation,
+    xml::{Element, XmlWriter},
+};
+use ashlar_types::{
+    BucketName, StorageClass,
+    limits::KEY_MAX_LEN,
+    replication::{Author, Destination, Rule, Rules},
+};
+use std::collections::BTreeSet;
+
+const ROOT: &str = "ReplicationConfiguration";
+/// Every write of the bucket reads them all.
+const RULES_MAX: usize = 100;
+const ID_LEN_MAX: usize = 255;
+
+fn invalid(message: impl Into<String>) -> S3Error {
+    S3Error::new(ErrorCode::InvalidRequest).message(message)
+}
+
+pub fn arn(destination: &Destination) -> String {
+    match &destination.remote {
+        Some(remote) => format!("arn:minio:replication::{remote}:{}", destination.bucket),
+        None => format!("arn:aws:s3:::{}", destination.bucket),
+    }
+}
+
+fn destination(arn: &str) -> S3Result<Destination> {
+    let found = match arn.split(':').collect::<Vec<_>>()[..] {
+        ["arn", _, "s3", "", "", bucket] => Some((None, bucket)),
+        ["arn", _, "replication", _, remote, bucket] => Some((Some(remote.to_owned()), bucket)),
+        _ => None,
+    };
+    found.and_then(|(remote, bucket)| Some(Destination { remote, bucket: BucketName::parse(bucket).ok()? })).ok_or_else(|| {
+        let why = "Invalid bucket ARN: write arn:aws:s3:::BUCKET, or arn:minio:replication::REMOTE:BUCKET for a remote.";
+        S3Error::invalid_argument("Bucket", arn, why)
+    })
+}
+
+/// `None`: the element is absent.
+fn is_enabled(element: Option<&Element>) -> S3Result<Option<bool>> {
+    match element.map(|element| element.child("Status").map(Element::trimmed)) {
+        None => Ok(None),
+        Some(Some("Enabled")) => Ok(Some(true)),
+        Some(Some("Disabled")) => Ok(Some(false)),
+        Some(_) => Err(S3Error::new(ErrorCode::MalformedXML).message("Status must be Enabled or Disabled.")),
+    }
+}
+
+fn priority(rule: &Element) -> S3Result<Option<i64>> {
+    let number = |text: &Element| {
+        text.trimmed().parse::<i32>().map(i64::from).map_err(|_| ErrorCode::MalformedXML.into())
+    };
+    rule.child("Priority").map(number).transpose()
+}
+
+fn rule(rule: &Element) -> S3Result<Rule> {
+    let (filter, markers) = (rule.child("Filter"), is_enabled(rule.child("DeleteMarkerReplication"))?);
+    if filter.is_some_and(|filter| filter.elements().len() > 1 || rule.child("Prefix").is_some()) {
+        let why = "A rule has either Prefix or Filter, and a filter joins several conditions with And.";
+        return Err(S3Error::new(ErrorCode::MalformedXML).message(why));
+    }
+    for name in ["Priority", "DeleteMarkerReplication"].into_iter().filter(|_| filter.is_some()) {
+        rule.child(name)
+            .ok_or_else(|| invalid(format!("{name} must be specified in a rule with a Filter.")))?;
+    }
+    let conditions = filter.map_or(rule, |filter| filter.child("And").unwrap_or(filter));
+    let tag = |tag: &Element| Some((tag.child_text("Key")?.to_owned(), tag.child_text("Value")?.to_owned()));
+    let tags: Vec<_> =
+        conditions.children("Tag").map(tag).collect::<Option<_>>().ok_or(ErrorCode::MalformedXML)?;
+    let prefix = conditions.child_text("Prefix").unwrap_or_default().to_owned();
+    let to = rule.child("Destination").ok_or(ErrorCode::MalformedXML)?;
+    let class = to.child("StorageClass").map(Element::trimmed).filter(|class| !class.is_empty());
+    if let Some(class) = class.filter(|class| StorageClass::parse(class).is_none()) {
+        return Err(S3Error::new(ErrorCode::InvalidStorageClass).element("StorageClassRequested", class));
+    }
+    let why = if markers == Some(true) && !tags.is_empty() {
+        "Delete marker replication is not supported if any Tag filter is specified."
+    } else if is_enabled(rule.child("DeleteReplication"))? == Some(true) {
+        "Deletes by version id are never replicated: disable DeleteReplication."
+    } else if prefix.len() >= KEY_MAX_LEN || rule.child_text("ID").is_some_and(|id| id.len() > ID_LEN_MAX) {
+        "The ID or the prefix of a rule is too long."
+    } else {
+        let changes =
+            rule.child("SourceSelectionCriteria").and_then(|criteria| criteria.child("ReplicaModifications"));
+        let key_name = to.child("EncryptionConfiguration").and_then(|key| key.child("ReplicaKmsKeyID"));
+        return Ok(Rule {
+            destination: destination(to.child("Bucket").ok_or(ErrorCode::MalformedXML)?.trimmed())?,
+            prefix,
+            tags,
+            // As in S3, the old form without a filter replicates them.
+            delete_markers: markers.unwrap_or(true),
+            existing: is_enabled(rule.child("ExistingObjectReplication"))?.unwrap_or(false),
+            replica_changes: is_enabled(changes)?.unwrap_or(true),
+            storage_class: class.map(str::to_owned),
+            key_name: key_name.map(|name| name.trimmed().to_owned()),
+        });
+    };
+    Err(invalid(why))
+}
+
+/// Returns the rules, and the document as it is stored.
+pub(crate) fn read(root: &Element, author: Author) -> S3Result<(Rules, String)> {
+    if !(1..=RULES_MAX).contains(&root.children("Rule").count()) {
+        return Err(
+            S3Error::new(ErrorCode::MalformedXML).message(format!("There must be 1 to {RULES_MAX} rules."))
+        );
+    }
+    let (mut enabled, mut ids, mut priorities) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for element in root.children("Rule") {
+        let (rule, priority) = (rule(element)?, priority(element)?);
+        if element.child_text("ID").is_some_and(|id| !id.is_empty() && !ids.insert(id)) {
+            return Err(S3Error::invalid_argument(
+                "ID",
+                element.child_text("ID").unwrap_or_default(),
+                "Rule Id must be unique",
+            ));
+        }
+        if priority.is_some_and(|priority| !priorities.insert(priority)) {
+            return Err(invalid("Found duplicate priority: each rule needs its own."));
+        }
+        if is_enabled(Some(element))? == Some(true) {
+            enabled.push((priority, rule));
+        }
+    }
+    enabled.sort_by_key(|(priority, _)| std::cmp::Reverse(*priority));
+    let mut xml = XmlWriter::new(ROOT);
+    // SDKs expect the element.
+    xml.element("Role", root.child_text("Role").unwrap_or_default());
+    let mut document = xml.finish();
+    let end = document.split_off(document.len() - ROOT.len() - "</>".len());
+    let mut document = String::from_utf8_lossy(&document).into_owned();
+    root.children("Rule").for_each(|rule| write(rule, &mut document));
+    let rules = Rules { rules: enabled.into_iter().map(|(_, rule)| rule).collect(), author };
+    Ok((rules, document + &String::from_utf8_lossy(&end)))
+}
+
+/// The schema has checked the names.
+fn write(element: &Element, out: &mut String) {
+    *out += &format!("<{}>", element.name());
+    if element.elements().is_empty() {
+        *out += &quick_xml::escape::escape(element.text());
+    }
+    element.elements().iter().for_each(|child| write(child, out));
+    *out += &format!("</{}>", element.name());
+}
+
+/// The stored document, or a new one, with a rule that sends everything to this destination.
+pub fn with_destination(stored: Option<&str>, to: &Destination, author: Author) -> S3Result<(Rules, String)> {
+    let schema = documents::of(Operation::PutBucketReplication);
+    let stored = stored.map_or_else(|| format!("<{ROOT}></{ROOT}>"), str::to_owned);
+    let highest =
+        schema.read(stored.as_bytes())?.children("Rule").filter_map(|rule| priority(rule).ok()?).max();
+    let on = "<Status>Enabled</Status>";
+    let rule = format!(
+        "<Rule><ID>{to}</ID>{on}<Priority>{}</Priority><Filter></Filter><DeleteMarkerReplication>{on}\
+         </DeleteMarkerReplication><ExistingObjectReplication>{on}</ExistingObjectReplication><Destination><Bucket>{}\
+         </Bucket></Destination></Rule></{ROOT}>",
+        highest.unwrap_or(0) + 1,
+        arn(to)
+    );
+    read(&schema.read(stored.replace(&format!("</{ROOT}>"), &rule).as_bytes())?, author)
+}
