@@ -1,0 +1,207 @@
+"""Replication between buckets, to a second cluster of three nodes, and to MinIO."""
+
+import contextlib
+import datetime
+import os
+import shutil
+
+from world import ROOT_KEYS, World, error, keys_of, policy, server, until
+
+CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+PARTS_OF_LARGE = [os.urandom(5 << 20), b"the rest"]
+
+
+@contextlib.contextmanager
+def second_cluster(world):
+    (world.folder / "site").mkdir()
+    site = World(world.ashlar, world.folder / "site", world.port + 100)
+    site.cluster.settings += "s3.customer_keys_over_http = true\n"
+    try:
+        site.cluster.form(3)
+        yield site
+    finally:
+        site.cluster.stop()
+
+
+def add_remote(world, name, url, keys=ROOT_KEYS, *more):
+    secret = world.file("remote-secret", keys[1] + "\r\n")
+    return world.say("remote", "add", name, url, "--access-key", keys[0], "--secret-file", secret, *more)["remote"]
+
+
+def state(world, bucket):
+    states = world.say("bucket", "replication", "status")["destinations"]
+    return next(found for found in states if found["bucket"] == bucket)
+
+
+def caught_up(world, bucket):
+    def is_so():
+        found = state(world, bucket)
+        return found["pending"] == 0 and found["recovery_point_ms"]
+
+    until(f"the replication of {bucket}", is_so)
+
+
+def versions(s3, bucket):
+    listed = s3.list_object_versions(Bucket=bucket)
+    fields = ("Key", "VersionId", "LastModified", "IsLatest", "ETag", "Size")
+    entries = listed.get("Versions", []) + listed.get("DeleteMarkers", [])
+    for entry in entries:
+        entry["LastModified"] = entry["LastModified"].replace(microsecond=0)
+    return [[entry.get(name) for name in fields] for entry in entries]
+
+
+def put_large(s3, bucket, key, **options):
+    where = {"Bucket": bucket, "Key": key}
+    upload = where | {"UploadId": s3.create_multipart_upload(**where, **options)["UploadId"]}
+    parts = [
+        {"PartNumber": number, "ETag": s3.upload_part(**upload, PartNumber=number, Body=body, **options)["ETag"]}
+        for number, body in enumerate(PARTS_OF_LARGE, 1)
+    ]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+
+
+def fill(s3, bucket):
+    for body in (b"", b"one", os.urandom(300_000)):
+        s3.put_object(Bucket=bucket, Key="a b+é/../k", Body=body, Metadata={"color": "red"}, Tagging="a=b%20c")
+    put_large(s3, bucket, "large")
+    s3.put_object(Bucket=bucket, Key="gone", Body=b"x")
+    s3.delete_object(Bucket=bucket, Key="gone")
+
+
+def tags(s3, bucket, key):
+    return s3.get_object_tagging(Bucket=bucket, Key=key)["TagSet"]
+
+
+def local_replication(world):
+    user = keys_of(world.say("user", "create", "copier"))
+    s3, enabled = world.s3(user), {"Status": "Enabled"}
+    until("the key", lambda: error(s3.create_bucket, Bucket="from") is None)
+    s3.create_bucket(Bucket="into")
+    world.s3().create_bucket(Bucket="foreign")
+
+    def configure(to):
+        rule = enabled | {"Priority": 1, "Filter": {"Prefix": "a"}, "DeleteMarkerReplication": enabled}
+        rules = [rule | {"Destination": {"Bucket": f"arn:aws:s3:::{to}"}}]
+        return error(s3.put_bucket_replication, Bucket="from", ReplicationConfiguration={"Role": "", "Rules": rules})
+
+    assert configure("into") == "InvalidRequest"
+    for client, bucket in ((s3, "from"), (s3, "into"), (world.s3(), "foreign")):
+        client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration=enabled)
+    assert [configure(to) for to in ("foreign", "absent", "from", "into")] == ["InvalidRequest"] * 3 + [None]
+    assert s3.get_bucket_replication(Bucket="from")["ReplicationConfiguration"]["Rules"][0]["Filter"] == {"Prefix": "a"}
+    suspended = {"Status": "Suspended"}
+    assert error(s3.put_bucket_versioning, Bucket="from", VersioningConfiguration=suspended) == "InvalidBucketState"
+    fill(s3, "from")
+    caught_up(world, "from")
+    assert versions(s3, "into") == versions(s3, "from")[:3]
+    where = {"Key": "a b+é/../k"}
+    assert [s3.head_object(Bucket=bucket, **where)["ReplicationStatus"] for bucket in ("from", "into")] == [
+        "COMPLETED",
+        "REPLICA",
+    ]
+
+    rights = policy(("Allow", "s3:*", "*"), ("Deny", "s3:ReplicateObject", "into/a2"))
+    world.say("policy", "put", "copy", world.file("copy.json", rights))
+    world.say("policy", "attach", "copy", "--user", "copier")
+    s3.put_object(Bucket="from", Key="a2")
+    until("the failure", lambda: s3.head_object(Bucket="from", Key="a2")["ReplicationStatus"] == "FAILED")
+    (failure,) = world.say("bucket", "replication", "status", "from")["destinations"][0]["failures"]
+    assert failure["key"] == "a2" and "s3:ReplicateObject" in failure["detail"]
+    s3.delete_bucket_replication(Bucket="from")
+    assert error(s3.get_bucket_replication, Bucket="from") == "ReplicationConfigurationNotFoundError"
+    until("the row to go", lambda: "ReplicationStatus" not in s3.head_object(Bucket="from", Key="a2"))
+    assert len(versions(s3, "into")) == 3
+
+
+def two_sites(world):
+    """Sets up both directions, loses one site, writes on both, and repairs a deleted replica."""
+    with second_cluster(world) as site:
+        here, there = world.s3(), site.s3()
+        here.create_bucket(Bucket="both", ObjectLockEnabledForBucket=True)
+        fill(here, "both")
+        assert add_remote(world, "site", site.url())["kind"] == "ashlar"
+        add_remote(site, "home", world.url())
+        world.say("bucket", "replicate", "both", "--to", "site/both")
+        site.say("bucket", "replicate", "both", "--to", "home/both")
+        assert not world.say("bucket", "replicate", "both", "--to", "site/both")["changed"]
+        caught_up(world, "both")
+        assert versions(there, "both") == versions(here, "both")
+        assert there.get_object(Bucket="both", Key="large", PartNumber=2)["Body"].read() == PARTS_OF_LARGE[1]
+
+        put_large(there, "both", "secret", **CUSTOMER)
+        there.put_object(Bucket="both", Key="small secret", Body=b"text", **CUSTOMER)
+        site.say("bucket", "replicate", "both", "--to", "copy")
+        until("the copies", lambda: error(there.head_object, Bucket="copy", Key="secret", **CUSTOMER) is None)
+        assert there.get_object(Bucket="copy", Key="secret", **CUSTOMER)["Body"].read() == b"".join(PARTS_OF_LARGE)
+
+        for node in site.cluster.nodes:
+            node.process.kill()
+        before = datetime.datetime.now(datetime.UTC)
+        here.put_object(Bucket="both", Key="contested", Body=b"first")
+        written = datetime.datetime.now(datetime.UTC)
+        until_then = before.replace(microsecond=0) + datetime.timedelta(days=1)
+        retention = {"Mode": "COMPLIANCE", "RetainUntilDate": until_then}
+        here.put_object_retention(Bucket="both", Key="large", Retention=retention)
+        here.put_object_tagging(Bucket="both", Key="large", Tagging={"TagSet": [{"Key": "new", "Value": "tag"}]})
+        (down,) = world.say("bucket", "replication", "status", "both")["destinations"]
+        assert (down["pending"], down["failed"]) == (2, 0) and "cannot connect" in down["error"]
+        assert down["recovery_point_ms"] <= written.timestamp() * 1000
+        world.say("jobs", "pause", "replication")
+        for node in site.cluster.nodes:
+            site.restart(node.number)
+        until("the site", lambda: error(there.put_object, Bucket="both", Key="contested", Body=b"second") is None)
+        world.say("jobs", "resume", "replication")
+        until("equal sides", lambda: versions(there, "both") == versions(here, "both"))
+        caught_up(world, "both")
+        assert [s3.get_object(Bucket="both", Key="contested")["Body"].read() for s3 in (here, there)] == [b"second"] * 2
+        assert there.get_object_retention(Bucket="both", Key="large")["Retention"] == retention
+        assert tags(there, "both", "large") == [{"Key": "new", "Value": "tag"}]
+
+        compare = ("bucket", "compare", "both", "site/both")
+        assert world.say(*compare, "--read")["counts"] == {}
+        oldest = versions(there, "both")[2]
+        there.delete_object(Bucket="both", Key=oldest[0], VersionId=oldest[1])
+        world.refused("--resend-deleted", *compare, "--repair", "--yes")
+        assert world.say(*compare, "--repair", "--resend-deleted", "--yes")["queued"] == 1
+        until("the repair", lambda: versions(there, "both") == versions(here, "both"))
+        world.refused("--force", "remote", "remove", "site")
+        world.say("bucket", "replication", "remove", "both", "--force")
+        world.say("remote", "remove", "site")
+
+
+def to_minio(world):
+    """As MinIO, and as any S3 store."""
+    if not shutil.which("minio"):
+        print("SKIP to_minio: minio is not installed")
+        return
+    port, keys = world.port + 30, ("minio-user", "minio-secret-canary", None)
+    environment = os.environ | {"MINIO_ROOT_USER": keys[0], "MINIO_ROOT_PASSWORD": keys[1]}
+    environment |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+    command = ["minio", "server", "--address", f"127.0.0.1:{port}", world.folder / "minio"]
+    with server(command, port, world.folder / "minio.log", env=environment):
+        url = f"http://127.0.0.1:{port}"
+        here, there = world.s3(), world.s3(keys, url=url)
+        until("MinIO", lambda: error(there.list_buckets) is None)
+        for name, flags in (("exact", ()), ("plain", ("--kind", "s3"))):
+            add_remote(world, name, url, keys, *flags)
+            here.create_bucket(Bucket=name)
+            for body in (b"before versioning", b"null version"):
+                here.put_object(Bucket=name, Key="key", Body=body)
+            world.say("bucket", "replicate", name, "--to", f"{name}/{name}")
+            for number in range(5):
+                here.put_object(Bucket=name, Key="key", Body=b"x" * number, Tagging="a=b%20c")
+            put_large(here, name, "large +é")
+            caught_up(world, name)
+            here.put_object_tagging(Bucket=name, Key="large +é", Tagging={"TagSet": [{"Key": "new", "Value": "tag"}]})
+            here.delete_object(Bucket=name, Key="key")
+            caught_up(world, name)
+            assert tags(there, name, "large +é") == [{"Key": "new", "Value": "tag"}]
+            kept = (0, 2, 3, 4, 5) if name == "exact" else (0, 3, 4, 5)
+            ours, theirs = ([[entry[at] for at in kept] for entry in versions(s3, name)] for s3 in (here, there))
+            assert theirs == ours
+            compared = world.say("bucket", "compare", name, f"{name}/{name}", "--read")
+            assert (compared["same"], compared["read"], compared["counts"]) == (8, 7, {})
+            world.say("bucket", "replication", "remove", name)
+
+
+PARTS = [local_replication, two_sites, to_minio]
