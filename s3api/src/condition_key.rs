@@ -393,11 +393,18 @@ mod tests {
         let reference = reference();
         // AWS does not have MinIO's action.
         for action in Action::ALL.iter().filter(|action| **action != Action::ListenBucketNotification) {
+            // No header says how a replica is encrypted, so a condition on it could not be enforced.
+            let is_enforced =
+                |key: &str| *action != Action::ReplicateObject || !key.contains("server-side-encryption");
             let listed = &reference[action.name().strip_prefix("s3:").unwrap()];
             for key in reference.values().flatten() {
                 match ConditionKey::parse(&sample(key)) {
                     Named::Key(known) => {
-                        assert_eq!(known.is_of(*action), listed.contains(key), "{key} of {action:?}");
+                        assert_eq!(
+                            known.is_of(*action),
+                            listed.contains(key) && is_enforced(key),
+                            "{key} of {action:?}"
+                        );
                     }
                     Named::WithoutValue(_) => {}
                     Named::Unknown => panic!("{key} is not known"),

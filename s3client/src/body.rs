@@ -1,17 +1,9 @@
-//! The bodies of requests and responses.
+//! The body of a request.
 
-use crate::{
-    Error,
-    connect::{Open, Pool},
-};
-use ashlar_runtime::ClockExt;
 use ashlar_types::{ObjectError, ReadStream};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::HeaderMap;
 use http_body::{Frame, SizeHint};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use std::{
     pin::Pin,
     sync::{
@@ -19,7 +11,6 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 /// A request's body of known length.
@@ -71,47 +62,5 @@ impl http_body::Body for Sending {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact(self.body.len)
-    }
-}
-
-/// A response. Its connection is used again only if the body is read to its end.
-pub struct Reply {
-    pub headers: HeaderMap,
-    pub(crate) body: Incoming,
-    pub(crate) open: Option<(Open, Arc<Pool>)>,
-    pub(crate) silence_max: Duration,
-}
-
-impl Reply {
-    pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
-    }
-
-    /// The next bytes of the body; `None` at its end.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        while let Some((_, pool)) = &self.open {
-            let frame = pool.env.clock.timeout(self.silence_max, self.body.frame()).await;
-            match frame.map_err(|_| Error::Timeout)? {
-                Some(frame) => {
-                    if let Ok(bytes) = frame.map_err(|_| Error::Broken)?.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
-                None => self.open.take().into_iter().for_each(|(open, pool)| pool.give_back(open)),
-            }
-        }
-        Ok(None)
-    }
-
-    /// The rest of the body.
-    pub async fn bytes(&mut self, len_max: usize) -> Result<Bytes, Error> {
-        let mut all = Vec::new();
-        while let Some(bytes) = self.next().await? {
-            if all.len() + bytes.len() > len_max {
-                return Err(Error::Malformed);
-            }
-            all.extend_from_slice(&bytes);
-        }
-        Ok(all.into())
     }
 }

@@ -7,8 +7,10 @@ mod body;
 mod client;
 mod connect;
 mod error;
+mod reply;
 
-pub use body::{Body, Reply};
+pub use body::Body;
 pub use client::{Client, Signer};
 pub use connect::Endpoint;
 pub use error::{Error, between};
+pub use reply::Reply;
