@@ -32,7 +32,7 @@ fn id(number: u64) -> VersionId {
 fn arrive(group: &mut Group, number: u64, time: u64) -> Outcome {
     let fresh = group.fresh();
     let content =
-        if number % 2 == 0 { inline(b"replica") } else { of_blob(&blob(fresh, 100, &[&[true; 3]])) };
+        if number.is_multiple_of(2) { inline(b"replica") } else { of_blob(&blob(fresh, 100, &[&[true; 3]])) };
     let (size, etag) = (content.manifest.len(), etag(number));
     let origin = Origin {
         version_id: id(number),
