@@ -43,7 +43,7 @@ pub struct Queue {
     /// Those with a rule for it.
     pub buckets: u64,
     pub events: u64,
-    /// Of their rows, keys included.
+    /// The size of their rows, keys included.
     pub bytes: u64,
     /// The numbers of its newest event, and of the newest that was removed.
     pub last: u64,

@@ -10,7 +10,7 @@ use ashlar_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Of one bucket. Every write of it adds a row for each.
+/// The most destinations of one bucket. Every write of the bucket adds a row for each.
 pub const DESTINATIONS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub struct Offer {
     pub grants: Grants,
 }
 
-/// What became of one pending row.
+/// The result of sending one pending row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub number: u64,
@@ -90,7 +90,7 @@ pub enum PendingKind {
     Resent,
 }
 
-/// Where a version is whose sequence is not the one in its id.
+/// The sequence of a version, where it differs from the one in its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
     pub sequence: Sequence,
@@ -102,7 +102,7 @@ pub struct LaneState {
     pub bucket: BucketInfo,
     pub id: LaneId,
     pub lane: Lane,
-    /// Of its first row.
+    /// The time of its first pending row.
     pub oldest: Option<Timestamp>,
 }
 
@@ -116,7 +116,7 @@ impl LaneState {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicationQuery {
-    /// Of one bucket, or of all.
+    /// The lanes of one bucket, or of all.
     Lanes(Option<BucketId>),
     Rules(BucketId),
     Document(BucketId),

@@ -54,7 +54,7 @@ pub(super) struct Apply<'a> {
     counters: BTreeMap<BucketId, CounterRecord>,
     /// What the present entry made garbage.
     pub(super) garbage: Vec<Blob>,
-    /// Of the present entry.
+    /// The request that caused the present entry.
     pub(super) cause: Option<std::sync::Arc<Cause>>,
     recent: &'a mut Recent,
 }

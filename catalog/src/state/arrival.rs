@@ -44,7 +44,7 @@ const DELETED_KEPT_MS: u64 = 7 * 24 * 3600 * 1000;
 /// Rows of deleted versions that are removed for each new one.
 const FORGOTTEN_PER_DELETE: usize = 2;
 
-/// Where a new version goes.
+/// The position of a new version among those of its key.
 pub(super) struct Slot {
     pub(super) sequence: Sequence,
     pub(super) version_id: VersionId,
