@@ -50,6 +50,9 @@ struct Status {
     delivered: u64,
     error: Option<String>,
     oldest: Option<Timestamp>,
+    /// The target has acknowledged the events up to this number.
+    acknowledged: u64,
+    removal_error: Option<String>,
 }
 
 impl Delivery {
@@ -66,13 +69,20 @@ impl Delivery {
             sink: None,
             unsent: Vec::new(),
             read: 0,
-            removed: 0,
-            last_removal: Duration::ZERO,
+        };
+        let removing = remove_delivered(
+            Arc::clone(&context.gateway),
+            group,
+            target.info.name.clone(),
+            Arc::clone(&status),
+        );
+        let both = async move {
+            futures_util::future::join(Box::pin(worker.run()), Box::pin(removing)).await;
         };
         Self {
             target: Arc::clone(target),
             status,
-            task: context.member.env.tasks.spawn("event-delivery", worker.run()),
+            task: context.member.env.tasks.spawn("event-delivery", both),
         }
     }
 
@@ -85,7 +95,7 @@ impl Delivery {
     pub(super) fn renew(&self, now: Duration) -> (u64, Option<String>) {
         let mut status = lock(&self.status);
         status.lease_end = now + LEASE;
-        (std::mem::take(&mut status.delivered), status.error.clone())
+        (std::mem::take(&mut status.delivered), status.error.clone().or_else(|| status.removal_error.clone()))
     }
 
     pub(super) fn oldest(&self) -> Option<Timestamp> {
@@ -102,10 +112,8 @@ struct Worker {
     sink: Option<Arc<dyn Sink>>,
     /// What is left of the last page.
     unsent: Vec<Message>,
-    /// The numbers of the last event that was read, and of the last that this task has removed.
+    /// The number of the last event that was read.
     read: u64,
-    removed: u64,
-    last_removal: Duration,
 }
 
 impl Worker {
@@ -145,7 +153,6 @@ impl Worker {
         let gateway = Arc::clone(&self.gateway);
         let (member, name) = (&gateway.member, self.target.info.name.clone());
         if self.unsent.is_empty() {
-            self.remove_delivered().await?;
             // The local read is free; the other one also proves that this node still leads.
             let queues = super::queues(member, self.group)?;
             if queues.by_name.get(&name).is_none_or(|queue| queue.events == 0 || queue.last <= self.read) {
@@ -174,7 +181,7 @@ impl Worker {
         let mut status = lock(&self.status);
         status.delivered += delivered;
         sent?;
-        status.oldest = None;
+        (status.oldest, status.acknowledged) = (None, self.read);
         Ok(events)
     }
 
@@ -187,18 +194,23 @@ impl Worker {
             body,
         }
     }
+}
 
-    async fn remove_delivered(&mut self) -> Result<(), JobError> {
-        let now = self.gateway.member.env.clock.monotonic();
-        if self.read > self.removed && now >= self.last_removal + REMOVE_INTERVAL {
-            let remove = NotifyCommand::Remove {
-                queue: self.target.info.name.clone(),
-                through: self.read,
-                are_lost: false,
-            };
-            while self.gateway.notify(self.group, remove.clone()).await? == (Done::Purged { more: true }) {}
-            (self.removed, self.last_removal) = (self.read, now);
+/// Runs beside the delivery, so that no event waits for these commits.
+async fn remove_delivered(gateway: Arc<Gateway>, group: GroupId, queue: String, status: Arc<Mutex<Status>>) {
+    let mut removed = 0;
+    loop {
+        gateway.member.env.clock.sleep(REMOVE_INTERVAL).await;
+        let through = lock(&status).acknowledged;
+        while removed < through && gateway.member.leads(group) {
+            let remove = NotifyCommand::Remove { queue: queue.clone(), through, are_lost: false };
+            let result = gateway.notify(group, remove).await;
+            lock(&status).removal_error = result.as_ref().err().map(|error| with_causes(error));
+            match result {
+                Ok(Done::Purged { more: true }) => {}
+                Ok(_) => removed = through,
+                Err(_) => break,
+            }
         }
-        Ok(())
     }
 }
