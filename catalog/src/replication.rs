@@ -104,13 +104,14 @@ pub struct LaneState {
     pub lane: Lane,
     /// The time of its first pending row.
     pub oldest: Option<Timestamp>,
+    /// The group's clock. No later commit has an earlier time.
+    pub clock: Timestamp,
 }
 
 impl LaneState {
-    /// The time before which the destination has everything, for a state that was read after `read`. `None` while
-    /// existing versions are still to be found or sent.
-    pub fn recovery_point(&self, read: Timestamp) -> Option<Timestamp> {
-        (self.lane.walk.is_none() && self.lane.existing == 0).then(|| self.oldest.unwrap_or(read).min(read))
+    /// The time before which the destination has everything. `None` while existing versions are still to be found or sent.
+    pub fn recovery_point(&self) -> Option<Timestamp> {
+        (self.lane.walk.is_none() && self.lane.existing == 0).then(|| self.oldest.unwrap_or(self.clock))
     }
 }
 

@@ -3,9 +3,14 @@
 use crate::{
     audit::AuditLog, buckets::Buckets, events::targets::Targets, identities::Identities, remotes::Remotes,
 };
+use ashlar_catalog::command::{Command, Done, PartitionCommand, Refusal};
+use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_member::member::Member;
-use std::sync::Arc;
+use ashlar_types::{GroupId, ObjectError};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
+
+const DEADLINE: Duration = Duration::from_secs(10);
 
 pub struct Gateway {
     pub member: Arc<Member>,
@@ -25,5 +30,29 @@ impl Gateway {
         let targets = Targets::new(Arc::clone(&member));
         let remotes = Remotes::new(Arc::clone(&member));
         Self { member, buckets, identities, targets, remotes, audit, changing_users: Mutex::new(()) }
+    }
+
+    /// Proposes a command of feature level 5. With `is_once` it has a request id, so that a retry is not applied again.
+    pub(crate) async fn propose_guarded(
+        &self,
+        group: GroupId,
+        command: PartitionCommand,
+        is_once: bool,
+    ) -> Result<Done, ObjectError> {
+        let (metadata, command) = (&self.member.metadata, Command::Partition(command));
+        let propose = async || {
+            let request =
+                if is_once { Some(metadata.begin(group).await.map_err(query_error)?) } else { None };
+            metadata.propose(group, request, command.clone(), DEADLINE).await.map_err(propose_error)
+        };
+        match propose().await? {
+            // The group follows the map a moment after `upgrade finalize`.
+            Err(Refusal::NotUnderstood) => {
+                self.member.raise_level(group).await?;
+                propose().await?
+            }
+            outcome => outcome,
+        }
+        .map_err(object_error)
     }
 }

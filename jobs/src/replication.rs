@@ -22,6 +22,8 @@ use metrics::{Gauge, gauge};
 use std::{collections::BTreeMap, time::Duration};
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The recovery point of an idle bucket advances in such steps.
+const TICK: Duration = Duration::from_secs(10);
 
 pub(crate) fn spec() -> Spec<Context> {
     let make =
@@ -44,6 +46,8 @@ struct Replication {
     group: GroupId,
     lanes: BTreeMap<LaneId, (LaneTask, Option<Gauges>)>,
     backlog: Backlog,
+    /// By the monotonic clock.
+    next_tick: Duration,
 }
 
 /// From this node's replica, which has only committed rows.
@@ -85,8 +89,12 @@ impl Job<Context> for Replication {
         let (member, all) = (&context.member, ReplicationQuery::Lanes(None));
         let is_used = context.level() >= FEATURE_LEVEL_GUARDS
             && read(member, self.group, all.clone())? != ReplicationAnswer::Lanes(Vec::new());
-        let (now, mut states) = (member.env.clock.wall(), Vec::new());
-        // Linearizable, so that a leader that is cut off does not advance the recovery point.
+        if is_used && context.now() >= self.next_tick {
+            context.gateway.advance_clock(self.group).await?;
+            self.next_tick = context.now() + TICK;
+        }
+        let mut states = Vec::new();
+        // Linearizable, so that a leader that is cut off stops reporting.
         if is_used
             && let ReplicationAnswer::Lanes(found) = context.gateway.ask_replication(self.group, all).await?
         {
@@ -102,7 +110,7 @@ impl Job<Context> for Replication {
             let gauges =
                 (!state.lane.is_removed).then(|| gauges.unwrap_or_else(|| Gauges::new(member, &state)));
             if let Some(Gauges(gauges)) = &gauges {
-                let point = state.recovery_point(now).map_or(0, |point| point.seconds());
+                let point = state.recovery_point().map_or(0, |point| point.seconds());
                 gauges
                     .iter()
                     .zip([point, state.lane.pending, state.lane.failed])

@@ -436,7 +436,7 @@ impl Reader<'_> {
                     let bucket =
                         self.bucket(bucket)?.ok_or(StateError::MissingRow { table: Table::Buckets })?.info;
                     let oldest = self.pending(id, &lane, 0, 1)?.pop().map(|row| row.since);
-                    lanes.push(LaneState { bucket, id, lane, oldest });
+                    lanes.push(LaneState { bucket, id, lane, oldest, clock: self.group()?.clock });
                 }
                 ReplicationAnswer::Lanes(lanes)
             }

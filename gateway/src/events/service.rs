@@ -17,24 +17,9 @@ use std::sync::Arc;
 impl Gateway {
     /// Proposes a command about the queues of a group. The cluster map must have feature level 5.
     pub async fn notify(&self, group: GroupId, command: NotifyCommand) -> Result<Done, ObjectError> {
-        let metadata = &self.member.metadata;
         // Only new rules must not be applied twice: a late repetition would undo newer ones.
         let is_once = matches!(command, NotifyCommand::SetRules { .. });
-        let command = Command::Partition(PartitionCommand::Notify(command));
-        let propose = async || {
-            let request =
-                if is_once { Some(metadata.begin(group).await.map_err(query_error)?) } else { None };
-            metadata.propose(group, request, command.clone(), DEADLINE).await.map_err(propose_error)
-        };
-        match propose().await? {
-            // The group follows the map a moment after `upgrade finalize`.
-            Err(Refusal::NotUnderstood) => {
-                self.member.raise_level(group).await?;
-                propose().await?
-            }
-            outcome => outcome,
-        }
-        .map_err(object_error)
+        self.propose_guarded(group, PartitionCommand::Notify(command), is_once).await
     }
 }
 

@@ -4,10 +4,10 @@ use super::link::{Failure, Link};
 use crate::{backend::NodeBackend, gateway::Gateway};
 use ashlar_catalog::{
     Ask, ask,
-    command::{Command, Done, PartitionCommand, Refusal},
+    command::{Command, Done, PartitionCommand},
     replication::{DESTINATIONS_MAX, LaneState, ReplicationAnswer, ReplicationCommand, ReplicationQuery},
 };
-use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_datapath::{propose_error, query_error};
 use ashlar_runtime::ClockExt;
 use ashlar_s3api::{
     error::{ErrorCode, S3Error, S3Result},
@@ -31,24 +31,24 @@ impl Gateway {
         bucket: &BucketInfo,
         command: ReplicationCommand,
     ) -> Result<Done, ObjectError> {
-        let (metadata, group) = (&self.member.metadata, bucket.group);
         // A late repetition of the others changes nothing.
         let is_once = matches!(command, ReplicationCommand::Configure(_) | ReplicationCommand::Resend(..));
-        let command = Command::Partition(PartitionCommand::Replication { bucket: bucket.id, command });
-        let propose = async || {
-            let request =
-                if is_once { Some(metadata.begin(group).await.map_err(query_error)?) } else { None };
-            metadata.propose(group, request, command.clone(), DEADLINE).await.map_err(propose_error)
-        };
-        match propose().await? {
-            // The group follows the map a moment after `upgrade finalize`.
-            Err(Refusal::NotUnderstood) => {
-                self.member.raise_level(group).await?;
-                propose().await?
-            }
-            outcome => outcome,
-        }
-        .map_err(object_error)
+        self.propose_guarded(
+            bucket.group,
+            PartitionCommand::Replication { bucket: bucket.id, command },
+            is_once,
+        )
+        .await
+    }
+
+    /// Commits an empty entry, so that recovery points are current. They never use a node's own clock, which may be fast.
+    pub async fn advance_clock(&self, group: GroupId) -> Result<(), ObjectError> {
+        self.member
+            .metadata
+            .propose(group, None, Command::Nothing, DEADLINE)
+            .await
+            .map(drop)
+            .map_err(propose_error)
     }
 
     pub async fn ask_replication(

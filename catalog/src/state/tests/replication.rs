@@ -131,8 +131,8 @@ fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point()
         &mut group,
         ReplicationCommand::Configure(Some((Rules { rules: vec![rule], ..Rules::default() }, String::new()))),
     );
-    let (lane, later) = (lanes(&group)[0].id, Timestamp(u64::MAX));
-    let point = |group: &Group| lanes(group)[0].recovery_point(later);
+    let lane = lanes(&group)[0].id;
+    let point = |group: &Group| lanes(group)[0].recovery_point();
     let acknowledge = |group: &mut Group, number, revision| {
         run(group, ReplicationCommand::Acknowledge(lane, vec![Report { number, revision, result: Ok(None) }]))
     };
@@ -154,7 +154,7 @@ fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point()
     assert_eq!(acknowledge(&mut group, 0, 1), Done::Purged { more: true });
     assert_eq!(point(&group), Some(written));
     acknowledge(&mut group, 0, 2);
-    assert_eq!(point(&group), Some(later));
+    assert_eq!(point(&group), Some(Timestamp(group.now)));
 
     let gone = group.put("gone").version_id;
     group.delete("gone", gone).unwrap();

@@ -11,7 +11,7 @@ use ashlar_catalog::{
 use ashlar_gateway::{remotes::Kind, replication::Failure};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::{error::S3Error, replication::document};
-use ashlar_types::{GroupId, ObjectKey, Timestamp, Versioning, replication::Rules, service::BucketInfo};
+use ashlar_types::{GroupId, ObjectKey, Versioning, replication::Rules, service::BucketInfo};
 use futures_util::future::join_all;
 use std::time::Duration;
 use tonic::Status;
@@ -24,12 +24,12 @@ fn refused(error: S3Error) -> Status {
     Status::failed_precondition(error.message)
 }
 
-fn state(state: &LaneState, read: Timestamp) -> wire::ReplicationState {
+fn state(state: &LaneState) -> wire::ReplicationState {
     let lane = &state.lane;
     wire::ReplicationState {
         bucket: state.bucket.name.to_string(),
         to: lane.destination.to_string(),
-        recovery_point_ms: state.recovery_point(read).map(|point| point.0),
+        recovery_point_ms: state.recovery_point().map(|point| point.0),
         is_listing_existing: lane.walk.is_some(),
         pending: lane.pending,
         pending_bytes: lane.pending_bytes,
@@ -152,12 +152,12 @@ impl IdentityService {
         let gateway = self.gateway()?;
         let clock = &gateway.member.env.clock;
         if request.bucket.is_empty() {
-            let (read, (mut lanes, warnings)) = (clock.wall(), self.all_lanes().await?);
+            let (mut lanes, warnings) = self.all_lanes().await?;
             lanes.sort_by(|a, b| a.bucket.name.cmp(&b.bucket.name));
             let mut destinations = Vec::new();
             for lane in &lanes {
                 destinations
-                    .push(wire::ReplicationState { since_ms: self.since(lane).await?, ..state(lane, read) });
+                    .push(wire::ReplicationState { since_ms: self.since(lane).await?, ..state(lane) });
             }
             return Ok(wire::ReplicationStatusReply { destinations, warnings });
         }
@@ -177,8 +177,8 @@ impl IdentityService {
         if before.iter().any(|state| state.lane.pending > 0) {
             clock.sleep(Duration::from_secs(1)).await;
         }
-        let (read, lanes, mut destinations) =
-            (clock.wall(), gateway.lanes(&bucket).await.map_err(unknown)?, Vec::new());
+        gateway.advance_clock(bucket.group).await.map_err(unknown)?;
+        let (lanes, mut destinations) = (gateway.lanes(&bucket).await.map_err(unknown)?, Vec::new());
         let millis = u64::try_from((clock.monotonic() - began).as_millis()).unwrap_or(u64::MAX).max(1000);
         for (before, probe) in before.iter().zip(probes) {
             let Some(now) = lanes.iter().find(|state| state.id == before.id) else { continue };
@@ -189,7 +189,7 @@ impl IdentityService {
                     / millis,
                 error: probe.err().map(|failure| failure.why).unwrap_or_default(),
                 failures: self.failures(now).await?,
-                ..state(now, read)
+                ..state(now)
             });
         }
         Ok(wire::ReplicationStatusReply { destinations, warnings: Vec::new() })
