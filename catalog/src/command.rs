@@ -111,7 +111,8 @@ impl Command {
                 | SystemCommand::PutTarget { .. }
                 | SystemCommand::DeleteTarget { .. }
                 | SystemCommand::PutRemote { .. }
-                | SystemCommand::DeleteRemote { .. },
+                | SystemCommand::DeleteRemote { .. }
+                | SystemCommand::ChangeRemote { .. },
             ) => FEATURE_LEVEL_GUARDS,
             Self::System(SystemCommand::PutSetting { .. }) => FEATURE_LEVEL_SETTINGS,
             Self::System(_) | Self::DigestMark { .. } => 1,
@@ -360,6 +361,12 @@ pub enum SystemCommand {
     },
     DeleteRemote {
         name: String,
+    },
+    /// Refused with `Conflict` unless the remote has the expected settings.
+    ChangeRemote {
+        name: String,
+        expected: String,
+        config: String,
     },
 }
 

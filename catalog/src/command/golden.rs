@@ -207,6 +207,10 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             "03001e 0172 0163 0173 01",
         ),
         (SystemCommand::DeleteRemote { name: "r".into() }, "03001f 0172"),
+        (
+            SystemCommand::ChangeRemote { name: "r".into(), expected: "b".into(), config: "c".into() },
+            "030020 0172 0162 0163",
+        ),
     ]
 }
 
@@ -672,7 +676,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 31), (1, 36)] {
+    for (kind, last) in [(0, 32), (1, 36)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

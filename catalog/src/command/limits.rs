@@ -51,7 +51,8 @@ impl SystemCommand {
             | Self::PutTarget { .. }
             | Self::DeleteTarget { .. }
             | Self::PutRemote { .. }
-            | Self::DeleteRemote { .. } => Ok(()),
+            | Self::DeleteRemote { .. }
+            | Self::ChangeRemote { .. } => Ok(()),
             Self::JoinNode(join) => check_node(&join.rpc, &join.s3, &join.labels),
             Self::ReserveBucket { name: _, owner, location, group: _, documents } => {
                 name("user id", owner)?;

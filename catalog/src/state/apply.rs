@@ -239,6 +239,9 @@ impl<'a> Apply<'a> {
                 *replace,
             ),
             SystemCommand::DeleteRemote { name } => self.delete_target(tables::REMOTES, name),
+            SystemCommand::ChangeRemote { name, expected, config } => {
+                self.change_target(tables::REMOTES, name, expected, config)
+            }
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),
             SystemCommand::ReserveBucket { name, owner, location, group, documents } => {

@@ -262,6 +262,12 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
+    pub(super) fn change_target(&mut self, kind: &[u8], name: &str, expected: &str, config: &str) -> Applied {
+        let known = self.record::<Target>(Table::Identities, &row_key(kind, name)?)?;
+        let known = known.filter(|known| known.config == expected).ok_or(Refusal::Conflict)?;
+        self.put_target(kind, &Target { config: config.to_owned(), ..known }, true)
+    }
+
     /// Refused with `Conflict` if there is none.
     pub(super) fn delete_target(&mut self, kind: &[u8], name: &str) -> Applied {
         let row = row_key(kind, name)?;

@@ -193,6 +193,11 @@ impl Batch {
         if !link.source.may_read(&info.key, Some(info)) {
             return Err(link.may_not_read());
         }
+        if info.delete_marker && link.gateway.member.is_held().await {
+            return Err(Failure::refused(
+                "delete markers wait until the restore of this cluster is confirmed",
+            ));
+        }
         let rule = link.rules.deciding(&self.destination, info.key.as_str(), &info.metadata.tags);
         let id = match (link.foreign(), is_sent, remote_id) {
             (None, ..) => {

@@ -14,6 +14,9 @@ use ashlar_types::{BucketName, GroupId, ObjectError, replication::Destination, s
 use std::sync::Arc;
 use tonic::Status;
 
+/// Of several commands that change one remote at the same time, one succeeds in each round.
+const ALLOW_ATTEMPTS: usize = 32;
+
 pub(super) fn failed(error: ObjectError) -> Status {
     if let ObjectError::Replication(why) = error {
         Status::failed_precondition(why)
@@ -100,8 +103,13 @@ impl IdentityService {
     ) -> Result<wire::RemoteReply, Status> {
         let (mut config, secret) = (request.remote.unwrap_or_default(), Secret(request.secret));
         let known = self.gateway()?.remotes.get(&config.name).await.map_err(failed)?;
-        config.allowed = known.map(|known| known.config.allowed.clone()).unwrap_or_default();
+        config.allowed = known.as_ref().map(|known| known.config.allowed.clone()).unwrap_or_default();
         let mut warnings = Vec::new();
+        if !config.allowed.is_empty() && known.is_some_and(|known| known.config.url != config.url) {
+            warnings.push(
+                "the URL has changed. If it is another store, recovery points are wrong until `ashlar bucket compare --repair --resend-deleted` has filled it".to_owned(),
+            );
+        }
         match self.new_remote(config.clone(), secret.clone())?.identify().await.map_err(Failure::from) {
             Ok((kind, _)) if config.kind.is_empty() => kind.clone_into(&mut config.kind),
             Ok(_) => {}
@@ -164,28 +172,36 @@ impl IdentityService {
         request: wire::AllowRemoteRequest,
     ) -> Result<wire::Updated, Status> {
         let to = destination(&request.to)?;
-        let remote = self
-            .remote(
-                to.remote
-                    .as_deref()
-                    .ok_or_else(|| Status::invalid_argument("write --to as REMOTE/BUCKET"))?,
-            )
-            .await?;
-        let mut config = remote.config.clone();
-        config.allowed.retain(|pair| pair.bucket != request.bucket || pair.to != to.bucket.as_str());
-        if !request.revoke {
-            let bucket_id = self.source(&request.bucket).await?.id.0;
-            config.allowed.push(wire::AllowedBucket {
-                bucket: request.bucket,
-                bucket_id,
-                to: to.bucket.into(),
-            });
-            config.allowed.sort_by(|a, b| (&a.bucket, &a.to).cmp(&(&b.bucket, &b.to)));
+        let name = to.remote.ok_or_else(|| Status::invalid_argument("write --to as REMOTE/BUCKET"))?;
+        for _ in 0..ALLOW_ATTEMPTS {
+            let remote = self.remote(&name).await?;
+            let mut config = remote.config.clone();
+            config.allowed.retain(|pair| pair.bucket != request.bucket || pair.to != to.bucket.as_str());
+            if !request.revoke {
+                let bucket_id = self.source(&request.bucket).await?.id.0;
+                config.allowed.push(wire::AllowedBucket {
+                    bucket: request.bucket.clone(),
+                    bucket_id,
+                    to: to.bucket.to_string(),
+                });
+                config.allowed.sort_by(|a, b| (&a.bucket, &a.to).cmp(&(&b.bucket, &b.to)));
+            }
+            if config == remote.config {
+                return Ok(wire::Updated::default());
+            }
+            let Target { name, config: expected, secret } = remote.stored().clone();
+            let config = self.new_remote(config, secret)?.stored().config.clone();
+            match self
+                .running()?
+                .propose_system(SystemCommand::ChangeRemote { name, expected, config })
+                .await
+                .map_err(failed)?
+            {
+                Ok(_) => return Ok(wire::Updated { changed: true, warnings: Vec::new() }),
+                Err(Refusal::Conflict) => {}
+                Err(refusal) => return Err(failed(object_error(refusal))),
+            }
         }
-        let changed = config != remote.config;
-        if changed {
-            self.save(&self.new_remote(config, remote.stored().secret.clone())?, true).await?;
-        }
-        Ok(wire::Updated { changed, warnings: Vec::new() })
+        Err(Status::aborted("other commands are changing the remote; run this one again"))
     }
 }
