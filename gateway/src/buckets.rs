@@ -21,7 +21,7 @@ use ashlar_types::{
     BucketId, BucketName, ETagPolicy, GroupId, ObjectError, Versioning,
     service::{BucketInfo, BucketSettings, CreateBucket},
 };
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Deadline of one step of a directory change; long enough for several elections.
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
@@ -207,6 +207,12 @@ impl Buckets {
         let settings = self.metadata.ask_local(question, STEP_DEADLINE).await.map_err(query_error)?;
         // The directory row had settings, so the bucket was deleted meanwhile.
         settings.map(|settings| *settings).ok_or(ObjectError::BucketBusy)
+    }
+
+    /// The documents of a bucket's settings, by a linearizable read.
+    pub async fn documents(&self, name: &BucketName) -> Result<BTreeMap<String, String>, ObjectError> {
+        let info = self.get_fresh(name).await?;
+        Ok(if info.settings.0 == 0 { BTreeMap::new() } else { self.settings(info.id).await?.documents })
     }
 
     /// In force on this node on return; other nodes follow within moments.

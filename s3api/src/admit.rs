@@ -238,6 +238,7 @@ impl Shared {
                     }
                 }
                 let version = version::asked(request.query)?;
+                version::check_own(version, bucket.settings.has_foreign_ids())?;
                 self.permit_on_key(request, &Wanted { rights: &rights, bucket: &bucket.info, key, version })
                     .await
             }

@@ -69,6 +69,7 @@ use crate::{
     answer::Answer,
     call::Call,
     error::{ErrorCode, S3Result},
+    headers::version,
     settings::{
         BucketTags, Cors, Encryption, Lifecycle, PublicAccessBlock, RequestPayment, website::Website,
     },
@@ -79,6 +80,9 @@ use http::{Method, StatusCode};
 
 /// Runs a call that was let in.
 pub(crate) async fn dispatch(call: Call<'_>) -> S3Result<Answer> {
+    if let (Some(id), Some(bucket)) = (call.query.get("versionId"), &call.bucket) {
+        version::check_own(version::parse(id), bucket.settings.has_foreign_ids())?;
+    }
     let row = call.operation.row();
     let changes_bucket = row.level == Level::Bucket && matches!(row.method, Method::PUT | Method::DELETE);
     if !changes_bucket {

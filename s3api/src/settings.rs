@@ -75,6 +75,8 @@ pub(crate) trait Document: Sized {
 /// The subresources that are kept by a name here and have no [`Document`].
 pub(crate) const POLICY: &str = "policy";
 pub(crate) const ACL: &str = "acl";
+/// An empty document that marks a bucket whose versions may have the ids of another store.
+pub const FOREIGN_IDS: &str = "foreign-ids";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -137,6 +139,10 @@ impl Settings {
     /// As it was put.
     pub(crate) fn document(&self, name: &str) -> Option<&str> {
         self.kept.documents.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn has_foreign_ids(&self) -> bool {
+        self.document(FOREIGN_IDS).is_some()
     }
 
     pub(crate) fn acl(&self) -> &Acl {

@@ -18,10 +18,40 @@ pub enum VersionId {
 #[error("not a version id")]
 pub struct VersionIdError;
 
+/// Sequences that no bucket reaches. They mark an id of another store, whose 128 bits are the salt.
+const UUID: Sequence = Sequence(u64::MAX - 1);
+const HEX: Sequence = Sequence(u64::MAX - 2);
+
+impl VersionId {
+    /// Whether it is a UUID or 32 hexadecimal digits, which an import keeps.
+    pub fn is_foreign(self) -> bool {
+        matches!(self, Self::Id { sequence: UUID | HEX, .. })
+    }
+
+    pub fn is_uuid(self) -> bool {
+        matches!(self, Self::Id { sequence: UUID, .. })
+    }
+
+    /// Our own ids begin with a capital letter, so none is taken for a foreign one.
+    fn foreign(text: &str) -> Option<Self> {
+        let (sequence, salt) = match text.len() {
+            32 => (HEX, u128::from_str_radix(text, 16).ok()?),
+            36 => (UUID, u128::from_str_radix(&text.replace('-', ""), 16).ok()?),
+            _ => return None,
+        };
+        Some(Self::Id { sequence, salt }).filter(|id| id.to_string() == text)
+    }
+}
+
 impl fmt::Display for VersionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
+            Self::Id { sequence: HEX, salt } => write!(f, "{salt:032x}"),
+            Self::Id { sequence: UUID, salt } => {
+                let hex = format!("{salt:032x}");
+                write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+            }
             Self::Id { sequence, salt } => {
                 let mut raw = [0; 24];
                 raw[..8].copy_from_slice(&sequence.0.to_be_bytes());
@@ -38,6 +68,9 @@ impl FromStr for VersionId {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text == "null" {
             return Ok(Self::Null);
+        }
+        if let Some(foreign) = Self::foreign(text) {
+            return Ok(foreign);
         }
         let raw: [u8; 24] =
             URL_SAFE_NO_PAD.decode(text).ok().and_then(|v| v.try_into().ok()).ok_or(VersionIdError)?;
@@ -63,6 +96,15 @@ mod tests {
             prop_assert!(text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_'));
             prop_assert_eq!(text.parse(), Ok(id));
         }
+    }
+
+    #[test]
+    fn ids_of_other_stores_keep_their_text() {
+        for text in ["089a4a75-48ee-4f1b-af7b-0b7cc88c66aa", "070a9e9d35e5a1743e6fd89c8275c0f1"] {
+            let id: VersionId = text.parse().unwrap();
+            assert_eq!((id.is_foreign(), id.to_string().as_str()), (true, text));
+        }
+        assert!("089a4a7548ee-4f1b-af7b-0b7cc88c66aa-".parse::<VersionId>().is_err());
     }
 
     #[test]

@@ -37,6 +37,9 @@ fn with_md5(md5: [u8; 16], mut headers: HeaderMap) -> HeaderMap {
 
 /// The id under which MinIO keeps a version.
 pub(super) fn uuid(info: &VersionInfo) -> String {
+    if info.version_id.is_uuid() {
+        return info.version_id.to_string();
+    }
     let hash = blake3::hash(format!("{} {} {}", info.version_id, info.last_modified.0, info.key).as_bytes())
         .to_hex();
     format!("{}-{}-4{}-8{}-{}", &hash[..8], &hash[8..12], &hash[12..15], &hash[15..18], &hash[18..30])

@@ -43,11 +43,7 @@ impl Gateway {
     }
 
     async fn create_like(&self, bucket: &BucketInfo, name: &BucketName) -> Result<BucketInfo, ObjectError> {
-        let mut documents = if bucket.settings.0 == 0 {
-            Default::default()
-        } else {
-            self.buckets.settings(bucket.id).await?.documents
-        };
+        let mut documents = self.buckets.documents(&bucket.name).await?;
         documents.retain(|name, _| name == LOCK_DOCUMENT);
         documents.extend((self.member.upkeep.new_buckets() == NewBuckets::Blocked).then(public_access_block));
         self.buckets

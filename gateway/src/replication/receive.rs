@@ -6,7 +6,10 @@ use ashlar_catalog::{
     replication::{Offer, ReplicationCommand},
 };
 use ashlar_datapath::Arriving;
-use ashlar_s3api::replication::{Arrival, Terms};
+use ashlar_s3api::{
+    replication::{Arrival, Terms},
+    settings::FOREIGN_IDS,
+};
 use ashlar_types::{
     CompletedPart, Lock, NamedKey, ObjectError, ObjectKey, ObjectMetadata, SealWith, UploadQuery,
     lineage::Lineage,
@@ -33,6 +36,12 @@ fn check(replica: &Replica, terms: &Terms) -> Result<(), ObjectError> {
 impl Gateway {
     pub(super) async fn receive(&self, arrival: Arrival) -> Result<Receipt, ObjectError> {
         let (Arrival { bucket, key, terms, message, body }, store) = (arrival, &self.member.store);
+        if let Message::Offer(replica) | Message::Put(replica, _) | Message::Begin(replica) = &message
+            && replica.origin.version_id.is_foreign()
+            && !terms.has_foreign_ids
+        {
+            self.allow_foreign_ids(&bucket).await?;
+        }
         match message {
             Message::Probe { has_locks } if has_locks && !terms.has_object_lock => return Err(NO_LOCKS),
             Message::Probe { .. } => drop(self.replicate(&bucket, ReplicationCommand::Receive).await?),
@@ -94,6 +103,13 @@ impl Gateway {
             }
         }
         Ok(Receipt::Done)
+    }
+
+    pub(crate) async fn allow_foreign_ids(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
+        if self.buckets.documents(&bucket.name).await?.contains_key(FOREIGN_IDS) {
+            return Ok(());
+        }
+        self.buckets.set_document(bucket, FOREIGN_IDS, Some(String::new())).await
     }
 
     async fn offer(

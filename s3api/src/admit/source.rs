@@ -44,6 +44,7 @@ impl Shared {
     async fn source_named(&self, request: &Request<'_>, named: NamedSource) -> S3Result<Source> {
         let bucket = self.place(&named.bucket).await?;
         let mut source = named.of(&bucket.info);
+        crate::headers::version::check_own(source.version, bucket.settings.has_foreign_ids())?;
         let expected = text(request.headers, "x-amz-source-expected-bucket-owner")?;
         check_expected_owner(expected, &bucket.info)?;
         check_payer(&bucket, request.identity, request.headers)?;

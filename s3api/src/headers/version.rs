@@ -16,7 +16,9 @@ const SEQUENCE_MAX: u64 = 1 << 54;
 
 /// `None` also for an id of another store that has the length and alphabet of ours.
 pub(crate) fn parse(id: &str) -> Option<VersionId> {
-    id.parse().ok().filter(|id| !matches!(id, VersionId::Id { sequence, .. } if sequence.0 >= SEQUENCE_MAX))
+    id.parse().ok().filter(|id: &VersionId| {
+        id.is_foreign() || !matches!(id, VersionId::Id { sequence, .. } if sequence.0 >= SEQUENCE_MAX)
+    })
 }
 
 /// The version that `?versionId=` names.
@@ -28,6 +30,16 @@ pub(crate) fn asked(query: &Query) -> S3Result<Option<VersionId>> {
             Some(id) => Ok(Some(id)),
             None => Err(S3Error::invalid_argument("versionId", id, "Invalid version id specified")),
         },
+    }
+}
+
+/// Refuses the id of another store, unless the bucket has imported versions.
+pub(crate) fn check_own(id: Option<VersionId>, has_foreign_ids: bool) -> S3Result<()> {
+    match id.filter(|id| id.is_foreign() && !has_foreign_ids) {
+        Some(id) => {
+            Err(S3Error::invalid_argument("versionId", id.to_string(), "Invalid version id specified"))
+        }
+        None => Ok(()),
     }
 }
 

@@ -82,6 +82,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
 /// Policies may allow some keys only.
 async fn check(call: &Call<'_>, delete: &DeleteKey, versioning: &mut Option<Versioning>) -> S3Result<()> {
     let DeleteKey { key, version, .. } = delete;
+    version::check_own(*version, call.place().settings.has_foreign_ids())
+        .map_err(|_| ErrorCode::NoSuchVersion)?;
     let named = version.map(|version| version.to_string());
     let request =
         Request { key: Some(key), version: named.as_deref(), ..call.request(RequestTags::InHeaders) };

@@ -26,6 +26,7 @@ pub struct Terms {
     pub takes_markers: bool,
     pub takes_customer_keys: bool,
     pub has_object_lock: bool,
+    pub has_foreign_ids: bool,
     pub period: Option<RetentionPeriod>,
     pub seal: Option<SealWith>,
 }
@@ -43,6 +44,7 @@ impl Terms {
             takes_markers: request.is_none_or(|request| !request.denies(Action::ReplicateDelete)),
             takes_customer_keys: !bucket.settings.blocks_customer_keys(),
             has_object_lock: lock.is_some(),
+            has_foreign_ids: bucket.settings.has_foreign_ids(),
             period: lock.and_then(|lock| lock.period(now)),
             seal: bucket.settings.encryption().cloned(),
         }
