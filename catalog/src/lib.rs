@@ -9,6 +9,7 @@ pub mod command;
 pub mod encoding;
 pub mod error;
 pub mod event;
+pub mod import;
 pub mod notify;
 #[doc(hidden)]
 pub mod planted;

@@ -1,7 +1,10 @@
 //! Replication in a partition group: a queue of pending versions for each destination of a bucket, and the commands
 //! and queries about it. All exist from feature level 5 on: `docs/formats/replication.md`.
 
-use crate::encoding::Row;
+use crate::{
+    encoding::Row,
+    import::{ImportAnswer, ImportCommand, ImportQuery},
+};
 use ashlar_types::{
     BucketId, ObjectKey, Sequence, Timestamp, VersionId,
     lineage::{LaneId, Origin},
@@ -27,6 +30,7 @@ pub enum ReplicationCommand {
     Receive,
     /// Stores a delete marker, or merges changes. Answers `Presence`.
     Offer(Box<Offer>),
+    Import(Box<ImportCommand>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +132,9 @@ pub enum ReplicationQuery {
         from: u64,
         limit: u32,
     },
+    /// The imports of all buckets.
+    Imports,
+    Import(BucketId, ImportQuery),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +143,7 @@ pub enum ReplicationAnswer {
     Rules(Option<Rules>),
     Document(Option<String>),
     Pending(Vec<Pending>),
+    Import(ImportAnswer),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +154,10 @@ pub enum ReplicationRefusal {
     OtherNullVersion,
     TooManyNewer,
     InvalidTime,
+    /// The run of an import has ended, or the bucket's versioning has changed under it.
+    ImportEnded,
+    ChangedHere,
+    OtherSource,
 }
 
 impl Row for Rules {}

@@ -37,6 +37,7 @@ mod gaps;
 mod garbage;
 mod hold;
 mod identities;
+mod import;
 mod inspect;
 mod install;
 mod join;

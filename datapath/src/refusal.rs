@@ -52,6 +52,13 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
             ReplicationRefusal::TooManyNewer => {
                 "The key has over 1,000 newer versions from before the bucket took replicas."
             }
+            ReplicationRefusal::ImportEnded => {
+                "the import has ended, or the bucket's versioning has changed since its start"
+            }
+            ReplicationRefusal::ChangedHere => "the key was changed here",
+            ReplicationRefusal::OtherSource => {
+                "the bucket has an import from another source, or one that is still being finished"
+            }
             ReplicationRefusal::InvalidTime => "The time of the replica is too far in the future.",
         }),
         Refusal::MapChanged { .. }

@@ -25,6 +25,8 @@ pub enum Source {
     Lifecycle,
     /// Only its later changes are sent.
     Replica,
+    /// Copied by this run of an import, from a version with this time. It is sent like a client's.
+    Import { run: u64, time: Timestamp },
 }
 
 /// What an arriving version keeps from its source.
@@ -64,6 +66,11 @@ pub struct Delivery {
 }
 
 impl Lineage {
+    /// The run of the import that has written the version.
+    pub fn import_run(&self) -> Option<u64> {
+        if let Source::Import { run, .. } = self.source { Some(run) } else { None }
+    }
+
     pub fn delivery(&self, lane: LaneId) -> Option<&Delivery> {
         self.deliveries.iter().find(|delivery| delivery.lane == lane)
     }
@@ -78,7 +85,9 @@ impl Lineage {
             Source::Replica => Some("REPLICA"),
             _ if self.deliveries.iter().any(|delivery| delivery.has_failed) => Some("FAILED"),
             _ if self.is_pending() => Some("PENDING"),
-            Source::Client | Source::Lifecycle => (!self.deliveries.is_empty()).then_some("COMPLETED"),
+            Source::Client | Source::Lifecycle | Source::Import { .. } => {
+                (!self.deliveries.is_empty()).then_some("COMPLETED")
+            }
         }
     }
 

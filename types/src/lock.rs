@@ -61,6 +61,29 @@ impl LockMode {
 }
 
 impl Lock {
+    /// This lock after it has followed another as far as it may. Only with `lifts` does it get weaker, and never COMPLIANCE.
+    #[must_use]
+    pub fn following(
+        mut self,
+        retention: Option<Retention>,
+        legal_hold: Option<bool>,
+        now: Timestamp,
+        lifts: bool,
+    ) -> Self {
+        let grows = self
+            .retention
+            .zip(retention)
+            .is_some_and(|(own, other)| other.mode == LockMode::Compliance && other.until >= own.until);
+        if self.may_become(retention, now, if lifts || grows { Bypass::Governance } else { Bypass::Nothing })
+        {
+            self.retention = retention;
+        }
+        if lifts || self.legal_hold != Some(true) {
+            self.legal_hold = legal_hold;
+        }
+        self
+    }
+
     pub fn is_unset(&self) -> bool {
         *self == Self::default()
     }

@@ -587,7 +587,10 @@ fn notifications() -> Vec<(PartitionCommand, &'static str)> {
 }
 
 fn replication() -> Vec<(PartitionCommand, &'static str)> {
-    use crate::replication::{Offer, Report};
+    use crate::{
+        import::{ImportCommand, Options, Phase, Position},
+        replication::{Offer, Report},
+    };
     use ashlar_types::{lineage::*, replication::*};
     let rule = Rule {
         destination: Destination { remote: Some("r".into()), bucket: name() },
@@ -619,6 +622,7 @@ fn replication() -> Vec<(PartitionCommand, &'static str)> {
         changeable: Changeable::default(),
         grants: Grants::default(),
     };
+    let import = |command| ReplicationCommand::Import(Box::new(command));
     let report = Report { number: 1, revision: 2, result: Err("e".into()) };
     let commands = [
         (
@@ -632,6 +636,50 @@ fn replication() -> Vec<(PartitionCommand, &'static str)> {
             "030124ac02 03 05 01 016b 00",
         ),
         (ReplicationCommand::Receive, "030124ac02 04"),
+        (
+            import(ImportCommand::Start(Options {
+                remote: "r".into(),
+                bucket: "b".into(),
+                reads: true,
+                ..Options::default()
+            })),
+            "030124ac02 06 00 0172 0162 00010000",
+        ),
+        (
+            import(ImportCommand::Advance {
+                run: 5,
+                from: Position { phase: Phase::Local, after: "k".into() },
+                progress: Box::default(),
+            }),
+            "030124ac02 06 01 05 02016b 0000 00000000 00000000 00000000 00000000 000000 00 00",
+        ),
+        (
+            import(ImportCommand::Fail { run: 5, error: "e".into(), stops: true }),
+            "030124ac02 06 02 05 0165 01",
+        ),
+        (
+            import(ImportCommand::PutMarker {
+                key: key(),
+                lineage: Box::new(Lineage {
+                    source: Source::Import { run: 5, time: Timestamp(6) },
+                    ..Lineage::default()
+                }),
+                owner: "u".into(),
+            }),
+            "030124ac02 06 03 016b 030506 00 000000 00 0175",
+        ),
+        (
+            import(ImportCommand::Change {
+                run: 5,
+                key: key(),
+                version: VersionId::Null,
+                time: Timestamp(6),
+                to: None,
+            }),
+            "030124ac02 06 04 05 016b 00 06 00",
+        ),
+        (import(ImportCommand::Finish), "030124ac02 06 05"),
+        (import(ImportCommand::Purge), "030124ac02 06 06"),
         (
             ReplicationCommand::Offer(Box::new(offer)),
             "030124ac02 05 016b 00 05 06 0165 07 00 01 00 000000 000000 0000",

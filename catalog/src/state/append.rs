@@ -70,6 +70,7 @@ impl Apply<'_> {
         }
 
         // Nothing is refused from here on.
+        self.mark_changed(&place);
         self.name_content(&place, object.owner(0), &fenced)?;
         object.size = size;
         object.crc64 = combine_crc64nvme(object.crc64, append.crc64, append.size);

@@ -84,6 +84,10 @@ impl BucketRecord {
     pub(super) fn receives(&self) -> bool {
         self.kept.has(RECEIVES)
     }
+
+    pub(super) fn set_receives(&mut self) {
+        self.kept.set(RECEIVES);
+    }
 }
 
 impl VersionRecord {
@@ -93,6 +97,11 @@ impl VersionRecord {
         } else {
             (Table::Versions, tables::version(bucket, key, self.sequence))
         }
+    }
+
+    fn has_foreign_time(&self) -> bool {
+        self.lineage()
+            .is_some_and(|lineage| matches!(lineage.source, Source::Replica | Source::Import { .. }))
     }
 
     fn is_replica(&self) -> bool {
@@ -121,8 +130,16 @@ impl Apply<'_> {
         salt: u128,
         origin: Option<&Origin>,
     ) -> Applied<Slot> {
-        if let Some(origin) = origin {
-            return self.slot_of_replica(place, current, origin);
+        match origin {
+            Some(origin) if origin.time.0 >= TIME_MAX / 2 => {
+                return Err(Refusal::Replication(ReplicationRefusal::InvalidTime).into());
+            }
+            Some(origin) if place.imported.is_some() => return self.slot_of_import(place, current, origin),
+            Some(origin) if self.presence(place, origin)?.0 != Presence::Absent => {
+                return Err(Refusal::Conflict.into());
+            }
+            Some(origin) => return self.slot_by_origin(place, current, origin),
+            None => {}
         }
         let (mut sequence, mut time) = (place.next_sequence(), self.now());
         let version_id = place.version_id(sequence, salt);
@@ -131,23 +148,21 @@ impl Apply<'_> {
                 if current.is_none() { self.newest_noncurrent(place.bucket, place.key)? } else { None };
             let newest = current.or(marker.as_ref());
             // A replica from a fast clock must not hide this write.
-            let least = newest.map_or(0, |newest| newest.last_modified.0 + u64::from(newest.is_replica()));
+            let least =
+                newest.map_or(0, |newest| newest.last_modified.0 + u64::from(newest.has_foreign_time()));
             time = time.max(Timestamp(least));
             sequence = above(time, newest.map(|newest| newest.sequence));
         }
         Ok(Slot { sequence, version_id, time, is_latest: true, is_replica: false, moves: Vec::new() })
     }
 
-    fn slot_of_replica(
+    pub(super) fn slot_by_origin(
         &self,
         place: &KeyContext<'_>,
         current: Option<&VersionRecord>,
         origin: &Origin,
     ) -> Applied<Slot> {
         let (bucket, key, Origin { version_id, time, .. }) = (place.bucket, place.key, origin.clone());
-        if self.presence(place, origin)?.0 != Presence::Absent {
-            return Err(Refusal::Conflict.into());
-        }
         // Rows from the next millisecond on are newer and not in the way.
         let (next, own) = (floor(Timestamp(time.0 + 1)), rank(time, version_id));
         let (mut newer, mut older) = (Vec::new(), None);
@@ -196,7 +211,14 @@ impl Apply<'_> {
                 moves.push((version, below));
             }
         }
-        Ok(Slot { sequence, version_id, time, is_latest: latest == older, is_replica: true, moves })
+        Ok(Slot {
+            sequence,
+            version_id,
+            time,
+            is_latest: latest == older,
+            is_replica: place.imported.is_none(),
+            moves,
+        })
     }
 
     /// Moves the versions that are in the way. Returns the row of `Current` as it is then.
@@ -306,9 +328,6 @@ impl Apply<'_> {
         if place.versioning != Versioning::Enabled || !place.receives {
             return refused(ReplicationRefusal::NotVersioned);
         }
-        if origin.time.0 >= TIME_MAX / 2 {
-            return refused(ReplicationRefusal::InvalidTime);
-        }
         match self.version_by_id(place.bucket, place.key, origin.version_id)? {
             Some(null) if null.is_null() && null.last_modified != origin.time => {
                 refused(ReplicationRefusal::OtherNullVersion)
@@ -328,7 +347,7 @@ impl Apply<'_> {
             return Err(Refusal::Replication(ReplicationRefusal::NotVersioned).into());
         }
         if !record.receives() {
-            record.kept.set(RECEIVES);
+            record.set_receives();
             self.put(Table::Buckets, tables::bucket(bucket), &record);
         }
         Ok(record)

@@ -126,7 +126,7 @@ impl Apply<'_> {
         if gone == 0 && self.drop_ages(bucket, limit)? {
             gone = limit;
         }
-        if gone == 0 && self.drop_replication(bucket)? {
+        if gone == 0 && (self.drop_replication(bucket)? || self.drop_import(bucket)?) {
             gone = limit;
         }
         if gone > 0 {

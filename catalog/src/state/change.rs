@@ -76,6 +76,9 @@ impl Apply<'_> {
                 lock.retention = *retention;
             }
         }
+        if place.imports() && !matches!(change, ObjectChange::Seal(_) | ObjectChange::Restore(_)) {
+            self.mark_changed(&self.place(*bucket, &place, key)?);
+        }
         self.queue_change(&place, key, &mut record, change)?;
         let (table, row) = if is_current {
             (Table::Current, tables::object(*bucket, key))

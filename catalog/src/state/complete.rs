@@ -79,6 +79,7 @@ impl Apply<'_> {
         {
             return Err(Refusal::Conflict.into());
         }
+        self.admit_import(&mut place, current.as_ref(), begun.metadata.lineage.as_deref())?;
         // Its bytes are counted already, as bytes of the upload.
         let replaced = self.replaced(&place, current.as_ref())?;
         let objects_freed = replaced.map_or(0, |replaced| u64::from(!replaced.is_delete_marker()));
@@ -89,10 +90,12 @@ impl Apply<'_> {
         if let Some(origin) = origin {
             // The plain bytes of parts with a customer's key are unknown here.
             let is_opaque = matches!(begun.metadata.seal, Some(Seal { by: Sealer::Customer { .. }, .. }));
-            if size != origin.size || crc64 != origin.crc64 && !is_opaque {
+            // An import learns the CRC from the parts, and has verified them itself.
+            let expected = if place.imported.is_some() { crc64 } else { origin.crc64 };
+            if size != origin.size || crc64 != expected && !is_opaque {
                 return Err(Refusal::BadChecksum(ChecksumAlgorithm::Crc64Nvme).into());
             }
-            (etag, checksum, crc64) = (origin.etag.clone(), origin.checksum.clone(), origin.crc64);
+            (etag, checksum, crc64) = (origin.etag.clone(), origin.checksum.clone(), expected);
         }
         let slot = self.slot(&mut place, current.as_ref(), complete.salt, origin)?;
 

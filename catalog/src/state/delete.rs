@@ -76,6 +76,8 @@ impl Apply<'_> {
         }
         match place.versioning {
             Versioning::Unversioned => {
+                // The import may not have copied it yet.
+                self.mark_changed(place);
                 if let Some(current) = current {
                     self.check_unlocked(&current, Bypass::Nothing)?;
                     self.drop_current(place, &current)?;
@@ -90,7 +92,7 @@ impl Apply<'_> {
         Ok(deleted)
     }
 
-    fn delete_version(
+    pub(super) fn delete_version(
         &mut self,
         place: &mut KeyContext<'_>,
         version: VersionId,
@@ -109,7 +111,10 @@ impl Apply<'_> {
         if !condition_holds(condition, found.as_ref())? {
             return Ok(deleted);
         }
-        let Some(found) = found else { return Ok(deleted) };
+        let Some(found) = found else {
+            self.mark_changed(place);
+            return Ok(deleted);
+        };
         self.check_unlocked(&found, bypass)?;
         if found.is_delete_marker() {
             deleted.delete_marker = Some(version);

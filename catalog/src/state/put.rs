@@ -26,7 +26,7 @@ use crate::{
 use ashlar_kv::Table;
 use ashlar_types::{
     BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata,
-    Sequence, ShardOwner, VersionId, Versioning, WriteCondition,
+    Sequence, ShardOwner, Timestamp, VersionId, Versioning, WriteCondition,
     condition::ConditionOutcome,
     event::EventName,
     limits::PUT_MAX_LEN,
@@ -54,6 +54,10 @@ pub(super) struct KeyContext<'a> {
     pub(super) replicates: bool,
     /// The bucket takes replicas, so the sequences of its versions follow their times.
     pub(super) receives: bool,
+    /// The bucket has an import, which must learn of this change.
+    pub(super) marks_changes: bool,
+    /// An import makes the change.
+    pub(super) imported: Option<Source>,
 }
 
 impl KeyContext<'_> {
@@ -93,6 +97,8 @@ impl Apply<'_> {
             keeps_ages,
             replicates: record.replicates(),
             receives: record.receives(),
+            marks_changes: record.imports(),
+            imported: None,
         })
     }
 
@@ -125,6 +131,7 @@ impl Apply<'_> {
         let current = self.current(place.bucket, place.key)?;
         self.check_condition(&place, current.as_ref(), &put.condition)?;
         self.check_lock(&put.metadata)?;
+        self.admit_import(&mut place, current.as_ref(), put.metadata.lineage.as_deref())?;
         let replaced = self.replaced(&place, current.as_ref())?;
         place.check_quota(Growth {
             bytes_added: put.size,
@@ -233,7 +240,10 @@ impl Apply<'_> {
         changed: Changed,
     ) -> Applied<VersionRecord> {
         if slot.is_latest {
-            self.make_room(place, current)?;
+            // An imported history ages as it did at its source.
+            self.make_room(place, current, if place.imported.is_some() { slot.time } else { self.now() })?;
+        } else if let Some(null) = self.replaced(place, None)? {
+            self.drop_noncurrent(place, &null)?;
         }
         let mut record = VersionRecord {
             sequence: slot.sequence,
@@ -250,13 +260,14 @@ impl Apply<'_> {
             (false, true) => counters.objects += 1,
             (false, false) => counters.noncurrent += 1,
         }
-        if slot.is_replica {
-            record.set_lineage(&Lineage { source: Source::Replica, changed, ..Lineage::default() });
+        if let Some(source) = place.imported.or(slot.is_replica.then_some(Source::Replica)) {
+            record.set_lineage(&Lineage { source, changed, ..Lineage::default() });
             // Its age may be one that the lifecycle rules have passed already.
             if place.keeps_ages {
                 self.look_again(place.bucket, self.now(), place.key);
             }
-        } else if place.replicates {
+        }
+        if place.replicates && !slot.is_replica {
             self.queue_new(place, &mut record)?;
         }
         self.put_placed(place, &record);
@@ -295,7 +306,12 @@ impl Apply<'_> {
 
     /// Before a new latest version: the present one steps back, or, if the new one is to be the null version, the
     /// old null version goes. Leaves no row in `Current`.
-    fn make_room(&mut self, place: &mut KeyContext<'_>, current: Option<VersionRecord>) -> Applied<()> {
+    fn make_room(
+        &mut self,
+        place: &mut KeyContext<'_>,
+        current: Option<VersionRecord>,
+        now: Timestamp,
+    ) -> Applied<()> {
         match (self.replaced(place, current.as_ref())?, current) {
             (Some(replaced), Some(current)) if replaced.sequence == current.sequence => {
                 self.drop_current(place, &current)?;
@@ -305,8 +321,8 @@ impl Apply<'_> {
                     self.drop_noncurrent(place, &null)?;
                 }
                 match current {
-                    Some(current) => self.step_back(place, current),
-                    None => self.latest_marker_ages(place)?,
+                    Some(current) => self.step_back(place, current, now),
+                    None => self.latest_marker_ages(place, now)?,
                 }
             }
         }
@@ -314,9 +330,9 @@ impl Apply<'_> {
     }
 
     /// `Current` to `Versions`.
-    fn step_back(&mut self, place: &mut KeyContext<'_>, mut current: VersionRecord) {
+    fn step_back(&mut self, place: &mut KeyContext<'_>, mut current: VersionRecord, now: Timestamp) {
         self.remove_age(place, &current);
-        current.noncurrent_since = Some(self.now());
+        current.noncurrent_since = Some(now);
         self.put_age(place, &current);
         place.counts.counters.objects -= 1;
         place.counts.counters.noncurrent += 1;
@@ -329,13 +345,13 @@ impl Apply<'_> {
     }
 
     /// A delete marker that was the latest version is so no more.
-    fn latest_marker_ages(&mut self, place: &KeyContext<'_>) -> Applied<()> {
+    fn latest_marker_ages(&mut self, place: &KeyContext<'_>, now: Timestamp) -> Applied<()> {
         if place.versioning == Versioning::Unversioned {
             return Ok(());
         }
         if let Some(mut marker) = self.newest_noncurrent(place.bucket, place.key)? {
             self.remove_age(place, &marker);
-            marker.noncurrent_since = Some(self.now());
+            marker.noncurrent_since = Some(now);
             self.put_age(place, &marker);
             self.put(Table::Versions, tables::version(place.bucket, place.key, marker.sequence), &marker);
         }
@@ -399,6 +415,7 @@ impl Apply<'_> {
     fn drop_content(&mut self, place: &mut KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
         self.drop_pending(place.bucket, record)?;
         self.remember_deleted(place, record)?;
+        self.mark_changed(place);
         let Some(object) = record.object() else { return Ok(()) };
         place.counts.counters.bytes -= object.size;
         let row = tables::version(place.bucket, place.key, record.sequence);

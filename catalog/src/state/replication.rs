@@ -77,6 +77,7 @@ impl Apply<'_> {
             ReplicationCommand::Resend(id, versions) => self.resend(bucket, *id, versions),
             ReplicationCommand::Receive => self.receive(bucket).map(|_| Done::Nothing),
             ReplicationCommand::Offer(offer) => self.offer(bucket, offer),
+            ReplicationCommand::Import(command) => self.import_command(bucket, command),
         }
     }
 
@@ -215,7 +216,7 @@ impl Apply<'_> {
             return Ok(());
         }
         let rules = self.replication_rules(place.bucket)?;
-        let mut tracked = Tracked { key: place.key, version, lineage: Lineage::default() };
+        let mut tracked = Tracked { key: place.key, lineage: version.lineage().unwrap_or_default(), version };
         for (id, mut lane) in self.lanes(place.bucket)? {
             if rule_for(&rules, &lane.destination, place.key, tracked.version).is_some() {
                 self.queue((id, &mut lane), &mut tracked, PendingKind::Written);
@@ -251,7 +252,7 @@ impl Apply<'_> {
             let rule = rule_for(&rules, &lane.destination, key, tracked.version);
             let is_due = match tracked.lineage.source {
                 Source::Replica => rule.is_some_and(|rule| rule.replica_changes),
-                Source::Client | Source::Lifecycle => {
+                Source::Client | Source::Lifecycle | Source::Import { .. } => {
                     let is_new = tracked.version.last_modified >= lane.created;
                     tracked.lineage.delivery(id).is_some() || rule.is_some_and(|rule| rule.existing || is_new)
                 }
@@ -338,8 +339,8 @@ impl Apply<'_> {
                 let ListEntry::Object(info) = entry else { continue };
                 self.track(bucket, (&info.key, info.version_id), |apply, tracked| {
                     let rule = rule_for(&rules, &lane.destination, tracked.key, tracked.version);
-                    let is_unknown =
-                        tracked.lineage.source == Source::Client && tracked.lineage.delivery(id).is_none();
+                    let is_unknown = matches!(tracked.lineage.source, Source::Client | Source::Import { .. })
+                        && tracked.lineage.delivery(id).is_none();
                     if is_unknown && rule.is_some_and(|rule| rule.existing) {
                         apply.queue((id, &mut lane), tracked, PendingKind::Existing);
                     }
@@ -406,6 +407,12 @@ impl Apply<'_> {
 impl Reader<'_> {
     pub(super) fn replication(&self, query: &ReplicationQuery) -> Result<ReplicationAnswer, StateError> {
         Ok(match *query {
+            ReplicationQuery::Imports => {
+                ReplicationAnswer::Import(self.imports(&[rows::REPLICATION, rows::IMPORTS])?)
+            }
+            ReplicationQuery::Import(bucket, ref query) => {
+                ReplicationAnswer::Import(self.import(bucket, query)?)
+            }
             ReplicationQuery::Rules(bucket) => {
                 ReplicationAnswer::Rules(self.record(Outbox, &rows::of_bucket(rows::RULES, bucket))?)
             }

@@ -1,4 +1,4 @@
-//! The keys of replication's rows. All are in `Outbox`.
+//! The keys of the rows of replication and import. All are in `Outbox`.
 
 use ashlar_types::{BucketId, ObjectKey, Timestamp, VersionId, lineage::LaneId};
 
@@ -11,6 +11,9 @@ const PLACED: u8 = 4;
 const DELETED: u8 = 5;
 /// The lanes of a bucket that are not removed, so that a write finds them without a scan.
 pub const LIVE: u8 = 6;
+pub const IMPORTS: u8 = 7;
+pub const EXCEPTIONS: u8 = 8;
+pub const CHANGED: u8 = 9;
 
 pub fn of_bucket(kind: u8, bucket: BucketId) -> Vec<u8> {
     [&[REPLICATION, kind][..], &bucket.0.to_be_bytes()].concat()
@@ -40,4 +43,13 @@ pub fn deleted(time: Timestamp, placed: &[u8]) -> Vec<u8> {
 pub fn parse_deleted(row: &[u8]) -> Option<(Timestamp, &[u8])> {
     let (time, placed) = row.get(2..)?.split_first_chunk()?;
     Some((Timestamp(u64::from_be_bytes(*time)), placed))
+}
+
+pub fn exception(bucket: BucketId, number: u64) -> Vec<u8> {
+    [&of_bucket(EXCEPTIONS, bucket)[..], &number.to_be_bytes()].concat()
+}
+
+/// Marks a key that an import must leave alone.
+pub fn changed(bucket: BucketId, key: &ObjectKey) -> Vec<u8> {
+    [&of_bucket(CHANGED, bucket)[..], key.as_str().as_bytes()].concat()
 }

@@ -161,11 +161,11 @@ fn absence(
         (Some(delivery), _) if !delivery.is_sent => {
             Some((PENDING, if delivery.has_failed { "failed" } else { "" }))
         }
-        (Some(_), Source::Client) => Some((DELETED_THERE, "")),
+        (Some(_), Source::Client | Source::Import { .. }) => Some((DELETED_THERE, "")),
         _ if rule.is_none_or(|rule| info.delete_marker && !rule.delete_markers) => None,
         (_, Source::Lifecycle) => None,
         (_, Source::Replica) => Some((DELETED_THERE, "a replica, which may also be from another site")),
-        (None, Source::Client) => Some((MISSING, "")),
+        (None, Source::Client | Source::Import { .. }) => Some((MISSING, "")),
     }
 }
 
