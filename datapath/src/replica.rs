@@ -17,13 +17,13 @@ use ashlar_catalog::{
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    BodyStream, ByteRange, ChecksumAlgorithm, Content, ETag, ExtentSource, Manifest, ManifestEntry,
-    ObjectError, ObjectKey, ObjectMetadata, OpenWith, PartInfo, PieceTag, ReadStream, Seal, SealWith, Sealer,
-    ShardOwner, UploadId, VersionId, VersionInfo, VersionUid,
+    BodyStream, ByteRange, ChecksumAlgorithm, Content, ETag, ETagPolicy, ExtentSource, Manifest,
+    ManifestEntry, ObjectError, ObjectKey, ObjectMetadata, OpenWith, PartInfo, PieceTag, ReadStream, Seal,
+    SealWith, Sealer, ShardOwner, UploadId, VersionId, VersionInfo, VersionUid,
     limits::PUT_MAX_LEN,
     replication::Piece,
     seal::{SALT_LEN, segments_len},
-    service::BucketInfo,
+    service::{BucketInfo, DeclaredChecksum, ExpectedChecksum},
 };
 use futures_util::StreamExt;
 use std::sync::Arc;
@@ -164,6 +164,25 @@ impl ObjectStore {
         piece: &Piece,
         body: BodyStream,
     ) -> Result<(), ObjectError> {
+        self.put_verified(replica, piece, None, body).await
+    }
+
+    /// The same for an import. The bytes must have this MD5 and the piece's checksum, or without an MD5 the origin's CRC.
+    pub async fn put_verified(
+        &self,
+        replica: Arriving<'_>,
+        piece: &Piece,
+        md5: Option<[u8; 16]>,
+        body: BodyStream,
+    ) -> Result<(), ObjectError> {
+        let declared = piece.checksum.clone().map(|value| DeclaredChecksum {
+            algorithm: value.algorithm(),
+            expected: ExpectedChecksum::Value(value),
+        });
+        let expected = match md5 {
+            Some(_) => Expected::new(md5, declared, ChecksumAlgorithm::Crc64Nvme, ETagPolicy::Md5),
+            None => Expected::of_kept(),
+        };
         let (core, bucket, key) = (&self.0, replica.bucket, replica.key);
         let (metadata, data_key) = sealed(core, replica)?;
         let origin = metadata.lineage.as_ref().and_then(|lineage| lineage.origin.clone());
@@ -180,9 +199,9 @@ impl ObjectStore {
             request: core.begin(bucket.group).await?,
         };
         let Body { content, digests, blob } =
-            write_piece(core, &target, (&metadata, data_key), piece, body).await?;
-        if (piece.number, piece.size) != (0, origin.size)
-            || piece.sealed.is_none() && digests.crc64 != origin.crc64
+            write_piece(core, &target, (&metadata, data_key), piece, &expected, body).await?;
+        let crc64 = if md5.is_some() { digests.crc64 } else { origin.crc64 };
+        if (piece.number, piece.size) != (0, origin.size) || piece.sealed.is_none() && digests.crc64 != crc64
         {
             return Err(DAMAGED);
         }
@@ -195,7 +214,7 @@ impl ObjectStore {
             metadata,
             size: origin.size,
             etag: origin.etag,
-            crc64: origin.crc64,
+            crc64,
             checksum: origin.checksum,
             content,
         };
@@ -224,10 +243,31 @@ impl ObjectStore {
     /// Completing the upload verifies the CRC of all parts.
     pub async fn put_replica_part(
         &self,
-        (bucket, key, upload): (&BucketInfo, &ObjectKey, UploadId),
+        upload: (&BucketInfo, &ObjectKey, UploadId),
         piece: &Piece,
         body: BodyStream,
     ) -> Result<(), ObjectError> {
+        self.put_piece(upload, piece, Expected::of_kept(), body).await.map(drop)
+    }
+
+    /// A part whose tag and checksum are not known yet. Returns its tag and its CRC-64/NVME.
+    pub async fn put_imported_part(
+        &self,
+        upload: (&BucketInfo, &ObjectKey, UploadId),
+        piece: &Piece,
+        checksum: ChecksumAlgorithm,
+        body: BodyStream,
+    ) -> Result<(PieceTag, u64), ObjectError> {
+        self.put_piece(upload, piece, Expected::new(None, None, checksum, ETagPolicy::Md5), body).await
+    }
+
+    async fn put_piece(
+        &self,
+        (bucket, key, upload): (&BucketInfo, &ObjectKey, UploadId),
+        piece: &Piece,
+        expected: Expected,
+        body: BodyStream,
+    ) -> Result<(PieceTag, u64), ObjectError> {
         let core = &self.0;
         let info = self.replica_upload(bucket, key, upload).await?;
         let seal = info.metadata.seal.as_ref().filter(|_| !has_customer_key(&info.metadata));
@@ -235,19 +275,25 @@ impl ObjectStore {
         let target =
             Target { has_client: false, ..part_target(core, bucket, &info, piece.number).await?.target };
         let Body { content, digests, blob } =
-            write_piece(core, &target, (&info.metadata, data_key), piece, body).await?;
+            write_piece(core, &target, (&info.metadata, data_key), piece, &expected, body).await?;
+        let (tag, checksum) = match digests.md5 {
+            Some(md5) => (PieceTag::Md5(md5), Some(digests.checksum)),
+            None => (piece.tag, piece.checksum.clone()),
+        };
         let part = PutPart {
             bucket: bucket.id,
             key: key.clone(),
             upload,
             part_number: piece.number,
             size: piece.size,
-            tag: piece.tag,
+            tag,
             crc64: digests.crc64,
-            checksum: piece.checksum.clone(),
+            checksum,
             content,
         };
-        commit(core, &target, PartitionCommand::PutPart(Box::new(part)), blob).await.map(drop)
+        commit(core, &target, PartitionCommand::PutPart(Box::new(part)), blob)
+            .await
+            .map(|_| (tag, digests.crc64))
     }
 
     /// Refuses the upload of a client.
@@ -275,6 +321,7 @@ async fn write_piece(
     target: &Target,
     (metadata, key): (&ObjectMetadata, Option<DataKey>),
     piece: &Piece,
+    expected: &Expected,
     body: BodyStream,
 ) -> Result<Body, ObjectError> {
     if piece.size > PUT_MAX_LEN {
@@ -284,11 +331,11 @@ async fn write_piece(
         return Err(ObjectError::KeyOfNothing);
     }
     let frames = Box::pin(body.map(|frame| frame.map_err(ObjectError::Body)));
-    let (intake, expected) = (Intake::of_kept(frames, Some(sent_len(piece))), Expected::of_kept());
+    let intake = Intake::of_kept(frames, Some(sent_len(piece)));
     let Some((salt, crc64)) = &piece.sealed else {
-        return written(core, target, piece.number, intake, &expected, key.as_ref()).await;
+        return written(core, target, piece.number, intake, expected, key.as_ref()).await;
     };
-    let mut body = Box::pin(write(core, target, piece.number, intake, &expected)).await?;
+    let mut body = Box::pin(write(core, target, piece.number, intake, expected)).await?;
     add_salt(&mut body.content, piece.number, salt);
     if body.digests.crc64 == *crc64 { Ok(body) } else { Err(DAMAGED) }
 }
