@@ -29,6 +29,7 @@ mod front_page;
 mod headers;
 pub mod health;
 pub mod http_date;
+pub mod import;
 mod incoming;
 mod late_document;
 pub mod log_delivery;
