@@ -9,6 +9,7 @@ pub mod certificate;
 pub mod events;
 pub mod gateway;
 pub mod identities;
+pub mod import;
 pub mod policy_check;
 pub mod position;
 pub mod remotes;

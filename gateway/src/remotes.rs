@@ -25,6 +25,9 @@ use tokio_rustls::TlsConnector;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const TRANSFERS_AT_ONCE: usize = 16;
+/// A paced connection gets at least so many bytes a second, or the remote would close it.
+const CONNECTION_RATE_MIN: u64 = 256 << 10;
 const BANDWIDTH_MIN: u64 = 64 << 10;
 /// Bytes that a paced stream sends at a time.
 const PACED_LEN: usize = 64 << 10;
@@ -175,6 +178,12 @@ impl Remote {
         (self.config.bandwidth > 0).then(|| (self.config.bandwidth / nodes).max(1))
     }
 
+    /// How many transfers of one batch run at a time.
+    pub fn at_once(&self) -> usize {
+        let paced = self.share().and_then(|share| usize::try_from(share / CONNECTION_RATE_MIN).ok());
+        paced.map_or(TRANSFERS_AT_ONCE, |paced| paced.clamp(1, TRANSFERS_AT_ONCE))
+    }
+
     /// The same bytes within that share.
     pub fn paced(self: &Arc<Self>, bytes: ReadStream) -> ReadStream {
         let Some(share) = self.share() else { return bytes };
@@ -200,6 +209,6 @@ impl Remote {
 }
 
 /// The path of an object.
-pub fn path(bucket: &BucketName, key: &ObjectKey) -> String {
+pub fn path(bucket: impl std::fmt::Display, key: &ObjectKey) -> String {
     format!("/{bucket}/{}", encoded(key.as_str()).replace("%2F", "/"))
 }

@@ -13,3 +13,4 @@ mod service;
 
 pub use batch::{Batch, Sent};
 pub use link::Failure;
+pub(crate) use link::remote;

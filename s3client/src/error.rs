@@ -43,6 +43,8 @@ impl Error {
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Connect(_) | Self::Broken | Self::Timeout => true,
+            // The wrong clock of one node, on either side.
+            Self::Refused { .. } if self.has_code("RequestTimeTooSkewed") => true,
             Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
             Self::Invalid(_) | Self::Source(_) | Self::Malformed => false,
         }

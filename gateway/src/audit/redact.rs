@@ -2,6 +2,7 @@
 
 use ashlar_catalog::{
     command::{Command, PartitionCommand, SystemCommand},
+    import::ImportCommand,
     notify::NotifyCommand,
     replication::ReplicationCommand,
 };
@@ -37,6 +38,19 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
             bucket,
             command: ReplicationCommand::Configure(to),
         }) => of_bucket("SetReplication", bucket, json!(to.as_ref().map(|(_, document)| document))),
+        Command::Partition(PartitionCommand::Replication {
+            bucket,
+            command: ReplicationCommand::Import(command),
+        }) => match &**command {
+            ImportCommand::Start(options) => of_bucket("StartImport", bucket, json!(options)),
+            ImportCommand::Fail { error, stops: true, .. } => of_bucket("StopImport", bucket, json!(error)),
+            ImportCommand::Finish => of_bucket("FinishImport", bucket, Value::Null),
+            ImportCommand::Advance { .. }
+            | ImportCommand::Fail { .. }
+            | ImportCommand::PutMarker { .. }
+            | ImportCommand::Change { .. }
+            | ImportCommand::Purge => None,
+        },
         Command::Partition(_)
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing

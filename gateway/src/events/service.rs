@@ -4,10 +4,10 @@ use super::{listener::Listener, targets::DEADLINE};
 use crate::{backend::NodeBackend, gateway::Gateway};
 use ashlar_catalog::{
     Ask, ask,
-    command::{Command, Done, PartitionCommand, Refusal},
+    command::{Done, PartitionCommand},
     notify::NotifyCommand,
 };
-use ashlar_datapath::{object_error, propose_error, query_error};
+use ashlar_datapath::query_error;
 use ashlar_s3api::events::{EventService, Subscription, TargetInfo};
 use ashlar_types::{GroupId, ObjectError, ReadStream, event::EventRule, service::BucketInfo};
 use async_trait::async_trait;

@@ -4,11 +4,12 @@ use super::{Remote, path};
 use ashlar_hashing::{combine_crc64nvme, crc64nvme};
 use ashlar_s3api::{
     http_date,
+    import::object,
     replication::plain::encoded,
     xml::{self, Element},
 };
 use ashlar_s3client::Error;
-use ashlar_types::{BucketName, ETag, ObjectKey, Timestamp};
+use ashlar_types::{BucketName, ETag, ObjectKey, Timestamp, replication::Changeable};
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use percent_encoding::percent_decode_str;
@@ -16,7 +17,7 @@ use percent_encoding::percent_decode_str;
 const DOCUMENT_LEN_MAX: usize = 16 << 20;
 
 /// A version or delete marker of any store.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Listed {
     pub key: String,
     pub version: String,
@@ -24,6 +25,9 @@ pub struct Listed {
     pub size: u64,
     pub etag: ETag,
     pub time: Timestamp,
+    pub is_latest: bool,
+    /// If the listing shows them.
+    pub changeable: Option<Changeable>,
 }
 
 /// The key and the version after which a listing continues.
@@ -36,21 +40,47 @@ impl Remote {
         xml::parse(&reply.bytes(DOCUMENT_LEN_MAX).await?, &limits).map_err(|_| Error::Malformed)
     }
 
-    /// A page by key, the newest first, and the marker of the next.
+    /// A page by key, the newest first, and the marker of the next. `more` are further parameters, each after a `&`.
     pub async fn versions(
         &self,
-        bucket: &BucketName,
+        bucket: &str,
         (key, version): &Marker,
         limit: u32,
+        more: &str,
     ) -> Result<(Vec<Listed>, Option<Marker>), Error> {
-        let mut target = format!("/{bucket}?versions=&encoding-type=url&max-keys={limit}");
-        for (name, marker) in [("key", key.as_str()), ("version-id", version.as_deref().unwrap_or_default())]
-        {
-            if !marker.is_empty() {
-                target += &format!("&{name}-marker={}", encoded(marker));
-            }
-        }
-        page(&self.document(&target).await?).ok_or(Error::Malformed)
+        let markers =
+            parameters([("key-marker", key), ("version-id-marker", version.as_deref().unwrap_or_default())]);
+        let root = self
+            .document(&format!("/{bucket}?versions=&encoding-type=url&max-keys={limit}{markers}{more}"))
+            .await?;
+        let next = || {
+            let version =
+                root.child_text("NextVersionIdMarker").filter(|id| !id.is_empty()).map(str::to_owned);
+            Some((decoded(&root, root.child_text("NextKeyMarker").filter(|key| !key.is_empty())?)?, version))
+        };
+        // A store that does not know the operation may list objects instead.
+        let (mut entries, next) =
+            page(&root, next).filter(|_| root.child("Contents").is_none()).ok_or(Error::Malformed)?;
+        // Some stores list all versions of a page before its delete markers.
+        entries.sort_by(|a, b| a.key.cmp(&b.key).then((b.is_latest, b.time).cmp(&(a.is_latest, a.time))));
+        Ok((entries, next))
+    }
+
+    /// A page of ListObjectsV2 in the store's own order. The second half of its marker is a continuation token.
+    pub async fn objects(
+        &self,
+        bucket: &str,
+        (key, token): &Marker,
+        limit: u32,
+        more: &str,
+    ) -> Result<(Vec<Listed>, Option<Marker>), Error> {
+        let markers =
+            parameters([("start-after", key), ("continuation-token", token.as_deref().unwrap_or_default())]);
+        let root = self
+            .document(&format!("/{bucket}?list-type=2&encoding-type=url&max-keys={limit}{markers}{more}"))
+            .await?;
+        let token = root.child_text("NextContinuationToken").filter(|token| !token.is_empty());
+        page(&root, || Some((String::new(), Some(token?.to_owned())))).ok_or(Error::Malformed)
     }
 
     /// The size and the CRC-64/NVME of a version's content.
@@ -74,29 +104,44 @@ pub(crate) fn extended((size, crc64): (u64, u64), bytes: &[u8]) -> (u64, u64) {
     (size + bytes.len() as u64, combine_crc64nvme(crc64, crc64nvme(bytes), bytes.len() as u64))
 }
 
-fn page(root: &Element) -> Option<(Vec<Listed>, Option<Marker>)> {
+/// Those that have a value.
+fn parameters(pairs: [(&str, &str); 2]) -> String {
+    pairs
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("&{name}={}", encoded(value)))
+        .collect()
+}
+
+fn decoded(root: &Element, key: &str) -> Option<String> {
+    decode(root.child_text("EncodingType") == Some("url"), key)
+}
+
+fn decode(is_encoded: bool, key: &str) -> Option<String> {
+    match is_encoded {
+        true => percent_decode_str(&key.replace('+', " ")).decode_utf8().ok().map(String::from),
+        false => Some(key.to_owned()),
+    }
+}
+
+fn page(root: &Element, next: impl FnOnce() -> Option<Marker>) -> Option<(Vec<Listed>, Option<Marker>)> {
     let is_encoded = root.child_text("EncodingType") == Some("url");
-    let key = |text: &str| match is_encoded {
-        true => percent_decode_str(&text.replace('+', " ")).decode_utf8().ok().map(String::from),
-        false => Some(text.to_owned()),
-    };
     let listed = |entry: &Element| {
         Some(Listed {
-            key: key(entry.child_text("Key")?)?,
+            key: decode(is_encoded, entry.child_text("Key")?)?,
             version: entry.child_text("VersionId").filter(|id| !id.is_empty()).unwrap_or("null").to_owned(),
             is_delete_marker: entry.name() == "DeleteMarker",
             size: entry.child_text("Size").map_or(Some(0), |size| size.parse().ok())?,
             etag: ETag::parse(entry.child_text("ETag").unwrap_or_default()),
             time: http_date::parse_iso(entry.child_text("LastModified")?)?,
+            is_latest: entry.child_text("IsLatest") != Some("false"),
+            changeable: object::listed(entry),
         })
     };
-    let entries = root.elements().iter().filter(|entry| matches!(entry.name(), "Version" | "DeleteMarker"));
-    let mut entries: Vec<Listed> = entries.map(listed).collect::<Option<_>>()?;
-    // Some stores list all versions of a page before its delete markers.
-    entries.sort_by(|a, b| a.key.cmp(&b.key).then(b.time.cmp(&a.time)));
-    if root.child_text("IsTruncated")? != "true" {
-        return Some((entries, None));
-    }
-    let version = root.child_text("NextVersionIdMarker").filter(|id| !id.is_empty()).map(str::to_owned);
-    Some((entries, Some((key(root.child_text("NextKeyMarker").filter(|key| !key.is_empty())?)?, version))))
+    let entries = root
+        .elements()
+        .iter()
+        .filter(|entry| matches!(entry.name(), "Version" | "DeleteMarker" | "Contents"));
+    let next = if root.child_text("IsTruncated")? == "true" { Some(next()?) } else { None };
+    Some((entries.map(listed).collect::<Option<_>>()?, next))
 }

@@ -1,7 +1,10 @@
 //! Sends the pending rows that a group's leader has given this node, and acknowledges them.
 
 use super::link::{Failure, Link, Peer};
-use crate::{gateway::Gateway, remotes::Kind};
+use crate::{
+    gateway::Gateway,
+    remotes::{Kind, TRANSFERS_AT_ONCE},
+};
 use ashlar_catalog::{
     command::Done,
     replication::{Pending, PendingKind, ReplicationCommand, Report},
@@ -21,9 +24,6 @@ use std::{
     time::Duration,
 };
 
-const KEYS_AT_ONCE: u64 = 16;
-/// A paced connection gets at least so many bytes a second, or the destination would close it.
-const CONNECTION_RATE_MIN: u64 = 256 << 10;
 /// Between two checks that the rule still exists.
 const RECHECK: Duration = Duration::from_secs(2);
 const FAILURE_LEN_MAX: usize = 400;
@@ -75,9 +75,8 @@ impl Batch {
             return Ok(Sent::default());
         };
         let link = &Link::open(gateway, &self.bucket, &rules, &self.destination).await?;
-        let share = if let Peer::Remote(remote) = &link.peer { remote.share() } else { None };
         let at_once =
-            share.map_or(KEYS_AT_ONCE, |share| (share / CONNECTION_RATE_MIN).clamp(1, KEYS_AT_ONCE));
+            if let Peer::Remote(remote) = &link.peer { remote.at_once() } else { TRANSFERS_AT_ONCE };
         let mut by_key: BTreeMap<&ObjectKey, Vec<usize>> = BTreeMap::new();
         self.rows.iter().enumerate().for_each(|(index, row)| by_key.entry(&row.key).or_default().push(index));
         let is_down = &AtomicBool::new(false);
@@ -90,7 +89,7 @@ impl Batch {
             }
             results
         });
-        let results = sending.buffer_unordered(usize::try_from(at_once).unwrap_or(1)).boxed().concat().await;
+        let results = sending.buffer_unordered(at_once).boxed().concat().await;
         let (mut sent, mut reports) = (Sent::default(), Vec::new());
         for (index, result) in results {
             let row = &self.rows[index];

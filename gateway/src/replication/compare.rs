@@ -131,7 +131,7 @@ impl Gateway {
         Ok(reply)
     }
 
-    async fn page(
+    pub(crate) async fn page(
         &self,
         bucket: &BucketInfo,
         (key_after, version): Marker,
@@ -173,7 +173,7 @@ impl Link<'_> {
     async fn page(&self, marker: Marker, limit: u32) -> Result<(Vec<Listed>, Option<Marker>), Failure> {
         let rights = match &self.peer {
             Peer::Remote(remote) => {
-                return Ok(remote.versions(&self.destination.bucket, &marker, limit).await?);
+                return Ok(remote.versions(self.destination.bucket.as_str(), &marker, limit, "").await?);
             }
             Peer::Local(rights) => rights,
         };
@@ -185,6 +185,8 @@ impl Link<'_> {
             size: info.size,
             etag: info.etag,
             time: info.last_modified,
+            is_latest: info.is_latest,
+            changeable: None,
         };
         Ok((versions.into_iter().map(listed).collect(), next))
     }

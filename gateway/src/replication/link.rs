@@ -18,7 +18,7 @@ use futures_util::{StreamExt, stream};
 use http::{HeaderMap, Method};
 use std::sync::Arc;
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 #[error("{why}")]
 pub struct Failure {
     pub why: String,
@@ -27,7 +27,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub(super) fn refused(why: impl Into<String>) -> Self {
+    pub fn refused(why: impl Into<String>) -> Self {
         Self { why: why.into(), is_outage: false }
     }
 }
@@ -103,7 +103,7 @@ async fn rights(gateway: &Gateway, author: &Author, name: &BucketName) -> Result
     BucketRights::new(user, info, settings, gateway.member.env.clock.wall()).ok_or_else(unusable)
 }
 
-async fn remote(gateway: &Gateway, name: &str) -> Result<Arc<Remote>, Failure> {
+pub(crate) async fn remote(gateway: &Gateway, name: &str) -> Result<Arc<Remote>, Failure> {
     let absent = || {
         Failure::refused(format!(
             "there is no remote {name}; `ashlar remote list` shows the existing remotes"

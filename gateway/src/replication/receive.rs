@@ -11,7 +11,8 @@ use ashlar_s3api::{
     settings::FOREIGN_IDS,
 };
 use ashlar_types::{
-    CompletedPart, Lock, NamedKey, ObjectError, ObjectKey, ObjectMetadata, SealWith, UploadQuery,
+    CompletedPart, Lock, NamedKey, ObjectError, ObjectKey, ObjectMetadata, PieceTag, SealWith, UploadId,
+    UploadQuery, VersionId,
     lineage::Lineage,
     replication::{Changeable, Encryption, Message, Presence, Receipt, Replica},
     service::{BucketInfo, CompleteUpload},
@@ -61,7 +62,7 @@ impl Gateway {
                 }
             }
             Message::Begin(replica) => {
-                self.abort_attempts(&bucket, &key, &replica).await?;
+                self.abort_attempts(&bucket, &key, replica.origin.version_id).await?;
                 return store
                     .begin_replica(self.arriving(&bucket, &key, &terms, &replica)?)
                     .await
@@ -72,29 +73,14 @@ impl Gateway {
             }
             Message::Complete(upload, parts) => {
                 store.replica_upload(&bucket, &key, upload).await?;
-                let part = |(part_number, tag): (u16, ashlar_types::PieceTag)| CompletedPart {
-                    part_number,
-                    etag: tag.into(),
-                    checksum: None,
-                };
-                let complete = CompleteUpload {
-                    bucket: bucket.clone(),
-                    key: key.clone(),
-                    upload,
-                    parts: parts.into_iter().map(part).collect(),
-                    condition: Default::default(),
-                    checksum: None,
-                    checksum_kind: None,
-                    size: None,
-                };
-                match store.complete_upload(complete).await {
+                match self.complete_replica((&bucket, &key, upload), parts).await {
                     Err(ObjectError::ConditionalConflict) => {
                         return store
                             .abort_upload(&bucket, &key, upload)
                             .await
                             .map(|()| Receipt::Version(Presence::Present));
                     }
-                    completed => drop(completed?),
+                    completed => completed?,
                 }
             }
             Message::Abort(upload) => {
@@ -110,6 +96,29 @@ impl Gateway {
             return Ok(());
         }
         self.buckets.set_document(bucket, FOREIGN_IDS, Some(String::new())).await
+    }
+
+    pub(crate) async fn complete_replica(
+        &self,
+        (bucket, key, upload): (&BucketInfo, &ObjectKey, UploadId),
+        parts: Vec<(u16, PieceTag)>,
+    ) -> Result<(), ObjectError> {
+        let part = |(part_number, tag): (u16, PieceTag)| CompletedPart {
+            part_number,
+            etag: tag.into(),
+            checksum: None,
+        };
+        let complete = CompleteUpload {
+            bucket: bucket.clone().into(),
+            key: key.clone(),
+            upload,
+            parts: parts.into_iter().map(part).collect(),
+            condition: Default::default(),
+            checksum: None,
+            checksum_kind: None,
+            size: None,
+        };
+        self.member.store.complete_upload(complete).await.map(drop)
     }
 
     async fn offer(
@@ -132,18 +141,18 @@ impl Gateway {
     }
 
     /// The uploads of this version that a source left when it was killed.
-    async fn abort_attempts(
+    pub(crate) async fn abort_attempts(
         &self,
         bucket: &BucketInfo,
         key: &ObjectKey,
-        replica: &Replica,
+        version: VersionId,
     ) -> Result<(), ObjectError> {
         let query =
             UploadQuery { prefix: key.as_str().to_owned(), max_entries: 100, ..UploadQuery::default() };
         for upload in self.member.store.list_uploads(bucket, query).await?.uploads {
             let id =
                 upload.metadata.lineage.and_then(|lineage| lineage.origin).map(|origin| origin.version_id);
-            if upload.key == *key && id == Some(replica.origin.version_id) {
+            if upload.key == *key && id == Some(version) {
                 self.member.store.abort_upload(bucket, key, upload.upload).await?;
             }
         }

@@ -1,0 +1,205 @@
+//! Imports the settings of a bucket, after its objects. A setting that was changed here is left alone.
+
+use super::{
+    Plan,
+    key::exception,
+    source::{Source, Trouble},
+};
+use crate::{gateway::Gateway, remotes::Kind, replication::Failure};
+use ashlar_catalog::{
+    Ask, ask,
+    import::{ExceptionKind, Phase, Position, Progress},
+};
+use ashlar_datapath::query_error;
+use ashlar_s3api::{
+    import::settings::{self, ENCRYPTION, IMPORTED, LIFECYCLE, OBJECT_LOCK, POLICY, PUBLIC_ACCESS},
+    policy::{Policy, PolicyOf},
+};
+use ashlar_types::GroupId;
+use std::{collections::BTreeMap, time::Duration};
+
+const DEADLINE: Duration = Duration::from_secs(10);
+/// These name targets, buckets or users of the other store, or are no part of S3. Each with what sets it here.
+const MANUAL: [(&str, &str); 5] = [
+    ("notification", "`ashlar target add` and PutBucketNotificationConfiguration"),
+    ("replication", "`ashlar bucket replicate`"),
+    ("logging", "PutBucketLogging"),
+    ("acl", "PutBucketAcl"),
+    ("quota", "`ashlar bucket quota`"),
+];
+
+struct SettingsImport<'a> {
+    gateway: &'a Gateway,
+    plan: &'a Plan,
+    source: Source,
+    /// The bucket's, or in a dry run those that it would have.
+    documents: BTreeMap<String, String>,
+    imported: BTreeMap<String, [u8; 32]>,
+}
+
+type Remark = Option<(ExceptionKind, String)>;
+
+impl Plan {
+    /// The last step of a run.
+    pub async fn import_settings(&self, gateway: &Gateway) -> Result<Progress, Failure> {
+        let mut progress =
+            Progress { to: Position { phase: Phase::Done, after: String::new() }, ..Progress::default() };
+        if self.options.skips_settings {
+            return Ok(progress);
+        }
+        let (documents, imported) = match &self.bucket {
+            Some(bucket) => (
+                gateway.buckets.documents(&self.name).await?,
+                gateway.import(bucket).await?.unwrap_or_default().settings,
+            ),
+            None => (gateway.first_documents(self.traits.has_lock), BTreeMap::new()),
+        };
+        let mut import =
+            SettingsImport { gateway, plan: self, source: self.source(gateway).await?, documents, imported };
+        let names: Vec<_> = IMPORTED
+            .iter()
+            .map(|name| (*name, None))
+            .chain(MANUAL.map(|(name, how)| (name, Some(how))))
+            .collect();
+        for (name, how) in names {
+            let remark = match how {
+                None => Box::pin(import.copy(name)).await,
+                Some(how) => Box::pin(import.check_manual(name, how)).await,
+            };
+            let remark = match remark {
+                Ok(remark) => remark,
+                Err(trouble) if trouble.is_outage() => return Err(trouble.into()),
+                Err(trouble) => Some((ExceptionKind::Setting, trouble.to_string())),
+            };
+            progress
+                .exceptions
+                .extend(remark.map(|(kind, why)| exception(kind, "", "", &format!("{name}: {why}"))));
+        }
+        Ok(Progress { settings: Some(import.imported), ..progress })
+    }
+}
+
+impl SettingsImport<'_> {
+    async fn copy(&mut self, name: &str) -> Result<Remark, Trouble> {
+        let hash =
+            |document: &String| *blake3::hash(settings::canonical(name, document).as_bytes()).as_bytes();
+        let before = self.imported.get(name).copied();
+        let is_set = |document: &&String| {
+            name != OBJECT_LOCK || before.is_some() || **document != settings::plain_lock()
+        };
+        let here = self.documents.get(name).filter(is_set).map(hash);
+        let note = |text: &str| Ok(Some((ExceptionKind::Note, text.to_owned())));
+        let there = match self.read(name).await {
+            Err(Trouble::Refused(why)) if here != before && here.is_some() => {
+                return note(&format!("it was set here, and the source's cannot be used: {why}"));
+            }
+            there => there?,
+        };
+        let mut remark = None;
+        match there.as_ref().map(hash) {
+            same if same == here => {}
+            None if here != before => return Ok(None),
+            Some(_) if here != before => return note("it was set or removed here, and is left alone"),
+            None if !self.plan.options.deletes || name == OBJECT_LOCK => {
+                return Ok(Some((ExceptionKind::Vanished, "removed at the source".to_owned())));
+            }
+            _ => {
+                if let Some((bucket, _)) = self.plan.target() {
+                    self.gateway.buckets.set_document(bucket, name, there.clone()).await?;
+                }
+                let start = format!("the rules wait for `ashlar bucket lifecycle start {}`", self.plan.name);
+                remark = match &there {
+                    None => Some((ExceptionKind::Deleted, "removed at the source".to_owned())),
+                    Some(_) => (name == LIFECYCLE).then_some((ExceptionKind::Note, start)),
+                };
+            }
+        }
+        self.imported.remove(name);
+        self.imported.extend(there.as_ref().map(|there| (name.to_owned(), hash(there))));
+        self.documents.remove(name);
+        self.documents.extend(there.map(|there| (name.to_owned(), there)));
+        Ok(remark)
+    }
+
+    /// The source's document, if it can be used here.
+    async fn read(&self, name: &str) -> Result<Option<String>, Trouble> {
+        let (member, bucket) = (&self.gateway.member, self.plan.name.as_str());
+        let Some(document) = settings::stored(name, &self.source.setting(name).await?, bucket)? else {
+            return Ok(None);
+        };
+        if name == ENCRYPTION
+            && let Some(seal) = settings::default_encryption(&document)
+        {
+            member.store.keyring().check(&seal).map_err(|error| Trouble::Refused(error.to_string()))?;
+        }
+        if name == POLICY
+            && let Ok(policy) = Policy::parse(&document, PolicyOf::Bucket(bucket))
+        {
+            if policy.is_public()
+                && self
+                    .documents
+                    .get(PUBLIC_ACCESS)
+                    .is_some_and(|block| settings::blocks_public_policy(block))
+            {
+                return Err(Trouble::Refused(
+                    "it is public, and the bucket blocks public policies".to_owned(),
+                ));
+            }
+            for id in policy.users() {
+                if member
+                    .metadata
+                    .ask(GroupId::SYSTEM, ask::User { id: id.to_owned() }, DEADLINE)
+                    .await
+                    .map_err(query_error)?
+                    .is_none()
+                {
+                    return Err(Trouble::Refused(format!("there is no user {id}")));
+                }
+            }
+        }
+        Ok(Some(document))
+    }
+
+    async fn check_manual(&self, name: &str, how: &str) -> Result<Remark, Trouble> {
+        let (gateway, source) = (self.gateway, &self.source);
+        let is_there = match name {
+            "quota" if source.remote.kind != Kind::Minio => false,
+            "quota" => match source
+                .optional(&format!("/minio/admin/v3/get-bucket-quota?bucket={}", source.bucket))
+                .await
+            {
+                Err(error) if !error.is_outage() => {
+                    return Ok(Some((
+                        ExceptionKind::Note,
+                        "unknown, because the remote's keys cannot read it".to_owned(),
+                    )));
+                }
+                quota => serde_json::from_slice::<serde_json::Value>(&quota?)
+                    .is_ok_and(|quota| quota["quota"].as_u64().max(quota["size"].as_u64()) > Some(0)),
+            },
+            // MinIO has no ACLs.
+            "acl" if source.remote.kind == Kind::Minio => false,
+            "acl" => settings::content(&source.setting(name).await?)?.is_some_and(|root| {
+                root.child("AccessControlList").is_some_and(|list| list.elements().len() > 1)
+            }),
+            _ => settings::content(&source.setting(name).await?)?.is_some(),
+        };
+        let is_here = match (name, self.plan.bucket.as_ref().filter(|_| is_there)) {
+            ("quota", Some(bucket)) => gateway.bucket_stats(bucket).await?.quota.bytes.is_some(),
+            ("replication", Some(bucket)) => gateway.replication_document(bucket).await?.is_some(),
+            ("notification", Some(bucket)) => {
+                let question = ask::NotificationDocument { bucket: bucket.id };
+                gateway
+                    .member
+                    .metadata
+                    .ask(bucket.group, question, DEADLINE)
+                    .await
+                    .map_err(query_error)?
+                    .is_some()
+            }
+            _ => self.documents.contains_key(name),
+        };
+        Ok((is_there && !is_here)
+            .then(|| (ExceptionKind::Setting, format!("it is not imported; set it with {how}"))))
+    }
+}
