@@ -3,8 +3,9 @@
 use crate::{
     bucket_cleanup,
     context::Context,
-    drive_reconcile, drive_upgrade, drive_watch, events, garbage, keys, levels, lifecycle, log_delivery,
-    metadata_copy, monitor, orphans, placement, policies, reconcile, repair, replication, restored, rewrap,
+    drive_reconcile, drive_upgrade, drive_watch, events, garbage, import, keys, levels, lifecycle,
+    log_delivery, metadata_copy, monitor, orphans, placement, policies, reconcile, repair, replication,
+    restored, rewrap,
     runner::{Runner, Spec},
     scrub, transfers, work,
 };
@@ -35,6 +36,7 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         rewrap::spec(),
         events::spec(),
         replication::spec(),
+        import::spec(),
         log_delivery::access_logs_spec(),
         log_delivery::audit_copy_spec(),
         metadata_copy::spec(),

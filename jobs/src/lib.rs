@@ -16,6 +16,7 @@ mod drive_watch;
 mod events;
 mod garbage;
 mod host;
+mod import;
 mod keys;
 mod levels;
 pub mod lifecycle;

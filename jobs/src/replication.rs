@@ -51,7 +51,11 @@ struct Replication {
 }
 
 /// From this node's replica, which has only committed rows.
-fn read(member: &Member, group: GroupId, query: ReplicationQuery) -> Result<ReplicationAnswer, JobError> {
+pub(crate) fn read(
+    member: &Member,
+    group: GroupId,
+    query: ReplicationQuery,
+) -> Result<ReplicationAnswer, JobError> {
     let tables = member.metadata_node.tables(group).ok_or("this node has no replica of the group")?;
     let Answer::Replication(answer) = tables.query(&Query::Replication { query })? else {
         return Err("an answer of the wrong type".into());

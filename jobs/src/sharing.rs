@@ -8,12 +8,14 @@ use crate::{context::Context, transfer_work};
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, Transfer},
     encoding::{decode, encode},
+    import::Progress,
     query::{RepairReason, RepairRow},
 };
 use ashlar_datapath::Repaired;
 use ashlar_gateway::{
     gateway::Gateway,
-    replication::{Batch, Sent},
+    import,
+    replication::{Batch, Failure, Sent},
 };
 use ashlar_member::member::Member;
 use ashlar_placement::NodeState;
@@ -26,6 +28,9 @@ use tonic::Status;
 
 /// A call ends when its node is down. This limit is for one that is up: a single object can have terabytes.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(24 * 3600);
+const IMPORT_LIMIT: Duration = Duration::from_secs(30 * 24 * 3600);
+/// A larger batch of an import may not fit a message, and stays with the leader.
+const SENT_VERSIONS_MAX: usize = 1000;
 const REPAIR_LIMIT: Duration = Duration::from_secs(600);
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -87,7 +92,7 @@ pub(crate) async fn share<T>(
 /// Each reply comes with the indexes of its rows.
 fn sum(replies: Vec<(WorkReply, Vec<usize>)>) -> Shared {
     let mut shared = Shared::default();
-    for (WorkReply { done, written_bytes, failed, failure, left }, indexes) in replies {
+    for (WorkReply { done, written_bytes, failed, failure, left, .. }, indexes) in replies {
         shared.done += done;
         shared.written_bytes += written_bytes;
         shared.failed += failed;
@@ -108,10 +113,10 @@ async fn work(context: &Context, group: GroupId, rows: Rows) -> WorkReply {
             let failure = failure.map(|error| error.to_string()).unwrap_or_default();
             WorkReply {
                 done: repaired as u64,
-                written_bytes: 0,
                 failed: failed as u64,
                 failure,
                 left: left as u64,
+                ..WorkReply::default()
             }
         }
     }
@@ -135,11 +140,34 @@ pub(crate) async fn replicate(gateway: &Gateway, node: NodeId, batch: &Batch) ->
     reply.unwrap_or_else(|failure| WorkReply { failed: 1, failure, left: 1, ..WorkReply::default() })
 }
 
+/// Has a node process a batch of an import.
+pub(crate) async fn import(
+    gateway: &Gateway,
+    node: NodeId,
+    group: GroupId,
+    batch: import::Batch,
+) -> Result<Progress, Failure> {
+    if node == gateway.member.identity.node || batch.versions() > SENT_VERSIONS_MAX {
+        return batch.run(gateway).await;
+    }
+    let outage = |why| Failure { why, is_outage: true };
+    let rows = work_request::Rows::Import(encode(&batch).into());
+    let reply = call(&gateway.member, node, group, rows, IMPORT_LIMIT).await.map_err(outage)?;
+    decode(&reply.progress).map_err(|error| outage(error.to_string()))?
+}
+
 /// `failed` and `left` are 1 if there are any.
 async fn send_batch(gateway: &Gateway, batch: &Batch) -> WorkReply {
     let Sent { done, bytes, failure, has_left } = Box::pin(batch.send(gateway)).await;
     let (failed, left) = (failure.is_some().into(), has_left.into());
-    WorkReply { done, written_bytes: bytes, failed, failure: failure.unwrap_or_default(), left }
+    WorkReply {
+        done,
+        written_bytes: bytes,
+        failed,
+        failure: failure.unwrap_or_default(),
+        left,
+        ..WorkReply::default()
+    }
 }
 
 async fn call(
@@ -170,6 +198,15 @@ pub(crate) async fn serve(context: &Context, request: WorkRequest) -> Result<Wor
     let rows = match request.rows.ok_or_else(|| Status::unimplemented("unknown kind of rows"))? {
         work_request::Rows::Repairs(rows) => decode(&rows).map(Rows::Repairs),
         work_request::Rows::Transfers(rows) => decode(&rows).map(Rows::Transfers),
+        work_request::Rows::Import(batch) => match decode::<import::Batch>(&batch) {
+            Ok(batch) => {
+                return Ok(WorkReply {
+                    progress: encode(&batch.run(&context.gateway).await).into(),
+                    ..WorkReply::default()
+                });
+            }
+            Err(error) => Err(error),
+        },
         work_request::Rows::Replication(batch) => match decode(&batch) {
             Ok(batch) => return Ok(send_batch(&context.gateway, &batch).await),
             Err(error) => Err(error),

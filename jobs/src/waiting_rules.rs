@@ -43,7 +43,7 @@ impl WaitingRules {
             named = format!("{named} and {more} more");
         }
         Some(Warning {
-            what: format!("lifecycle rules of an earlier build are not applied to {named}"),
+            what: format!("lifecycle rules of an earlier build or an import are not applied to {named}"),
             to_do: format!(
                 "`ashlar bucket lifecycle plan {first}` shows what they would delete; `ashlar bucket lifecycle start {first}` applies them"
             ),

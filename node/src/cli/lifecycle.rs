@@ -15,7 +15,7 @@ const EXAMPLES: usize = 10;
 pub(super) enum Lifecycle {
     /// Show what the rules would delete now. Deletes nothing.
     Plan(Plan),
-    /// Activate rules that an older build stored but did not apply.
+    /// Activate rules that were imported, or that an older build stored but did not apply.
     Start(Start),
 }
 
@@ -121,7 +121,9 @@ fn print(bucket: &str, is_tried: bool, plan: &wire::LifecyclePlanReply) {
     } else if plan.in_force {
         println!("The rules are active and run every day after midnight UTC.");
     } else {
-        println!("The rules are not active: an older build stored them and may have dropped parts of them.");
+        println!(
+            "The rules are not active: they were imported, or an older build stored them and may have dropped parts."
+        );
         println!("Review them, then run `ashlar bucket lifecycle start {bucket}` or upload them again.");
     }
 }
