@@ -39,6 +39,7 @@ mod drive;
 mod escape;
 mod group;
 mod idp;
+mod import;
 mod inventory;
 mod jobs;
 mod key;
@@ -150,9 +151,14 @@ enum Command {
     /// Manage the targets of event notifications: webhooks, Kafka and NATS.
     #[command(subcommand)]
     Target(target::Target),
-    /// Manage remotes: other S3 stores that buckets are replicated to.
+    /// Manage remotes: other S3 stores that buckets are replicated to or imported from.
     #[command(subcommand)]
     Remote(remote::Remote),
+    /// Copy buckets from another S3 store, with versions and settings, and verify the result.
+    ///
+    /// The cluster does the copying, so it continues if this command is interrupted. Running it again copies only what
+    /// has changed. Exit code 0: everything has arrived.
+    Import(import::Import),
     /// Manage the access policies of users.
     ///
     /// A user without policies has full access to their own buckets and objects, and to nothing else.
@@ -236,6 +242,7 @@ fn run(command: Command) -> Running {
         Command::ServiceAccount(account) => succeeding(account.run()),
         Command::Target(target) => succeeding(target.run()),
         Command::Remote(remote) => succeeding(remote.run()),
+        Command::Import(import) => succeeding(import.run()),
         Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),

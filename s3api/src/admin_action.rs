@@ -101,6 +101,11 @@ pub const METHODS: &[&str] = &[
     "ReplicationStatus",
     "CompareBucket",
     "ResendVersions",
+    "ListRemoteBuckets",
+    "StartImport",
+    "PlanImport",
+    "ImportStatus",
+    "StopImport",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -154,6 +159,11 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "ReplicationStatus",
     "CompareBucket",
     "ResendVersions",
+    "ListRemoteBuckets",
+    "StartImport",
+    "PlanImport",
+    "ImportStatus",
+    "StopImport",
 ];
 
 /// No policy gives these: a backup holds every secret key.
@@ -179,7 +189,7 @@ pub(crate) fn denied_with(method: &str) -> Option<&'static str> {
         "AddAccessKey" => Some("CreateUser"),
         // These change somebody's rights too.
         "SetUserState" | "SetGroupMember" | "SetGroupPolicy" | "AllowBucket" | "SetBucketOwner"
-        | "PutProvider" | "MapProviderGroup" | "ReplicateBucket" => Some("SetUserPolicies"),
+        | "PutProvider" | "MapProviderGroup" | "ReplicateBucket" | "StartImport" => Some("SetUserPolicies"),
         _ => covered_by(method),
     }
 }

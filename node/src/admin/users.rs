@@ -2,6 +2,7 @@
 //! on their arguments. The gateway's `users` module makes the changes.
 
 mod explain;
+mod import;
 mod providers;
 mod remotes;
 mod replication;
@@ -504,5 +505,40 @@ impl IdentityServiceTrait for IdentityService {
         request: Request<wire::ResendVersionsRequest>,
     ) -> Result<Response<wire::ResendVersionsReply>, Status> {
         Box::pin(self.resend(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn list_remote_buckets(
+        &self,
+        request: Request<wire::ListRemoteBucketsRequest>,
+    ) -> Result<Response<wire::ListRemoteBucketsReply>, Status> {
+        Box::pin(self.remote_buckets(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn start_import(
+        &self,
+        request: Request<wire::StartImportRequest>,
+    ) -> Result<Response<wire::ImportState>, Status> {
+        Box::pin(self.begin_import(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn plan_import(
+        &self,
+        request: Request<wire::PlanImportRequest>,
+    ) -> Result<Response<wire::PlanImportReply>, Status> {
+        Box::pin(self.preview_import(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn import_status(
+        &self,
+        request: Request<wire::ImportStatusRequest>,
+    ) -> Result<Response<wire::ImportStatusReply>, Status> {
+        Box::pin(self.import_states(checked(request)?)).await.map(Response::new)
+    }
+
+    async fn stop_import(
+        &self,
+        request: Request<wire::StopImportRequest>,
+    ) -> Result<Response<wire::Updated>, Status> {
+        Box::pin(self.end_import(checked(request)?)).await.map(Response::new)
     }
 }

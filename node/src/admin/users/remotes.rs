@@ -27,7 +27,7 @@ pub(super) fn failed(error: ObjectError) -> Status {
     }
 }
 
-fn bucket_name(name: &str) -> Result<BucketName, Status> {
+pub(super) fn bucket_name(name: &str) -> Result<BucketName, Status> {
     BucketName::parse(name).map_err(|error| Status::invalid_argument(format!("`{name}`: {error}")))
 }
 
@@ -152,6 +152,16 @@ impl IdentityService {
         request: wire::DeleteRemoteRequest,
     ) -> Result<wire::Updated, Status> {
         let name = self.remote(&request.name).await?.config.name.clone();
+        let imports = if request.force { Vec::new() } else { self.all_imports().await? };
+        if let Some(import) = imports
+            .iter()
+            .find(|import| import.state == "running" && import.from.starts_with(&format!("{name}/")))
+        {
+            return Err(Status::failed_precondition(format!(
+                "the bucket {} is being imported from it. Run `ashlar import cancel` first, or add --force",
+                import.bucket
+            )));
+        }
         let (lanes, mut warnings) = self.all_lanes().await?;
         let using = lanes.iter().filter(|state| state.lane.destination.remote.as_ref() == Some(&name));
         warnings
