@@ -9,6 +9,7 @@
 
 mod condition;
 mod document;
+pub mod minio;
 mod objection;
 mod pattern;
 mod principal;

@@ -92,7 +92,7 @@ pub fn canonical(name: &str, document: &str) -> String {
 }
 
 /// With all lists and fields sorted.
-pub(super) fn sorted(value: serde_json::Value) -> serde_json::Value {
+fn sorted(value: serde_json::Value) -> serde_json::Value {
     use serde_json::Value;
     match value {
         Value::Array(list) => {
