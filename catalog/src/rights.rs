@@ -169,6 +169,30 @@ pub enum RightsChange {
         secret: Secret,
         replace: bool,
     },
+    /// This and the following create something with all its limits in one step, and replace nothing.
+    ImportPolicy {
+        name: String,
+        text: String,
+    },
+    ImportGroup {
+        name: String,
+        policies: Vec<String>,
+    },
+    /// The user has no default rights. With a secret it gets a key, whose id is the user's.
+    ImportUser {
+        id: String,
+        secret: Option<Secret>,
+        policies: Vec<String>,
+        groups: Vec<String>,
+        disabled: bool,
+    },
+    ImportServiceAccount {
+        id: String,
+        secret: Secret,
+        user: String,
+        account: Box<ServiceAccount>,
+        disabled: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -6,6 +6,7 @@
 mod batch;
 mod control;
 mod copy;
+mod identities;
 mod key;
 mod settings;
 mod source;

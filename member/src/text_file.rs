@@ -13,7 +13,7 @@ pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
     decode(&Zeroizing::new(std::fs::read(path)?)).map(Zeroizing::new)
 }
 
-fn decode(bytes: &[u8]) -> io::Result<String> {
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, []) = bytes.as_chunks::<2>() else { return None };
         // A unit takes three bytes at most, so the string never moves.

@@ -106,6 +106,7 @@ pub const METHODS: &[&str] = &[
     "PlanImport",
     "ImportStatus",
     "StopImport",
+    "ImportIdentities",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -164,10 +165,11 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "PlanImport",
     "ImportStatus",
     "StopImport",
+    "ImportIdentities",
 ];
 
-/// No policy gives these: a backup holds every secret key.
-pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup"];
+/// No policy gives these: a backup holds every secret key, and an import creates users with any right.
+pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup", "ImportIdentities"];
 
 /// Every user may call these for their own service accounts, unless a policy denies it.
 pub(crate) const SELF_SERVICE: &[&str] =

@@ -3,6 +3,7 @@
 //! Invariants: a user's groups exist; a group and a provider's group have only policies that exist; every service account
 //! has a row in the index by user. Every check comes before the first write.
 
+mod import;
 mod read;
 
 use super::{
@@ -172,6 +173,22 @@ impl Apply<'_> {
                     self.put(Identities, row, &names)
                 }
                 Ok(Done::Nothing)
+            }
+            RightsChange::ImportPolicy { name, text } => self.import_policy(name, text),
+            RightsChange::ImportGroup { name, policies } => self.import_group(name, policies),
+            RightsChange::ImportUser { id, secret, policies, groups, disabled } => {
+                let state = UserState {
+                    disabled: *disabled,
+                    restricted: true,
+                    groups: groups.clone(),
+                    ..UserState::default()
+                };
+                self.import_user(id, secret.as_ref(), policies, state)
+            }
+            RightsChange::ImportServiceAccount { id, secret, user, account, disabled } => {
+                self.user(user)?;
+                self.create_service_account(id, secret, user, account)?;
+                if *disabled { self.set_key_disabled(id, true) } else { Ok(Done::Nothing) }
             }
             RightsChange::RegisterUser { user, provider } => self.register_user(user, provider),
             RightsChange::SetSessionSecret { secret, replace } => {

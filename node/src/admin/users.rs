@@ -541,4 +541,11 @@ impl IdentityServiceTrait for IdentityService {
     ) -> Result<Response<wire::Updated>, Status> {
         Box::pin(self.end_import(checked(request)?)).await.map(Response::new)
     }
+
+    async fn import_identities(
+        &self,
+        request: Request<wire::ImportIdentitiesRequest>,
+    ) -> Result<Response<wire::ImportIdentitiesReply>, Status> {
+        Box::pin(self.take_identities(checked(request)?)).await.map(Response::new)
+    }
 }

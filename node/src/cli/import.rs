@@ -1,5 +1,6 @@
 //! `ashlar import`.
 
+mod identities;
 mod report;
 
 use super::{
@@ -58,6 +59,10 @@ pub(super) struct Import {
 
 #[derive(Subcommand)]
 enum Other {
+    /// Create the users, groups, policies and service accounts of MinIO, with their secret keys.
+    ///
+    /// It replaces nothing that exists. Exit code 1 if something failed or had to be disabled.
+    Identities(identities::Identities),
     /// Show the progress or the report of the last run. Exit code 0: it has ended, and everything has arrived.
     Status {
         /// Bucket name here. Default: all imports.
@@ -179,6 +184,7 @@ impl Other {
                 }
                 return report.end();
             }
+            Self::Identities(identities) => return identities.run().await,
             Self::Cancel { bucket, admin } => (bucket, false, admin),
             Self::Finish { bucket, yes, admin } => {
                 if !yes {

@@ -105,6 +105,13 @@ async fn preview(gateway: &Gateway, plan: &Plan, from: Position) -> Result<Progr
 }
 
 impl IdentityService {
+    pub(super) async fn take_identities(
+        &self,
+        request: wire::ImportIdentitiesRequest,
+    ) -> Result<wire::ImportIdentitiesReply, Status> {
+        Ok(wire::ImportIdentitiesReply { identities: self.gateway()?.import_identities(&request).await? })
+    }
+
     pub(super) async fn remote_buckets(
         &self,
         request: wire::ListRemoteBucketsRequest,

@@ -1,0 +1,111 @@
+//! `ashlar import identities`.
+
+use crate::cli::{Admin, print_json};
+use anyhow::{Context, ensure};
+use ashlar_catalog::command::TEXT_LEN_MAX;
+use ashlar_member::text_file;
+use ashlar_proto::admin as wire;
+use clap::Args;
+use serde_json::{Map, Value};
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+const FILES: [&str; 7] =
+    ["policies", "users", "groups", "svcaccts", "user_mappings", "group_mappings", "stsuser_mappings"];
+
+#[derive(Args)]
+pub(super) struct Identities {
+    /// The zip file of `mc admin cluster iam export`, or the folder that it was unpacked into.
+    file: PathBuf,
+    /// MinIO's root user. Its service accounts then get a parent that has the policy readwrite.
+    #[arg(long, value_name = "NAME")]
+    root_user: Option<String>,
+    /// Show what would be created, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+fn parse(name: &str, file: impl Read) -> anyhow::Result<Value> {
+    let mut bytes = Vec::new();
+    file.take(TEXT_LEN_MAX as u64 + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("cannot read {name}.json"))?;
+    ensure!(bytes.len() <= TEXT_LEN_MAX, "{name}.json has over {} MiB", TEXT_LEN_MAX >> 20);
+    let text = text_file::decode(&bytes).with_context(|| format!("{name}.json is no text"))?;
+    serde_json::from_str(&text).with_context(|| format!("{name}.json is no valid JSON"))
+}
+
+/// The files of the export by name.
+fn read(path: &Path) -> anyhow::Result<Map<String, Value>> {
+    let mut files = Map::new();
+    if path.is_dir() {
+        let folder =
+            Some(path.join("iam-assets")).filter(|folder| folder.is_dir()).unwrap_or_else(|| path.to_owned());
+        for (name, file) in FILES
+            .map(|name| (name, folder.join(format!("{name}.json"))))
+            .into_iter()
+            .filter(|(_, file)| file.exists())
+        {
+            files.insert(name.to_owned(), parse(name, File::open(file)?)?);
+        }
+        return Ok(files);
+    }
+    let mut zip = zip::ZipArchive::new(File::open(path)?)
+        .context("it is not the zip file of `mc admin cluster iam export`")?;
+    for index in 0..zip.len() {
+        let file = zip.by_index(index)?;
+        let stem = file
+            .name_raw()
+            .rsplit(|byte| b"/\\".contains(byte))
+            .next()
+            .and_then(|name| name.strip_suffix(b".json"));
+        if let Some(name) = FILES.into_iter().find(|name| stem == Some(name.as_bytes())) {
+            ensure!(files.insert(name.to_owned(), parse(name, file)?).is_none(), "it has {name}.json twice");
+        }
+    }
+    Ok(files)
+}
+
+impl Identities {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let Self { file, root_user, dry_run, admin } = self;
+        let files = read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        let request = wire::ImportIdentitiesRequest {
+            document: Value::Object(files).to_string(),
+            root_user: root_user.unwrap_or_default(),
+            dry_run,
+        };
+        let reply = if dry_run { admin.ask(request).await? } else { admin.change(request).await? };
+        ensure!(!reply.identities.is_empty(), "the export is empty");
+        let with = |outcome: &'static str| {
+            reply.identities.iter().filter(move |identity| identity.outcome == outcome)
+        };
+        if admin.json {
+            print_json(&reply)?;
+        } else {
+            for identity in
+                ["unchanged", "created", "left-out", "disabled", "failed"].into_iter().flat_map(with)
+            {
+                println!("{:<10} {} {}", identity.outcome, identity.kind, identity.name);
+                identity.notes.iter().for_each(|note| println!("             {}", note));
+            }
+            if dry_run {
+                println!("This was a dry run: nothing was changed.");
+            }
+        }
+        let (failed, disabled) = (with("failed").count(), with("disabled").count());
+        ensure!(
+            failed + disabled == 0,
+            "not everything can be imported: {failed} failed, {disabled} disabled"
+        );
+        if with("created").next().is_none() {
+            eprintln!("nothing changed: everything is imported already");
+        }
+        Ok(())
+    }
+}
