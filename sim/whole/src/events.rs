@@ -10,6 +10,7 @@ use crate::{
     buckets::BUCKETS,
     cluster::Cluster,
     machine::{Failure, shared::Shared},
+    orders::{STEP, on_a_node, wait},
     trials::Trials,
     writers::Writers,
 };
@@ -24,13 +25,8 @@ use ashlar_types::{
     service::BucketInfo,
 };
 use receiver::Receiver;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-const STEP: Duration = Duration::from_secs(120);
 /// For all events to arrive once nothing is wrong.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -103,40 +99,6 @@ fn steps(
         return Err(format!("an acknowledged version is lost: {lost:?}").into());
     }
     steady.check(&truth).and(late.check(&truth))
-}
-
-/// Also restarts machines that have stopped.
-fn wait(
-    cluster: &mut Cluster,
-    trials: &mut Trials,
-    limit: Duration,
-    is_over: impl Fn() -> bool,
-) -> Result<(), Failure> {
-    let end = Duration::from_millis(cluster.millis()) + limit;
-    while Duration::from_millis(cluster.millis()) < end && !is_over() {
-        cluster.run_for(Duration::from_millis(500))?;
-        trials.mend(cluster);
-    }
-    Ok(())
-}
-
-fn on_a_node<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
-    cluster: &mut Cluster,
-    trials: &mut Trials,
-    work: impl FnOnce(Arc<Running>) -> F + Send + 'static,
-) -> Result<T, Failure> {
-    let result = Arc::new(Mutex::new(None));
-    let set = Arc::clone(&result);
-    let machine =
-        cluster.machines.iter().find(|machine| machine.running().is_some()).ok_or("no machine runs")?;
-    machine.order(Box::new(move |node| {
-        Box::pin(async move {
-            let done = work(node).await;
-            *lock(&set) = Some(done);
-        })
-    }));
-    wait(cluster, trials, STEP, || lock(&result).is_some())?;
-    lock(&result).take().ok_or("a node does not answer")?
 }
 
 async fn configure(node: Arc<Running>, targets: [(&str, String); 2]) -> Result<Arc<BucketInfo>, Failure> {

@@ -17,6 +17,7 @@ pub mod losses;
 pub mod machine;
 pub mod mounts;
 pub mod operations;
+mod orders;
 pub mod run;
 pub mod soak;
 pub mod trials;
