@@ -17,6 +17,27 @@ pub struct Cluster {
     sim: turmoil::Sim<'static>,
     pub machines: Vec<Arc<Machine>>,
     pub shared: Arc<Shared>,
+    other: Option<(Vec<Arc<Machine>>, Arc<Shared>)>,
+}
+
+fn add_machines(
+    sim: &mut turmoil::Sim<'static>,
+    prefix: &str,
+    shared: &Arc<Shared>,
+    seed: &mut Seed,
+) -> Vec<Arc<Machine>> {
+    let machines: Vec<Arc<Machine>> = (0..shared.settings.machines)
+        .map(|index| {
+            let name = format!("{prefix}{}", index + 1);
+            let address = SocketAddr::new(sim.lookup(name.as_str()), PORT);
+            Arc::new(Machine::new(index, name, address, Arc::clone(shared), seed.fork()))
+        })
+        .collect();
+    for machine in &machines {
+        let running = Arc::clone(machine);
+        sim.host(machine.name.as_str(), move || Arc::clone(&running).run());
+    }
+    machines
 }
 
 impl Cluster {
@@ -31,17 +52,20 @@ impl Cluster {
             .enable_random_order()
             .rng_seed(seed.number())
             .build();
-        let machines: Vec<Arc<Machine>> = (0..shared.settings.machines)
-            .map(|index| {
-                let address = SocketAddr::new(sim.lookup(format!("n{}", index + 1)), PORT);
-                Arc::new(Machine::new(index, address, Arc::clone(&shared), seed.fork()))
-            })
-            .collect();
-        for machine in &machines {
-            let running = Arc::clone(machine);
-            sim.host(machine.name.as_str(), move || Arc::clone(&running).run());
+        Self { machines: add_machines(&mut sim, "n", &shared, seed), sim, shared, other: None }
+    }
+
+    /// Adds a second cluster, which must have the same time and trace.
+    pub fn add_site(&mut self, shared: Arc<Shared>, seed: &mut Seed) {
+        self.other = Some((add_machines(&mut self.sim, "m", &shared, seed), shared));
+    }
+
+    /// Makes the other cluster the one that faults and orders are for. Both keep running.
+    pub fn switch_site(&mut self) {
+        if let Some((machines, shared)) = &mut self.other {
+            std::mem::swap(machines, &mut self.machines);
+            std::mem::swap(shared, &mut self.shared);
         }
-        Self { sim, machines, shared }
     }
 
     /// A host that is no node. No fault befalls it.
@@ -62,7 +86,10 @@ impl Cluster {
         self.shared.time.set(self.sim.elapsed());
         self.sim.step().map_err(|error| Panicked(error.to_string()))?;
         if self.millis().is_multiple_of(FORGET_MS) {
-            self.machines.iter().for_each(|machine| machine.forget_history());
+            self.machines
+                .iter()
+                .chain(self.other.iter().flat_map(|(machines, _)| machines))
+                .for_each(|machine| machine.forget_history());
         }
         Ok(())
     }

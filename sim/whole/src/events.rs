@@ -20,7 +20,7 @@ use ashlar_node::compose::running::Running;
 use ashlar_runtime::sync::lock;
 use ashlar_sim::world::{Seed, trace::Echo};
 use ashlar_types::{
-    BucketName, ListEntry, ObjectKey, VersionId, VersionQuery,
+    BucketName, ObjectKey, VersionId,
     event::{EventName, EventRule},
     service::BucketInfo,
 };
@@ -123,16 +123,9 @@ async fn configure(node: Arc<Running>, targets: [(&str, String); 2]) -> Result<A
 }
 
 async fn versions(node: Arc<Running>, bucket: Arc<BucketInfo>) -> Result<Versions, Failure> {
-    let (mut all, mut query) =
-        (Versions::new(), VersionQuery { max_entries: 1000, ..VersionQuery::default() });
-    loop {
-        let page = node.store.list_versions(&bucket, query.clone()).await?;
-        for entry in page.entries {
-            if let ListEntry::Object(info) = entry {
-                all.entry(info.key.to_string()).or_default().insert(0, info.version_id.to_string());
-            }
-        }
-        let Some(next) = page.next else { return Ok(all) };
-        (query.key_after, query.version_after) = next;
+    let mut all = Versions::new();
+    for info in crate::site::versions(&node, &bucket).await?.into_iter().rev() {
+        all.entry(info.key.to_string()).or_default().push(info.version_id.to_string());
     }
+    Ok(all)
 }

@@ -19,6 +19,8 @@ pub mod mounts;
 pub mod operations;
 mod orders;
 pub mod run;
+pub mod site;
+pub mod sites;
 pub mod soak;
 pub mod trials;
 pub mod writers;

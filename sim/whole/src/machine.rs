@@ -112,7 +112,7 @@ fn new_disk(path: &Path, device: u64) -> SimDisk {
 }
 
 impl Machine {
-    pub fn new(index: usize, address: SocketAddr, shared: Arc<Shared>, mut seed: Seed) -> Self {
+    pub fn new(index: usize, name: String, address: SocketAddr, shared: Arc<Shared>, mut seed: Seed) -> Self {
         let skew = Skew::default();
         skew.set(i64::try_from(seed.below(200)).unwrap_or(0) - 100);
         let settings = &shared.settings;
@@ -133,15 +133,7 @@ impl Machine {
             ended: None,
         };
         let stores = Stores::default();
-        Self {
-            index,
-            name: format!("n{}", index + 1),
-            address,
-            skew,
-            shared,
-            stores,
-            state: Mutex::new(state),
-        }
+        Self { index, name, address, skew, shared, stores, state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -332,6 +324,9 @@ impl Machine {
         }
         owned.extend(self.shared.clients.start(self.index, &running));
         owned.extend(self.shared.writers.get().map(|writers| writers.start(&running)));
+        if let Some(site) = &self.shared.site {
+            owned.extend(site.start(&running, self.address.ip()).await?);
+        }
         loop {
             tokio::select! {
                 biased;

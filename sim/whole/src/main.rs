@@ -1,6 +1,7 @@
 //! ```text
 //! ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]       one seed with an operator
 //! ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]               events, with a target down for so long
+//! ashlar-sim-whole SEED --sites [--quiet] [--log]                        two clusters: replication and import
 //! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
 //! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]   many, a process each
 //! ```
@@ -9,7 +10,7 @@ use ashlar_sim::world::trace::Echo;
 use ashlar_sim_whole::{
     Settings, events,
     operations::{self, Plan},
-    run,
+    run, sites,
     soak::soak,
 };
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
             "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]\n\
              ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]\n\
              ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]\n\
+             ashlar-sim-whole SEED --sites [--quiet] [--log]\n\
              ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
@@ -75,6 +77,7 @@ fn one(args: &Args) -> Option<ExitCode> {
         None if args.has("--events") => {
             events::run(seed, Duration::from_secs(args.of("--events")?.parse().ok()?), echo)
         }
+        None if args.has("--sites") => sites::run(seed, echo),
         None if args.has("--operator") => operations::run(seed, &Plan::random(seed), echo),
         None => run(seed, settings, echo),
     };

@@ -73,3 +73,20 @@ fn events_survive_faults_and_a_target_that_is_down_for_an_hour() {
     }
     assert!(["kill", "cut_off", "power_cut_all"].iter().all(|fault| met.contains(*fault)), "{met:?}");
 }
+
+#[test]
+fn replication_and_import_survive_faults_on_both_sites() {
+    let sums = soak(Path::new(PROGRAM), 1..=6, &["--sites"], 2, None).unwrap();
+    assert!(sums.histories > 600, "too few recovery points were checked: {sums:?}");
+    assert!(
+        sums.bad.is_empty(),
+        "repeat with: cargo run -p ashlar-sim-whole -- SEED --sites\n{:#?}",
+        sums.bad
+    );
+    assert!(
+        ["kill", "cut_off", "power_cut_all", "clock_jump"]
+            .iter()
+            .all(|fault| sums.trials.contains_key(*fault)),
+        "{sums:?}"
+    );
+}

@@ -1,6 +1,6 @@
 //! The settings of a run, and the state that all of its machines share.
 
-use crate::{clients::Clients, machine::operator::Operator, writers::Writers};
+use crate::{clients::Clients, machine::operator::Operator, site::Site, writers::Writers};
 use ashlar_runtime::SimDisk;
 use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
 use std::{
@@ -59,7 +59,9 @@ pub struct Shared {
     pub trace: Trace,
     pub operator: Operator,
     pub clients: Clients,
-    /// Only in a run about event notifications.
+    /// Only in a run with two clusters.
+    pub site: Option<Arc<Site>>,
+    /// Only in such a run, and in one about event notifications.
     pub writers: OnceLock<Arc<Writers>>,
     /// Every machine has it mounted at [`BACKUPS`].
     pub backups: SimDisk,
@@ -73,6 +75,7 @@ impl Shared {
             operator: Operator::default(),
             clients: Clients::new(seed, time.clone(), settings.clients_per_machine),
             writers: OnceLock::new(),
+            site: None,
             backups: SimDisk::new(),
             settings,
             time,
