@@ -11,6 +11,7 @@ mod fences;
 mod fixture;
 mod garbage;
 mod identities;
+mod import;
 mod inspect;
 mod listing;
 mod locks;
