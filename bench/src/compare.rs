@@ -96,6 +96,7 @@ pub(crate) mod tests {
             time: Duration::from_secs(60),
             objects: 1,
             verify: false,
+            keep: false,
             seed,
             bucket: None,
             buckets: 1,

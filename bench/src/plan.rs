@@ -140,6 +140,9 @@ pub struct Plan {
     pub seed: u64,
     /// `None`: one is made, and deleted afterwards.
     pub bucket: Option<String>,
+    /// The objects stay in that bucket.
+    #[serde(default)]
+    pub keep: bool,
     /// Buckets that the run makes; clients and objects are spread over them.
     #[serde(default = "one")]
     pub buckets: usize,

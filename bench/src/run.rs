@@ -89,7 +89,7 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
         plan.objects = plan.objects.min(sizing.objects);
     }
     let making = places.iter().map(async |place| {
-        make_place(running, first, place).await?;
+        make_place(running, first, place, plan.keep).await?;
         Ok(Written { place: place.clone(), shared: objects, own: Vec::new() })
     });
     let made: Vec<Result<Written, RunError>> = stream::iter(making).buffered(HELPERS).collect().await;
@@ -124,7 +124,7 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
         written.own = own.map(|(client, count)| if client % places == number { *count } else { 0 }).collect();
     }
     let is_cut_short = *running.stop.borrow();
-    let left = clean(running, written).await;
+    let left = if shared.plan.keep { None } else { clean(running, written).await };
     let plan = shared.plan.clone();
     let lasted = shared.allowance.is_used_up().then(|| samples.lasted());
     Ok(Report {
@@ -173,7 +173,12 @@ impl Running<'_> {
     }
 }
 
-async fn make_place(running: &Running<'_>, first: &Endpoint, place: &BucketPrefix) -> Result<(), RunError> {
+async fn make_place(
+    running: &Running<'_>,
+    first: &Endpoint,
+    place: &BucketPrefix,
+    keeps: bool,
+) -> Result<(), RunError> {
     let mut exchange = running.exchange(0);
     let bucket = place.bucket_path();
     if place.is_own {
@@ -186,7 +191,7 @@ async fn make_place(running: &Running<'_>, first: &Endpoint, place: &BucketPrefi
     let asked = exchange.send(Method::GET, &path, &[], Bytes::new(), Wanted::Bytes).await;
     let no_bucket = |Failure(why)| RunError::NoBucket { at: format!("{}{bucket}", first.host), why };
     let answer = asked.map_err(no_bucket)?;
-    if between(&answer.bytes, "<Status>", "</Status>").is_some() {
+    if !keeps && between(&answer.bytes, "<Status>", "</Status>").is_some() {
         return Err(RunError::Versioned(place.bucket.clone()));
     }
     Ok(())

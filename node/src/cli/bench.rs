@@ -135,6 +135,9 @@ struct Load {
     /// Work under a prefix in this existing bucket. Default: a temporary bucket.
     #[arg(long, value_name = "NAME", value_parser = s3_uri::bucket)]
     bucket: Option<String>,
+    /// Leave the objects in that bucket, which may then be versioned or replicated.
+    #[arg(long, requires = "bucket")]
+    keep: bool,
     /// Spread clients and objects over this many new buckets. Each bucket uses one metadata group.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "mix", conflicts_with = "bucket")]
     buckets: usize,
@@ -319,6 +322,7 @@ impl Load {
             time: self.time.unwrap_or(Duration::from_secs(30)),
             objects: self.objects.unwrap_or(OBJECTS),
             verify: self.verify,
+            keep: self.keep,
             seed: self.seed,
             bucket: self.bucket.clone(),
             buckets: self.buckets,
