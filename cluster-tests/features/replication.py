@@ -1,31 +1,22 @@
-"""Replication between buckets, to a second cluster of three nodes, and to MinIO."""
+"""Replication between buckets, to a second cluster of three nodes, to MinIO and to SeaweedFS."""
 
-import contextlib
 import datetime
 import os
-import shutil
+import time
+import urllib.request
 
-from world import ROOT_KEYS, World, error, keys_of, policy, server, until
+import stores
+from logins import certificate
+from stores import add_remote, needs
+from world import ROOT_KEYS, error, keys_of, policy, until
 
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+LOCK = {
+    "ObjectLockMode": "GOVERNANCE",
+    "ObjectLockRetainUntilDate": datetime.datetime(2090, 1, 1, tzinfo=datetime.UTC),
+    "ObjectLockLegalHoldStatus": "ON",
+}
 PARTS_OF_LARGE = [os.urandom(5 << 20), b"the rest"]
-
-
-@contextlib.contextmanager
-def second_cluster(world):
-    (world.folder / "site").mkdir()
-    site = World(world.ashlar, world.folder / "site", world.port + 100)
-    site.cluster.settings += "s3.customer_keys_over_http = true\n"
-    try:
-        site.cluster.form(3)
-        yield site
-    finally:
-        site.cluster.stop()
-
-
-def add_remote(world, name, url, keys=ROOT_KEYS, *more):
-    secret = world.file("remote-secret", keys[1] + "\r\n")
-    return world.say("remote", "add", name, url, "--access-key", keys[0], "--secret-file", secret, *more)["remote"]
 
 
 def state(world, bucket):
@@ -33,16 +24,16 @@ def state(world, bucket):
     return next(found for found in states if found["bucket"] == bucket)
 
 
-def caught_up(world, bucket):
+def caught_up(world, bucket, seconds=30):
     def is_so():
         found = state(world, bucket)
         return found["pending"] == 0 and found["recovery_point_ms"]
 
-    until(f"the replication of {bucket}", is_so)
+    until(f"the replication of {bucket}", is_so, seconds)
 
 
 def versions(s3, bucket):
-    listed = s3.list_object_versions(Bucket=bucket)
+    listed = s3.get_paginator("list_object_versions").paginate(Bucket=bucket).build_full_result()
     fields = ("Key", "VersionId", "LastModified", "IsLatest", "ETag", "Size")
     entries = listed.get("Versions", []) + listed.get("DeleteMarkers", [])
     for entry in entries:
@@ -115,7 +106,7 @@ def local_replication(world):
 
 def two_sites(world):
     """Sets up both directions, loses one site, writes on both, and repairs a deleted replica."""
-    with second_cluster(world) as site:
+    with stores.cluster(world) as site:
         here, there = world.s3(), site.s3()
         here.create_bucket(Bucket="both", ObjectLockEnabledForBucket=True)
         fill(here, "both")
@@ -169,39 +160,114 @@ def two_sites(world):
         world.say("remote", "remove", "site")
 
 
+def failover(world):
+    """The manual's steps with encrypted objects: site A is destroyed, B takes over, and a new A is filled over TLS."""
+    options = {"store": {"ServerSideEncryption": "AES256"}, "customer": CUSTOMER}
+
+    def check(s3):
+        assert s3.get_object(Bucket="data", Key="store")["ServerSideEncryption"] == "AES256"
+        assert s3.get_object(Bucket="data", Key="store")["Body"].read() == b"store" * 9000
+        assert s3.get_object(Bucket="data", Key="customer", **CUSTOMER)["Body"].read() == b"customer" * 9000
+        assert s3.get_object(Bucket="data", Key="parts", **CUSTOMER)["Body"].read() == b"".join(PARTS_OF_LARGE)
+
+    with stores.cluster(world) as b:
+        with stores.cluster(world, 120) as a:
+            a.s3().create_bucket(Bucket="data")
+            for one, other in ((a, b), (b, a)):
+                add_remote(one, "other", other.url())
+                one.say("bucket", "replicate", "data", "--to", "other/data")
+            for key, encryption in options.items():
+                a.s3().put_object(Bucket="data", Key=key, Body=key.encode() * 9000, **encryption)
+            put_large(a.s3(), "data", "parts", **CUSTOMER)
+            caught_up(a, "data")
+        check(b.s3())
+        b.s3().put_object(Bucket="data", Key="during the outage", Body=b"new")
+        pages = [f"http://127.0.0.1:{node.port + 2}/metrics" for node in b.cluster.nodes]
+
+        def pending():
+            lines = [line for page in pages for line in urllib.request.urlopen(page).read().decode().splitlines()]
+            return [line.split()[-1] for line in lines if line.startswith("ashlar_replication_pending_versions")]
+
+        until("the metric", lambda: "1" in pending())
+        with stores.cluster(world, 120) as a:
+            chain, key = certificate(world.folder)
+            a.restart(1, f's3.tls_cert = "{chain}"\ns3.tls_key = "{key}"\n')
+            url = a.url(1).replace("http", "https")
+            until("the node", lambda: error(a.s3(url=url, verify=str(chain)).list_buckets) is None)
+            add_remote(b, "other", url, ROOT_KEYS, "--replace", "--ca-file", chain, "--bandwidth", "6MiB")
+            b.say("bucket", "replicate", "data", "--to", "other/data")
+            caught_up(b, "data")
+            compare, began = ("bucket", "compare", "data", "other/data"), time.monotonic()
+            assert b.say(*compare, "--repair", "--resend-deleted", "--yes")["queued"] == 3
+            caught_up(b, "data")
+            assert time.monotonic() - began > 2.5, "5 MiB at one node's share of the bandwidth"
+            assert b.say(*compare, "--read")["same"] == 4
+            assert versions(a.s3(), "data") == versions(b.s3(), "data")
+            check(a.s3())
+
+
+def locks_only_grow(world):
+    """A source without the rights to weaken a lock cannot unlock the backup."""
+    s3, where = world.s3(), {"Bucket": "vault", "Key": "k"}
+    for bucket in ("vault", "backup"):
+        s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+    keys = keys_of(world.say("user", "create", "sender"))
+    world.say("policy", "put", "send", world.file("send.json", policy(("Allow", "s3:ReplicateObject", "backup/*"))))
+    world.say("policy", "attach", "send", "--user", "sender")
+    add_remote(world, "limited", world.url(), keys)
+    world.say("bucket", "replicate", "vault", "--to", "limited/backup")
+    s3.put_object(**where, **LOCK)
+    caught_up(world, "vault")
+    s3.put_object_legal_hold(**where, LegalHold={"Status": "OFF"})
+    s3.put_object_retention(**where, Retention={}, BypassGovernanceRetention=True)
+    caught_up(world, "vault")
+    assert s3.head_object(Bucket="backup", Key="k").items() >= LOCK.items()
+    world.say("bucket", "replication", "remove", "vault")
+
+
+def to_store(world, store, name, kept, *flags):
+    """`kept`: the fields of `versions` that the store keeps."""
+    here, there = world.s3(), store.s3
+    add_remote(world, name, store.url, stores.KEYS, *flags)
+    here.create_bucket(Bucket=name)
+    for body in (b"before versioning", b"null version"):
+        here.put_object(Bucket=name, Key="key", Body=body)
+    world.say("bucket", "replicate", name, "--to", f"{name}/{name}")
+    for number in range(5):
+        here.put_object(Bucket=name, Key="key", Body=b"x" * number, Tagging="a=b%20c")
+    put_large(here, name, "large +é")
+    caught_up(world, name, 60)
+    here.put_object_tagging(Bucket=name, Key="large +é", Tagging={"TagSet": [{"Key": "new", "Value": "tag"}]})
+    here.delete_object(Bucket=name, Key="key")
+    caught_up(world, name)
+    assert tags(there, name, "large +é") == [{"Key": "new", "Value": "tag"}]
+    ours, theirs = ([[entry[at] for at in kept] for entry in versions(s3, name)] for s3 in (here, there))
+    assert theirs == ours
+    compared = world.say("bucket", "compare", name, f"{name}/{name}", "--read")
+    assert (compared["same"], compared["read"], compared["counts"]) == (8, 7, {})
+    world.say("bucket", "replication", "remove", name)
+
+    locked = f"{name}-locked"
+    here.create_bucket(Bucket=locked, ObjectLockEnabledForBucket=True)
+    here.put_object(Bucket=locked, Key="k", Body=b"x", **LOCK)
+    world.say("bucket", "replicate", locked, "--to", f"{name}/{locked}")
+    caught_up(world, locked)
+    assert there.head_object(Bucket=locked, Key="k").items() >= LOCK.items()
+    world.say("bucket", "replication", "remove", locked)
+
+
+@needs("minio")
 def to_minio(world):
     """As MinIO, and as any S3 store."""
-    if not shutil.which("minio"):
-        print("SKIP to_minio: minio is not installed")
-        return
-    port, keys = world.port + 30, ("minio-user", "minio-secret-canary", None)
-    environment = os.environ | {"MINIO_ROOT_USER": keys[0], "MINIO_ROOT_PASSWORD": keys[1]}
-    environment |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
-    command = ["minio", "server", "--address", f"127.0.0.1:{port}", world.folder / "minio"]
-    with server(command, port, world.folder / "minio.log", env=environment):
-        url = f"http://127.0.0.1:{port}"
-        here, there = world.s3(), world.s3(keys, url=url)
-        until("MinIO", lambda: error(there.list_buckets) is None)
-        for name, flags in (("exact", ()), ("plain", ("--kind", "s3"))):
-            add_remote(world, name, url, keys, *flags)
-            here.create_bucket(Bucket=name)
-            for body in (b"before versioning", b"null version"):
-                here.put_object(Bucket=name, Key="key", Body=body)
-            world.say("bucket", "replicate", name, "--to", f"{name}/{name}")
-            for number in range(5):
-                here.put_object(Bucket=name, Key="key", Body=b"x" * number, Tagging="a=b%20c")
-            put_large(here, name, "large +é")
-            caught_up(world, name)
-            here.put_object_tagging(Bucket=name, Key="large +é", Tagging={"TagSet": [{"Key": "new", "Value": "tag"}]})
-            here.delete_object(Bucket=name, Key="key")
-            caught_up(world, name)
-            assert tags(there, name, "large +é") == [{"Key": "new", "Value": "tag"}]
-            kept = (0, 2, 3, 4, 5) if name == "exact" else (0, 3, 4, 5)
-            ours, theirs = ([[entry[at] for at in kept] for entry in versions(s3, name)] for s3 in (here, there))
-            assert theirs == ours
-            compared = world.say("bucket", "compare", name, f"{name}/{name}", "--read")
-            assert (compared["same"], compared["read"], compared["counts"]) == (8, 7, {})
-            world.say("bucket", "replication", "remove", name)
+    with stores.minio(world) as store:
+        to_store(world, store, "exact", (0, 2, 3, 4, 5))
+        to_store(world, store, "plain", (0, 3, 4, 5), "--kind", "s3")
 
 
-PARTS = [local_replication, two_sites, to_minio]
+@needs("weed")
+def to_seaweedfs(world):
+    with stores.seaweedfs(world) as store:
+        to_store(world, store, "weed", (0, 3, 4, 5))
+
+
+PARTS = [local_replication, two_sites, failover, locks_only_grow, to_minio]

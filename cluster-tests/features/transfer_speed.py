@@ -1,0 +1,153 @@
+"""The speed of replication and import, against rclone and mc. Run it alone, with a release build."""
+
+import concurrent.futures
+import os
+import pathlib
+import re
+import statistics
+import subprocess
+import time
+
+import stores
+from imports import imported, put_many
+from replication import caught_up, state
+from stores import add_remote, needs
+from world import ROOT_KEYS, error, until
+
+SECONDS = 5
+ROUNDS = 3
+DATA = {"small": (5000, 4 << 10), "large": (12, 16 << 20)}
+ENABLED = {"VersioningConfiguration": {"Status": "Enabled"}}
+
+
+def puts(site, bucket, *more, seconds=SECONDS, size="4KiB"):
+    words = ["--bucket", bucket, "--keep", "--mix", "put", "--size", size, "--clients", "64", "--warm-up", "1s"]
+    (operation,) = site.cluster.load(*words, "--time", f"{seconds}s", *more)
+    assert not operation["errors"]
+    return operation["requests"] / seconds
+
+
+def versioned(s3, bucket):
+    s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_versioning(Bucket=bucket, **ENABLED)
+
+
+def timed(work, *arguments):
+    began = time.monotonic()
+    work(*arguments)
+    return time.monotonic() - began
+
+
+def median_ratio(title, pairs):
+    ratios = sorted(first / second for first, second in pairs)
+    figures = ", ".join(f"{first:.1f}/{second:.1f}" for first, second in pairs)
+    print(f"{title}: {statistics.median(ratios):.2f} ({figures})", flush=True)
+    return statistics.median(ratios)
+
+
+def replicate_to_dead_site(world, site, buckets):
+    with stores.cluster(world, 120) as other:
+        add_remote(site, "dead", other.url())
+        for bucket in buckets:
+            versioned(site.s3(), bucket)
+            site.say("bucket", "replicate", bucket, "--to", f"dead/{bucket}")
+
+
+def replication_cost(world):
+    with stores.cluster(world) as site:
+        replicate_to_dead_site(world, site, [f"on-{turn}" for turn in range(ROUNDS)])
+        for turn in range(ROUNDS):
+            versioned(site.s3(), f"off-{turn}")
+        rates = [(puts(site, f"on-{turn}"), puts(site, f"off-{turn}")) for turn in range(ROUNDS)]
+    assert median_ratio("PUTs a second with the destination down, against no replication", rates) >= 0.85
+
+
+def pending_memory(world):
+    """The caches are full after a quarter."""
+    with stores.cluster(world) as site:
+        replicate_to_dead_site(world, site, ["waiting"])
+        sizes = []
+        for pending in (250_000, 500_000, 1_000_000):
+            while state(site, "waiting")["pending"] < pending:
+                puts(site, "waiting", size="1B")
+            texts = [pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in site.cluster.nodes]
+            sizes.append(max(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) >> 10 for text in texts))
+            print(f"{state(site, 'waiting')['pending']} pending versions: {sizes[-1]} MiB", flush=True)
+    assert sizes[-1] < 1.25 * sizes[0]
+
+
+def replication_lag(world):
+    """From the response to a PUT until the destination serves it, at half the rate that replication sustains."""
+    with stores.cluster(world) as site, stores.cluster(world, 120) as other:
+        here, there, lags = site.s3(), other.s3(), []
+        versioned(here, "lag")
+        add_remote(site, "other", other.url())
+        site.say("bucket", "replicate", "lag", "--to", "other/lag")
+        seconds = timed(puts, site, "lag") + timed(caught_up, site, "lag", 120)
+        rate = round(state(site, "lag")["sent"] / seconds / 2)
+
+        def lag(key):
+            return timed(until, key, lambda: not error(there.head_object, Bucket="lag", Key=key))
+
+        with concurrent.futures.ThreadPoolExecutor(32) as pool:
+            load = pool.submit(puts, site, "lag", "--rate", str(rate), seconds=20)
+            while concurrent.futures.wait([load], 0.05).not_done:
+                here.put_object(Bucket="lag", Key=f"probe-{len(lags)}")
+                lags.append(pool.submit(lag, f"probe-{len(lags)}"))
+        quantiles = statistics.quantiles([found.result() for found in lags], n=100, method="inclusive")
+    print(f"lag at {load.result():.0f} PUTs a second: p50 {quantiles[49]:.2f} s, p99 {quantiles[98]:.2f} s")
+    assert quantiles[98] < 2
+
+
+@needs("rclone")
+def catching_up(world):
+    with stores.cluster(world) as site, stores.cluster(world, 120) as other:
+        add_remote(site, "other", other.url())
+        common = f"type = s3\nprovider = Other\naccess_key_id = {ROOT_KEYS[0]}\nsecret_access_key = {ROOT_KEYS[1]}\n"
+        remotes = f"[a]\n{common}endpoint = {site.url()}\n[b]\n{common}endpoint = {other.url()}\n"
+        environment = {"PATH": os.environ["PATH"], "RCLONE_CONFIG": world.file("rclone.conf", remotes)}
+
+        def rclone(bucket, to):
+            subprocess.run(["rclone", "copy", f"a:{bucket}", f"b:{to}"], check=True, env=environment)
+
+        def replicate(bucket, to):
+            site.say("bucket", "replicate", bucket, "--to", f"other/{to}")
+            caught_up(site, bucket)
+            site.say("bucket", "replication", "remove", bucket)
+
+        def seconds(copy, bucket, turn):
+            to = f"{bucket}-{copy.__name__}-{turn}"
+            versioned(other.s3(), to)
+            taken = timed(copy, bucket, to)
+            assert other.say("bucket", "info", to)["objects"] == DATA[bucket][0]
+            return taken
+
+        ratios = []
+        for bucket, (count, size) in DATA.items():
+            versioned(site.s3(), bucket)
+            put_many(site.s3(), bucket, map(str, range(count)), size)
+            times = [[seconds(copy, bucket, turn) for copy in (rclone, replicate)] for turn in range(ROUNDS)]
+            ratios.append(median_ratio(f"seconds of rclone against replication, {bucket} objects", times))
+    assert min(ratios) >= 1.2
+
+
+@needs("minio", "mc")
+def import_speed(world):
+    with stores.cluster(world) as site, stores.minio(site) as store:
+        add_remote(site, "old", store.url, stores.KEYS)
+        ratios = []
+        for bucket, (count, size) in DATA.items():
+            store.s3.create_bucket(Bucket=bucket)
+            put_many(store.s3, bucket, map(str, range(count)), size)
+            times = []
+            for turn in range(ROUNDS):
+                site.s3().create_bucket(Bucket=f"{bucket}-mc-{turn}")
+                command = (site, f"old/{bucket}", "--to", f"{bucket}-{turn}")
+                mirror = timed(store.mc, "mirror", f"there/{bucket}", f"here/{bucket}-mc-{turn}")
+                times.append((mirror, timed(imported, *command)))
+            ratios.append(median_ratio(f"seconds of mc mirror against import, {bucket} objects", times))
+            print(f"a second import of {count} unchanged objects: {timed(imported, *command):.1f} s")
+    assert min(ratios) >= 1
+
+
+PARTS = [replication_cost, replication_lag, catching_up, import_speed, pending_memory]
