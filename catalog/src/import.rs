@@ -15,6 +15,8 @@ pub const NAMED_MAX: u64 = 1_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
     pub remote: String,
+    /// The remote's, at the start of the run.
+    pub url: String,
     /// Its name at the source, which need not be a valid name here.
     pub bucket: String,
     /// Removes what has vanished at the source, and lifts the locks that were lifted there.

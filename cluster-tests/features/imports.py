@@ -44,6 +44,11 @@ def everything(s3, bucket):
     return found
 
 
+def differences(here, there, bucket):
+    pairs = zip(everything(here, bucket), everything(there, bucket), strict=True)
+    return [(ours, theirs) for ours, theirs in pairs if ours != theirs]
+
+
 def history(world, there, remote, bucket):
     """Versions, markers, parts, tags and locks; then changes of each."""
     here, source = world.s3(), f"{remote}/{bucket}"
@@ -60,21 +65,21 @@ def history(world, there, remote, bucket):
     report = imported(world, source)
     assert [report[name] for name in ("source", "here", "arrived", "copied")] == [amount] * 4
     assert (report["by_checksum"], report["exceptions"]) == (5, []), report
-    assert everything(here, bucket) == everything(there, bucket), (everything(here, bucket), everything(there, bucket))
+    assert not (found := differences(here, there, bucket)), found
     assert here.get_object(Bucket=bucket, Key="large", PartNumber=2)["Body"].read() == PARTS_OF_LARGE[1]
 
     there.delete_object(Bucket=bucket, Key=KEY, VersionId=marker)
     there.put_object_tagging(Bucket=bucket, Key="large", Tagging={"TagSet": NEW_TAGS})
     there.put_object_legal_hold(Bucket=bucket, Key="locked", LegalHold={"Status": "OFF"})
     there.put_object(Bucket=bucket, Key="new", Body=b"new")
-    report = imported(world, source)
+    report = imported(world, source, complete=False)
     assert (report["copied"]["bytes"], report["updated"]) == (3, 1), report
-    assert exceptions(report) == [("note", "locked"), ("vanished", KEY)], report
+    assert exceptions(report) == [("failed", KEY), ("note", "locked"), ("vanished", KEY)], report
     assert tags(here, bucket, "large") == NEW_TAGS
     assert here.head_object(Bucket=bucket, Key="locked").items() >= LOCK.items()
     report = imported(world, source, "--delete", "--read")
     assert (exceptions(report), report["by_content"]) == ([("deleted", KEY)], 6), report
-    assert everything(here, bucket) == everything(there, bucket)
+    assert not (found := differences(here, there, bucket)), found
 
 
 def changed_on_both_sides(world, there, remote, bucket):
@@ -152,6 +157,8 @@ def from_minio(world):
         report = imported(world, "old/damaged", complete=False)
         assert exceptions(report) == [("failed", "encrypted"), ("failed", "wrong")], report
         assert versions(world.s3(), "damaged") == []
+        add_remote(world, "old", world.url(), ROOT_KEYS, "--replace")
+        world.refused("once without --delete", "import", "old/history", "--delete")
 
 
 @needs("minio")

@@ -643,7 +643,7 @@ fn replication() -> Vec<(PartitionCommand, &'static str)> {
                 reads: true,
                 ..Options::default()
             })),
-            "030124ac02 06 00 0172 0162 00010000",
+            "030124ac02 06 00 0172 00 0162 00010000",
         ),
         (
             import(ImportCommand::Advance {

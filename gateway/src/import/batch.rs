@@ -54,7 +54,11 @@ pub(super) struct Worker<'a> {
 impl Plan {
     pub(super) async fn source(&self, gateway: &Gateway) -> Result<Source, Failure> {
         let bucket = ashlar_s3api::replication::plain::encoded(&self.options.bucket);
-        Ok(Source { remote: remote(gateway, &self.options.remote).await?, bucket, traits: self.traits })
+        let remote = remote(gateway, &self.options.remote).await?;
+        if remote.config.url != self.options.url {
+            return Err(Failure::refused("the remote has another URL now; run the import again"));
+        }
+        Ok(Source { remote, bucket, traits: self.traits })
     }
 
     /// `None` in a dry run.

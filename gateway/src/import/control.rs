@@ -2,7 +2,7 @@
 
 use super::{
     Plan,
-    source::{KEY_VERSIONS_MAX, Source, Trouble},
+    source::{KEY_VERSIONS_MAX, Source, denied},
 };
 use crate::{
     gateway::Gateway,
@@ -96,12 +96,13 @@ impl Gateway {
     /// Checks both sides and changes nothing. The result is the plan of a dry run.
     pub async fn plan_import(
         &self,
-        options: Options,
+        mut options: Options,
         name: BucketName,
         owner: Option<&str>,
     ) -> Result<Plan, Failure> {
         let source = Box::pin(Source::open(remote(self, &options.remote).await?, &options.bucket)).await?;
-        source.server().await.map_err(Trouble::from)?;
+        source.server().await.map_err(|error| denied(error, "the listing"))?;
+        options.url.clone_from(&source.remote.config.url);
         let bucket = match self.buckets.get_fresh(&name).await {
             Err(ObjectError::NoSuchBucket) => None,
             found => Some(found?),
@@ -126,7 +127,9 @@ impl Gateway {
         let name = &bucket.name;
         Err(Failure::refused(match self.import(bucket).await? {
             Some(before) if before.position.phase == Phase::Finished => {
-                format!("the records of the last import into {name} are still being deleted")
+                format!(
+                    "the records of the last import into {name} are still being deleted; try again in a moment"
+                )
             }
             Some(Import { options: before, .. })
                 if (&before.remote, &before.bucket) != (&options.remote, &options.bucket) =>
@@ -136,6 +139,10 @@ impl Gateway {
                     before.remote, before.bucket
                 )
             }
+            Some(before) if options.deletes && before.options.url != options.url => format!(
+                "the last run read {}, and the remote is {} now. If that is the same store, import once without --delete, and check what it reports as vanished",
+                before.options.url, options.url
+            ),
             // Any user may have taken the name, and would get the data.
             before
                 if owner

@@ -182,7 +182,7 @@ impl Importer<'_> {
         );
         for (name, policy) in &export.policies {
             let mut rights = Rights::default();
-            let outcome = match minio::translate(policy)
+            let outcome = match minio::translate(policy, true)
                 .inspect(|translated| self.notes.extend(translated.notes.clone()))
                 .map(|translated| translated.text)
             {
@@ -358,17 +358,18 @@ impl Importer<'_> {
         }
         let inherits =
             account.claims["sa-policy"] != "embedded-policy" && account.session_policy["Statement"].is_null();
-        let (policy, is_enforced) = match (!inherits).then(|| minio::translate(&account.session_policy)) {
-            None => (None, true),
-            Some(Ok(translated)) => {
-                self.notes.extend(translated.notes);
-                (translated.text.or(Some(DENY_ALL.to_owned())), true)
-            }
-            Some(Err(why)) => {
-                self.notes.push(format!("its policy: {why}"));
-                (Some(DENY_ALL.to_owned()), false)
-            }
-        };
+        let (policy, is_enforced) =
+            match (!inherits).then(|| minio::translate(&account.session_policy, false)) {
+                None => (None, true),
+                Some(Ok(translated)) => {
+                    self.notes.extend(translated.notes);
+                    (translated.text.or(Some(DENY_ALL.to_owned())), true)
+                }
+                Some(Err(why)) => {
+                    self.notes.push(format!("its policy: {why}"));
+                    (Some(DENY_ALL.to_owned()), false)
+                }
+            };
         let texts: Vec<_> = account
             .name
             .iter()

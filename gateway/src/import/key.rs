@@ -102,8 +102,10 @@ impl<'a> KeyImport<'a> {
     async fn all(mut self, there: &'a [Listed]) -> Result<Progress, Failure> {
         let mut here = self.here().await?;
         if !here.is_changed {
-            let has_copied = self.copy(there, &here).await?;
-            if self.remove_vanished(there, &here).await? || has_copied {
+            if self.copy(there, &here).await? {
+                here = self.here().await?;
+            }
+            if !here.is_changed && self.remove_vanished(there, &here).await? {
                 here = self.here().await?;
             }
         }
@@ -189,6 +191,13 @@ impl<'a> KeyImport<'a> {
                     ),
                 ),
             };
+            if let Some(latest) = there
+                .first()
+                .filter(|latest| kind == ExceptionKind::Vanished && info.last_modified >= latest.time)
+                && info.is_latest
+            {
+                self.report(ExceptionKind::Failed, &latest.version, "it is the latest version at the source, but a vanished one hides it here; --delete removes that");
+            }
             has_deleted |= kind == ExceptionKind::Deleted;
             self.report(kind, &info.version_id.to_string(), &detail);
         }

@@ -15,7 +15,7 @@ use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, IMPORTED, LIFECYCLE, OBJECT_LOCK, POLICY, PUBLIC_ACCESS},
     policy::{Policy, PolicyOf},
 };
-use ashlar_types::GroupId;
+use ashlar_types::{GroupId, Versioning};
 use std::{collections::BTreeMap, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -75,6 +75,17 @@ impl Plan {
                 .exceptions
                 .extend(remark.map(|(kind, why)| exception(kind, "", "", &format!("{name}: {why}"))));
         }
+        if let Some(bucket) = &self.bucket
+            && self.traits.versioning != Versioning::Enabled
+            && gateway.buckets.versioning(bucket).await? == Versioning::Enabled
+        {
+            progress.exceptions.push(exception(
+                ExceptionKind::Note,
+                "",
+                "",
+                "versioning: it is enabled here, but not at the source",
+            ));
+        }
         Ok(Progress { settings: Some(import.imported), ..progress })
     }
 }
@@ -107,17 +118,18 @@ impl SettingsImport<'_> {
                 if let Some((bucket, _)) = self.plan.target() {
                     self.gateway.buckets.set_document(bucket, name, there.clone()).await?;
                 }
-                let start = format!("the rules wait for `ashlar bucket lifecycle start {}`", self.plan.name);
-                remark = match &there {
-                    None => Some((ExceptionKind::Deleted, "removed at the source".to_owned())),
-                    Some(_) => (name == LIFECYCLE).then_some((ExceptionKind::Note, start)),
-                };
+                remark =
+                    there.is_none().then(|| (ExceptionKind::Deleted, "removed at the source".to_owned()));
+                self.documents.remove(name);
+                self.documents.extend(there.clone().map(|there| (name.to_owned(), there)));
             }
         }
         self.imported.remove(name);
         self.imported.extend(there.as_ref().map(|there| (name.to_owned(), hash(there))));
-        self.documents.remove(name);
-        self.documents.extend(there.map(|there| (name.to_owned(), there)));
+        // Rules that were started have a mark at their end.
+        if name == LIFECYCLE && there.is_some() && self.documents.get(name) == there.as_ref() {
+            return note(&format!("the rules wait for `ashlar bucket lifecycle start {}`", self.plan.name));
+        }
         Ok(remark)
     }
 
@@ -162,6 +174,7 @@ impl SettingsImport<'_> {
 
     async fn check_manual(&self, name: &str, how: &str) -> Result<Remark, Trouble> {
         let (gateway, source) = (self.gateway, &self.source);
+        let mut how = how.to_owned();
         let is_there = match name {
             "quota" if source.remote.kind != Kind::Minio => false,
             "quota" => match source
@@ -171,11 +184,15 @@ impl SettingsImport<'_> {
                 Err(error) if !error.is_outage() => {
                     return Ok(Some((
                         ExceptionKind::Note,
-                        "unknown, because the remote's keys cannot read it".to_owned(),
+                        "unknown, because the remote's keys lack admin:GetBucketQuota".to_owned(),
                     )));
                 }
-                quota => serde_json::from_slice::<serde_json::Value>(&quota?)
-                    .is_ok_and(|quota| quota["quota"].as_u64().max(quota["size"].as_u64()) > Some(0)),
+                quota => {
+                    let quota: serde_json::Value = serde_json::from_slice(&quota?).unwrap_or_default();
+                    let bytes = quota["quota"].as_u64().max(quota["size"].as_u64()).unwrap_or(0);
+                    how = format!("`ashlar bucket quota {} --bytes {bytes}`", self.plan.name);
+                    bytes > 0
+                }
             },
             // MinIO has no ACLs.
             "acl" if source.remote.kind == Kind::Minio => false,

@@ -105,6 +105,15 @@ fn has_status(error: &Error, wanted: u16) -> bool {
     matches!(error, Error::Refused { status, .. } if *status == wanted)
 }
 
+/// Names what a lack of rights is about.
+pub(super) fn denied(error: Error, what: &str) -> Trouble {
+    if error.has_code("AccessDenied") {
+        Trouble::Refused(format!("the remote's keys may not read {what}; they need s3:Get* and s3:List*"))
+    } else {
+        error.into()
+    }
+}
+
 /// Whether the error says that a setting is not set, or that the store has no such settings.
 fn is_unset(error: &Error) -> bool {
     has_status(error, 501)
@@ -160,8 +169,10 @@ impl Source {
         }
     }
 
-    pub(super) async fn setting(&self, name: &str) -> Result<Bytes, Error> {
-        self.optional(&format!("/{}?{name}=", self.bucket)).await
+    pub(super) async fn setting(&self, name: &str) -> Result<Bytes, Trouble> {
+        self.optional(&format!("/{}?{name}=", self.bucket))
+            .await
+            .map_err(|error| denied(error, &format!("the bucket's {name}")))
     }
 
     pub(super) async fn page(
@@ -316,12 +327,8 @@ impl Source {
         version: &str,
         name: &str,
     ) -> Result<Option<Element>, Trouble> {
-        match self.optional(&self.target(key, version, &format!("{name}="))).await {
-            Err(error) if has_status(&error, 403) => {
-                Err(Trouble::Refused(format!("the remote's keys may not read its {name}")))
-            }
-            document => Ok(settings::content(&document?)?),
-        }
+        let document = self.optional(&self.target(key, version, &format!("{name}="))).await;
+        Ok(settings::content(&document.map_err(|error| denied(error, &format!("its {name}")))?)?)
     }
 
     pub(super) async fn tags(

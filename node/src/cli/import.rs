@@ -15,7 +15,7 @@ use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use clap::{Args, Subcommand};
 use report::{Report, Ticker};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 const POLL: Duration = Duration::from_millis(100);
 /// The node that the command talks to may be away for so long.
@@ -104,6 +104,12 @@ impl Import {
         let mut client = if self.dry_run { admin.open().await? } else { admin.open_to_change().await? };
         let (mut report, mut started, is_one) =
             (Report::new(admin.json, self.dry_run), Vec::new(), requests.len() == 1);
+        let whole = self
+            .source
+            .as_deref()
+            .map(|source| source.trim_end_matches('/'))
+            .filter(|source| !source.contains('/'));
+        let listed: BTreeSet<_> = requests.iter().map(|request| request.bucket.clone()).collect();
         for request in requests {
             let from = format!("{}/{}", request.remote, request.bucket);
             let begun = match self.dry_run {
@@ -122,6 +128,16 @@ impl Import {
                 }
                 begun => begun.with_context(|| format!("cannot import {from}"))?,
             }
+        }
+        if let Some(remote) = whole {
+            let imports = client.call(wire::ImportStatusRequest::default()).await?.imports;
+            let is_gone = |from: &str| {
+                from.split_once('/').is_some_and(|(of, bucket)| of == remote && !listed.contains(bucket))
+            };
+            imports
+                .into_iter()
+                .filter(|state| is_gone(&state.from))
+                .for_each(|state| report.add_vanished(state.bucket));
         }
         if self.no_wait {
             return report.end_with_started(started);

@@ -75,6 +75,16 @@ pub fn stored(name: &str, document: &[u8], bucket: &str) -> S3Result<Option<Stri
             .filter(|text| *text != RequestPayment::default().to_text())),
         LIFECYCLE => {
             let root = documents::of(Operation::PutBucketLifecycleConfiguration).read(document)?;
+            let lacks_days = |rule: &&Element| {
+                rule.child("NoncurrentVersionExpiration")
+                    .is_some_and(|action| action.child("NoncurrentDays").is_none())
+            };
+            if let Some(rule) = root.children("Rule").find(lacks_days) {
+                let id = rule.child_text("ID").unwrap_or_default();
+                return Err(S3Error::new(ErrorCode::MalformedXML).message(format!(
+                    "the rule {id} expires old versions without NoncurrentDays, which S3 requires"
+                )));
+            }
             Ok(Some(Lifecycle::read_new(&root, Parts::Anywhere)?.to_text()))
         }
         _ => Err(ErrorCode::MalformedPolicy.into()),

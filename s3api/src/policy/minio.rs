@@ -97,7 +97,10 @@ fn document(statements: &[Statement]) -> String {
 }
 
 /// The error says why a Deny cannot be enforced.
-pub fn translate(policy: &Value) -> Result<Translated, String> {
+///
+/// MinIO shows every user the buckets that they may list, so `of_user` adds the right for that. The policy of a service
+/// account does not get it, because it would see all buckets of its parent.
+pub fn translate(policy: &Value, of_user: bool) -> Result<Translated, String> {
     let given = match &policy["Statement"] {
         Value::Array(list) => list.as_slice(),
         Value::Null if policy.get("Statement").is_some() => &[],
@@ -132,6 +135,14 @@ pub fn translate(policy: &Value) -> Result<Translated, String> {
             Err(why) => return Err(format!("its Deny in statement {number} cannot be enforced: {why}")),
         }
     }
+    let lists = |statement: &Statement| {
+        statement.effect == "Allow"
+            && statement.condition.is_empty()
+            && includes(&statement.action, "s3:ListBucket")
+    };
+    if of_user && kept.iter().any(lists) {
+        kept.push(Statement::everywhere("Allow", "s3:ListAllMyBuckets"));
+    }
     let text = (!kept.is_empty()).then(|| document(&kept));
     text.iter()
         .try_for_each(|text| Policy::accept(text, PolicyOf::User).map(drop))
@@ -140,6 +151,15 @@ pub fn translate(policy: &Value) -> Result<Translated, String> {
 }
 
 impl Statement {
+    fn everywhere(effect: &str, action: &str) -> Self {
+        Self {
+            effect: effect.to_owned(),
+            action: [action.to_owned()].into(),
+            resource: ["*".to_owned()].into(),
+            ..Self::default()
+        }
+    }
+
     fn sorted(mut self) -> Self {
         self.condition
             .values_mut()
@@ -182,14 +202,7 @@ impl Statement {
     }
 
     fn deny(mut self) -> Vec<Self> {
-        let only = |name: &str| Names::from([name.to_owned()]);
-        let all_admin = || Self {
-            effect: "Deny".to_owned(),
-            action: only("admin:*"),
-            resource: only("*"),
-            ..Self::default()
-        };
-        let admin = self.remove_actions("admin:").then(all_admin);
+        let admin = self.remove_actions("admin:").then(|| Self::everywhere("Deny", "admin:*"));
         add_covered(&mut self.action, &COVERED);
         self.resource.extend(buckets_of(&self.resource));
         let rest = (admin.is_none() || self.has_actions()).then_some(self);
@@ -202,7 +215,7 @@ mod tests {
     use super::*;
 
     fn statements(given: Value) -> Result<Value, String> {
-        let text = translate(&json!({ "Statement": given }))?.text;
+        let text = translate(&json!({ "Statement": given }), true)?.text;
         Ok(text.map_or(Value::Null, |text| serde_json::from_str::<Value>(&text).unwrap()["Statement"].take()))
     }
 

@@ -39,6 +39,7 @@ fn options(request: &wire::StartImportRequest) -> Result<(Options, BucketName), 
     let name = bucket_name(if to.is_empty() { &bucket } else { &to })?;
     Ok((
         Options {
+            url: String::new(),
             remote,
             bucket,
             deletes: delete,

@@ -19,6 +19,7 @@ pub(super) struct Report {
     complete: bool,
     dry_run: bool,
     imports: Vec<wire::ImportState>,
+    vanished_buckets: Vec<String>,
     #[serde(skip)]
     is_json: bool,
 }
@@ -71,7 +72,7 @@ impl Ticker {
 
 impl Report {
     pub(super) fn new(is_json: bool, dry_run: bool) -> Self {
-        Self { complete: true, dry_run, imports: Vec::new(), is_json }
+        Self { complete: true, dry_run, imports: Vec::new(), vanished_buckets: Vec::new(), is_json }
     }
 
     pub(super) fn add(&mut self, mut state: wire::ImportState) {
@@ -81,6 +82,16 @@ impl Report {
             state.exceptions = Vec::new();
         }
         self.imports.push(state);
+    }
+
+    pub(super) fn add_vanished(&mut self, bucket: String) {
+        if !self.is_json {
+            println!(
+                "{}: the source no longer lists this bucket. It is kept here, also with --delete",
+                bucket
+            );
+        }
+        self.vanished_buckets.push(bucket);
     }
 
     pub(super) fn end(self) -> anyhow::Result<()> {
