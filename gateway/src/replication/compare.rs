@@ -194,9 +194,9 @@ impl Link<'_> {
     fn id_there(&self, info: &VersionInfo, lane: Option<LaneId>) -> String {
         match self.foreign().map(|remote| remote.kind) {
             None => info.version_id.to_string(),
-            Some(Kind::Minio) => uuid(info),
-            Some(_) => lane
+            Some(kind) => lane
                 .and_then(|lane| info.metadata.lineage.as_ref()?.delivery(lane)?.remote_id.clone())
+                .or_else(|| (kind == Kind::Minio).then(|| uuid(info)))
                 .unwrap_or_default(),
         }
     }

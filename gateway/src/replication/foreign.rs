@@ -15,7 +15,7 @@ use ashlar_s3api::{
 };
 use ashlar_s3client::{Body, Error, Reply, between};
 use ashlar_types::{
-    PieceTag, Sealer, VersionId, VersionInfo,
+    ETag, PieceTag, Sealer, VersionId, VersionInfo,
     replication::{Changeable, Piece, Rule},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -89,6 +89,43 @@ impl Link<'_> {
 
     /// Returns the id that the version has there.
     pub(super) async fn send_foreign(
+        &self,
+        remote: &Arc<Remote>,
+        version: &Outgoing,
+        rule: Option<&Rule>,
+    ) -> Result<Option<String>, Failure> {
+        let (info, own) = (&version.info, version.info.version_id.to_string());
+        let is_imported =
+            info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.import_run().is_some());
+        let id = if is_imported && self.has_foreign(remote, info, &own).await? {
+            own
+        } else {
+            match Box::pin(self.store_foreign(remote, version, rule)).await {
+                // MinIO refuses a replica that it has, as after a lost response.
+                Err(_)
+                    if remote.kind == Kind::Minio && self.has_foreign(remote, info, &uuid(info)).await? =>
+                {
+                    uuid(info)
+                }
+                stored => return stored,
+            }
+        };
+        self.change_foreign(remote, info, &id).await.map(|()| Some(id))
+    }
+
+    /// Whether the store shows that it has the version under this id.
+    async fn has_foreign(&self, remote: &Remote, info: &VersionInfo, id: &str) -> Result<bool, Failure> {
+        let target = format!("{}?versionId={}", path(&self.destination.bucket, &info.key), encoded(id));
+        match remote.client.retrying(Method::HEAD, &target, HeaderMap::new(), Bytes::new()).await {
+            Ok(mut reply) => Ok(reply.next().await?.is_none()
+                && reply.header("etag").is_some_and(|etag| ETag::parse(etag) == info.etag)),
+            Err(error) if error.is_outage() => Err(error.into()),
+            Err(error) => Ok(info.delete_marker
+                && matches!(error, Error::Refused { status: StatusCode::METHOD_NOT_ALLOWED, .. })),
+        }
+    }
+
+    async fn store_foreign(
         &self,
         remote: &Arc<Remote>,
         version: &Outgoing,

@@ -87,6 +87,15 @@ impl IdentityService {
                 author.user
             )));
         }
+        if to.remote.is_none()
+            && self.remote(to.bucket.as_str()).await.is_ok()
+            && self.source(to.bucket.as_str()).await.is_err()
+        {
+            return Err(Status::invalid_argument(format!(
+                "{to} is a remote: write --to {to}/{}",
+                bucket.name
+            )));
+        }
         let cannot =
             |failure: Failure| Status::failed_precondition(format!("Cannot replicate to {to}: {failure}"));
         let mut warnings = gateway.prepare_destination(&bucket, &to).await.map_err(cannot)?;
