@@ -40,10 +40,14 @@ def cheap_receiver(port):
 
 
 def event_cost(world):
+    runs = []
+
     def puts(*more):
-        words = ["--bucket", "speed", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
+        # Without --keep, the garbage collection of one run would add to the load of the next.
+        words = ["--bucket", "speed", "--keep", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
         (operation,) = world.cluster.load(*words, "--time", f"{SECONDS}s", *more)
         assert not operation["errors"]
+        runs.append(operation)
         return operation["requests"] / SECONDS
 
     def delays(arrivals):
@@ -69,6 +73,7 @@ def event_cost(world):
     )
     print(f"commit to receiver, p50 and p99: {half[49]:.0f} and {half[98]:.0f} ms at half load, ", end="")
     print(f"{full[49]:.0f} and {full[98]:.0f} ms at full load")
+    print(f"p99 of the PUTs themselves at half load: {runs[-1]['latency_ms']['p99']:.0f} ms")
     assert ratio >= 0.85 and half[98] < 100 and full[98] < 1000
 
 

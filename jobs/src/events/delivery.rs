@@ -4,7 +4,12 @@
 //! events, and skips none. The first delivery of each event is in order for its key.
 
 use crate::{context::Context, runner::JobError};
-use ashlar_catalog::{Ask, ask, command::Done, notify::NotifyCommand};
+use ashlar_catalog::{
+    ask::{self, Question},
+    command::Done,
+    notify::NotifyCommand,
+    query::Query,
+};
 use ashlar_gateway::{
     events::{
         sink::{Message, Sink, send_all},
@@ -24,7 +29,7 @@ use std::{
 
 const PAGE: u32 = 512;
 /// Between two reads of a queue that has no whole page, and of one that has been empty for a while.
-const POLL: Duration = Duration::from_millis(10);
+const POLL: Duration = Duration::from_millis(5);
 const IDLE_POLL: Duration = Duration::from_millis(50);
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// Between two commands that remove delivered events. A new leader repeats those of so long.
@@ -33,7 +38,6 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Longer than the job's back-off.
 const LEASE: Duration = Duration::from_secs(2);
-const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Dropping it ends the task.
 pub(super) struct Delivery {
@@ -153,15 +157,18 @@ impl Worker {
         let gateway = Arc::clone(&self.gateway);
         let (member, name) = (&gateway.member, self.target.info.name.clone());
         if self.unsent.is_empty() {
-            // The local read is free; the other one also proves that this node still leads.
+            // This replica has only committed events. A leader that was deposed unnoticed repeats some, which is allowed.
+            let tables =
+                member.metadata_node.tables(self.group).ok_or("this node has no replica of the group")?;
             let queues = super::queues(member, self.group)?;
             if queues.by_name.get(&name).is_none_or(|queue| queue.events == 0 || queue.last <= self.read) {
                 return Ok(0);
             }
-            let page = member
-                .metadata
-                .ask(self.group, ask::Queued { queue: name, after: self.read, limit: PAGE }, DEADLINE)
-                .await?;
+            let page = ask::Queued::unpack(tables.query(&Query::Queued {
+                queue: name,
+                after: self.read,
+                limit: PAGE,
+            })?)?;
             self.unsent = page.events.iter().map(|event| self.message(event)).collect();
             self.read = page.events.last().map_or(self.read, |event| event.number);
         }
