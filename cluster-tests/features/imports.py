@@ -79,7 +79,11 @@ def history(world, there, remote, bucket):
     assert here.head_object(Bucket=bucket, Key="locked").items() >= LOCK.items()
     report = imported(world, source, "--delete", "--read")
     assert (exceptions(report), report["by_content"]) == ([("deleted", KEY)], 6), report
-    assert not (found := differences(here, there, bucket)), found
+    # SeaweedFS gives a version a new time when its legal hold changes. An imported version keeps the time that it had.
+    if remote != "seaweed":
+        assert not (found := differences(here, there, bucket)), found
+    assert [entry[:2] for entry in versions(here, bucket)] == [entry[:2] for entry in versions(there, bucket)]
+    assert here.get_object_legal_hold(Bucket=bucket, Key="locked")["LegalHold"] == {"Status": "OFF"}
 
 
 def changed_on_both_sides(world, there, remote, bucket):

@@ -40,6 +40,7 @@ def cluster(world, offset=100):
     with tempfile.TemporaryDirectory(dir=world.folder) as folder:
         site = World(world.ashlar, pathlib.Path(folder), world.port + offset)
         subprocess.run([world.ashlar, "key", "new", site.folder / "keys"], check=True, capture_output=True)
+        site.cluster.capacity = "3 GiB"
         site.cluster.settings += f'key_file = "{folder}/keys"\ns3.customer_keys_over_http = true\n'
         try:
             site.cluster.form(3)

@@ -16,12 +16,12 @@ from world import ROOT_KEYS, error, until
 
 SECONDS = 5
 ROUNDS = 3
-DATA = {"small": (5000, 4 << 10), "large": (12, 16 << 20)}
+DATA = {"small": (5000, 4 << 10), "large": (40, 16 << 20)}
 ENABLED = {"VersioningConfiguration": {"Status": "Enabled"}}
 
 
-def puts(site, bucket, *more, seconds=SECONDS, size="4KiB"):
-    words = ["--bucket", bucket, "--keep", "--mix", "put", "--size", size, "--clients", "64", "--warm-up", "1s"]
+def puts(site, bucket, *more, seconds=SECONDS):
+    words = ["--bucket", bucket, "--keep", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
     (operation,) = site.cluster.load(*words, "--time", f"{seconds}s", *more)
     assert not operation["errors"]
     return operation["requests"] / seconds
@@ -63,13 +63,15 @@ def replication_cost(world):
 
 
 def pending_memory(world):
-    """The caches are full after a quarter."""
+    """With delete markers, the quickest versions to write. The first 500,000 fill the caches."""
     with stores.cluster(world) as site:
         replicate_to_dead_site(world, site, ["waiting"])
-        sizes = []
-        for pending in (250_000, 500_000, 1_000_000):
-            while state(site, "waiting")["pending"] < pending:
-                puts(site, "waiting", size="1B")
+        s3, sizes = site.s3(), []
+        for pending in (500_000, 1_000_000, 2_000_000):
+            for first in range(state(site, "waiting")["pending"], pending, 1000):
+                keys = [{"Key": f"key-{number:07}"} for number in range(first, first + 1000)]
+                s3.delete_objects(Bucket="waiting", Delete={"Objects": keys, "Quiet": True})
+            assert state(site, "waiting")["pending"] == pending
             texts = [pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in site.cluster.nodes]
             sizes.append(max(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) >> 10 for text in texts))
             print(f"{state(site, 'waiting')['pending']} pending versions: {sizes[-1]} MiB", flush=True)

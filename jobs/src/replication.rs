@@ -21,7 +21,7 @@ use lane::LaneTask;
 use metrics::{Gauge, gauge};
 use std::{collections::BTreeMap, time::Duration};
 
-const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(250);
 /// The recovery point of an idle bucket advances in such steps.
 const TICK: Duration = Duration::from_secs(10);
 
