@@ -56,7 +56,7 @@ impl BackupGrace {
 
     pub fn warning(&self, now: Timestamp) -> Option<Warning> {
         let days = now.0.saturating_sub(self.newest?.0) / DAY_MS;
-        (days >= FORGOTTEN_DAYS).then(|| Warning {
+        (days >= FORGOTTEN_DAYS).then(|| Warning { code: "backup-old", fields: [].into(),
             what: format!(
                 "the newest backup of the metadata is {days} days old, so transitions since then free no space"
             ),

@@ -129,6 +129,8 @@ pub fn warnings(runner: &Runner<Context>) -> Vec<Warning> {
         let Pause::Until(until) = context.pause(job) else { return None };
         let until = until.map(|until| format!(" until {}", Outlook::minute(until.0))).unwrap_or_default();
         Some(Warning {
+            code: "job-paused",
+            fields: [("job", job.name.to_string())].into(),
             what: format!("background job {} is paused{until}", job.name),
             to_do: format!("run `ashlar jobs resume {}` to continue it", job.name),
         })
@@ -141,6 +143,8 @@ pub fn warnings(runner: &Runner<Context>) -> Vec<Warning> {
         }
     }
     let troubled = troubled.into_iter().map(|(job, nodes)| Warning {
+        code: "job-stuck",
+        fields: [("job", job.to_string())].into(),
         what: format!(
             "background job {job} is stuck or overdue on {} {}",
             counted(nodes.len(), "node"),

@@ -43,6 +43,8 @@ impl WaitingRules {
             named = format!("{named} and {more} more");
         }
         Some(Warning {
+            code: "lifecycle-waiting",
+            fields: [("bucket", first.to_string())].into(),
             what: format!("lifecycle rules of an earlier build or an import are not applied to {named}"),
             to_do: format!(
                 "`ashlar bucket lifecycle plan {first}` shows what they would delete; `ashlar bucket lifecycle start {first}` applies them"

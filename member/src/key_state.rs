@@ -58,6 +58,8 @@ pub(crate) fn of_nodes(member: &Member) -> KeysOfNodes {
 pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
     let nodes = of_nodes(member);
     let locked = nodes.locked().map(|what| Warning {
+        code: "keys-locked",
+        fields: [].into(),
         what,
         to_do: match &*member.vault_trouble.borrow() {
             Some(trouble) if member.store.keyring().is_locked() => format!(
@@ -77,6 +79,8 @@ pub fn warning(member: &Member) -> Option<Warning> {
     let (keyring, keys) = (member.store.keyring(), keys(member));
     let is_needed = keyring.is_needed() || (!keys.mark.is_empty() && member.upkeep.get(USED).is_some());
     (is_needed && !keyring.is_locked() && !keys.copied).then(|| Warning {
+        code: "keys-without-backup",
+        fields: [].into(),
         what: "the store's keys have no backup, and encrypted objects cannot be read without them".into(),
         to_do: "run `ashlar key backup FILE` and keep the file off these machines".into(),
     })

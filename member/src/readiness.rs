@@ -24,7 +24,9 @@ impl Member {
 
     pub fn clock_warnings(&self) -> impl Iterator<Item = Warning> + use<> {
         let to_do = "it refuses signed requests; set its clock, and run a time daemon such as chrony";
-        self.wrong_clocks().into_values().map(move |what| Warning { what, to_do: to_do.into() })
+        self.wrong_clocks()
+            .into_iter()
+            .map(move |(node, what)| Warning::new("clock-wrong", what, to_do).with("node", node))
     }
 
     /// Missing keys count only while another node has them: otherwise no node would be ready, although all can serve

@@ -91,6 +91,8 @@ impl EarlierPolicies {
         let (State::Counting(count @ 1..) | State::Counted(count @ 1..)) = self.state() else { return None };
         let (policies, were) = if count == 1 { ("policy", "was") } else { ("policies", "were") };
         Some(Warning {
+            code: "policies-unchecked",
+            fields: [].into(),
             what: format!(
                 "{count} {policies} {were} stored by an earlier build and may be evaluated differently now"
             ),

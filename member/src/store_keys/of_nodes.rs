@@ -46,6 +46,8 @@ impl KeysOfNodes {
 
     pub(crate) fn lacking(&self) -> Option<Warning> {
         Some(Warning {
+            code: "key-missing",
+            fields: [].into(),
             what: format!(
                 "objects are encrypted with a key that is missing on {}",
                 self.named(|keys| keys.lack_one)?
@@ -68,6 +70,8 @@ impl KeysOfNodes {
             Some(if mark.is_empty() { format!("none on {nodes}") } else { nodes })
         });
         (marks.len() > 1).then(|| Warning {
+            code: "keys-differ",
+            fields: [].into(),
             what: format!("nodes run with different keys ({})", alike.collect::<Vec<_>>().join(" / ")),
             to_do: "give all nodes the same `key_file`, containing every key that any of them has used, \
                 and restart them"

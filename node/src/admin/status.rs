@@ -103,7 +103,10 @@ fn of(running: &Running) -> wire::StatusReply {
 }
 
 fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
-    let warning = |Warning { what, to_do }| wire::Warning { what, to_do };
+    let warning = |Warning { code, fields, what, to_do }| {
+        let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        wire::Warning { what, to_do, code: code.to_owned(), fields }
+    };
     wire::Verdict {
         level: verdict.level.name().into(),
         line: verdict.line,

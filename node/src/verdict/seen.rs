@@ -226,15 +226,21 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         let outlook = running.certificate(*id).filter(|outlook| outlook.state(now) != "ok")?;
         let day = Outlook::day(outlook.expires.0);
         Some(Warning {
+            code: "certificate-overdue",
+            fields: [("node", id.to_string())].into(),
             what: format!("the certificate of node {id} expires on {day}, and its renewal is overdue"),
             to_do: "check that node's log for the cause".into(),
         })
     };
     let of_drives = running.drives.warnings().into_iter().map(|what| Warning {
+        code: "drive-recovered",
+        fields: [("node", running.identity.node.to_string())].into(),
         what,
         to_do: "check the device; `ashlar drive inspect` shows more while the node is stopped".into(),
     });
     let copies = running.jobs.copies.problem(running.env.clock.monotonic()).map(|problem| Warning {
+        code: "metadata-copy-failed",
+        fields: [].into(),
         what: format!("cannot store a new copy of the metadata on any drive: {problem}"),
         to_do: "free space on the drives, or run `ashlar backup metadata DIR`".into(),
     });

@@ -8,10 +8,6 @@ use ashlar_placement::{DriveState, NodeState};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId};
 use std::collections::BTreeMap;
 
-fn warning(what: impl Into<String>, to_do: impl Into<String>) -> Warning {
-    Warning { what: what.into(), to_do: to_do.into() }
-}
-
 /// The most urgent first.
 pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
     let mut warnings = Vec::new();
@@ -34,13 +30,14 @@ pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
 fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
     let Some(report) = &seen.restore else { return };
     if !report.drives_left.is_empty() {
-        warnings.push(warning(
+        warnings.push(Warning::new("restore-searching", 
             format!("drives that were not searched for shards since the restore: {}", listed(&report.drives_left)),
             "start all nodes and wait; remove the drives and nodes that are lost. `ashlar jobs` shows the progress",
         ));
     }
     if !report.groups_left.is_empty() {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "restore-checking",
             format!(
                 "metadata groups whose objects were not checked since the restore: {}",
                 listed(&report.groups_left)
@@ -56,7 +53,7 @@ fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
     };
     let (readable, unreadable, later) =
         (report.readable_objects, report.unreadable_objects, report.later_shards);
-    warnings.push(warning(
+    warnings.push(Warning::new("restore-unconfirmed", 
         format!(
             "{when}, {readable} objects are readable and {unreadable} are not; {later} shards ({}) belong to later \
              writes or to deleted objects",
@@ -75,7 +72,8 @@ fn listed(numbers: &[impl ToString]) -> String {
 
 fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {
     if let chunks @ 1.. = seen.lost_chunks() {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "objects-unreadable",
             format!("chunks of objects that have too few shards to be read: {chunks}"),
             "`ashlar objects --unreadable` lists the objects; upload them again, or delete them",
         ));
@@ -88,14 +86,19 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
         damaged.entry(*node).or_default().push(*group);
     }
     for (node, groups) in damaged {
-        warnings.push(warning(
-            format!("node {node} has damaged replicas of these metadata groups: {}", listed(&groups)),
-            "they are replaced automatically while their group has a leader; see `ashlar group list`",
-        ));
+        warnings.push(
+            Warning::new(
+                "replicas-damaged",
+                format!("node {node} has damaged replicas of these metadata groups: {}", listed(&groups)),
+                "they are replaced automatically while their group has a leader; see `ashlar group list`",
+            )
+            .with("node", node),
+        );
     }
     let unsettled = seen.unsettled_groups();
     if !unsettled.is_empty() {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "voters-changing",
             format!("metadata groups that are changing their voters: {}", listed(&unsettled)),
             "this ends automatically once the new voters have caught up; see `ashlar group list`",
         ));
@@ -103,7 +106,7 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
     let alone: Vec<GroupId> =
         seen.map.groups.iter().filter(|(_, group)| group.voters.len() == 1).map(|(id, _)| *id).collect();
     if !alone.is_empty() && seen.map.margin_domain() != FailureDomain::Drive {
-        warnings.push(warning(
+        warnings.push(Warning::new("single-voter", 
             format!("metadata groups with a single voter, which stop if that node fails: {}", listed(&alone)),
             "use at least three nodes; until then, `ashlar group recover` can continue from another node's replica",
         ));
@@ -120,19 +123,26 @@ fn moves(seen: &Seen, warnings: &mut Vec<Warning>) {
         .filter(|(id, drive)| map.is_leaving(**id) && drive.state != DriveState::Lost && !drive.is_emptied());
     let (removed, draining): (Vec<DriveId>, Vec<_>) =
         leaving.map(|(id, _)| *id).partition(|id| map.is_removed(*id));
-    for (drives, what, to_do) in [
+    for (drives, code, what, to_do) in [
         (
             removed,
+            "drives-rebuilding",
             "removed drives whose shards are being rebuilt",
             "wait for the rebuild before you remove or stop more",
         ),
-        (draining, "drives that are being drained", "keep them connected until they are `out`"),
+        (
+            draining,
+            "drives-draining",
+            "drives that are being drained",
+            "keep them connected until they are `out`",
+        ),
     ] {
         if !drives.is_empty() {
             let left = slots()
                 .filter(|slot| slot.current.is_some_and(|drive| drives.binary_search(&drive).is_ok()))
                 .count();
-            warnings.push(warning(
+            warnings.push(Warning::new(
+                code,
                 format!("{what}: {} ({left} {} left)", listed(&drives), counted(left, "slot")),
                 to_do,
             ));
@@ -140,7 +150,8 @@ fn moves(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
     let moving = slots().filter(|slot| slot.next.is_some()).count();
     if moving > 0 && warnings.len() == before {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "slots-moving",
             format!("slots of placement groups that are moving: {moving}"),
             "the rebalance ends automatically",
         ));
@@ -149,33 +160,46 @@ fn moves(seen: &Seen, warnings: &mut Vec<Warning>) {
 
 fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
     for group in seen.map.groups.keys().filter(|group| !seen.is_led(**group)) {
-        warnings.push(warning(
-            format!("metadata group {group} has no leader known to this node"),
-            "start the nodes that vote in it; `ashlar group list` shows them",
-        ));
+        warnings.push(
+            Warning::new(
+                "group-without-leader",
+                format!("metadata group {group} has no leader known to this node"),
+                "start the nodes that vote in it; `ashlar group list` shows them",
+            )
+            .with("group", group),
+        );
     }
     let mut failed: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
     for (group, node) in seen.failed_replicas.iter().filter(|(_, node)| seen.is_up(*node)) {
         failed.entry(*node).or_default().push(group.to_string());
     }
     for (node, groups) in failed {
-        warnings.push(warning(
-            format!("node {node} has failed replicas of these metadata groups: {}", groups.join(", ")),
-            "check its log and its disk, then restart it (not needed if the disk was only full)",
-        ));
+        warnings.push(
+            Warning::new(
+                "replicas-failed",
+                format!("node {node} has failed replicas of these metadata groups: {}", groups.join(", ")),
+                "check its log and its disk, then restart it (not needed if the disk was only full)",
+            )
+            .with("node", node),
+        );
     }
 }
 
 fn space(seen: &Seen, warnings: &mut Vec<Warning>) {
     for node in seen.short.iter().filter(|node| seen.is_up(**node)) {
-        warnings.push(warning(
-            format!("node {node} has no space for metadata: the groups that it leads refuse new objects"),
-            "free space on the device of its `data_dir`; it resumes automatically",
-        ));
+        warnings.push(
+            Warning::new(
+                "metadata-disk-full",
+                format!("node {node} has no space for metadata: the groups that it leads refuse new objects"),
+                "free space on the device of its `data_dir`; it resumes automatically",
+            )
+            .with("node", node),
+        );
     }
     let filling: Vec<_> = seen.filling.difference(&seen.short).filter(|node| seen.is_up(**node)).collect();
     if !filling.is_empty() {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "metadata-disk-filling",
             format!(
                 "nodes whose metadata disk has passed {FILLING_PERCENT} %, so that small objects go to the \
                  drives: {}",
@@ -195,14 +219,18 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
         let needed = seen.map.profiles.get(&id).map_or(0, |profile| usize::from(profile.ack_quorum()));
         let taking = seen.map.drives_of(id).filter(|drive| seen.takes_shards(*drive)).count();
         if taking < needed {
-            warnings.push(warning(
-                format!(
-                    "storage class {class} cannot store objects: {taking} of its drives accept \
+            warnings.push(
+                Warning::new(
+                    "class-unwritable",
+                    format!(
+                        "storage class {class} cannot store objects: {taking} of its drives accept \
                     shards, a write needs {needed}"
-                ),
-                "bring its drives back, free space on them, or add drives with `ashlar drive add`; \
+                    ),
+                    "bring its drives back, free space on them, or add drives with `ashlar drive add`; \
                  transitions wait until then",
-            ));
+                )
+                .with("class", class),
+            );
         }
     }
 }
@@ -210,7 +238,8 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
 fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
     let Availability { taking, full, needed, .. } = availability;
     if availability.is_full() {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "store-full",
             format!(
                 "the store is full: {full} drives are full, {taking} accept new shards, a write needs \
                  {needed}"
@@ -225,7 +254,8 @@ fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
             },
         ));
     } else if taking < needed {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "too-few-drives",
             format!("too few drives to write: {taking} are available, a write needs {needed}"),
             "bring back the nodes and drives listed below",
         ));
@@ -236,10 +266,14 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
     for (id, node) in
         seen.map.nodes.iter().filter(|(id, node)| node.state != NodeState::Out && !seen.is_up(**id))
     {
-        warnings.push(warning(
-            format!("node {id} ({}) does not answer", node.rpc),
-            "start it, or check its network connection",
-        ));
+        warnings.push(
+            Warning::new(
+                "node-down",
+                format!("node {id} ({}) does not answer", node.rpc),
+                "start it, or check its network connection",
+            )
+            .with("node", id),
+        );
     }
 }
 
@@ -251,10 +285,15 @@ fn drives(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
         let node = drive.node;
         match seen.drive(*id) {
             DriveSeen::Good => {}
-            DriveSeen::NearlyFull => warnings.push(warning(
-                format!("drive {id} of node {node} is nearly full"),
-                "delete objects, add drives with `ashlar drive add`, or add nodes before it fills up",
-            )),
+            DriveSeen::NearlyFull => warnings.push(
+                Warning::new(
+                    "drive-nearly-full",
+                    format!("drive {id} of node {node} is nearly full"),
+                    "delete objects, add drives with `ashlar drive add`, or add nodes before it fills up",
+                )
+                .with("node", node)
+                .with("drive", id),
+            ),
             // The warning about the full store covers it.
             DriveSeen::Full if availability.is_full() => {}
             DriveSeen::Full => {
@@ -266,13 +305,25 @@ fn drives(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
                          to other drives meanwhile",
                     ),
                 };
-                warnings.push(warning(format!("drive {id} of node {node} is full{why}"), to_do));
+                warnings.push(
+                    Warning::new("drive-full", format!("drive {id} of node {node} is full{why}"), to_do)
+                        .with("node", node)
+                        .with("drive", id),
+                );
             }
             DriveSeen::Failed => {
                 let unknown =
                     || ("its node reports no reason".into(), format!("check the log of node {node}"));
                 let (problem, to_do) = seen.problems.get(id).cloned().unwrap_or_else(unknown);
-                warnings.push(warning(format!("drive {id} of node {node} has failed: {problem}"), to_do));
+                warnings.push(
+                    Warning::new(
+                        "drive-failed",
+                        format!("drive {id} of node {node} has failed: {problem}"),
+                        to_do,
+                    )
+                    .with("node", node)
+                    .with("drive", id),
+                );
             }
         }
     }
@@ -281,7 +332,8 @@ fn drives(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
 fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
     let Some(work) = seen.work() else { return };
     if work.missing_slots > 0 {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "shards-missing",
             format!("missing shards: {}", work.missing_slots),
             "they are rebuilt automatically when their drives are back or have been replaced; reads use \
              the other shards meanwhile",
@@ -290,12 +342,14 @@ fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
     // The shards of a drive that is gone are queued as crowded too, and those have to be rebuilt.
     match work.crowded_slots {
         0 => {}
-        count if seen.lacks_a_drive() => warnings.push(warning(
+        count if seen.lacks_a_drive() => warnings.push(Warning::new(
+            "shards-rebuilding",
             format!("shards waiting to be rebuilt or moved: {count}"),
             "shards of lost or removed drives are rebuilt automatically, those of a drive that is down \
              once `out-after` has passed; the first line already accounts for them",
         )),
-        count => warnings.push(warning(
+        count => warnings.push(Warning::new(
+            "shards-rebalancing",
             format!("shards waiting to be rebalanced: {count}"),
             "they are moved automatically; the first line already accounts for them",
         )),
@@ -305,7 +359,8 @@ fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
 fn level(seen: &Seen, warnings: &mut Vec<Warning>) {
     let current = seen.map.feature_level;
     if let Some(understood) = seen.understood.filter(|understood| *understood > current) {
-        warnings.push(warning(
+        warnings.push(Warning::new(
+            "upgrade-not-finalized",
             format!("the cluster is at feature level {current}, but all nodes support level {understood}"),
             "run `ashlar upgrade finalize` once you are sure that no node will be downgraded",
         ));
