@@ -11,7 +11,7 @@ use ashlar_placement::NodeState;
 use ashlar_proto::{
     admin as wire,
     node::{
-        JobReport, JobReportRequest, WorkReply, WorkRequest,
+        HistoryReply, HistoryRequest, JobReport, JobReportRequest, WorkReply, WorkRequest,
         job_service_client::JobServiceClient,
         job_service_server::{JobService as JobServiceTrait, JobServiceServer},
     },
@@ -58,6 +58,10 @@ impl JobServiceTrait for JobService {
         Ok(Response::new(JobReport {
             jobs: wire::JobsReply { jobs, ..Default::default() }.encode_to_vec().into(),
         }))
+    }
+
+    async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
+        crate::history::serve(self.runner()?.host(), request.into_inner()).map(Response::new)
     }
 
     async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkReply>, Status> {

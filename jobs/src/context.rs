@@ -1,6 +1,9 @@
 //! What background jobs work on, and the state that they share with each other and with `ashlar status`.
 
-use crate::{copies::DriveCopies, progress::Progress, scrub_file::ScrubFile, waiting_rules::WaitingRules};
+use crate::{
+    copies::DriveCopies, progress::Progress, samples::Samples, scrub_file::ScrubFile,
+    waiting_rules::WaitingRules,
+};
 use ashlar_gateway::gateway::Gateway;
 use ashlar_member::member::Member;
 use ashlar_runtime::sync::{Mutex, lock};
@@ -24,6 +27,7 @@ pub struct Context {
     pub copies: DriveCopies,
     pub progress: Progress,
     pub(crate) conditions: Mutex<Conditions>,
+    pub(crate) samples: Mutex<Samples>,
     pub(crate) scrub_file: ScrubFile,
     /// Shared by the transitions of all groups that run on this node.
     pub(crate) transitions: Semaphore,
@@ -54,6 +58,7 @@ impl Context {
             copies: DriveCopies::default(),
             progress: Progress::default(),
             conditions: Mutex::default(),
+            samples: Mutex::default(),
             transitions: Semaphore::new(TRANSFER_PERMITS),
         }
     }

@@ -47,6 +47,7 @@ impl Job<Context> for Monitor {
             (short.or(before.short_of_space), before.returns + u64::from(!self.dead.is_subset(&dead)));
         self.dead = dead;
         *lock(&context.conditions) = Conditions { short_of_space, dead_slots, is_rebuilding, returns };
+        crate::history::sample(context);
         batch.done = 1;
         Ok(Step::Passed { again: INTERVAL })
     }

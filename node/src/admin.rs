@@ -25,6 +25,7 @@ use crate::{
 use ashlar_datapath::Standing;
 use ashlar_jobs::{
     backup_grace::note_backup,
+    history,
     lifecycle::{self, PlanError},
     orphans::Deleting,
 };
@@ -418,6 +419,20 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::ResumeJobRequest>,
     ) -> Result<Response<wire::JobChanged>, Status> {
         jobs::resume(self.running()?, &checked(request)?.name).await.map(Response::new)
+    }
+
+    async fn traffic(
+        &self,
+        _: Request<wire::TrafficRequest>,
+    ) -> Result<Response<wire::TrafficReply>, Status> {
+        Ok(Response::new(history::traffic(&self.running()?.jobs).await))
+    }
+
+    async fn audit_entries(
+        &self,
+        request: Request<wire::AuditEntriesRequest>,
+    ) -> Result<Response<wire::AuditEntriesReply>, Status> {
+        history::audit(&self.running()?.jobs, &checked(request)?.after).await.map(Response::new)
     }
 
     async fn run_job(

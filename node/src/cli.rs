@@ -63,6 +63,7 @@ mod service_manager;
 mod shell;
 mod status;
 mod target;
+mod traffic;
 mod upgrade;
 mod user;
 mod version;
@@ -105,6 +106,8 @@ enum Command {
     Cluster(cluster::Cluster),
     /// Show cluster health, warnings, nodes, drives and capacity.
     Status(status::Status),
+    /// Show the requests, errors, throughput and latency of the last hour, and when the drives will be full.
+    Traffic(Admin),
     /// Show where an object's shards are and how many failures it survives.
     Explain(object::Explain),
     /// List objects that are unreadable or lack shards.
@@ -237,12 +240,13 @@ fn run(command: Command) -> Running {
         Command::Node(node) => succeeding(node.run()),
         Command::Bucket(bucket) => succeeding(bucket.run()),
         Command::Key(key) => succeeding(key.run()),
-        Command::Audit(audit) => succeeding(ready(audit.run())),
+        Command::Audit(audit) => succeeding(audit.run()),
         Command::User(user) => succeeding(user.run()),
         Command::ServiceAccount(account) => succeeding(account.run()),
         Command::Target(target) => succeeding(target.run()),
         Command::Remote(remote) => succeeding(remote.run()),
         Command::Import(import) => succeeding(import.run()),
+        Command::Traffic(admin) => succeeding(traffic::run(admin)),
         Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),

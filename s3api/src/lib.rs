@@ -53,6 +53,7 @@ mod shared;
 pub mod sts;
 pub mod table;
 pub mod target;
+pub mod traffic;
 mod website;
 pub mod xml;
 

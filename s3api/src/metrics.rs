@@ -1,6 +1,9 @@
 //! Metrics of the S3 front end. Label values come from the operation table and from statuses, never from clients.
 
-use crate::table::{Operation, TABLE};
+use crate::{
+    table::{Operation, TABLE},
+    traffic::Counters,
+};
 use ashlar_runtime::sync::ReadMostly;
 use metrics::{Counter, Histogram, counter, gauge, histogram};
 use std::{
@@ -52,6 +55,7 @@ pub(crate) struct RequestMetrics {
     node: Arc<str>,
     /// In the order of [`TABLE`]; the last is of requests that mean none of them.
     operations: Box<[OnceLock<OfOperation>]>,
+    pub(crate) traffic: Counters,
 }
 
 struct OfOperation {
@@ -64,10 +68,15 @@ struct OfOperation {
 
 impl RequestMetrics {
     pub(crate) fn new(node: Arc<str>) -> Self {
-        Self { node, operations: (0..=TABLE.len()).map(|_| OnceLock::new()).collect() }
+        Self {
+            node,
+            traffic: Counters::new(),
+            operations: (0..=TABLE.len()).map(|_| OnceLock::new()).collect(),
+        }
     }
 
     pub(crate) fn record(&self, operation: Option<Operation>, status: u16, bytes: Bytes, duration: Duration) {
+        self.traffic.count(status, bytes.received, bytes.sent, duration);
         let name = name_of(operation);
         let of_operation = &self.operations[operation.map_or(TABLE.len(), |operation| operation as usize)];
         let of_operation = of_operation.get_or_init(|| OfOperation {

@@ -81,6 +81,11 @@ impl S3Service {
         &self.shared
     }
 
+    /// The requests that have ended since the last call.
+    pub fn take_traffic(&self) -> crate::traffic::Traffic {
+        self.metrics.traffic.take()
+    }
+
     /// Answers one request. Dropping the future abandons it.
     pub async fn handle<B>(&self, request: Request<B>) -> Response<ResponseBody>
     where

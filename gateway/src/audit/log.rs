@@ -7,7 +7,8 @@ use super::{
     line::{self, Entry, Link},
     unsent::Unsent,
 };
-use ashlar_runtime::{Clock, Disk, sync::lock};
+use ashlar_proto::admin::AuditEntry;
+use ashlar_runtime::{Clock, Disk, OpenMode, sync::lock};
 use ashlar_s3api::http_date;
 use ashlar_types::NodeId;
 use serde_json::Value;
@@ -16,6 +17,8 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
+
+const SHOWN_LEN_MAX: usize = 2000;
 
 pub struct AuditLog {
     disk: Arc<dyn Disk>,
@@ -46,6 +49,27 @@ impl AuditLog {
             );
         }
         Ok(Self { disk, clock, path, node, last: Mutex::new(logged.max(queued)), unsent })
+    }
+
+    /// The entries before an offset, the newest first, each with its own offset.
+    pub fn entries(&self, before: u64, limit: usize) -> io::Result<Vec<(u64, AuditEntry)>> {
+        let file = match self.disk.open(&self.path, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            file => file?,
+        };
+        let (mut end, mut entries) = (line::line_start(&*file, before.min(file.len()?))?, Vec::new());
+        while end > 0 && entries.len() < limit {
+            let start = line::line_start(&*file, end - 1)?;
+            let (time, by, mut change) =
+                match Entry::of_line(String::from_utf8_lossy(&line::read(&*file, start, end)?).trim_end()) {
+                    Some((entry, _)) => (entry.time, entry.by, entry.change.to_string()),
+                    None => ("unknown".to_owned(), String::new(), r#"{"DamagedLine":{}}"#.to_owned()),
+                };
+            change.truncate(change.floor_char_boundary(SHOWN_LEN_MAX));
+            entries.push((start, AuditEntry { time, node: self.node.0, by, change }));
+            end = start;
+        }
+        Ok(entries)
     }
 
     /// Durable on return. A change that cannot be written goes to the process log.
