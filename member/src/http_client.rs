@@ -44,6 +44,20 @@ impl Endpoint {
         bundle_name: &'static str,
         limit: Duration,
     ) -> anyhow::Result<Bytes> {
+        let response = Self::fetch(url, Request::builder(), Bytes::new(), trust, bundle_name, limit).await?;
+        anyhow::ensure!(response.status().is_success(), "{url} answered {}", response.status());
+        Ok(response.into_body())
+    }
+
+    /// The same with any method and headers, and for any status.
+    pub async fn fetch(
+        url: &str,
+        request: Builder,
+        body: Bytes,
+        trust: ClientConfig,
+        bundle_name: &'static str,
+        limit: Duration,
+    ) -> anyhow::Result<Response<Bytes>> {
         let uri: Uri = url.parse().with_context(|| format!("`{url}` is not a URL"))?;
         let origin = format!(
             "{}://{}",
@@ -51,15 +65,14 @@ impl Endpoint {
             uri.authority().map_or("", Authority::as_str)
         );
         let (host, is_secure) = parse(&origin)?;
-        let request = Request::get(uri.path_and_query().map_or("/", |target| target.as_str()))
+        let request = request
+            .uri(uri.path_and_query().map_or("/", |target| target.as_str()))
             .header(header::HOST, host.as_str())
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "ashlar")
-            .body(Full::default())?;
+            .body(Full::new(body))?;
         let tls = is_secure.then(|| TlsConnector::from(Arc::new(trust)));
-        let response = Self { host, tls, bundle_name, answer_len_max: 1 << 20 }.ask(request, limit).await?;
-        anyhow::ensure!(response.status().is_success(), "{url} answered {}", response.status());
-        Ok(response.into_body())
+        Self { host, tls, bundle_name, answer_len_max: 1 << 20 }.ask(request, limit).await
     }
 
     pub fn post_json(&self, path: &str) -> Builder {

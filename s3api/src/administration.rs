@@ -106,7 +106,9 @@ impl Shared {
         let answer =
             acting(&identity.user.id, administration.administer(caller, signer, method, document)).await;
         let outcome = answer.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
-        tracing::info!(user = identity.user.id, method, outcome, "admin call over the S3 port");
+        if parts.extensions.get::<crate::pages::ForPage>().is_none() {
+            tracing::info!(user = identity.user.id, method, outcome, "admin call over the S3 port");
+        }
         answer
     }
 

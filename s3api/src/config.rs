@@ -61,6 +61,8 @@ pub struct S3Config {
     pub own_url: String,
     /// This service is the website port, not the S3 port. `auth.domains` are then those of the websites.
     pub serves_websites: bool,
+    /// This service is the console's port, and these answer all its requests.
+    pub pages: Option<Arc<dyn crate::pages::Pages>>,
     /// Whether STS answers requests from other machines without TLS.
     pub sts_over_http: bool,
     /// Answers as the ceph/s3-tests suite expects; the module `conformance` lists what that changes.
@@ -131,6 +133,7 @@ impl Default for S3Config {
             replication: None,
             own_url: String::new(),
             serves_websites: false,
+            pages: None,
             sts_over_http: false,
             conformance: false,
         }

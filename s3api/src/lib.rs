@@ -36,6 +36,7 @@ pub mod log_delivery;
 mod metrics;
 mod network;
 pub mod operation;
+pub mod pages;
 mod people;
 pub mod policy;
 pub mod policy_check;

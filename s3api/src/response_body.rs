@@ -60,7 +60,7 @@ impl ResponseBody {
     }
 
     /// Of a request that is in no log.
-    pub(crate) fn unrecorded(bytes: Bytes) -> Self {
+    pub fn unrecorded(bytes: Bytes) -> Self {
         Self { content: if bytes.is_empty() { Content::Done } else { Content::Bytes(bytes) }, record: None }
     }
 

@@ -102,7 +102,13 @@ impl S3Service {
         );
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
-        let what = if self.shared.config.serves_websites { "websites" } else { "S3" };
+        let what = if self.shared.config.pages.is_some() {
+            "the console"
+        } else if self.shared.config.serves_websites {
+            "websites"
+        } else {
+            "S3"
+        };
         info!(address = ?listener.local_addr().ok(), "serving {what}");
         let begin = |(stream, peer): (Box<dyn Connection>, SocketAddr), place: ConnectionPermit| {
             let (service, stopping) = (Arc::clone(&self), stopping.clone());

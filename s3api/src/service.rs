@@ -95,6 +95,15 @@ impl S3Service {
         let (mut parts, body) = request.into_parts();
         let body = Incoming::new(body);
         self.shared.config.proxies.resolve(&mut parts);
+        if let Some(pages) = &self.shared.config.pages {
+            let is_private = crate::connection::is_private(&parts);
+            let mut response =
+                pages.answer(Request::from_parts(parts, Box::pin(body.clone())), is_private).await;
+            if body.drain(&*self.shared.env.clock, false).await == Drained::Rest {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            return response;
+        }
         let serves_websites = self.shared.config.serves_websites;
         if !serves_websites && let Some(response) = self.own_page(&parts, &body).await {
             return response;
@@ -150,6 +159,14 @@ impl S3Service {
         }
         record.answer(answer.status);
         self.finish(answer, &parts, record)
+    }
+
+    /// Answers a request of the console. Not generic, so that the operations are compiled only in this crate.
+    pub fn handle_for_page(
+        &self,
+        request: Request<crate::pages::PageBody>,
+    ) -> futures_util::future::BoxFuture<'_, Response<ResponseBody>> {
+        Box::pin(self.handle(request))
     }
 
     /// Health checks, admin calls and the front page. `None`: it is an S3 request.

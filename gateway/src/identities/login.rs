@@ -24,8 +24,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::net::IpAddr;
 
 /// Wrong passwords in five minutes, on one node.
-const WRONG_OF_NAME_MAX: u32 = 10;
-const WRONG_OF_ADDRESS_MAX: u32 = 100;
+pub(super) const WRONG_OF_NAME_MAX: u32 = 10;
+pub(super) const WRONG_OF_ADDRESS_MAX: u32 = 100;
 /// Bytes of one claim's values in a token. Proxies limit a header to 8 KiB.
 const CLAIM_LEN_MAX: usize = 1500;
 /// A `/` would put one user's `${aws:username}/*` inside another's.
@@ -146,7 +146,7 @@ impl Identities {
         self.map(&configured, person).await
     }
 
-    async fn configured(&self) -> S3Result<Vec<Configured>> {
+    pub(super) async fn configured(&self) -> S3Result<Vec<Configured>> {
         let providers = self.providers().await?.into_iter();
         Ok(providers
             .filter_map(|stored| provider::parse(&stored.config).map(|config| (stored, config)))

@@ -44,24 +44,31 @@ pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
     one.trim_end_matches('/') == other.trim_end_matches('/')
 }
 
-pub(super) async fn fetch_keys(oidc: &wire::OidcProvider, ca: &str) -> anyhow::Result<Vec<Value>> {
-    let get = async |url: &str| {
-        let body = Endpoint::get(url, trust_pem(ca)?, "--ca-file", TIME_MAX).await?;
-        serde_json::from_slice::<Value>(&body).with_context(|| format!("{url} is not JSON"))
-    };
+async fn get(url: &str, ca: &str) -> anyhow::Result<Value> {
+    let body = Endpoint::get(url, trust_pem(ca)?, "--ca-file", TIME_MAX).await?;
+    serde_json::from_slice(&body).with_context(|| format!("{url} is not JSON"))
+}
+
+/// A URL from the provider's discovery document.
+pub(super) async fn discover(oidc: &wire::OidcProvider, ca: &str, name: &str) -> anyhow::Result<String> {
     let discovery =
-        get(&format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/'))).await?;
+        get(&format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/')), ca).await?;
     let issuer = discovery["issuer"].as_str().unwrap_or_default();
     anyhow::ensure!(
         is_same_issuer(issuer, &oidc.issuer),
         "it calls itself `{issuer}`: configure that as the issuer"
     );
-    let url = discovery["jwks_uri"].as_str().context("its discovery document has no jwks_uri")?;
+    let url = discovery[name].as_str().with_context(|| format!("its discovery document has no {name}"))?;
     anyhow::ensure!(
         url.starts_with("https://") || oidc.issuer.starts_with("http://"),
-        "its jwks_uri does not use https"
+        "its {name} does not use https"
     );
-    get(url).await?["keys"].as_array().cloned().with_context(|| format!("{url} has no keys"))
+    Ok(url.to_owned())
+}
+
+pub(super) async fn fetch_keys(oidc: &wire::OidcProvider, ca: &str) -> anyhow::Result<Vec<Value>> {
+    let url = discover(oidc, ca, "jwks_uri").await?;
+    get(&url, ca).await?["keys"].as_array().cloned().with_context(|| format!("{url} has no keys"))
 }
 
 impl KeySets {

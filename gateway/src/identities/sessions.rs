@@ -23,7 +23,7 @@ use serde_json::json;
 /// Session policies in one token. Each makes every request longer.
 const LIMITS_MAX: usize = 4;
 /// Anybody can fail a login, so the log takes only so many in five minutes.
-const LOGGED_FAILURES_MAX: u32 = 1000;
+pub(super) const LOGGED_FAILURES_MAX: u32 = 1000;
 
 pub(super) fn denied(why: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::AccessDenied).message(why)

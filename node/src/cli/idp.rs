@@ -80,6 +80,15 @@ pub(super) struct AddOidc {
     /// Claim whose values are names of policies, such as `policy`. Default: none.
     #[arg(long, value_name = "CLAIM")]
     policy_claim: Option<String>,
+    /// Offer it on the console's sign-in page. The first audience is the client ID.
+    #[arg(long)]
+    console: bool,
+    /// Read that client's secret from this file. Default: it is a public client.
+    #[arg(long, value_name = "FILE", requires = "console")]
+    client_secret_file: Option<PathBuf>,
+    /// Make the console ask for this scope besides openid, profile and email. Can be repeated.
+    #[arg(long, requires = "console")]
+    scope: Vec<String>,
     #[command(flatten)]
     common: Common,
 }
@@ -163,8 +172,15 @@ impl Idp {
                     audiences: add.audience,
                     groups_claim: add.groups_claim.unwrap_or_default(),
                     policy_claim: add.policy_claim.unwrap_or_default(),
+                    console: add.console,
+                    scopes: add.scope,
                 };
-                add.common.put(wire::Provider { oidc: Some(oidc), ..Default::default() }, String::new()).await
+                add.common
+                    .put(
+                        wire::Provider { oidc: Some(oidc), ..Default::default() },
+                        secret(add.client_secret_file)?,
+                    )
+                    .await
             }
             Self::AddLdap(add) => {
                 let ldap = wire::LdapProvider {

@@ -1,0 +1,118 @@
+//! What signing in from a browser needs besides STS: OpenID Connect's authorization code flow, and a limit on guessed keys.
+
+use super::{
+    Identities,
+    login::{WRONG_OF_ADDRESS_MAX, WRONG_OF_NAME_MAX},
+    oidc::discover,
+    provider::TIME_MAX,
+    sessions::LOGGED_FAILURES_MAX,
+};
+use anyhow::{Context, anyhow};
+use ashlar_catalog::rights::Secret;
+use ashlar_member::http_client::{Endpoint, trust_pem};
+use ashlar_proto::admin as wire;
+use ashlar_s3api::replication::plain::encoded;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use http::{Method, Request, header};
+use serde_json::{Value, json};
+use std::net::IpAddr;
+
+/// The console as a client of one provider.
+struct Client {
+    id: String,
+    secret: Secret,
+    oidc: wire::OidcProvider,
+    ca: String,
+}
+
+/// The limit of a key is for each address, because access keys are public in presigned URLs.
+fn subjects(key: &str, client: Option<IpAddr>) -> [(String, u32); 2] {
+    [
+        (format!("key from {client:?}"), WRONG_OF_ADDRESS_MAX),
+        (format!("key from {client:?}: {key}"), WRONG_OF_NAME_MAX),
+    ]
+}
+
+impl Identities {
+    async fn client(&self, provider: &str) -> anyhow::Result<Client> {
+        let all = self.configured().await.map_err(|error| anyhow!(error.message))?;
+        let found =
+            all.into_iter().find(|(stored, _)| stored.name == provider).and_then(|(stored, config)| {
+                let oidc = config.oidc.filter(|oidc| oidc.console)?;
+                Some(Client {
+                    id: oidc.audiences.first()?.clone(),
+                    secret: stored.secret,
+                    oidc,
+                    ca: config.ca,
+                })
+            });
+        found.context("it is not configured for the console")
+    }
+
+    /// With the client and its scopes in the query.
+    pub async fn authorization_url(&self, provider: &str) -> anyhow::Result<String> {
+        let Client { id, oidc, ca, .. } = self.client(provider).await?;
+        let url = discover(&oidc, &ca, "authorization_endpoint").await?;
+        let scope = encoded(format!("openid profile email {}", oidc.scopes.join(" ")).trim());
+        Ok(format!(
+            "{url}{}client_id={}&scope={scope}",
+            if url.contains('?') { '&' } else { '?' },
+            encoded(&id)
+        ))
+    }
+
+    /// Sends a form with an authorization code to the provider. Returns the ID token, which is not verified yet.
+    pub async fn redeem(&self, provider: &str, mut form: String) -> anyhow::Result<String> {
+        let Client { id, secret, oidc, ca } = self.client(provider).await?;
+        let mut request = Request::builder()
+            .method(Method::POST)
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        if secret.0.is_empty() {
+            form += &format!("&client_id={}", encoded(&id));
+        } else {
+            request = request.header(
+                header::AUTHORIZATION,
+                format!("Basic {}", STANDARD.encode(format!("{}:{}", encoded(&id), encoded(&secret.0)))),
+            );
+        }
+        let url = discover(&oidc, &ca, "token_endpoint").await?;
+        let response =
+            Endpoint::fetch(&url, request, form.into(), trust_pem(&ca)?, "--ca-file", TIME_MAX).await?;
+        let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let refusal = || {
+            format!(
+                "it answered {} without an ID token: {:.200}",
+                response.status(),
+                answer["error"].as_str().unwrap_or("no reason")
+            )
+        };
+        answer["id_token"].as_str().map(str::to_owned).with_context(refusal)
+    }
+
+    /// Counts an attempt to sign in with a key. `false`: there were too many.
+    pub fn begin_sign_in(&self, key: &str, client: Option<IpAddr>) -> bool {
+        subjects(key, client)
+            .iter()
+            .all(|(subject, max)| self.attempts.begin(subject, *max, self.member.env.clock.monotonic()))
+    }
+
+    /// With the user, or the code of the error. A wrong key is not logged: it may be a secret in the wrong field.
+    pub async fn end_sign_in(&self, key: &str, client: Option<IpAddr>, result: Result<&str, &str>) {
+        match result {
+            Ok(user) => {
+                subjects(key, client).iter().for_each(|(subject, _)| self.attempts.refund(subject));
+                self.log(user, json!({ "ConsoleSignIn": { "client": client, "access_key": key } })).await;
+            }
+            Err(code)
+                if self.attempts.begin(
+                    "failed logins",
+                    LOGGED_FAILURES_MAX,
+                    self.member.env.clock.monotonic(),
+                ) =>
+            {
+                self.log("anonymous", json!({ "LoginFailed": { "client": client, "code": code } })).await;
+            }
+            Err(_) => {}
+        }
+    }
+}
