@@ -37,6 +37,7 @@ pub struct SigV4Signer {
     secret: String,
     region: String,
     token: Option<String>,
+    service: &'static str,
 }
 
 /// What to say about the body.
@@ -83,6 +84,7 @@ impl SigV4Signer {
             secret: secret.into(),
             region: region.into(),
             token: None,
+            service: SERVICE,
         }
     }
 
@@ -90,6 +92,11 @@ impl SigV4Signer {
     #[must_use]
     pub fn with_token(self, token: Option<String>) -> Self {
         Self { token, ..self }
+    }
+
+    #[must_use]
+    pub fn for_sts(self) -> Self {
+        Self { service: "sts", ..self }
     }
 
     /// Signs with the `Authorization` header and returns what signs the chunks of an `aws-chunked` body. Sets
@@ -163,8 +170,8 @@ impl SigV4Signer {
 
     fn scope(&self, timestamp: &str) -> (String, SigningKey) {
         let date = timestamp.split('T').next().unwrap_or_default();
-        let scope = format!("{date}/{}/{SERVICE}/{TERMINAL}", self.region);
-        (scope, SigningKey::derive(&self.secret, date, &self.region, SERVICE))
+        let scope = format!("{date}/{}/{}/{TERMINAL}", self.region, self.service);
+        (scope, SigningKey::derive(&self.secret, date, &self.region, self.service))
     }
 }
 
