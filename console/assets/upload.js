@@ -1,0 +1,181 @@
+// Uploads files and folders into the open folder. Large files go in parts, and each part has its SHA-256.
+
+import { refresh } from "./live.js";
+import { find, parse, problem, token } from "./request.js";
+
+const PART_BYTES = 8 << 20;
+const PARTS_MAX = 10_000;
+const FILES_AT_ONCE = 4;
+const ATTEMPTS = 3;
+const FAILURES_SHOWN = 50;
+
+/** @typedef {{path: string, file: File}} Item */
+/** @typedef {Record<string, string>} Fields */
+/** @typedef {{signal: AbortSignal, advance: (bytes: number) => void}} Run */
+
+const page = new URLSearchParams(location.search);
+const bar = /** @type {HTMLProgressElement} */ (find("#uploading progress"));
+const replaces = /** @type {HTMLInputElement} */ (find("#drop [name=replace]"));
+const [report, cancel, failures] = ["#uploading span", "#uploading button", "#failures"].map((part) => find(part));
+
+/**
+ * Unlike `fetch`, this reports the progress of the body.
+ * @param {string} url
+ * @param {XMLHttpRequestBodyInit} body
+ * @param {Run} [run]
+ * @returns {Promise<XMLHttpRequest>}
+ */
+function transmit(url, body, run) {
+  return new Promise((resolve) => {
+    const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    let sent = 0;
+    run?.signal.addEventListener("abort", abort);
+    request.upload.onprogress = ({ loaded }) => {
+      run?.advance(loaded - sent);
+      sent = loaded;
+    };
+    request.onloadend = () => {
+      run?.signal.removeEventListener("abort", abort);
+      if (request.status !== 200) run?.advance(-sent);
+      resolve(request);
+    };
+    request.open("POST", url);
+    request.setRequestHeader("x-token", token);
+    request.send(body);
+  });
+}
+
+/**
+ * @param {string} action
+ * @param {Fields} fields
+ * @param {XMLHttpRequestBodyInit} body
+ * @param {Run} [run]
+ * @returns {Promise<string>}
+ */
+async function post(action, fields, body, run) {
+  for (let attempt = 1; ; attempt++) {
+    run?.signal.throwIfAborted();
+    const { status, responseText } = await transmit(`${action}?${new URLSearchParams(fields)}`, body, run);
+    if (status === 200) return responseText;
+    if (status === 412) throw new Error("It already exists. Select “Replace existing objects” to replace it.");
+    if (attempt === ATTEMPTS || ![0, 500, 502, 503, 504].includes(status)) {
+      throw new Error(parse(responseText).textContent || "The connection was closed.");
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
+  }
+}
+
+/**
+ * @param {Fields} fields
+ * @param {Blob} blob
+ * @param {Run} run
+ * @returns {Promise<string>} The ETag.
+ */
+async function put(fields, blob, run) {
+  const bytes = await blob.arrayBuffer();
+  const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))));
+  return post("upload", { ...fields, sha256 }, bytes, run);
+}
+
+/**
+ * @param {Item} item
+ * @param {Run} run
+ * @returns {Promise<unknown>}
+ */
+async function uploadFile({ path, file }, run) {
+  const key = (page.get("prefix") ?? "") + path;
+  const object = { bucket: page.get("bucket") ?? "", key, type: file.type, replace: replaces.checked ? "on" : "" };
+  if (file.size <= PART_BYTES) return put(object, file, run);
+  const fields = { ...object, upload: await post("upload-begin", object, "") };
+  const [size, etags] = [Math.max(PART_BYTES, Math.ceil(file.size / PARTS_MAX)), new URLSearchParams()];
+  try {
+    for (let part = 0; part * size < file.size; part++) {
+      const blob = file.slice(part * size, (part + 1) * size);
+      etags.append("etag", await put({ ...fields, part: String(part + 1) }, blob, run));
+    }
+    return await post("upload-complete", fields, etags);
+  } catch (error) {
+    await post("upload-abort", fields, "").catch(console.warn);
+    throw error;
+  }
+}
+
+/**
+ * @param {Item[]} items
+ * @returns {Promise<void>}
+ */
+async function uploadAll(items) {
+  const [control, waiting] = [new AbortController(), items.values()];
+  let [done, sent] = [0, 0];
+  /** @type {Run} */
+  const run = { signal: control.signal, advance: (bytes) => (bar.value = sent += bytes) };
+  const count = () => `${done} of ${items.length} ${items.length === 1 ? "file" : "files"}`;
+  const work = async () => {
+    for (const item of waiting) {
+      report.textContent = `Uploading: ${count()} done`;
+      try {
+        await uploadFile(item, run);
+        done++;
+      } catch (error) {
+        if (run.signal.aborted) return;
+        const reason = error instanceof Error ? error.message : error;
+        if (failures.childElementCount < FAILURES_SHOWN) failures.append(problem(`${item.path}: ${reason}`));
+      }
+    }
+  };
+  Object.assign(bar, { value: 0, max: items.reduce((sum, { file }) => sum + file.size, 0) || 1 });
+  find("#uploading").hidden = cancel.hidden = bar.hidden = false;
+  cancel.onclick = () => control.abort();
+  window.onbeforeunload = (event) => event.preventDefault();
+  await Promise.all(Array.from({ length: FILES_AT_ONCE }, work));
+  window.onbeforeunload = null;
+  cancel.hidden = bar.hidden = true;
+  await refresh("#listing");
+  report.textContent = `${run.signal.aborted ? "Cancelled. " : ""}Uploaded ${count()}.`;
+}
+
+/**
+ * @param {FileSystemEntry} entry
+ * @returns {Promise<Item[]>}
+ */
+async function walk(entry) {
+  if (entry.isFile) {
+    const file = await new Promise((resolve, reject) => /** @type {FileSystemFileEntry} */ (entry).file(resolve, reject));
+    return [{ path: entry.fullPath.slice(1), file }];
+  }
+  const reader = /** @type {FileSystemDirectoryEntry} */ (entry).createReader();
+  const found = [];
+  for (;;) {
+    /** @type {FileSystemEntry[]} Browsers return at most 100 at a time. */
+    const entries = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+    if (entries.length === 0) return found.flat();
+    for (const child of entries) found.push(await walk(child));
+  }
+}
+
+let queue = Promise.resolve();
+
+/** @param {Item[] | Promise<Item[]>} items */
+function enqueue(items) {
+  if (cancel.hidden) failures.replaceChildren();
+  queue = queue.then(async () => uploadAll(await items)).catch((error) => failures.append(problem(String(error))));
+}
+
+find("#drop").addEventListener("change", ({ target }) => {
+  if (!(target instanceof HTMLInputElement && target.files)) return;
+  enqueue([...target.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })));
+  target.value = "";
+});
+
+for (const kind of ["dragover", "dragleave", "drop"]) {
+  document.addEventListener(kind, (event) => {
+    event.preventDefault();
+    find("#drop").classList.toggle("over", kind === "dragover");
+  });
+}
+
+document.addEventListener("drop", ({ dataTransfer }) => {
+  const entries = [...(dataTransfer?.items ?? [])].flatMap((item) => item.webkitGetAsEntry() ?? []);
+  if (entries.length > 0) enqueue(Promise.all(entries.map(walk)).then((found) => found.flat()));
+});

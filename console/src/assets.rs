@@ -1,0 +1,17 @@
+//! The style sheet, the scripts and the icon, from the binary.
+
+use crate::reply::{self, Reply};
+
+pub(crate) fn find(name: &str) -> Option<Reply> {
+    const SCRIPT: &str = "text/javascript; charset=utf-8";
+    let (content_type, text) = match name {
+        "console.css" => ("text/css; charset=utf-8", include_str!("../assets/console.css")),
+        "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
+        "forms.js" => (SCRIPT, include_str!("../assets/forms.js")),
+        "live.js" => (SCRIPT, include_str!("../assets/live.js")),
+        "request.js" => (SCRIPT, include_str!("../assets/request.js")),
+        "upload.js" => (SCRIPT, include_str!("../assets/upload.js")),
+        _ => return None,
+    };
+    Some(reply::bytes(content_type, text))
+}
