@@ -1,0 +1,111 @@
+//! Background jobs, and the objects that lack shards.
+
+use crate::{
+    format::{name, number, sentence, span},
+    params::link,
+    problem::{Problem, Result},
+    reply::Reply,
+    view::{self, badge, form::Form},
+    visit::Visit,
+};
+use ashlar_proto::admin as wire;
+use maud::{Markup, html};
+use std::time::Duration;
+
+const OBJECTS_MIN: usize = 100;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
+
+fn framed(visit: &Visit, title: &str, content: &Markup) -> Result<Reply> {
+    let tabs =
+        [("Jobs", "jobs"), ("Degraded objects", "damaged?degraded=on"), ("Unreadable objects", "damaged")];
+    let tabs = view::tabs(tabs.map(|(title, link)| (title, link.to_owned())), title);
+    view::page(visit, "Jobs", title, html! { (tabs) (content) })
+}
+
+fn row(job: &wire::Job, now: u64) -> Markup {
+    let ago = |time: u64| format!("{} ago", span(now.saturating_sub(time) / 1000));
+    let button = |title: &'static str| {
+        let verb = title.to_lowercase();
+        Form::new(
+            link(&format!("job-{verb}"), &[("job", &job.name)]),
+            title,
+            format!("ashlar jobs {verb} {}", job.name),
+        )
+        .small(format!("{title} the job {} on all nodes?", job.name))
+    };
+    html! {
+        td.long {
+            strong { (job.name) } br; small { (sentence(&job.purpose)) }
+            @if let Some(time) = job.last_error_ms { br; small { "Last error, " (ago(time)) ": " (job.last_error) } }
+        }
+        td { (badge(&job.state)) }
+        td.number { @if job.backlog_is_partial { "≥ " } (number(job.backlog)) " " (job.unit) }
+        td.number { (format!("{:.1}/s", job.per_second)) }
+        td { (job.ends_in_seconds.map(span).unwrap_or_default()) }
+        td { (job.last_pass_ms.map(ago).unwrap_or_default()) }
+        td { @if job.paused { (button("Resume")) } @else { (button("Run")) @if job.can_pause { (button("Pause")) } } }
+    }
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Reply> {
+    let found = visit.client.admin(wire::JobsRequest {}).await?;
+    let headings = ["Job", "State", "#Backlog", "#Rate", "Ends in", "Last pass", ""];
+    let table = view::table(
+        "Jobs",
+        &headings,
+        "No job has started yet.",
+        found.jobs.iter().map(|job| row(job, found.now_ms)),
+    );
+    framed(visit, "Jobs", &view::live("jobs", html! { (view::missing(&found.missing_nodes)) (table) }))
+}
+
+pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
+    let name = visit.typed("job");
+    let (changed, words) = match verb {
+        "pause" => (
+            visit.client.admin(wire::PauseJobRequest { name, for_ms: 0 }).await?,
+            "The job is paused until you resume it.",
+        ),
+        "resume" => (visit.client.admin(wire::ResumeJobRequest { name }).await?, "The job was resumed."),
+        "run" => (visit.client.admin(wire::RunJobRequest { name }).await?, "A pass of the job was started."),
+        _ => return Err(Problem::no_such("change")),
+    };
+    visit.updated("jobs", words, wire::Updated { changed: true, warnings: changed.missing_nodes })
+}
+
+pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
+    let (degraded, end) = (visit.has("degraded"), visit.client.clock.monotonic() + SEARCH_TIME_MAX);
+    let (mut objects, mut after) = (Vec::new(), visit.get("after").to_owned());
+    loop {
+        let page = visit
+            .client
+            .admin(wire::DamagedObjectsRequest { bucket: String::new(), degraded, after })
+            .await?;
+        objects.extend(page.objects);
+        after = page.next;
+        if after.is_empty() || objects.len() >= OBJECTS_MIN || visit.client.clock.monotonic() > end {
+            break;
+        }
+    }
+    objects.dedup();
+    let rows = objects.iter().map(|object| {
+        let link = link(
+            "object",
+            &[("bucket", &object.bucket), ("key", &object.key), ("version", &object.version_id)],
+        );
+        html! {
+            td.long { a href=(link) { (object.bucket) "/" (name(&object.key)) } }
+            td { (badge(if object.readable { "degraded" } else { "unreadable" })) }
+            td.number { (object.available_shards) " of " (object.total_shards) }
+            td.number { (object.needed_shards) }
+        }
+    });
+    let empty = match (after.is_empty(), visit.has("after")) {
+        (true, false) => "There are none.",
+        (true, true) => "There are no more.",
+        (false, _) => "None so far. The search continues on the next page.",
+    };
+    let title = if degraded { "Degraded objects" } else { "Unreadable objects" };
+    let table = view::table(title, &["Object", "State", "#Shards", "#Needed"], empty, rows);
+    framed(visit, title, &html! { (table) (view::next_page(&visit.link("damaged", &["degraded"]), &after)) })
+}
