@@ -1,0 +1,157 @@
+//! Nodes and drives: their state, whether a node may stop, and maintenance.
+
+use super::retire;
+use crate::{
+    format::{counted, name, number, sentence, size, time},
+    problem::{Problem, Result},
+    reply::{self, Reply},
+    view::{
+        self, badge, card, figure,
+        form::{self, Form},
+    },
+    visit::Visit,
+};
+use ashlar_proto::admin as wire;
+use futures_util::future::join;
+use maud::{Markup, html};
+
+pub(super) const SECTION: &str = "Nodes and drives";
+
+fn state(node: &wire::Node) -> &str {
+    match (node.state.as_str(), node.up) {
+        ("out", _) => "out",
+        (_, false) => "down",
+        ("member", true) => "up",
+        (state, true) => state,
+    }
+}
+
+fn picture(status: &wire::StatusReply, node: &wire::Node) -> Markup {
+    let drives = status.drives.iter().filter(|drive| drive.node == node.id && !drive.emptied);
+    html! {
+        section.card {
+            div.actions {
+                h2 { a href={ "node?node=" (node.id) } { "Node " (node.id) } }
+                (badge(state(node)))
+                small { (node.s3) " " (name(&node.rack)) " " (name(&node.zone)) }
+            }
+            div.tiles {
+                @for drive in drives {
+                    a.tile.(view::tone(&drive.condition)) href={ "drive?drive=" (drive.id) } {
+                        span { strong { "Drive " (drive.id) } " " (drive.condition) }
+                        (view::fill("Used", drive.used_bytes, drive.capacity_bytes))
+                        small { (size(drive.used_bytes)) " of " (size(drive.capacity_bytes)) }
+                        small { (name(&drive.device)) " " (name(&drive.serial)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(super) async fn all(visit: &Visit) -> Result<Reply> {
+    let status = visit.client.admin(wire::StatusRequest {}).await?;
+    let mut nodes: Vec<_> = status.nodes.iter().collect();
+    nodes.sort_by_key(|node| (state(node) == "out", state(node) == "up"));
+    let pictures = html! { div.columns { @for node in nodes { (picture(&status, node)) } } };
+    view::page(visit, SECTION, SECTION, view::live("nodes", pictures))
+}
+
+pub(super) async fn node(visit: &Visit) -> Result<Reply> {
+    let id: u32 = visit.number("node")?;
+    let (status, windows) = join(
+        visit.client.admin(wire::StatusRequest {}),
+        visit.client.admin(wire::MaintenanceRequest::default()),
+    )
+    .await;
+    let status = status?;
+    let node = status.nodes.iter().find(|node| node.id == id).ok_or_else(|| Problem::no_such("node"))?;
+    let drives: Vec<_> = status.drives.iter().filter(|drive| drive.node == id).collect();
+    let progress = html! { @if node.state != "member" { (retire::progress(&status, &drives)) } };
+    let content = html! {
+        (view::live("node", html! { (picture(&status, node)) (progress) }))
+        @if node.state != "out" {
+            (card("May I stop this node?", view::later(&visit.link("may-stop", &["node"]))))
+            (card("Maintenance", view::or_problem(windows.map(|windows| maintenance_form(id, &windows)))))
+        }
+        (retire::steps(visit, node.state == "draining"))
+    };
+    view::page(visit, SECTION, &format!("Node {id}"), content)
+}
+
+fn maintenance_form(id: u32, windows: &wire::MaintenanceReply) -> Markup {
+    let command = html! { "ashlar maintenance start " (id) " --for " (form::typed("time")) };
+    let start =
+        Form::new(format!("maintenance-start?node={id}"), "Start maintenance", command).confirm(format!(
+            "While node {id} is down in this time, its data is not rebuilt and has less redundancy. Start?"
+        ));
+    let end = Form::new(
+        format!("maintenance-end?node={id}"),
+        "End maintenance",
+        format!("ashlar maintenance end {id}"),
+    );
+    html! {
+        p { "During maintenance, the data of a stopped node is not rebuilt on other nodes." }
+        @for window in windows.maintained.iter().filter(|window| [0, id].contains(&window.node)) {
+            p.notice.warn { "In maintenance until " (time(window.until_ms)) }
+            @if window.node == id { (end) }
+        }
+        (start.fields([form::required("Duration", "time", "1h")]))
+    }
+}
+
+pub(super) async fn maintenance(visit: &Visit, step: &str) -> Result<Reply> {
+    visit
+        .client
+        .admin(wire::MaintenanceRequest {
+            step: step.to_owned(),
+            node: visit.number("node")?,
+            for_ms: visit.duration("time")?,
+        })
+        .await?;
+    visit.done(
+        &visit.link("node", &["node"]),
+        if step == "start" { "Maintenance has started." } else { "Maintenance has ended." },
+    )
+}
+
+pub(super) async fn may_stop(visit: &Visit) -> Result<Reply> {
+    let answer = visit.client.admin(wire::MayStopRequest { node: visit.number("node")? }).await?;
+    let (tone, word) = match (answer.may_stop, answer.unknown) {
+        (true, _) => ("good", "Yes."),
+        (false, true) => ("warn", "Not known yet."),
+        (false, false) => ("bad", "No."),
+    };
+    Ok(reply::markup(html! {
+        p.notice.(tone) data-repeat { strong { (word) } " " (sentence(&answer.reason)) }
+        code.command { "ashlar upgrade check --node " (answer.node) }
+    }))
+}
+
+pub(super) async fn drive(visit: &Visit) -> Result<Reply> {
+    let id: u32 = visit.number("drive")?;
+    let status = visit.client.admin(wire::StatusRequest {}).await?;
+    let drive = status.drives.iter().find(|drive| drive.id == id).ok_or_else(|| Problem::no_such("drive"))?;
+    let node = html! { "in " a href={ "node?node=" (drive.node) } { "node " (drive.node) } };
+    let facts = [
+        ("Directory", &drive.path),
+        ("Device", &drive.device),
+        ("Model", &drive.model),
+        ("Serial number", &drive.serial),
+        ("Label", &drive.label),
+    ];
+    let state = html! {
+        div.figures {
+            (figure("State", badge(&drive.condition), node))
+            (figure("Used", size(drive.used_bytes), format!("of {}", size(drive.capacity_bytes))))
+            (figure("Shards", number(drive.shards), format!("in {}", counted(drive.slots, "slot"))))
+        }
+        @if ["draining", "out"].contains(&drive.condition.as_str()) { (retire::progress(&status, &[drive])) }
+    };
+    let content = html! {
+        (view::live("drive", state))
+        (card("Hardware", view::facts(facts.map(|(title, text)| (title, text.as_str())))))
+        (retire::steps(visit, drive.condition == "draining"))
+    };
+    view::page(visit, SECTION, &format!("Drive {id}"), content)
+}
