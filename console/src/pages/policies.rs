@@ -1,0 +1,187 @@
+//! Policies: their editor, attaching them, and why a request is allowed.
+
+use super::access::framed;
+use crate::{
+    format::{name, sentence, word},
+    params::link,
+    problem::{Problem, Result},
+    reply::{self, Reply},
+    view::{
+        self, badge, card,
+        form::{self, Form, typed},
+    },
+    visit::Visit,
+};
+use ashlar_proto::admin as wire;
+use ashlar_s3api::policy::{Policy, PolicyOf};
+use maud::{Markup, html};
+
+const EXAMPLE: &str = r#"{
+  "Version": "2012-10-17",
+  "Statement": [
+    {
+      "Effect": "Allow",
+      "Action": ["s3:ListBucket", "s3:GetObject"],
+      "Resource": ["arn:aws:s3:::example", "arn:aws:s3:::example/*"]
+    }
+  ]
+}"#;
+
+pub(super) async fn names(visit: &Visit) -> Result<Vec<String>> {
+    let found = visit.client.admin(wire::ListPoliciesRequest {}).await?;
+    Ok(found.policies.into_iter().chain(found.built_in).map(|policy| policy.name).collect())
+}
+
+/// `holder` is "user" or "group", and its name.
+pub(super) fn attached(holder: (&str, &str), policies: &[String], offered: &Result<Vec<String>>) -> Markup {
+    let flag = format!("--{} {}", holder.0, word(holder.1));
+    let detach = |policy: &str| {
+        Form::new(
+            link("policy-detach", &[holder, ("policy", policy)]),
+            "Detach",
+            format!("ashlar policy detach {} {flag}", word(policy)),
+        )
+        .small(format!("Detach the policy {policy}?"))
+    };
+    let rows = policies.iter().map(|policy| html! { td.long { (opener(policy)) } td { (detach(policy)) } });
+    let attach = Form::new(
+        link("policy-attach", &[holder]),
+        "Attach",
+        html! { "ashlar policy attach " (typed("policy")) " " (flag) },
+    );
+    html! {
+        (view::table("Attached policies", &["Policy", ""], "No policy is attached.", rows))
+        (view::or_problem(offered.clone().map(|names| attach.fields([form::choice("Policy", "policy", names, "")]))))
+    }
+}
+
+fn opener(policy: &str) -> Markup {
+    html! { a href=(link("policies", &[("policy", policy)])) { (name(policy)) } }
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Reply> {
+    let found = visit.client.admin(wire::ListPoliciesRequest {}).await?;
+    let delete = |policy: &str| {
+        Form::new(
+            link("policy-delete", &[("policy", policy)]),
+            "Delete",
+            format!("ashlar policy delete {}", word(policy)),
+        )
+        .small(format!("Delete the policy {policy}?"))
+    };
+    let stored =
+        found.policies.iter().map(|of| html! { td.long { (opener(&of.name)) } td { (delete(&of.name)) } });
+    let built_in =
+        found.built_in.iter().map(|of| html! { td { (opener(&of.name)) } td { (badge("built in")) } });
+    let open = found.policies.iter().chain(&found.built_in).find(|policy| policy.name == visit.get("policy"));
+    let (title, opened, text) =
+        open.map_or(("New policy", "", EXAMPLE), |policy| ("Edit policy", &policy.name, &policy.document));
+    let save = Form::new(
+        link("policy-put", &[("opened", opened)]),
+        "Save policy",
+        html! { "ashlar policy put " (typed("policy")) " policy.json" },
+    );
+    let editor = card(
+        title,
+        save.fields([
+            form::required("Policy name", "policy", opened),
+            form::editor("Policy as JSON", text, Some("policy-check")),
+        ]),
+    );
+    let table = view::table("Policies", &["Name", ""], "There are no policies.", stored.chain(built_in));
+    framed(visit, "Policies", &html! { div.columns { div { (table) } (editor) } })
+}
+
+fn check(visit: &Visit) -> Result<Reply> {
+    let of = if visit.has("bucket") { PolicyOf::Bucket(visit.get("bucket")) } else { PolicyOf::User };
+    let (_, warnings) = Policy::review(visit.get("document"), of).map_err(Problem::invalid)?;
+    Ok(reply::markup(html! {
+        @if warnings.is_empty() { (view::notice("good", "The document is valid.")) }
+        @for warning in &warnings { (view::notice("warn", warning)) }
+    }))
+}
+
+pub(super) fn question(visit: &Visit) -> Result<Reply> {
+    let command = html! {
+        "ashlar policy explain --user " (typed("user")) " " (typed("operation"))
+        (form::flag("", "resource")) (form::flag("--source-ip", "address"))
+    };
+    let fields = [
+        form::required("User name", "user", ""),
+        form::required("Action", "operation", "s3:GetObject"),
+        form::optional("Resource", "resource", "", "bucket/key"),
+        form::optional("Client address", "address", "", "unknown"),
+    ];
+    framed(
+        visit,
+        "Why is this allowed?",
+        &card("A request", Form::new("policy-explain", "Explain", command).fields(fields)),
+    )
+}
+
+async fn explain(visit: &Visit) -> Result<Reply> {
+    let [user, action, resource, source_ip] =
+        ["user", "operation", "resource", "address"].map(|field| visit.typed(field));
+    let found = visit
+        .client
+        .admin(wire::ExplainPolicyRequest { user, action, resource, source_ip, ..Default::default() })
+        .await?;
+    let rows = found.statements.iter().map(|statement| html! {
+        td.long { (name(&statement.policy)) }
+        td { (statement.statement) " " (name(&statement.sid)) }
+        td { (statement.effect) }
+        td.long {
+            @if !statement.open_conditions.is_empty() { "depends on " (name(&statement.open_conditions.join(", "))) }
+            @else if statement.applies { "yes" } @else { "no" }
+        }
+    });
+    Ok(reply::markup(html! {
+        p.notice.(view::tone(&found.decision)) { strong { (sentence(&found.decision)) ": " } (found.reason) }
+        (view::table("Statements", &["Policy", "Statement", "Effect", "Applies"], "No statement matches.", rows))
+    }))
+}
+
+pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
+    let (client, policy, user) = (&visit.client, visit.typed("policy"), visit.get("user").to_owned());
+    match verb {
+        "check" => check(visit),
+        "explain" => explain(visit).await,
+        "put" if policy != visit.get("opened") && names(visit).await?.contains(&policy) => {
+            Err(Problem::invalid("A policy of this name exists. Open it to change it."))
+        }
+        "put" => {
+            let warnings = client
+                .admin(wire::Policy { name: policy, document: visit.typed("document") })
+                .await?
+                .warnings;
+            visit.updated("policies", "The policy was saved.", wire::Updated { changed: true, warnings })
+        }
+        "delete" => {
+            client.admin(wire::DeletePolicyRequest { name: policy }).await?;
+            visit.done("policies", "The policy was deleted.")
+        }
+        "attach" | "detach" if visit.has("group") => {
+            let updated = client
+                .admin(wire::SetGroupPolicyRequest {
+                    group: visit.typed("group"),
+                    policy,
+                    remove: verb == "detach",
+                })
+                .await?;
+            visit.updated(&visit.link("groups", &["group"]), &format!("The policy was {verb}ed."), updated)
+        }
+        "attach" => {
+            let changed = !client.admin(wire::AttachPolicyRequest { user, policy }).await?.already;
+            visit.updated(
+                &visit.link("user", &["user"]),
+                "The policy was attached.",
+                wire::Updated { changed, warnings: Vec::new() },
+            )
+        }
+        "detach" => {
+            client.admin(wire::DetachPolicyRequest { user, policy }).await?;
+            visit.done(&visit.link("user", &["user"]), "The policy was detached.")
+        }
+        _ => Err(Problem::no_such("change")),
+    }
+}
