@@ -2,10 +2,12 @@
 //!
 //! Cluster-wide settings are in `cluster::settings`.
 
+mod console;
 mod s3_port;
 mod times;
 mod website;
 
+pub use console::ConsoleConfig;
 pub use s3_port::{AccessLogConfig, AccessLogTarget, CertificateFiles, CertificateFilesError};
 pub use times::Times;
 pub use website::WebsiteConfig;
@@ -58,6 +60,8 @@ pub struct Config {
     pub metrics_listen: Option<SocketAddr>,
     /// `None`: this node serves no websites.
     pub website: Option<WebsiteConfig>,
+    /// `None`: this node serves no console.
+    pub console: Option<ConsoleConfig>,
     pub labels: Labels,
     /// Keys for encryption at rest; `None` disables it.
     pub key_file: Option<PathBuf>,
@@ -134,6 +138,9 @@ struct File {
     website_listen: Option<Listen>,
     #[serde(default)]
     website: website::FileWebsite,
+    console_listen: Option<Listen>,
+    #[serde(default)]
+    console: console::FileConsole,
     #[serde(default)]
     labels: FileLabels,
     key_file: Option<PathBuf>,
@@ -402,6 +409,10 @@ impl Config {
             rpc_peers: file.rpc_peers,
             s3_advertise: file.s3_advertise,
             metrics_listen: file.metrics_listen.map(|listen| listen.0),
+            console: file
+                .console
+                .read(file.console_listen.map(|listen| listen.0))
+                .map_err(|(key, problem)| wrong(key, problem))?,
             website: file
                 .website
                 .read(file.website_listen.map(|listen| listen.0))

@@ -139,7 +139,7 @@ enum Command {
     /// Manage encryption keys. For S3 access keys, see `ashlar user`.
     #[command(subcommand)]
     Key(key::Key),
-    /// Verify the audit log.
+    /// Show or verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
     /// Manage users, their groups and their S3 access keys.

@@ -2,6 +2,7 @@
 
 mod forming;
 mod health;
+mod logins;
 pub mod node;
 pub mod running;
 pub mod shared;

@@ -26,6 +26,8 @@ struct ReadyNode {
     metrics: String,
     /// Empty if the node serves no websites.
     website: String,
+    /// Empty if the node serves no console.
+    console: String,
     drives: Vec<String>,
 }
 
@@ -61,6 +63,7 @@ fn describe(node: &Node) -> ReadyNode {
             .website
             .map(|(scheme, address)| format!("{scheme}://{address}"))
             .unwrap_or_default(),
+        console: addresses.console_url().unwrap_or_default(),
         drives: node.drive_paths().iter().map(|path| path.display().to_string()).collect(),
     }
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 24] = [
+const ARROWS: [(&str, &[&str]); 25] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -30,6 +30,7 @@ const ARROWS: [(&str, &[&str]); 24] = [
     ("s3api", &["types", "runtime", "hashing"]),
     ("s3client", &["types", "runtime"]),
     ("preflight", &["runtime"]),
+    ("console", &["types", "runtime", "hashing", "proto", "s3api", "member"]),
     (
         "member",
         &[
@@ -103,6 +104,7 @@ const LIBRARIES: &[&str] = &[
     "s3api",
     "member",
     "gateway",
+    "console",
     "jobs",
     "preflight",
     "bench",

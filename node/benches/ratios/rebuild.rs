@@ -115,6 +115,7 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         s3_advertise: None,
         metrics_listen: None,
         website: None,
+        console: None,
         labels: Labels::default(),
         key_file: None,
         vault: Default::default(),

@@ -18,7 +18,8 @@ use ashlar_member::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
     config::{
-        CertificateFiles, Config, DriveConfig, Times, WebsiteConfig, default_memory_limit, parse_listen,
+        CertificateFiles, Config, ConsoleConfig, DriveConfig, Times, WebsiteConfig, default_memory_limit,
+        parse_listen,
     },
     sizing::{Machine, Sizing, Tuning},
     store_keys,
@@ -272,10 +273,12 @@ impl Dev {
         let env = Env { net: Arc::new(Moved { net: Arc::clone(&env.net), now }), ..env.clone() };
         let mut nodes = Vec::new();
         for node in &made.nodes {
-            let listen = self.website_address(&env, above, node.number).await;
+            let listen = self.spare_address(&env, above + 2 * PORT_STEP, node.number).await;
             let website =
                 WebsiteConfig { listen, domain: Some("localhost".into()), certificate: certificate.cloned() };
+            let listen = self.spare_address(&env, above + 3 * PORT_STEP, node.number).await;
             let config = Config {
+                console: Some(ConsoleConfig { listen, certificate: None, s3_url: None }),
                 s3_certificate: certificate.cloned(),
                 website: Some(website),
                 ..self.config(&env, dir, made, node, above)?
@@ -308,9 +311,9 @@ impl Dev {
         Ok(PORT_STEP)
     }
 
-    /// One step above the metrics port. If that is in use, any free port: few runs need a website.
-    async fn website_address(&self, env: &Env, above: u16, number: u16) -> SocketAddr {
-        match self.address(above + 2 * PORT_STEP, number) {
+    /// For websites and the console. If the port is in use, any free one.
+    async fn spare_address(&self, env: &Env, above: u16, number: u16) -> SocketAddr {
+        match self.address(above, number) {
             Ok(address) if env.net.listen(address).await.is_ok() => address,
             Ok(_) | Err(_) => SocketAddr::new(self.listen.ip(), 0),
         }
@@ -356,6 +359,7 @@ impl Dev {
             s3_advertise: None,
             metrics_listen: Some(self.address(above + PORT_STEP, node.number)?),
             website: None,
+            console: None,
             labels: Labels::default(),
             key_file: Some(dir.join(STORE_KEYS)),
             vault: Default::default(),

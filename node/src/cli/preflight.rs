@@ -122,6 +122,7 @@ impl Preflight {
             listeners: listeners
                 .chain(config.metrics_listen.map(|address| ("metrics_listen", address)))
                 .chain(config.website.map(|website| ("website_listen", website.listen)))
+                .chain(config.console.map(|console| ("console_listen", console.listen)))
                 .collect(),
             peers: self.peer.clone(),
             memory_limit_bytes: config.memory_limit,

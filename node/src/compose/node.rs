@@ -8,11 +8,13 @@ use crate::{
     admin::json::JsonCalls,
     compose::{
         health::NodeHealth,
+        logins::NodeLogins,
         running::Running,
         shared::{Addresses, Shared},
     },
     metrics_server,
 };
+use ashlar_console::Console;
 use ashlar_gateway::{
     access_log::AccessLogWriter, audit::ByOperator, backend::NodeBackend, bucket_logs::BucketLogWriter,
     certificate::ServedCertificate,
@@ -20,7 +22,7 @@ use ashlar_gateway::{
 use ashlar_member::{
     budgets::Budgets,
     cluster::{added_drives::with_added, entry::Entry, identity::Identity},
-    config::Config,
+    config::{CertificateFiles, Config},
     member::until,
     shards::drives::recognise,
     start::StartError,
@@ -39,15 +41,16 @@ use std::{
     io,
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
 };
 use tokio::sync::{Mutex, watch};
 
 /// File name of the admin socket in the data directory.
 pub const ADMIN_SOCKET: &str = "admin.sock";
 
-/// The website port may have this fraction of the S3 port's connections in addition.
+/// The ports of the websites and the console may have these fractions of the S3 port's connections in addition.
 const WEBSITE_SHARE: usize = 4;
+const CONSOLE_SHARE: usize = 16;
 
 pub struct Node {
     shared: Arc<Shared>,
@@ -56,7 +59,9 @@ pub struct Node {
     /// Raised after everything else has stopped.
     end: watch::Sender<bool>,
     last_tasks: TaskSet,
-    /// Of the S3 port and the website port.
+    /// Weak, because the writers of logs end only once the S3 service is gone.
+    console: Weak<Console>,
+    /// Of all ports that serve HTTPS.
     certificates: Vec<Arc<ServedCertificate>>,
     access_log: Option<AccessLogWriter>,
     bucket_logs: BucketLogWriter,
@@ -78,8 +83,9 @@ impl Node {
         let addresses = ports.addresses(&config)?;
         let admin = env.net.listen_unix(&addresses.admin).await.map_err(unusable(&config))?;
 
-        let Ports { s3, s3_label, certificate, rpc, rpc_identity, metrics, website } = ports;
-        let of_website = website.as_ref().and_then(|website| website.certificate.clone());
+        let Ports { s3, s3_label, certificate, rpc, rpc_identity, metrics, website, console } = ports;
+        let of_sides: Vec<_> =
+            website.iter().chain(&console).filter_map(|port| port.certificate.clone()).collect();
         let shared = Shared {
             config,
             env,
@@ -92,13 +98,14 @@ impl Node {
             rpc: Mutex::new(Some(rpc)),
             superseded: watch::channel(None).0,
         };
-        let node = Self {
+        let mut node = Self {
+            console: Weak::new(),
             shared: Arc::new(shared),
             stop: watch::Sender::new(false),
             tasks: TaskSet::new(),
             end: watch::Sender::new(false),
             last_tasks: TaskSet::new(),
-            certificates: certificate.iter().cloned().chain(of_website).collect(),
+            certificates: certificate.iter().cloned().chain(of_sides).collect(),
             access_log: log_writer,
             bucket_logs,
             _lock: lock,
@@ -110,7 +117,10 @@ impl Node {
         if let Some(website) = website {
             node.serve_websites(website, Arc::clone(&backend), &s3_config);
         }
-        node.serve_s3(s3, backend, s3_config);
+        let s3 = node.serve("s3", s3, backend, s3_config.clone());
+        node.shared.s3.get_or_init(|| Arc::downgrade(&s3));
+        node.console =
+            console.map(|port| Arc::downgrade(&node.serve_console(port, s3, s3_config))).unwrap_or_default();
 
         if let Some(identity) = identity
             && let Err(error) = node.shared.run(identity).await
@@ -183,42 +193,60 @@ impl Node {
         }
     }
 
-    fn serve_s3(&self, s3: Box<dyn Listener>, backend: Arc<NodeBackend>, s3_config: S3Config) {
-        let Self { shared, tasks, .. } = self;
-        let (env, stopped) = (&shared.env, self.stop.subscribe());
-        let service = Arc::new(S3Service::new(backend, env.clone(), s3_config));
-        shared.s3.get_or_init(|| Arc::downgrade(&service));
-        tasks.push(env.tasks.spawn("s3", {
-            let stopped = until(stopped.clone());
-            async move { service.serve(s3, stopped).await }
-        }));
+    fn serve(
+        &self,
+        name: &'static str,
+        listener: Box<dyn Listener>,
+        backend: Arc<NodeBackend>,
+        config: S3Config,
+    ) -> Arc<S3Service> {
+        let service = Arc::new(S3Service::new(backend, self.shared.env.clone(), config));
+        self.tasks.push(
+            self.shared
+                .env
+                .tasks
+                .spawn(name, Arc::clone(&service).serve(listener, until(self.stop.subscribe()))),
+        );
+        service
     }
 
-    /// A service of its own, so that visitors cannot use up the connections of S3 clients.
-    fn serve_websites(&self, port: WebsitePort, backend: Arc<NodeBackend>, of_s3: &S3Config) {
-        let (env, limits) = (&self.shared.env, &of_s3.connections);
+    fn serve_websites(&self, port: SidePort, backend: Arc<NodeBackend>, of_s3: &S3Config) {
         let domains =
             self.shared.config.website.iter().filter_map(|website| website.domain.clone()).collect();
         let config = S3Config {
             serves_websites: true,
             auth: AuthConfig { domains, ..AuthConfig::default() },
-            tls: port.certificate.map(|certificate| certificate.tls()),
-            connections: ConnectionLimits {
-                open_max: limits.open_max.div_ceil(WEBSITE_SHARE),
-                wide_max: limits.wide_max.div_ceil(WEBSITE_SHARE),
-                ..limits.clone()
-            },
-            hashing_threads: 1,
-            administration: None,
-            tokens: None,
-            events: None,
-            replication: None,
-            ..of_s3.clone()
+            ..port.config(of_s3, WEBSITE_SHARE)
         };
-        let (service, stopped) =
-            (Arc::new(S3Service::new(backend, env.clone(), config)), until(self.stop.subscribe()));
-        self.tasks
-            .push(env.tasks.spawn("websites", async move { service.serve(port.listener, stopped).await }));
+        self.serve("websites", port.listener, backend, config);
+    }
+
+    fn serve_console(&self, port: SidePort, s3: Arc<S3Service>, of_s3: S3Config) -> Arc<Console> {
+        let shared = &self.shared;
+        let s3_url = shared.config.console.as_ref().and_then(|console| console.s3_url.clone());
+        let settings = ashlar_console::Settings {
+            region: of_s3.region.clone(),
+            s3_url: s3_url.unwrap_or_else(|| shared.advertised_s3()),
+            port: port.address.port(),
+        };
+        let console = Arc::new(Console::new(
+            shared.env.clone(),
+            s3,
+            Box::new(NodeLogins(Arc::clone(&shared.gateway))),
+            settings,
+        ));
+        let config = S3Config { pages: Some(console.clone()), ..port.config(&of_s3, CONSOLE_SHARE) };
+        self.serve("console", port.listener, self.backend(None), config);
+        console
+    }
+
+    /// A link that signs in to the console once, with these keys.
+    pub fn console_link(&self, access_key: &str, secret_key: &str) -> Option<String> {
+        Some(format!(
+            "{}/{}",
+            self.addresses().console_url()?,
+            self.console.upgrade()?.invite(access_key, secret_key)
+        ))
     }
 
     fn serve_admin(&self, listener: Box<dyn Listener>) {
@@ -244,7 +272,7 @@ impl Node {
         }
     }
 
-    /// Reloads the certificates of the S3 and website ports, and reopens the access log.
+    /// Reloads the certificates of all ports, and reopens the access log.
     pub fn reload(&self) {
         self.certificates.iter().for_each(|certificate| certificate.reload());
         if let Some(access_log) = &self.access_log {
@@ -308,22 +336,52 @@ struct Ports {
     rpc: Box<dyn Listener>,
     rpc_identity: RpcIdentity,
     metrics: Option<Box<dyn Listener>>,
-    website: Option<WebsitePort>,
+    website: Option<SidePort>,
+    console: Option<SidePort>,
 }
 
-struct WebsitePort {
+/// The port of the websites or the console. It has a service of its own, so that neither it nor the S3 port can use up the
+/// other's connections.
+struct SidePort {
     listener: Box<dyn Listener>,
     address: SocketAddr,
     certificate: Option<Arc<ServedCertificate>>,
 }
 
-impl WebsitePort {
-    async fn bind(config: &Config, env: &Env) -> Result<Option<Self>, StartError> {
-        let Some(website) = &config.website else { return Ok(None) };
-        let listener = listen(env, website.listen, "websites", "website_listen").await?;
+impl SidePort {
+    async fn bind(
+        config: &Config,
+        env: &Env,
+        (role, key): (&'static str, &'static str),
+        wanted: Option<(SocketAddr, Option<CertificateFiles>)>,
+    ) -> Result<Option<Self>, StartError> {
+        let Some((address, certificate)) = wanted else { return Ok(None) };
+        let listener = listen(env, address, role, key).await?;
         let address = listener.local_addr().map_err(unusable(config))?;
         let load = |files| ServedCertificate::load(env, address.to_string().into(), files).map(Arc::new);
-        Ok(Some(Self { listener, address, certificate: website.certificate.clone().map(load).transpose()? }))
+        Ok(Some(Self { listener, address, certificate: certificate.map(load).transpose()? }))
+    }
+
+    fn with_scheme(&self) -> (&'static str, SocketAddr) {
+        (if self.certificate.is_some() { "https" } else { "http" }, self.address)
+    }
+
+    fn config(&self, of_s3: &S3Config, share: usize) -> S3Config {
+        let limits = &of_s3.connections;
+        S3Config {
+            tls: self.certificate.as_ref().map(|certificate| certificate.tls()),
+            connections: ConnectionLimits {
+                open_max: limits.open_max.div_ceil(share),
+                wide_max: limits.wide_max.div_ceil(share),
+                ..limits.clone()
+            },
+            hashing_threads: 1,
+            administration: None,
+            tokens: None,
+            events: None,
+            replication: None,
+            ..of_s3.clone()
+        }
     }
 }
 
@@ -346,8 +404,14 @@ impl Ports {
             }
             None => None,
         };
-        let website = WebsitePort::bind(config, env).await?;
-        Ok(Self { s3, s3_label, certificate, rpc, rpc_identity, metrics, website })
+        let website = config.website.clone().map(|website| (website.listen, website.certificate));
+        let website = SidePort::bind(config, env, ("websites", "website_listen"), website).await?;
+        let console = config
+            .console
+            .clone()
+            .map(|console| (console.listen, console.certificate.or(config.s3_certificate.clone())));
+        let console = SidePort::bind(config, env, ("the console", "console_listen"), console).await?;
+        Ok(Self { s3, s3_label, certificate, rpc, rpc_identity, metrics, website, console })
     }
 
     fn addresses(&self, config: &Config) -> Result<Addresses, StartError> {
@@ -358,10 +422,8 @@ impl Ports {
             rpc: bound(&*self.rpc)?,
             admin: config.data_dir.join(ADMIN_SOCKET),
             metrics: self.metrics.as_deref().map(bound).transpose()?,
-            website: self
-                .website
-                .as_ref()
-                .map(|port| (if port.certificate.is_some() { "https" } else { "http" }, port.address)),
+            website: self.website.as_ref().map(SidePort::with_scheme),
+            console: self.console.as_ref().map(SidePort::with_scheme),
         })
     }
 }

@@ -63,9 +63,14 @@ pub struct Addresses {
     pub metrics: Option<SocketAddr>,
     /// With its scheme.
     pub website: Option<(&'static str, SocketAddr)>,
+    pub console: Option<(&'static str, SocketAddr)>,
 }
 
 impl Addresses {
+    pub fn console_url(&self) -> Option<String> {
+        self.console.map(|(scheme, address)| format!("{scheme}://{address}"))
+    }
+
     pub fn s3_url(&self) -> String {
         format!("{}://{}", self.s3_scheme, self.s3)
     }

@@ -357,6 +357,7 @@ impl Machine {
             s3_advertise: None,
             metrics_listen: None,
             website: None,
+            console: None,
             labels: Labels::default(),
             key_file: None,
             vault: Default::default(),

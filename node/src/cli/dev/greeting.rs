@@ -24,6 +24,10 @@ pub(super) fn greet(
     if let Some((scheme, address)) = nodes[0].addresses().website {
         println!("Websites are at {scheme}://BUCKET.localhost:{}", address.port());
     }
+    if let Some(link) = nodes[0].console_link(&keys.access_key, &keys.secret_key) {
+        println!("The console, with a link that signs in once:");
+        println!("  {}", link);
+    }
     println!("\nPaste these credentials into a shell:\n");
     println!("export AWS_ACCESS_KEY_ID={}", keys.access_key);
     println!("export AWS_SECRET_ACCESS_KEY={}", keys.secret_key);
