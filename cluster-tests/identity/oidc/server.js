@@ -9,6 +9,8 @@ const claims = {
   ben: { groups: ["unmapped"] },
   cem: { policy: "readonly, missing" },
 };
+// This client signs in any of them in a browser, with any password.
+const webConsole = { client_id: "console", client_secret: "secret", redirect_uris: [`http://127.0.0.1:${port + 10}/oidc`] };
 // A new key at every start, which is a key rotation.
 const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
 
@@ -20,9 +22,10 @@ new Provider(`http://127.0.0.1:${port}`, {
     grant_types: ["client_credentials"],
     redirect_uris: [],
     response_types: [],
-  })),
+  })).concat(webConsole),
+  claims: { openid: ["sub", "groups"] },
+  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, ...claims[sub] }) }),
   features: {
-    devInteractions: { enabled: false },
     clientCredentials: { enabled: true },
     resourceIndicators: {
       enabled: true,

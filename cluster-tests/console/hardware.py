@@ -1,0 +1,69 @@
+"""Jobs, drives and nodes, healthy and degraded."""
+
+import os
+
+from world import until
+
+DONE = "Done: no object depends on it any more."
+REBUILD_MS = 240_000
+
+
+def drives(world):
+    with world.person() as ann:
+        for name in ("users", "groups", "explain", "audit", "nodes", "jobs"):
+            assert ann.page.goto(name).ok
+            ann.inspect(name)
+        for button, paused in (("Pause", 1), ("Resume", 0)):
+            ann.submit(button)
+            assert sum(job["paused"] for job in world.say("jobs")["jobs"]) == paused
+        ann.follow("Nodes and drives", "Node 1")
+        ann.submit("Start maintenance", sees="In maintenance until")
+        ann.inspect("node")
+        ann.submit("End maintenance")
+        ann.follow("Drive 1", "Drain…", exact=False)
+        ann.sees("Data to move or rebuild")
+        ann.follow("Back to drive 1", "Replace…")
+        (world.folder / "new-drive").mkdir()
+        ann.page.get_by_label("It shares its device").check()
+        ann.submit(
+            "Replace", {"Directory of the new drive": str(world.folder / "new-drive")}, sees="replaces this drive"
+        )
+        ann.inspect("drive")
+        ann.sees(DONE, REBUILD_MS)
+
+
+def lost_node(world):
+    """Run it last. A fourth node takes the place of the third."""
+    cluster, s3, body = world.cluster, world.s3(), os.urandom(1 << 20)
+    s3.create_bucket(Bucket="precious")
+    s3.put_object(Bucket="precious", Key="data", Body=body)
+    with world.person() as ann:
+        ann.page.wait_for_selector(".verdict")
+        cluster.nodes[2].process.kill()
+        ann.sees("Open node 3", REBUILD_MS)
+        ann.inspect("overview-degraded")
+        ann.follow("Nodes and drives")
+        ann.inspect("nodes-degraded")
+        ann.follow("Node 2")
+        ann.sees("No.")
+        ann.follow("Jobs", "Degraded objects")
+        ann.inspect("damaged")
+        ann.follow("precious/data")
+        ann.sees("unreachable")
+        ann.inspect("object-degraded")
+
+        cluster.start(3)
+        until("the new node", cluster.is_listening)
+        token = world.say("cluster", "token")["join_token"]
+        cluster.say(cluster.nodes[3], "cluster", "join", "--peer", f"127.0.0.1:{world.port + 1}", "--token", token)
+        until(
+            "its drives",
+            lambda: sum(of["node"] == 4 and of["condition"] == "ok" for of in world.say("status")["drives"]) == 2,
+        )
+        ann.follow("Overview", "Open node 3", "Remove…")
+        ann.inspect("remove")
+        ann.submit("Remove")
+        ann.sees(DONE, REBUILD_MS)
+        ann.page.goto("object?bucket=precious&key=data")
+        ann.sees("survives the loss of 1 node")
+    assert s3.get_object(Bucket="precious", Key="data")["Body"].read() == body
