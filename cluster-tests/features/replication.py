@@ -106,7 +106,7 @@ def local_replication(world):
 
 def two_sites(world):
     """Sets up both directions, loses one site, writes on both, and repairs a deleted replica."""
-    with stores.cluster(world) as site:
+    with stores.cluster(world, has_keys=False) as site:
         here, there = world.s3(), site.s3()
         here.create_bucket(Bucket="both", ObjectLockEnabledForBucket=True)
         fill(here, "both")
@@ -140,6 +140,12 @@ def two_sites(world):
         world.say("jobs", "pause", "replication")
         for node in site.cluster.nodes:
             site.restart(node.number)
+        # The group clock continues from before the outage until the new leader knows its voters' clocks.
+        probe = {"Bucket": "both", "Key": "zz-clock"}
+        until(
+            "the site's clock",
+            lambda: not error(there.put_object, **probe) and there.head_object(**probe)["LastModified"] > written,
+        )
         until("the site", lambda: error(there.put_object, Bucket="both", Key="contested", Body=b"second") is None)
         world.say("jobs", "resume", "replication")
         until("equal sides", lambda: versions(there, "both") == versions(here, "both"))
