@@ -52,7 +52,7 @@ pub(crate) fn field<'a>(element: &'a Element, path: &str) -> &'a str {
     path.split('/').try_fold(element, |element, name| element.child(name)).map_or("", Element::text)
 }
 
-/// From the error document of S3, STS, the admin service or a health check.
+/// Reads the error document of S3, STS, the admin service or a health check.
 pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> Problem {
     let [code, message] = match (parse(body), serde_json::from_slice::<serde_json::Value>(body)) {
         (Ok(root), _) => {

@@ -6,7 +6,7 @@ use maud::{Markup, Render, html};
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
-    /// Of S3 or the admin service; empty for the console's own.
+    /// The error code of S3 or the admin service; empty for the console's own.
     pub(crate) code: String,
     pub(crate) message: String,
 }

@@ -1,6 +1,6 @@
 //! Forms, each with the command that does the same.
 //!
-//! What a form is about travels in its address, because HTML changes the line breaks of hidden fields, and keys may have any.
+//! The subject of a form is in its address, because HTML changes the line breaks of hidden fields, and keys may have any.
 
 use maud::{Markup, Render, html};
 

@@ -1,4 +1,4 @@
-//! What signing in from a browser needs besides STS: OpenID Connect's authorization code flow, and a limit on guessed keys.
+//! Browser sign-in: OpenID Connect's authorization code flow, and a limit on guessed keys.
 
 use super::{
     Identities,

@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 
-/// What all batches of a run share.
+/// The state that all batches of a run share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub(super) options: Options,
@@ -40,7 +40,7 @@ pub struct Batch {
     pub(super) to: Position,
 }
 
-/// What the keys of a batch share.
+/// The state that the keys of a batch share.
 pub(super) struct Worker<'a> {
     pub(super) gateway: &'a Gateway,
     pub(super) plan: &'a Plan,

@@ -25,7 +25,7 @@ use http::{HeaderMap, Method};
 use std::ops::Range;
 
 const PARTS_AT_ONCE: usize = 4;
-/// Of the parts of an object whose own parts cannot be kept.
+/// The part size for an object whose own parts cannot be kept.
 const OWN_PART_LEN: u64 = 256 << 20;
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
@@ -100,7 +100,7 @@ impl Copying<'_> {
         Ok(metadata)
     }
 
-    /// What is encrypted at the source is never stored in the clear.
+    /// An object that is encrypted at the source is never stored in the clear.
     fn seal(&self, headers: &HeaderMap) -> Result<SealWith, Trouble> {
         let Some(seal) =
             self.worker.seal.clone().or(headers.contains_key(ENCRYPTION).then_some(SealWith::Store))

@@ -1,7 +1,7 @@
 //! Imports the identities of MinIO, so that programs keep their keys.
 //!
 //! Invariants: nothing that exists is changed, and nobody gains a right. So a policy or group whose name means something else
-//! here gets another name, and whoever holds a policy that cannot be imported is created disabled.
+//! here gets another name, and a user with a policy that cannot be imported is created disabled.
 
 mod export;
 
