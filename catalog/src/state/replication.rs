@@ -25,7 +25,7 @@ use crate::{
 use ashlar_kv::{KeyRange, Table, Table::Outbox};
 use ashlar_types::{
     BucketId, ListEntry, ObjectKey, Timestamp, VersionId, VersionQuery, Versioning,
-    lineage::{Delivery, LaneId, Lineage, Source},
+    lineage::{Changed, Delivery, LaneId, Lineage, Source},
     replication::{Destination, Rule, Rules},
     service::ObjectChange,
 };
@@ -339,9 +339,16 @@ impl Apply<'_> {
                 let ListEntry::Object(info) = entry else { continue };
                 self.track(bucket, (&info.key, info.version_id), |apply, tracked| {
                     let rule = rule_for(&rules, &lane.destination, tracked.key, tracked.version);
-                    let is_unknown = matches!(tracked.lineage.source, Source::Client | Source::Import { .. })
-                        && tracked.lineage.delivery(id).is_none();
-                    if is_unknown && rule.is_some_and(|rule| rule.existing) {
+                    let is_due =
+                        rule.filter(|rule| rule.existing).is_some_and(|rule| match tracked.lineage.source {
+                            Source::Client | Source::Import { .. } => true,
+                            // Its tags or lock may have been changed here before this lane existed.
+                            Source::Replica => {
+                                rule.replica_changes && tracked.lineage.changed != Changed::default()
+                            }
+                            Source::Lifecycle => false,
+                        });
+                    if is_due && tracked.lineage.delivery(id).is_none() {
                         apply.queue((id, &mut lane), tracked, PendingKind::Existing);
                     }
                 })?;

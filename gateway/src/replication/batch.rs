@@ -12,7 +12,7 @@ use ashlar_catalog::{
 use ashlar_datapath::Outgoing;
 use ashlar_types::{
     ListEntry, ObjectKey, Sealer, VersionId, VersionInfo, VersionQuery,
-    lineage::{Delivery, LaneId},
+    lineage::{Delivery, LaneId, Source},
     replication::Destination,
     service::BucketInfo,
 };
@@ -165,8 +165,11 @@ impl Batch {
                     .seal
                     .as_ref()
                     .is_none_or(|seal| !matches!(seal.by, Sealer::Customer { .. }));
+                let source = info.metadata.lineage.as_ref().map(|lineage| lineage.source);
                 match delivery(&info, self.lane) {
                     _ if info.key != row.key => return Ok(unsent),
+                    // A changed replica counts as sent, which proves nothing about older versions.
+                    _ if source == Some(Source::Replica) => {}
                     Some(Delivery { is_sent: true, .. }) => return Ok(unsent),
                     Some(_) if can_travel => unsent.push(info.version_id),
                     Some(_) | None => {}

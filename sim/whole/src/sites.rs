@@ -168,7 +168,8 @@ impl Run {
             *lock(&run.sites[site].writers.bucket) = Some(Arc::new(bucket));
             run.rest(1)
         })?;
-        self.both(|run, _| run.ask(configure))?;
+        // In between, the second site changes the tags of replicas without a configuration of its own.
+        self.both(|run, _| run.ask(configure).and_then(|()| run.rest(3)))?;
         self.both(|run, _| run.faults())?;
         self.sites.iter().for_each(|site| *lock(&site.writers.bucket) = None);
         // Longer than the deadline of a write, so that none is still on its way.

@@ -9,7 +9,7 @@ use crate::{
 use ashlar_types::{
     BucketName, ListEntry, ObjectMetadata, Sequence, Timestamp, VersionId, VersionQuery, VersionUid,
     Versioning,
-    lineage::{Lineage, Origin},
+    lineage::{LaneId, Lineage, Origin},
     replication::{Destination, Rule, Rules},
     service::ObjectChange,
 };
@@ -113,10 +113,7 @@ fn lanes(group: &Group) -> Vec<LaneState> {
     lanes
 }
 
-#[test]
-fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point() {
-    let mut group = group();
-    group.put("old");
+fn configure(group: &mut Group) -> LaneId {
     let rule = Rule {
         destination: Destination { remote: None, bucket: BucketName::parse("other").unwrap() },
         prefix: String::new(),
@@ -128,10 +125,33 @@ fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point()
         key_name: None,
     };
     run(
-        &mut group,
+        group,
         ReplicationCommand::Configure(Some((Rules { rules: vec![rule], ..Rules::default() }, String::new()))),
     );
-    let lane = lanes(&group)[0].id;
+    lanes(group)[0].id
+}
+
+#[test]
+fn a_replica_that_was_changed_before_the_configuration_sends_only_its_change() {
+    let mut group = group();
+    run(&mut group, ReplicationCommand::Receive);
+    arrive(&mut group, 1, 10).unwrap();
+    arrive(&mut group, 2, 20).unwrap();
+    let change = ObjectChange::Tags(Vec::new());
+    let change = ChangeVersion { bucket: BUCKET, key: key("k"), version: None, seen: None, change };
+    group.run(PartitionCommand::ChangeVersion(Box::new(change))).unwrap();
+
+    let lane = configure(&mut group);
+    run(&mut group, ReplicationCommand::Advance(lane));
+    let lane = lanes(&group).remove(0).lane;
+    assert_eq!((lane.pending, lane.pending_bytes), (1, 0));
+}
+
+#[test]
+fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point() {
+    let mut group = group();
+    group.put("old");
+    let lane = configure(&mut group);
     let point = |group: &Group| lanes(group)[0].recovery_point();
     let acknowledge = |group: &mut Group, number, revision| {
         run(group, ReplicationCommand::Acknowledge(lane, vec![Report { number, revision, result: Ok(None) }]))
