@@ -5,8 +5,8 @@
 //!
 //! A wall clock is known by its offset from this node's monotonic timer, so that a sample stays good while nobody's
 //! clock is set. The group clock is where the median of the voters' clocks is, as soon as those of a majority are
-//! known; until then it runs on from the group's last stamp by the timer alone. The leader's own wall clock counts as
-//! one of the voters' and no more. A minority of wrong clocks moves nothing.
+//! known. A new leader waits briefly for them; without them it runs on from the group's last stamp by the timer alone.
+//! The leader's own wall clock counts as one of the voters' and no more. A minority of wrong clocks moves nothing.
 //!
 //! Invariants:
 //!  - stamps never go back, and never lie below the group's last stamp;
@@ -15,6 +15,9 @@
 use ashlar_catalog::planted::{Plant, planted};
 use ashlar_types::{NodeId, Timestamp};
 use std::{collections::BTreeMap, time::Duration};
+
+/// A new leader's longest wait for the voters' clocks: a probe that times out, the interval, and another probe.
+const MEDIAN_WAIT: Duration = Duration::from_secs(3);
 
 /// How a group's clock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +146,8 @@ impl VoterClocks {
 #[derive(Debug, Default)]
 pub(crate) struct GroupClock {
     tenure: Option<Tenure>,
+    /// The term in which the leader began to wait for the voters' clocks, and the timer then.
+    waiting: Option<(u64, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -154,6 +159,17 @@ struct Tenure {
 }
 
 impl GroupClock {
+    /// Whether a leader that knows no median should still wait for one. The group's last stamp may be from before an
+    /// outage, and a write with that time would lose against another site's earlier writes.
+    pub(crate) fn awaits_median(&mut self, term: u64, now: Duration) -> bool {
+        if self.tenure.is_some_and(|tenure| tenure.term == term) {
+            return false;
+        }
+        self.waiting.take_if(|(waiting, _)| *waiting != term);
+        let (_, since) = *self.waiting.get_or_insert((term, now));
+        now < since + MEDIAN_WAIT
+    }
+
     /// The stamp of a command that is proposed now by the leader of `term`. `applied`: the group's last stamp as far as it
     /// was applied here. `median`: see [`VoterClocks::median`].
     pub(crate) fn stamp(

@@ -102,11 +102,11 @@ impl Replica {
         let now = self.shared.env.clock.monotonic();
         let applied = self.state.group_state().clock;
         let median = self.voter_clocks().deciding(self.id.node);
-        if applied == Timestamp(0) && median.is_none() {
-            return Err(Refused::Busy);
-        }
         let term = self.raft.metrics().borrow_watched().current_term;
         let mut clock = lock(&self.clock);
+        if median.is_none() && (applied == Timestamp(0) || clock.awaits_median(term, now)) {
+            return Err(Refused::Busy);
+        }
         Ok(clock.stamp(term, now, applied, median))
     }
 

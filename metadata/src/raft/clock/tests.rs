@@ -28,6 +28,17 @@ fn a_clock_is_read_half_way_between_question_and_answer() {
 }
 
 #[test]
+fn a_leader_waits_for_the_median_only_briefly_and_before_its_first_stamp() {
+    let mut clock = GroupClock::default();
+    assert!(clock.awaits_median(1, SECOND));
+    assert!(clock.awaits_median(1, MEDIAN_WAIT));
+    assert!(!clock.awaits_median(1, SECOND + MEDIAN_WAIT));
+    assert!(clock.awaits_median(2, 60 * SECOND));
+    clock.stamp(2, 60 * SECOND, Timestamp(1), Some(Offset(0)));
+    assert!(!clock.awaits_median(2, 60 * SECOND));
+}
+
+#[test]
 fn the_median_is_that_of_a_majority_or_none() {
     assert_eq!(voters(&[Some(7)]).median(), Some(Offset(7)));
     assert_eq!(voters(&[Some(7), None]).median(), None);
