@@ -106,14 +106,18 @@ def local_replication(world):
 
 def two_sites(world):
     """Sets up both directions, loses one site, writes on both, and repairs a deleted replica."""
-    with stores.cluster(world, has_keys=False) as site:
+    with stores.cluster(world) as site:
         here, there = world.s3(), site.s3()
         here.create_bucket(Bucket="both", ObjectLockEnabledForBucket=True)
         fill(here, "both")
         assert add_remote(world, "site", site.url())["kind"] == "ashlar"
         add_remote(site, "home", world.url())
         world.say("bucket", "replicate", "both", "--to", "site/both")
+        caught_up(world, "both")
+        early = [{"Key": "before", "Value": "the way back"}]
+        there.put_object_tagging(Bucket="both", Key="large", Tagging={"TagSet": early})
         site.say("bucket", "replicate", "both", "--to", "home/both")
+        until("the tags of a replica", lambda: tags(here, "both", "large") == early)
         assert not world.say("bucket", "replicate", "both", "--to", "site/both")["changed"]
         caught_up(world, "both")
         assert versions(there, "both") == versions(here, "both")
@@ -140,12 +144,6 @@ def two_sites(world):
         world.say("jobs", "pause", "replication")
         for node in site.cluster.nodes:
             site.restart(node.number)
-        # The group clock continues from before the outage until the new leader knows its voters' clocks.
-        probe = {"Bucket": "both", "Key": "zz-clock"}
-        until(
-            "the site's clock",
-            lambda: not error(there.put_object, **probe) and there.head_object(**probe)["LastModified"] > written,
-        )
         until("the site", lambda: error(there.put_object, Bucket="both", Key="contested", Body=b"second") is None)
         world.say("jobs", "resume", "replication")
         until("equal sides", lambda: versions(there, "both") == versions(here, "both"))

@@ -35,15 +35,16 @@ def add_remote(world, name, url, keys=ROOT_KEYS, *more):
 
 
 @contextlib.contextmanager
-def cluster(world, offset=100, has_keys=True):
-    """Three nodes, usually with encryption keys of their own."""
+def cluster(world, offset=100, settings=None):
+    """Three nodes, with encryption keys of their own."""
     with tempfile.TemporaryDirectory(dir=world.folder) as folder:
         site = World(world.ashlar, pathlib.Path(folder), world.port + offset)
         subprocess.run([world.ashlar, "key", "new", site.folder / "keys"], check=True, capture_output=True)
         site.cluster.capacity = "3 GiB"
+        if settings is not None:
+            site.cluster.settings = settings
         site.cluster.settings += "s3.customer_keys_over_http = true\n"
-        if has_keys:
-            site.cluster.settings += f'key_file = "{folder}/keys"\n'
+        site.cluster.settings += f'key_file = "{folder}/keys"\n'
         try:
             site.cluster.form(3)
             yield site

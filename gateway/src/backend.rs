@@ -163,7 +163,13 @@ impl backend::Buckets for NodeBackend {
     }
 
     async fn bucket(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
-        self.buckets()?.get(name).await
+        let Gateway { buckets, member, .. } = &**self.gateway()?;
+        let bucket = buckets.get(name).await?;
+        // A starting node would otherwise encrypt as a precaution, which a replication destination may refuse.
+        if !member.upkeep.is_known() && member.encrypts_by_default() {
+            Box::pin(member.refresh_upkeep()).await;
+        }
+        Ok(bucket)
     }
 
     async fn delete_bucket(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
