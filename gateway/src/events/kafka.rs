@@ -2,7 +2,7 @@
 
 use super::{
     config::Secrets,
-    sink::{EVENT_ID, Message, Sink, lane},
+    sink::{EVENT_ID, Message, Sink},
 };
 use anyhow::Context;
 use ashlar_member::http_client::trust_pem;
@@ -58,10 +58,17 @@ impl Kafka {
     }
 }
 
+/// Hashes with FNV-1a, which must not change: the events of a key are ordered only within one partition.
+fn partition(key: &str, partitions: usize) -> usize {
+    let hash =
+        key.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    hash as usize % partitions
+}
+
 #[async_trait]
 impl Sink for Kafka {
-    fn lanes(&self) -> usize {
-        self.partitions.len()
+    fn lane(&self, key: &str, _position: usize) -> usize {
+        partition(key, self.partitions.len())
     }
 
     async fn send(&self, messages: &[Message]) -> anyhow::Result<usize> {
@@ -79,7 +86,7 @@ impl Sink for Kafka {
             });
         }
         let sent = records.len();
-        self.partitions[lane(&messages[0].key, self.lanes())]
+        self.partitions[partition(&messages[0].key, self.partitions.len())]
             .produce(records, Compression::NoCompression)
             .await?;
         Ok(sent)

@@ -21,29 +21,28 @@ pub struct Message {
     pub body: Bytes,
 }
 
+const LANES: usize = 16;
+
 #[async_trait]
 pub trait Sink: Send + Sync {
-    /// So many calls of `send` may run at a time. A key always has the same lane.
-    fn lanes(&self) -> usize {
-        16
+    /// The lane of a key, which is the `position`th distinct key of its page. Lanes are sent in parallel. A page takes as
+    /// many round trips as its longest lane, so the default fills them evenly.
+    fn lane(&self, _key: &str, position: usize) -> usize {
+        position % LANES
     }
 
     /// Sends the first messages, at least one, and returns how many the target has acknowledged. All are of one lane.
     async fn send(&self, messages: &[Message]) -> anyhow::Result<usize>;
 }
 
-/// By FNV-1a, which must not change: it chooses the partition of Kafka.
-pub(super) fn lane(key: &str, lanes: usize) -> usize {
-    let hash =
-        key.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    hash as usize % lanes
-}
-
 /// Sends all messages, and leaves those that were not acknowledged. A lane stops at its first failure.
 pub async fn send_all(sink: &dyn Sink, clock: &dyn Clock, messages: &mut Vec<Message>) -> anyhow::Result<()> {
     let mut lanes = BTreeMap::<usize, Vec<Message>>::new();
+    let mut positions = BTreeMap::new();
     for message in messages.drain(..) {
-        lanes.entry(lane(&message.key, sink.lanes())).or_default().push(message);
+        let next = positions.len();
+        let position = *positions.entry(message.key.clone()).or_insert(next);
+        lanes.entry(sink.lane(&message.key, position)).or_default().push(message);
     }
     let sending: Vec<_> = lanes.values_mut().map(|lane| send_lane(sink, clock, lane)).collect();
     let results = join_all(sending).await;
