@@ -32,6 +32,11 @@ impl Gateway {
         Self { member, buckets, identities, targets, remotes, audit, changing_users: Mutex::new(()) }
     }
 
+    /// The metadata groups that hold buckets: all but group 0.
+    pub fn bucket_groups(&self) -> Vec<GroupId> {
+        self.member.map.borrow().groups.keys().copied().filter(|group| *group != GroupId::SYSTEM).collect()
+    }
+
     /// Proposes a command of feature level 5. With `is_once` it has a request id, so that a retry is not applied again.
     pub(crate) async fn propose_guarded(
         &self,

@@ -86,7 +86,7 @@ impl Run {
         let fail =
             ImportCommand::Fail { run: self.number, error: failure.why.clone(), stops: !failure.is_outage };
         if let Err(error) = self.gateway.import_command(&self.bucket, fail).await {
-            tracing::debug!(%error, %failure, "cannot record the error of an import");
+            tracing::warn!(%error, %failure, "cannot record the error of an import");
         }
     }
 

@@ -18,7 +18,7 @@ use ashlar_gateway::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_s3api::replication::plain::encoded;
-use ashlar_types::{BucketName, GroupId, service::BucketInfo};
+use ashlar_types::{BucketName, service::BucketInfo};
 use tonic::Status;
 
 /// A page of a dry run ends after so many versions, so that it needs one page of the source's listing.
@@ -199,15 +199,7 @@ impl IdentityService {
 
     pub(super) async fn all_imports(&self) -> Result<Vec<wire::ImportState>, Status> {
         let (gateway, mut imports) = (self.gateway()?, Vec::new());
-        let groups: Vec<_> = gateway
-            .member
-            .map
-            .borrow()
-            .groups
-            .keys()
-            .copied()
-            .filter(|group| *group != GroupId::SYSTEM)
-            .collect();
+        let groups = gateway.bucket_groups();
         for group in groups {
             if let ReplicationAnswer::Import(ImportAnswer::Records(records)) =
                 gateway.ask_replication(group, ReplicationQuery::Imports).await.map_err(failed)?

@@ -11,7 +11,7 @@ use ashlar_catalog::{
 use ashlar_gateway::{remotes::Kind, replication::Failure};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::{error::S3Error, replication::document};
-use ashlar_types::{GroupId, ObjectKey, Versioning, replication::Rules, service::BucketInfo};
+use ashlar_types::{ObjectKey, Versioning, replication::Rules, service::BucketInfo};
 use futures_util::future::join_all;
 use std::time::Duration;
 use tonic::Status;
@@ -46,15 +46,7 @@ impl IdentityService {
     /// With a warning for each group that does not answer.
     pub(super) async fn all_lanes(&self) -> Result<(Vec<LaneState>, Vec<String>), Status> {
         let (gateway, mut lanes, mut warnings) = (self.gateway()?, Vec::new(), Vec::new());
-        let groups: Vec<GroupId> = gateway
-            .member
-            .map
-            .borrow()
-            .groups
-            .keys()
-            .copied()
-            .filter(|group| *group != GroupId::SYSTEM)
-            .collect();
+        let groups = gateway.bucket_groups();
         let reading: Vec<_> = groups
             .iter()
             .map(|group| gateway.ask_replication(*group, ReplicationQuery::Lanes(None)))
