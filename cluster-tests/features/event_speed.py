@@ -7,11 +7,14 @@ import statistics
 import threading
 import time
 
+import stores
 from receiver import notify, rule, target
 from world import until
 
 SECONDS = 8
 ROUNDS = 5
+# Long enough for several compactions of the metadata tables, which cause the slowest commits.
+HALF_LOAD_SECONDS = 30
 
 
 @contextlib.contextmanager
@@ -40,15 +43,21 @@ def cheap_receiver(port):
 
 
 def event_cost(world):
+    """Uses the default memory limit: with 512 MiB, the metadata tables are compacted every few seconds."""
+    with stores.cluster(world, settings="") as site:
+        measure(site)
+
+
+def measure(world):
     runs = []
 
-    def puts(*more):
+    def puts(*more, seconds=SECONDS):
         # Without --keep, the garbage collection of one run would add to the load of the next.
         words = ["--bucket", "speed", "--keep", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
-        (operation,) = world.cluster.load(*words, "--time", f"{SECONDS}s", *more)
+        (operation,) = world.cluster.load(*words, "--time", f"{seconds}s", *more)
         assert not operation["errors"]
         runs.append(operation)
-        return operation["requests"] / SECONDS
+        return operation["requests"] / seconds
 
     def delays(arrivals):
         written = [(at, datetime.datetime.fromisoformat(text.decode())) for at, text in arrivals if text]
@@ -66,7 +75,7 @@ def event_cost(world):
             until("the delivery", lambda: target(world, "speed")["waiting"] == 0)
         full, (ratio, plain) = delays(arrivals), sorted(rounds)[ROUNDS // 2]
         arrivals.clear()
-        puts("--rate", str(round(plain / 2)))
+        puts("--rate", str(round(plain / 2)), seconds=HALF_LOAD_SECONDS)
         half = delays(arrivals)
     print(
         f"with a webhook: {ratio:.2f} of {plain:.0f} PUTs a second; rounds {min(rounds)[0]:.2f} to {max(rounds)[0]:.2f}"
