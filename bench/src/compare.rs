@@ -27,7 +27,8 @@ pub struct Difference {
 pub fn compare(before: &Report, after: &Report) -> Vec<Difference> {
     let difference = |a: &Row| {
         let b = after.operations.iter().find(|b| b.operation == a.operation)?;
-        let error = standard_error(a).hypot(standard_error(b)) * BEYOND;
+        // Not `hypot`: its symbol needs glibc 2.35, and RHEL 9 has 2.34.
+        let error = (standard_error(a).powi(2) + standard_error(b).powi(2)).sqrt() * BEYOND;
         Some(Difference {
             operation: a.operation,
             rate_before: a.rate,
