@@ -19,8 +19,11 @@ pub const USED: &str = "used-keys";
 
 pub fn keys(member: &Member) -> wire::StoreKeysReply {
     let mark = member.store.keyring().mark();
+    // `key backup` runs outside the service, where it cannot locate a systemd credential.
+    let file =
+        member.key_file.as_ref().map(|path| store_keys::located(path).unwrap_or_else(|_| path.clone()));
     wire::StoreKeysReply {
-        file: member.key_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
+        file: file.map(|path| path.display().to_string()).unwrap_or_default(),
         copied: mark.is_some() && member.upkeep.get(COPIED) == mark,
         mark: mark.unwrap_or_default(),
     }
@@ -71,7 +74,18 @@ pub fn troubles(member: &Member) -> impl Iterator<Item = Warning> {
                 .into(),
         },
     });
-    [locked, nodes.lacking(), nodes.different()].into_iter().flatten()
+    let trouble = member.vault_trouble.borrow().clone().filter(|_| !member.store.keyring().is_locked());
+    let vault = trouble.map(|trouble| Warning {
+        code: "vault-unavailable",
+        fields: [].into(),
+        what: format!(
+            "Vault would not unlock the keys of node {} after a restart: {trouble}",
+            member.identity.node
+        ),
+        to_do: "renew the token in `vault.token_file`, or repair Vault; the node checks again every minute"
+            .into(),
+    });
+    [locked, vault, nodes.lacking(), nodes.different()].into_iter().flatten()
 }
 
 /// Warns if objects depend on keys that have no backup.

@@ -48,7 +48,7 @@ pub struct Member {
     pub region: String,
     /// The file with the store's encryption keys.
     pub key_file: Option<PathBuf>,
-    /// Why Vault has not unlocked the keys, once it was asked.
+    /// The error of this node's last request to Vault.
     pub vault_trouble: watch::Sender<Option<String>>,
     pub env: Env,
     /// Changes made through it are written to the audit log.

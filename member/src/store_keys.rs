@@ -86,7 +86,8 @@ pub enum KeyFileError {
 /// `LoadCredentialEncrypted=`.
 const CREDENTIAL: &str = "credential:";
 
-fn located(path: &Path) -> Result<PathBuf, KeyFileError> {
+/// The file that a configured path refers to in this process.
+pub fn located(path: &Path) -> Result<PathBuf, KeyFileError> {
     let Some(name) = path.to_str().and_then(|path| path.strip_prefix(CREDENTIAL)) else {
         return Ok(path.to_owned());
     };

@@ -2,8 +2,7 @@
 //! (<https://developer.hashicorp.com/vault/api-docs/secret/transit>).
 //!
 //! The passphrase is 32 random bytes. Vault encrypts them, and the file keeps the result in a line
-//! `vault URL MOUNT/KEY CIPHERTEXT`. So Vault never sees a key of the store, and is asked once for each start
-//! of a node.
+//! `vault URL MOUNT/KEY CIPHERTEXT`. So Vault never sees a key of the store, and is needed only to start a node.
 
 use super::keeper::{Keeper, Secret};
 use crate::http_client::Endpoint;
@@ -11,6 +10,8 @@ use anyhow::{Context, bail, ensure};
 use ashlar_runtime::{Rng, rng::RealRng};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http::{Response, StatusCode, Uri, header::LOCATION};
 use http_body_util::Full;
 use serde_json::{Value, json};
 use std::{io, path::PathBuf, time::Duration};
@@ -24,6 +25,16 @@ pub struct TransitKey {
     pub url: String,
     /// `MOUNT/KEY`, after a namespace if there is one.
     pub path: String,
+}
+
+impl TransitKey {
+    /// Makes the namespace a part of the path, so that the key file records it. `path` may already begin with it.
+    pub fn in_namespace(url: String, namespace: &str, path: &str) -> Self {
+        let (prefix, path) = (format!("{}/", namespace.trim().trim_matches('/')), path.trim_matches('/'));
+        let is_complete = matches!(&*prefix, "/" | "root/")
+            || path.strip_prefix(&prefix).is_some_and(|rest| rest.contains('/'));
+        Self { url, path: if is_complete { path.to_owned() } else { prefix + path } }
+    }
 }
 
 pub struct Vault {
@@ -44,17 +55,29 @@ pub(super) fn receipt(file: &str) -> Option<(TransitKey, &str)> {
     })
 }
 
+/// The scheme and host of a standby's redirect.
+fn active_server(standby: &str, location: &str) -> anyhow::Result<String> {
+    let uri: Uri = location.parse().unwrap_or_default();
+    let Some((scheme, host)) = uri.scheme_str().zip(uri.authority()) else {
+        bail!("Vault at {standby} redirects to {location:?}, which is not a URL; check its `api_addr`");
+    };
+    ensure!(
+        scheme == "https" || standby.starts_with("http:"),
+        "Vault at {standby} redirects to {host} without TLS; check its `api_addr`"
+    );
+    Ok(format!("{scheme}://{host}"))
+}
+
 impl Vault {
-    /// Returns one field of the response's data.
-    async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<Zeroizing<String>> {
-        let TransitKey { url, path } = &self.key;
-        let (mount, name) = path.trim_matches('/').rsplit_once('/').with_context(|| {
-            format!("`{path}` is not a Vault key path: write MOUNT/KEY, for example transit/ashlar")
-        })?;
+    async fn post(
+        &self,
+        url: &str,
+        target: &str,
+        document: &Value,
+    ) -> anyhow::Result<(Endpoint, Response<Bytes>)> {
         let endpoint =
             Endpoint::new(url, self.ca_file.as_deref(), "`vault.ca_file` (VAULT_CACERT for commands)")?;
-        let mut request =
-            endpoint.post_json(&format!("/v1/{mount}/{operation}/{name}")).header("x-vault-request", "true");
+        let mut request = endpoint.post_json(target).header("x-vault-request", "true");
         if let Some(token) = &self.token {
             request = request.header("x-vault-token", token.trim());
         }
@@ -62,6 +85,23 @@ impl Vault {
             .body(Full::from(document.to_string()))
             .context("the Vault token or key name contains invalid characters")?;
         let response = endpoint.ask(request, ANSWER_LIMIT).await?;
+        Ok((endpoint, response))
+    }
+
+    /// Returns one field of the response's data.
+    async fn ask(&self, operation: &str, document: Value, field: &str) -> anyhow::Result<Zeroizing<String>> {
+        let TransitKey { url, path } = &self.key;
+        let (mount, name) = path.trim_matches('/').rsplit_once('/').with_context(|| {
+            format!("`{path}` is not a Vault key path: write MOUNT/KEY, for example transit/ashlar")
+        })?;
+        let target = format!("/v1/{mount}/{operation}/{name}");
+        let (mut endpoint, mut response) = self.post(url, &target, &document).await?;
+        // A standby that does not forward requests redirects to the active server.
+        if response.status() == StatusCode::TEMPORARY_REDIRECT {
+            let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
+            let active = active_server(&endpoint.to_string(), location.unwrap_or_default())?;
+            (endpoint, response) = self.post(&active, &target, &document).await?;
+        }
         let mut answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let value = answer.pointer_mut(&format!("/data/{field}")).map(Value::take);
         if let Some(Value::String(value)) = value.filter(|_| response.status().is_success()) {
@@ -113,5 +153,28 @@ impl Keeper for Vault {
 
     async fn choose(&self) -> io::Result<Secret> {
         self.generate().await.map_err(io::Error::other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_keeps_tls() {
+        let active = |location| active_server("https://v1:8200", location).map_err(|error| error.to_string());
+        assert_eq!(active("https://v2:8200/v1/transit/decrypt/k").unwrap(), "https://v2:8200");
+        assert!(active("http://127.0.0.1:8200/v1").unwrap_err().contains("without TLS"));
+        assert!(active("").unwrap_err().contains("api_addr"));
+    }
+
+    #[test]
+    fn a_namespace_is_put_before_the_path_once() {
+        let path = |namespace, path| TransitKey::in_namespace(String::new(), namespace, path).path;
+        assert_eq!(path("", "transit/k"), "transit/k");
+        assert_eq!(path("root", "transit/k"), "transit/k");
+        assert_eq!(path("/org/team/", "transit/k"), "org/team/transit/k");
+        assert_eq!(path("team", "team/transit/k"), "team/transit/k");
+        assert_eq!(path("team", "team/k"), "team/team/k", "a mount with the name of its namespace");
     }
 }

@@ -84,7 +84,7 @@ pub(super) struct Seal {
     #[arg(default_value = "/etc/ashlar/keys")]
     file: PathBuf,
     /// Protect the passphrase with this key of Vault's transit engine, for example transit/ashlar. Reads
-    /// VAULT_ADDR, VAULT_TOKEN and VAULT_CACERT.
+    /// VAULT_ADDR, VAULT_TOKEN, VAULT_CACERT and VAULT_NAMESPACE.
     #[arg(long, value_name = "MOUNT/KEY")]
     vault: Option<String>,
     /// Print one JSON document.
@@ -162,7 +162,10 @@ impl New {
 impl Seal {
     async fn run(self) -> anyhow::Result<()> {
         let Self { file, vault, json } = self;
-        let vault = vault.map(|path| std::env::var("VAULT_ADDR").map(|url| TransitKey { url, path }));
+        let namespace = std::env::var("VAULT_NAMESPACE").unwrap_or_default();
+        let vault = vault.map(|path| {
+            std::env::var("VAULT_ADDR").map(|url| TransitKey::in_namespace(url, &namespace, &path))
+        });
         let vault = vault.transpose().context("set VAULT_ADDR to the address of Vault, https://HOST:8200")?;
         let next = if vault.is_some() {
             "Nodes contact Vault at startup: add `vault = { token_file = \"...\" }` to their configuration."
