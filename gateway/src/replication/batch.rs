@@ -169,7 +169,7 @@ impl Batch {
                 match delivery(&info, self.lane) {
                     _ if info.key != row.key => return Ok(unsent),
                     // A changed replica counts as sent, which proves nothing about older versions.
-                    _ if source == Some(Source::Replica) => {}
+                    Some(Delivery { is_sent: true, .. }) if source == Some(Source::Replica) => {}
                     Some(Delivery { is_sent: true, .. }) => return Ok(unsent),
                     Some(_) if can_travel => unsent.push(info.version_id),
                     Some(_) | None => {}
