@@ -47,8 +47,9 @@ impl Keys {
     async fn unlock(&mut self, member: &Member, path: &Path) -> Result<(), KeyFileError> {
         let Some(vault) = &self.vault else { return Ok(()) };
         if let Some(passphrase) = store_keys::ask_vault(path, vault).await? {
+            unlock(member, passphrase).await?;
             member.vault_trouble.send_replace(None);
-            return unlock(member, passphrase).await;
+            return Ok(());
         }
         tracing::warn!(
             "the store's keys are locked; encrypted objects are unavailable until `ashlar key unlock`"
