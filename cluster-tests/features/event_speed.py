@@ -11,8 +11,8 @@ import stores
 from receiver import notify, rule, target
 from world import until
 
-SECONDS = 8
-ROUNDS = 5
+SECONDS = 5
+ROUNDS = 11
 # Long enough for several compactions of the metadata tables, which cause the slowest commits.
 HALF_LOAD_SECONDS = 30
 
@@ -67,12 +67,15 @@ def measure(world):
     with cheap_receiver(world.port + 25) as arrivals:
         arn = world.say("target", "add", "speed", "--webhook", f"http://127.0.0.1:{world.port + 25}/")["arn"]
         rounds = []
-        for _ in range(ROUNDS):
-            notify(world, "speed")
-            plain = puts()
-            notify(world, "speed", rule(arn, ["s3:ObjectCreated:*"]))
-            rounds.append((puts() / plain, plain))
-            until("the delivery", lambda: target(world, "speed")["waiting"] == 0)
+        for turn in range(ROUNDS):
+            rates = {}
+            # The rate falls as the tables grow, so each side goes first in turn.
+            for events in (False, True) if turn % 2 else (True, False):
+                notify(world, "speed", *([rule(arn, ["s3:ObjectCreated:*"])] if events else []))
+                rates[events] = puts()
+                until("the delivery", lambda: target(world, "speed")["waiting"] == 0)
+            rounds.append((rates[True] / rates[False], rates[False]))
+        notify(world, "speed", rule(arn, ["s3:ObjectCreated:*"]))
         full, (ratio, plain) = delays(arrivals), sorted(rounds)[ROUNDS // 2]
         arrivals.clear()
         puts("--rate", str(round(plain / 2)), seconds=HALF_LOAD_SECONDS)

@@ -16,6 +16,8 @@ from world import ROOT_KEYS, error, until
 
 SECONDS = 5
 ROUNDS = 3
+# Single rounds of small PUTs differ by a third, depending on the compactions that fall into them.
+PUT_ROUNDS = 11
 DATA = {"small": (5000, 4 << 10), "large": (40, 16 << 20)}
 ENABLED = {"VersioningConfiguration": {"Status": "Enabled"}}
 
@@ -55,10 +57,12 @@ def replicate_to_dead_site(world, site, buckets):
 
 def replication_cost(world):
     with stores.cluster(world) as site:
-        replicate_to_dead_site(world, site, [f"on-{turn}" for turn in range(ROUNDS)])
-        for turn in range(ROUNDS):
+        replicate_to_dead_site(world, site, [f"on-{turn}" for turn in range(PUT_ROUNDS)])
+        rates = []
+        for turn in range(PUT_ROUNDS):
             versioned(site.s3(), f"off-{turn}")
-        rates = [(puts(site, f"on-{turn}"), puts(site, f"off-{turn}")) for turn in range(ROUNDS)]
+            rate = {side: puts(site, f"{side}-{turn}") for side in (("on", "off") if turn % 2 else ("off", "on"))}
+            rates.append((rate["on"], rate["off"]))
     assert median_ratio("PUTs a second with the destination down, against no replication", rates) >= 0.85
 
 
