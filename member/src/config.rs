@@ -336,6 +336,16 @@ pub fn parse_listen(text: &str, all: Ipv4Addr) -> Result<SocketAddr, String> {
 }
 
 impl Config {
+    /// The addresses to listen on, each with its configuration key.
+    pub fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
+        [("s3_listen", self.s3_listen), ("rpc_listen", self.rpc_listen)]
+            .into_iter()
+            .chain(self.metrics_listen.map(|address| ("metrics_listen", address)))
+            .chain(self.website.as_ref().map(|website| ("website_listen", website.listen)))
+            .chain(self.console.as_ref().map(|console| ("console_listen", console.listen)))
+            .collect()
+    }
+
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
             text_file::read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;

@@ -9,7 +9,7 @@ pub fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Leaves no copy of the text in memory.
-pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
+pub fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
     decode(&Zeroizing::new(std::fs::read(path)?)).map(Zeroizing::new)
 }
 

@@ -114,16 +114,12 @@ impl Preflight {
             });
         };
         let config = Config::load(&path)?;
-        let listeners = [("s3_listen", config.s3_listen), ("rpc_listen", config.rpc_listen)].into_iter();
+        let listeners = config.listeners();
         Ok(Request {
             capacity_bytes: config.drives.iter().try_fold(0, |sum, drive| drive.capacity?.checked_add(sum)),
             drives: config.drives.into_iter().map(|drive| drive.path).collect(),
             data_dir: Some(config.data_dir),
-            listeners: listeners
-                .chain(config.metrics_listen.map(|address| ("metrics_listen", address)))
-                .chain(config.website.map(|website| ("website_listen", website.listen)))
-                .chain(config.console.map(|console| ("console_listen", console.listen)))
-                .collect(),
+            listeners,
             peers: self.peer.clone(),
             memory_limit_bytes: config.memory_limit,
         })

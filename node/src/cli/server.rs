@@ -1,5 +1,7 @@
 //! `ashlar server`.
 
+mod validate;
+
 use super::{Hangup, Signals, print_text, service_manager::ServiceManager, status::size};
 use crate::{
     compose::{
@@ -35,11 +37,14 @@ impl Server {
         let env = Env::real();
         let memory = System::real().memory().usable_bytes();
         let warnings = config.sizing.warnings(config.memory_limit, config.drives.len(), memory);
+        validate::directories(&config, &env)?;
+        validate::ports(&config)?;
         if self.check {
             check(&config, &env)?;
+            let unchecked = validate::files(&config, &env)?;
             println!("{} is valid", self.config.display());
             print_text(&sizes(&config))?;
-            for warning in warnings {
+            for warning in warnings.into_iter().chain(unchecked) {
                 eprintln!("warning: {warning}");
             }
             return Ok(());

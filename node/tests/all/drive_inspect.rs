@@ -27,7 +27,7 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 const UNIT: usize = 64 << 10;
 /// Held by a test from its beginning: a process that is being started has, until it has become the other program, the locks
 /// of drives that another test is about to free.
-static TURN: Mutex<()> = Mutex::const_new(());
+pub(crate) static TURN: Mutex<()> = Mutex::const_new(());
 const SMALL: u8 = 0;
 const LARGE: u8 = 1;
 const DELETED: u8 = 2;

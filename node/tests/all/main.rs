@@ -1,3 +1,4 @@
 //! Tests of the node through its public interface.
 
 mod drive_inspect;
+mod server_check;
