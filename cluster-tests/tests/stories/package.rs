@@ -90,6 +90,9 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ensure!(std::fs::read(&package)? == std::fs::read(&again)?, "two runs made different packages");
     let sorted = Command::new("sh").args(["-c", DEB_IS_LATER, "sh"]).arg(&package).output().await?;
     ensure!(sorted.status.success(), "{} does not sort after 0.1.0: {sorted:?}", package.display());
+    let depends = Command::new("dpkg-deb").arg("--field").arg(&package).arg("Depends").output().await?;
+    let depends = String::from_utf8(depends.stdout)?;
+    ensure!(depends.contains("libc6 (>= 2.34)"), "RHEL 9 has glibc 2.34, and the binary needs {depends}");
     let build: serde_json::Value = serde_json::from_slice(&cli::run(["version", "--json"]).await?.stdout)?;
     let level: u64 = String::from_utf8(sorted.stdout)?.trim().parse().context("no feature level")?;
 
