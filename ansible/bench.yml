@@ -12,8 +12,15 @@
   any_errors_fatal: true
   vars:
     ashlar_bench: --profile standard
-    # Of the nodes, under their names in the inventory.
-    ashlar_endpoints: "{{ groups.ashlar | map('regex_replace', '^(.*)$', 'http://\\1:9000') | list }}"
+    ashlar_endpoints: "{{ ashlar_node_urls | split }}"
+    ashlar_node_urls: >-
+      {% for node in groups.ashlar | map('extract', hostvars) %}
+      {% set scheme = 'https' if node.ashlar_settings.s3.tls_cert is defined else 'http' %}
+      {% set address = node.ashlar_address | default(node.ansible_host) | default(node.inventory_hostname) %}
+      {% set port = node.ashlar_s3_listen | default('9000') | string | split(':') | last %}
+      {{ node.ashlar_settings.s3_advertise | default(scheme ~ '://' ~ address ~ ':' ~ port) }}
+      {% endfor %}
+    ashlar_ca_bundle: "{{ lookup('ansible.builtin.env', 'AWS_CA_BUNDLE') }}"
     ashlar_program: /usr/bin/ashlar
     ashlar_keys:
       AWS_ACCESS_KEY_ID: "{{ lookup('ansible.builtin.env', 'AWS_ACCESS_KEY_ID') }}"
@@ -58,12 +65,20 @@
             mode: "0755"
           changed_when: false
 
+        - name: Copy the CA certificates to the clients
+          ansible.builtin.copy:
+            src: "{{ ashlar_ca_bundle }}"
+            dest: "{{ ashlar_there.path }}/ca.pem"
+            mode: "0644"
+          changed_when: false
+          when: ashlar_ca_bundle | length > 0
+
         - name: Load the cluster
           ansible.builtin.command:
             argv: "{{ [ashlar_there.path ~ '/ashlar', 'bench', '--json'] + addresses + ashlar_bench | split }}"
           vars:
             addresses: "{{ ashlar_endpoints | map('regex_replace', '^', '--endpoint=') | list }}"
-          environment: "{{ ashlar_keys }}"
+          environment: "{{ ashlar_keys | combine({'AWS_CA_BUNDLE': ashlar_there.path ~ '/ca.pem'} if ashlar_ca_bundle else {}) }}"
           register: ashlar_run
           changed_when: false
 

@@ -2,6 +2,8 @@
 ashlar:
   vars:
     ashlar_package: /home/me/ashlar_0.1.0.20270104093000.g1a2b3c4d5e6f_amd64.deb
+    # Prometheus scrapes this port from another machine. The default is loopback.
+    ashlar_metrics_listen: 0.0.0.0:9200
   hosts:
     n1.example.net:
       ashlar_drives:

@@ -3,8 +3,19 @@
 - name: Require hosts
   ansible.builtin.import_playbook: require-hosts.yml
 
-- name: Make each host a node, and the nodes a cluster
+- name: Leave out hosts that are unreachable or lack a device
   hosts: ashlar
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Reach the host
+      ansible.builtin.import_role:
+        name: ashlar
+        tasks_from: reach
+
+- name: Make each host a node, and the nodes a cluster
+  hosts: ashlar:&ashlar_usable
   become: true
   any_errors_fatal: true
   gather_subset: ["!all", hardware]
@@ -12,20 +23,26 @@
     - role: ashlar
 
 - name: Restart nodes that run with an older configuration, one after the other
-  hosts: ashlar
+  hosts: ashlar:&ashlar_usable
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
+    - name: Apply the new configuration
+      ansible.builtin.include_role:
+        name: ashlar
+        tasks_from: reconfigure
+      when: ashlar_reconfigure
+
     - name: Restart the node
       ansible.builtin.include_role:
         name: ashlar
         tasks_from: restart
-      when: ashlar_outdated
+      when: ashlar_outdated and not ashlar_reconfigure
 
 - name: Name the hosts that have another build than the package
-  hosts: ashlar
+  hosts: ashlar:&ashlar_usable
   gather_facts: false
   tasks:
     - name: Say that the package was not installed
@@ -34,3 +51,13 @@
           {{ inventory_hostname }} keeps its build, version {{ ashlar_builds.installed.version }}: site.yml installs only on new hosts.
           upgrade.yml installs `ashlar_package`, version {{ ashlar_builds.package.version }}.
       when: ashlar_binary.stat.exists and ashlar_builds is defined and ashlar_builds.installed != ashlar_builds.package
+
+- name: Report the hosts that were left out
+  hosts: ashlar
+  gather_facts: false
+  tasks:
+    - name: Require that the host was usable
+      ansible.builtin.assert:
+        that: not ashlar_left_out
+        fail_msg: "This host was left unchanged. {{ ashlar_left_out }}"
+        quiet: true

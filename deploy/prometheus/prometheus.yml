@@ -9,7 +9,7 @@ scrape_configs:
   # The alerts and the dashboard expect this job name.
   - job_name: ashlar
     static_configs:
-      # `metrics_listen` of every node.
+      # `metrics_listen` of every node. With Ansible, set `ashlar_metrics_listen`, whose default is loopback.
       - targets: ["n1.example.net:9200", "n2.example.net:9200", "n3.example.net:9200"]
 
 # alerting:

@@ -39,3 +39,6 @@ ashlar_move_hours: 72
 
 # `true` restarts nodes that the cluster cannot do without: of a store of one or two nodes for example.
 ashlar_accept_outage: false
+
+# `true` starts a new node although `ashlar preflight` fails on its machine.
+ashlar_ignore_preflight: false

@@ -1,4 +1,7 @@
 ---
+- name: Require all hosts
+  ansible.builtin.import_tasks: all-hosts.yml
+
 - name: Bootstrap the cluster
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'cluster', 'bootstrap'] + (['--profile', ashlar_profile] if ashlar_profile else []) + ashlar_admin }}"
@@ -17,3 +20,4 @@
   retries: "{{ ashlar_wait_seconds }}"
   delay: 1
   changed_when: false
+  when: not ansible_check_mode

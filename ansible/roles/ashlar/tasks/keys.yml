@@ -6,6 +6,9 @@
     fail_msg: "None of these hosts is in a cluster. If the others are, include one of them in --limit; else run without it."
     quiet: true
 
+- name: Require all hosts
+  ansible.builtin.import_tasks: all-hosts.yml
+
 - name: Look for older keys
   ansible.builtin.stat:
     path: "{{ ashlar_keys_file }}"

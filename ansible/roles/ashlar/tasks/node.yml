@@ -1,13 +1,38 @@
 ---
-# A node that runs goes on with the configuration that it was started with: the playbooks restart one after the other.
+# Configures and starts a stopped node. Running nodes get a new configuration later, one at a time, from reconfigure.yml.
+- name: Read the state of the node
+  when: ashlar_binary.stat.exists
+  block:
+    - name: Check whether the node is running
+      ansible.builtin.systemd_service:
+        name: ashlar
+      register: ashlar_service
+
+    - name: Read its configuration
+      ansible.builtin.slurp:
+        src: "{{ ashlar_config }}"
+      register: ashlar_present_config
+      failed_when: false
+
+- name: Note whether a running node needs a new configuration
+  ansible.builtin.set_fact:
+    ashlar_was_running: "{{ is_running }}"
+    ashlar_reconfigure: "{{ is_running and present not in ['', ashlar_config_text] }}"
+  vars:
+    is_running: "{{ ashlar_service.status.ActiveState | default('') == 'active' }}"
+    present: "{{ ashlar_present_config.content | default('') | b64decode }}"
+
+- name: Validate the configuration
+  ansible.builtin.import_tasks: validate.yml
+  when: ashlar_binary.stat.exists or not ansible_check_mode
+
 - name: Write the configuration
-  ansible.builtin.template:
-    src: node.toml.j2
-    dest: "{{ ashlar_config }}"
-    owner: root
-    group: ashlar
-    mode: "0640"
-  register: ashlar_configured
+  ansible.builtin.import_tasks: configure.yml
+  when: not ashlar_reconfigure
+
+- name: Check a new machine
+  ansible.builtin.import_tasks: machine.yml
+  when: not (ashlar_identity.stat.exists or ashlar_was_running or ansible_check_mode)
 
 - name: Start the node
   ansible.builtin.systemd_service:

@@ -10,7 +10,4 @@
 
 - name: Note whether it has to restart
   ansible.builtin.set_fact:
-    ashlar_outdated: "{{ ashlar_newer.stdout | default('') | length > 0 or would_be }}"
-  vars:
-    # In a check the files are as they were.
-    would_be: "{{ ansible_check_mode and ashlar_binary.stat.exists and ashlar_configured.changed | default(false) }}"
+    ashlar_outdated: "{{ ashlar_newer.stdout | default('') | length > 0 }}"

@@ -2,6 +2,7 @@
 # What the package settles.
 ashlar_data_dir: /var/lib/ashlar
 ashlar_config: /etc/ashlar/node.toml
+ashlar_config_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
 ashlar_backup_dir: /var/lib/ashlar/backup
 ashlar_admin: [--admin, "{{ ashlar_data_dir }}/admin.sock", --json]
 ashlar_rpc_advertise: "{{ ashlar_address }}:{{ ashlar_rpc_listen.split(':') | last }}"
