@@ -119,7 +119,8 @@ impl Cluster {
             ensure!(formed.insert(id, node).is_none(), "two nodes were given the number {id}");
         }
         let groups = groups.to_string();
-        let bootstrap = ["cluster", "bootstrap", "--groups", &groups];
+        // Each story chooses when to finalize, so that the lower feature level stays tested.
+        let bootstrap = ["cluster", "bootstrap", "--no-finalize", "--groups", &groups];
         cli::admin(&admin, &[&bootstrap[..], flags].concat()).await?;
         Ok(Self { nodes: formed, access, links: Links::default() })
     }

@@ -118,6 +118,8 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     })
     .await?;
     cli::admin(&admin, &["cluster", "bootstrap", "--groups", "1"]).await?;
+    let new = cli::admin(&admin, &["upgrade", "status"]).await?;
+    ensure!(new["feature_level"] == level, "bootstrap did not finalize: {new}");
     let raised = cli::admin(&admin, &["upgrade", "finalize"]).await?;
     ensure!(
         build["feature_level"] == level && raised["feature_level"] == level,

@@ -46,6 +46,13 @@ pub(super) async fn bootstrap(
     };
     let running = admin.running()?;
     let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
+    let mut feature_level = running.map.borrow().feature_level;
+    if !request.no_finalize {
+        match running.raise_feature_level().await {
+            Ok(level) => feature_level = level,
+            Err(error) => settled.warnings.push(format!("`ashlar upgrade finalize` failed: {error}")),
+        }
+    }
     if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
         settled.warnings.push(
             "encrypted objects cannot be read without the store's keys: run `ashlar key backup FILE` \
@@ -60,6 +67,7 @@ pub(super) async fn bootstrap(
         voters: u32::try_from(settled.voters).unwrap_or(u32::MAX),
         placement_groups: u32::try_from(settled.placement_groups).unwrap_or(u32::MAX),
         warnings: settled.warnings,
+        feature_level,
     })
 }
 

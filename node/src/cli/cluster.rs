@@ -61,6 +61,9 @@ pub(super) struct Bootstrap {
     /// Keep deleted data this long for reads in progress. Default: 1h.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     read_grace: Option<Duration>,
+    /// Stay at feature level 1 until `ashlar upgrade finalize`, so that nodes can be downgraded.
+    #[arg(long)]
+    no_finalize: bool,
 }
 
 #[derive(Args)]
@@ -140,7 +143,12 @@ impl Join {
 impl Bootstrap {
     async fn run(self) -> anyhow::Result<()> {
         let read_grace_ms = self.read_grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
-        let request = wire::BootstrapRequest { profile: self.profile, groups: self.groups, read_grace_ms };
+        let request = wire::BootstrapRequest {
+            profile: self.profile,
+            groups: self.groups,
+            read_grace_ms,
+            no_finalize: self.no_finalize,
+        };
         let reply = self.admin.change(request).await?;
         if self.admin.json {
             return print_json(&reply);
@@ -151,8 +159,9 @@ impl Bootstrap {
         for warning in &reply.warnings {
             println!("warning: {warning}");
         }
-        println!("\nNext: run `ashlar upgrade finalize`, unless you may need to downgrade a node.");
-        println!("Until then, `ashlar status` cannot report whether all data has full redundancy.");
+        if reply.feature_level <= 1 {
+            println!("\nNext: run `ashlar upgrade finalize`. Repair, encryption and object lock need it.");
+        }
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
     argv: "{{ ['ashlar', 'cluster', 'bootstrap'] + (['--profile', ashlar_profile] if ashlar_profile else []) + ashlar_admin }}"
   changed_when: true
 
+# For older packages, whose bootstrap does not finalize.
 - name: Raise the feature level
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'upgrade', 'finalize'] + ashlar_admin }}"
