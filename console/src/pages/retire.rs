@@ -123,7 +123,7 @@ pub(super) async fn change(visit: &Visit, step: &str) -> Result<Reply> {
         path: visit.typed("path"),
         same_device: visit.has("shared"),
         replaces: visit.number("drive")?,
-        label: String::new(),
+        ..Default::default()
     };
     let new = visit.client.admin(request).await?.drive;
     // Adding a drive in its directory may have shown that the old one is gone.

@@ -22,6 +22,7 @@ use crate::{
     },
     text::with_causes,
 };
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement as placement;
 use ashlar_placement::{ClusterMap, Drive};
@@ -55,6 +56,13 @@ struct FileDrive {
     uuid: String,
     id: u32,
     path: PathBuf,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    capacity: Option<u64>,
+}
+
+struct AddedDrive {
+    drive: IdentityDrive,
+    capacity: Option<u64>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +93,7 @@ pub enum AddDriveError {
 }
 
 /// The drives added to this node, in order.
-fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<IdentityDrive>, IdentityError> {
+fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<AddedDrive>, IdentityError> {
     let path = data_dir.join(FILE);
     let failed = |source| IdentityError::Io { path: path.clone(), source };
     let file = match disk.open(&path, OpenMode::Read) {
@@ -100,19 +108,20 @@ fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Vec<IdentityDrive>, Identity
     if file.format_version > FORMAT_VERSION {
         return Err(IdentityError::Newer { path, found: file.format_version });
     }
-    let drive = |FileDrive { uuid, id, path }| {
+    let drive = |FileDrive { uuid, id, path, capacity }| {
         let uuid = uuid.parse().map_err(|_| damaged(format!("drive uuid `{uuid}`")))?;
-        Ok(IdentityDrive { uuid, id: DriveId(id), path: Some(path) })
+        Ok(AddedDrive { drive: IdentityDrive { uuid, id: DriveId(id), path: Some(path) }, capacity })
     };
     file.drives.into_iter().map(drive).collect()
 }
 
-fn save(disk: &dyn Disk, data_dir: &Path, drives: &[IdentityDrive]) -> Result<(), IdentityError> {
+fn save(disk: &dyn Disk, data_dir: &Path, drives: &[AddedDrive]) -> Result<(), IdentityError> {
     let path = data_dir.join(FILE);
-    let drives = drives.iter().map(|drive| FileDrive {
+    let drives = drives.iter().map(|AddedDrive { drive, capacity }| FileDrive {
         uuid: drive.uuid.to_string(),
         id: drive.id.0,
         path: drive.path.clone().unwrap_or_default(),
+        capacity: *capacity,
     });
     let file = File { format_version: FORMAT_VERSION, drives: drives.collect() };
     let bytes = serde_json::to_vec_pretty(&file).expect("plain data serialises");
@@ -138,16 +147,17 @@ pub fn with_added(
             .is_some_and(|drive| drive.state == placement::DriveState::Out)
     };
     let mut added = load(disk, &config.data_dir)?;
-    let is_new =
-        |drive: &IdentityDrive| added.iter().chain(&identity.drives).all(|known| known.uuid != drive.uuid);
+    let is_new = |drive: &IdentityDrive| {
+        added.iter().map(|added| &added.drive).chain(&identity.drives).all(|known| known.uuid != drive.uuid)
+    };
     let recorded: Vec<_> =
         roster.drives_of(identity.node).filter(|drive| drive.path.is_some() && is_new(drive)).collect();
-    added.extend(recorded);
+    added.extend(recorded.into_iter().map(|drive| AddedDrive { drive, capacity: None }));
     let mut config = config.clone();
-    for drive in added {
+    for AddedDrive { drive, capacity } in added {
         let path = drive.path.clone().unwrap_or_default();
         if !is_removed(drive.id) && config.drives.iter().all(|known| known.path != path) {
-            config.drives.push(DriveConfig { path, capacity: None });
+            config.drives.push(DriveConfig { path, capacity });
         }
         if identity.drives.iter().all(|known| known.uuid != drive.uuid) {
             identity.drives.push(drive);
@@ -199,8 +209,11 @@ impl Member {
         let id = self.register(&path, identity, capacity_bytes, label.as_deref()).await?;
 
         let mut added = load(&**disk, &self.data_dir)?;
-        added.retain(|known| known.uuid != identity.drive);
-        added.push(IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) });
+        added.retain(|known| known.drive.uuid != identity.drive);
+        added.push(AddedDrive {
+            drive: IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) },
+            capacity: drive.capacity.filter(|_| self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS),
+        });
         save(&**disk, &self.data_dir, &added)?;
         let store =
             DriveStore::open(&self.env, &path, identity, drive_options(&self.sizing, capacity_bytes)).await;

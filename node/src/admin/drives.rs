@@ -4,9 +4,11 @@ use crate::{
     admin::{AdminService, check_lasting},
     verdict::{domain_name, verdict},
 };
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::{
     cluster::{
         added_drives::AddDriveError,
+        error::ChangeError,
         retiring::{Consent, RetireError, Retired, Step},
     },
     config::DriveConfig,
@@ -19,6 +21,7 @@ use tonic::Status;
 
 /// For the estimate before anything has moved: what one hard disk or a gigabit link takes.
 const BYTES_PER_SECOND: u64 = 100 << 20;
+const CAPACITY_MIN: u64 = 64 << 20;
 
 pub(super) async fn retire(
     admin: &AdminService,
@@ -73,7 +76,7 @@ pub(super) async fn add(
     admin: &AdminService,
     request: wire::AddDriveRequest,
 ) -> Result<wire::AddDriveReply, Status> {
-    let wire::AddDriveRequest { path, same_device, replaces, label } = request;
+    let wire::AddDriveRequest { path, same_device, replaces, label, capacity_bytes } = request;
     let running = admin.running()?;
     let path = match running.drive_path(DriveId(replaces)).filter(|_| path.is_empty()) {
         Some(former) => former,
@@ -88,7 +91,16 @@ pub(super) async fn add(
     check_lasting(&path)?;
     // After a restart the configured capacity applies, so the drive must be formatted for it.
     let configured = admin.shared.config.drives.iter().find(|drive| drive.path == path);
-    let drive = DriveConfig { capacity: configured.and_then(|drive| drive.capacity), path };
+    let configured = configured.and_then(|drive| drive.capacity);
+    if capacity_bytes.is_some() && running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        return Err(ChangeError::OldLevel.into());
+    }
+    if capacity_bytes.is_some_and(|bytes| bytes < CAPACITY_MIN) {
+        return Err(Status::invalid_argument(
+            "the capacity must be at least 64 MiB; give a unit, as in 500GiB",
+        ));
+    }
+    let drive = DriveConfig { capacity: capacity_bytes.or(configured), path };
     let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
     let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
     let added = running.add_drive(drive, same_device, label.as_deref()).await;

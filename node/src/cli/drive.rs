@@ -10,6 +10,7 @@ use super::{
 };
 use crate::inspect::{Inspection, Tally};
 use anyhow::{Context, bail};
+use ashlar_member::size::parse_size;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, Env};
 use ashlar_storage::{OfflineDrive, VerifyProgress};
@@ -140,6 +141,10 @@ impl Verify {
 pub(super) struct Add {
     /// Empty directory on the node's machine, preferably on a dedicated disk.
     path: PathBuf,
+    /// Use only this much of the device, for example 500GiB. After a restart, an entry for the directory in the
+    /// node's configuration overrides it.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    capacity: Option<u64>,
     /// Reserve the drive for the storage classes that use this label.
     #[arg(long, default_value = "", hide_default_value = true)]
     label: String,
@@ -152,13 +157,19 @@ pub(super) struct Add {
 
 impl Add {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { path, label, same_device, admin } = self;
+        let Self { path, capacity, label, same_device, admin } = self;
         let path = path
             .into_os_string()
             .into_string()
             .map_err(|_| anyhow::anyhow!("the path is not valid UTF-8"))?;
         let reply = admin
-            .change(wire::AddDriveRequest { path: path.clone(), same_device, replaces: 0, label })
+            .change(wire::AddDriveRequest {
+                path: path.clone(),
+                same_device,
+                replaces: 0,
+                label,
+                capacity_bytes: capacity,
+            })
             .await?;
         if admin.json {
             return print_json(&reply);
@@ -174,6 +185,10 @@ pub(super) struct Replace {
     old: u32,
     /// Empty directory of the new drive. Default: the old drive's directory.
     path: Option<PathBuf>,
+    /// Use only this much of the device, for example 500GiB. After a restart, an entry for the directory in the
+    /// node's configuration overrides it.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    capacity: Option<u64>,
     /// Accept a directory that shares its device with another drive, the data directory or `/`.
     #[arg(long)]
     same_device: bool,
@@ -185,7 +200,7 @@ pub(super) struct Replace {
 
 impl Replace {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { old, path, same_device, flags: Flags { yes, accept_loss, wait }, admin } = self;
+        let Self { old, path, capacity, same_device, flags: Flags { yes, accept_loss, wait }, admin } = self;
         let path = path.map(|path| path.into_os_string().into_string());
         let path =
             path.transpose().map_err(|_| anyhow::anyhow!("the path is not valid UTF-8"))?.unwrap_or_default();
@@ -219,7 +234,13 @@ impl Replace {
             ))?;
         }
         let added = admin
-            .change(wire::AddDriveRequest { path, same_device, replaces: old, label: String::new() })
+            .change(wire::AddDriveRequest {
+                path,
+                same_device,
+                replaces: old,
+                label: String::new(),
+                capacity_bytes: capacity,
+            })
             .await?;
         // Adding a drive in its directory shows that the old one is gone.
         let status = admin.ask(wire::StatusRequest {}).await?;
