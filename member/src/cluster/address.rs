@@ -1,4 +1,4 @@
-//! Address announcement: updates this node's addresses in the cluster map.
+//! Address announcement: updates this node's addresses and labels in the cluster map.
 //!
 //! The map holds the addresses that a node had when it formed or joined the cluster. If its configuration has
 //! changed since, the node, which can still reach the others, updates the map. Certificates name nodes, not
@@ -11,7 +11,7 @@ use crate::{
 };
 use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
-use ashlar_placement::ClusterMap;
+use ashlar_placement::{ClusterMap, Labels};
 use ashlar_types::{GroupId, MapEpoch, NodeId};
 use std::{
     sync::{Arc, Weak},
@@ -23,13 +23,14 @@ use tokio::sync::watch;
 const PAUSE: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// What others connect to.
+/// The node's entry in the cluster map, according to its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertised {
     /// `host:port`
     pub rpc: String,
     /// URL
     pub s3: String,
+    pub labels: Labels,
 }
 
 /// Runs until the node stops or finds another machine with its identity, which it reports through
@@ -98,7 +99,7 @@ enum Moved {
 /// The map with this node's current addresses; `None` if it has them already or does not list the node.
 fn moved(map: &ClusterMap, id: NodeId, advertised: &Advertised) -> Option<ClusterMap> {
     let known = map.nodes.get(&id)?;
-    if (&known.rpc, &known.s3) == (&advertised.rpc, &advertised.s3) {
+    if (&known.rpc, &known.s3, &known.labels) == (&advertised.rpc, &advertised.s3, &advertised.labels) {
         return None;
     }
     let mut next = map.clone();
@@ -106,18 +107,23 @@ fn moved(map: &ClusterMap, id: NodeId, advertised: &Advertised) -> Option<Cluste
     let node = next.nodes.get_mut(&id)?;
     node.rpc.clone_from(&advertised.rpc);
     node.s3.clone_from(&advertised.s3);
+    node.labels.clone_from(&advertised.labels);
     Some(next)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ashlar_placement::{Labels, Node, NodeState};
+    use ashlar_placement::{Node, NodeState};
     use ashlar_types::ClusterId;
 
     #[test]
     fn the_map_is_changed_only_for_a_node_that_is_elsewhere() {
-        let advertised = |rpc: &str, s3: &str| Advertised { rpc: rpc.to_owned(), s3: s3.to_owned() };
+        let advertised = |rpc: &str, s3: &str| Advertised {
+            rpc: rpc.to_owned(),
+            s3: s3.to_owned(),
+            labels: Labels::default(),
+        };
         let first = Node {
             rpc: "a:1".into(),
             s3: "http://a:2".into(),
@@ -127,6 +133,9 @@ mod tests {
         let map = ClusterMap::forming(ClusterId(1), first);
         assert_eq!(moved(&map, NodeId(1), &advertised("a:1", "http://a:2")), None);
         assert_eq!(moved(&map, NodeId(2), &advertised("b:1", "http://a:2")), None);
+        let labels = Labels { rack: "r1".into(), zone: "z1".into() };
+        let labelled = Advertised { labels: labels.clone(), ..advertised("a:1", "http://a:2") };
+        assert_eq!(moved(&map, NodeId(1), &labelled).unwrap().nodes[&NodeId(1)].labels, labels);
         for to in [advertised("b:1", "http://a:2"), advertised("a:1", "http://b:2")] {
             let next = moved(&map, NodeId(1), &to).unwrap();
             assert_eq!((&next.nodes[&NodeId(1)].rpc, &next.nodes[&NodeId(1)].s3), (&to.rpc, &to.s3));

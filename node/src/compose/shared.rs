@@ -108,7 +108,11 @@ impl Shared {
         let _ = self.rpc_identity.set(identity.cluster, identity.node);
         let (data_dir, rpc_identity) = (&self.config.data_dir, &self.rpc_identity);
         let renewal = Renewal::begin(&self.env, data_dir, rpc_identity, identity.cluster, identity.node)?;
-        let advertised = Advertised { rpc: self.advertised_rpc(), s3: self.advertised_s3() };
+        let advertised = Advertised {
+            rpc: self.advertised_rpc(),
+            s3: self.advertised_s3(),
+            labels: self.config.labels.clone(),
+        };
         let start = Arc::new(Start::new(&self.env, advertised.rpc.clone()));
         let newest_map = self.newest_map(&identity).await;
         if let Some(address) = self.twin(&identity, &start, newest_map.as_ref()).await {
