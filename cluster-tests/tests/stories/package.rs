@@ -42,6 +42,8 @@ const INSTALL: &str = r#"
     # A node that nobody configured does not start.
     ! chroot root ashlar server --config /etc/ashlar/node.toml
 
+    chroot root ashlar preflight --json --drive /srv | grep -q 'service user ashlar cannot write to /srv'
+
     for drive in d1 d2; do
         chroot root install -d -o ashlar -g ashlar /srv/ashlar/$drive
     done

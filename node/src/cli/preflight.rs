@@ -1,5 +1,7 @@
 //! `ashlar preflight`: checks whether this machine is suitable as a node.
 
+mod service_user;
+
 use super::{Hangup, Signals, print_json};
 use ashlar_member::config::{Config, default_memory_limit};
 use ashlar_preflight::{
@@ -11,9 +13,11 @@ use ashlar_preflight::{
 };
 use ashlar_runtime::Env;
 use clap::Args;
+use service_user::ServiceUser;
 use std::{
     io::{self, IsTerminal, Write},
     net::{IpAddr, SocketAddr},
+    os::unix::fs::{MetadataExt, lchown},
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
@@ -36,6 +40,9 @@ pub(super) struct Preflight {
     /// Check this data directory instead of a configuration.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// When run as root, check that this user can write to the directories. Default: ashlar, if it exists.
+    #[arg(long, value_name = "NAME", conflicts_with = "listen")]
+    user: Option<String>,
     /// Measure the network to these machines, which must be running `ashlar preflight --listen`.
     #[arg(long, value_name = "HOST[:PORT]", num_args = 1..)]
     peer: Vec<Address>,
@@ -65,10 +72,10 @@ impl Preflight {
         if let Some(address) = self.listen {
             return listen(&env, address).await;
         }
-        let request = match self.request() {
-            Ok(request) => request,
+        let (request, user) = match self.service_user().and_then(|user| Ok((self.request()?, user))) {
+            Ok(both) => both,
             Err(error) => {
-                eprintln!("ashlar: {:#}", anyhow::Error::new(error));
+                eprintln!("ashlar: {error:#}");
                 return Ok(ExitCode::from(WRONG_USE));
             }
         };
@@ -78,7 +85,7 @@ impl Preflight {
             );
         }
         let on_terminal = io::stderr().is_terminal();
-        let report = ashlar_preflight::run(&env, &System::real(), &request, &mut |next| {
+        let mut report = ashlar_preflight::run(&env, &System::real(), &request, &mut |next| {
             if on_terminal {
                 eprint!("\r\x1b[Kmeasuring {next}");
                 // A failure to write to standard error cannot be reported.
@@ -89,6 +96,9 @@ impl Preflight {
         if on_terminal {
             eprint!("\r\x1b[K");
         }
+        if let Some(user) = user {
+            user.check(&mut report);
+        }
         if self.json {
             print_json(&report)?;
         } else {
@@ -98,6 +108,20 @@ impl Preflight {
             keep(&env, &report, data_dir);
         }
         Ok(if report.state == State::Failed { ExitCode::from(FAILED) } else { ExitCode::SUCCESS })
+    }
+
+    fn service_user(&self) -> anyhow::Result<Option<ServiceUser>> {
+        if !rustix::process::geteuid().is_root() {
+            anyhow::ensure!(self.user.is_none(), "--user needs root; run preflight as that user instead");
+            return Ok(None);
+        }
+        let name = self.user.as_deref().unwrap_or(service_user::PACKAGED);
+        let user = ServiceUser::find(name);
+        if user.is_none() {
+            anyhow::ensure!(self.user.is_none(), "there is no user {name}");
+            eprintln!("Directories are checked as root. If the node runs as another user, pass --user.");
+        }
+        Ok(user)
     }
 
     fn request(&self) -> Result<Request, ashlar_member::config::ConfigError> {
@@ -136,7 +160,15 @@ fn print_text(text: &str) -> io::Result<()> {
 
 fn keep(env: &Env, report: &report::Report, data_dir: &Path) {
     let path = data_dir.join(report::FILE);
-    match report.keep(&*env.disk, data_dir) {
+    // The node reads the report, also one that root has written.
+    let hand_over = |()| {
+        if rustix::process::geteuid().is_root() {
+            lchown(&path, Some(data_dir.metadata()?.uid()), None)
+        } else {
+            Ok(())
+        }
+    };
+    match report.keep(&*env.disk, data_dir).and_then(hand_over) {
         Ok(()) => eprintln!("Saved the report in {}", path.display()),
         Err(error) => eprintln!("Cannot save the report in {}: {error}", path.display()),
     }
