@@ -191,6 +191,15 @@ pub fn read(path: &Path) -> Result<Keyring, KeyFileError> {
     Ok(keyring)
 }
 
+/// The fingerprints of a file's keys, without its passphrase. `None`: an earlier build sealed it, and listed none.
+pub fn fingerprints(path: &Path) -> Result<Option<Fingerprints>, KeyFileError> {
+    let text = text_of(path)?;
+    if sealed::is_sealed(&text) {
+        return Ok(Fingerprints::from_comment(&text));
+    }
+    Ok(Some(Fingerprints::of(&Keyring::new(&some_keys(path, &text)?))))
+}
+
 /// Gives a locked keyring the keys of its file.
 pub fn unlock(keyring: &Keyring, path: &Path, passphrase: &str) -> Result<(), KeyFileError> {
     let path = located(path)?;

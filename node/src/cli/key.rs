@@ -1,5 +1,6 @@
 //! `ashlar key`: the keys for server-side encryption.
 
+mod fingerprints;
 mod progress;
 mod rewrap;
 mod rotation;
@@ -40,6 +41,8 @@ pub(super) enum Key {
     Promote(Promote),
     /// Remove old keys from the key file, after the cluster confirms that nothing needs them.
     Erase(Erase),
+    /// List the fingerprints of the keys in a key file, to compare files without revealing keys.
+    Fingerprints(fingerprints::List),
     /// Explain that S3 access keys are managed by `ashlar user`.
     #[command(
         hide = true,
@@ -123,6 +126,7 @@ impl Key {
             Self::Unlock(unlock) => unlock.run().await,
             Self::Promote(promote) => promote.run().await,
             Self::Erase(erase) => erase.run().await,
+            Self::Fingerprints(list) => list.run(),
             Self::Rewrap(rewrap) => rewrap.run().await,
             Self::Create(Misdirected { arguments: _ignored }) => bail!(ACCESS_KEYS),
         }
