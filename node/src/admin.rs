@@ -3,6 +3,7 @@
 //!
 //! Methods check the request's limits and delegate to the file of their noun in `admin/`.
 
+mod apply;
 pub(crate) mod buckets;
 mod cluster;
 mod drives;

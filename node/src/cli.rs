@@ -27,6 +27,7 @@ macro_rules! eprintln {
     };
 }
 
+mod apply;
 mod audit;
 mod backup;
 mod bench;
@@ -104,6 +105,10 @@ enum Command {
     /// Create a cluster, join nodes to it and change its settings.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
+    /// Create and update settings, policies, groups, users, buckets and quotas from a file.
+    ///
+    /// Changes only what differs, and never deletes a bucket, user, key, group or policy.
+    Apply(apply::Apply),
     /// Show cluster health, warnings, nodes, drives and capacity.
     Status(status::Status),
     /// Show the requests, errors, throughput and latency of the last hour, and when the drives will be full.
@@ -220,6 +225,7 @@ fn run(command: Command) -> Running {
         Command::Preflight(preflight) => Box::pin(preflight.run()),
         Command::Plan(plan) => succeeding(ready(plan.run())),
         Command::Cluster(cluster) => succeeding(cluster.run()),
+        Command::Apply(apply) => succeeding(apply.run()),
         Command::Status(status) => Box::pin(status.run()),
         Command::Upgrade(upgrade) => Box::pin(upgrade.run()),
         Command::Explain(explain) => succeeding(explain.run()),

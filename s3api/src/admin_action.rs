@@ -109,6 +109,7 @@ pub const METHODS: &[&str] = &[
     "ImportStatus",
     "StopImport",
     "ImportIdentities",
+    "Apply",
 ];
 
 /// Builds of feature level 4 cannot read a policy that names one of these.
@@ -170,10 +171,11 @@ pub const SINCE_LEVEL_5: &[&str] = &[
     "ImportStatus",
     "StopImport",
     "ImportIdentities",
+    "Apply",
 ];
 
-/// No policy gives these: a backup holds every secret key, and an import creates users with any right.
-pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup", "ImportIdentities"];
+/// No policy gives these: a backup holds every secret key, and the others create users with any right.
+pub(crate) const ROOT_ONLY: &[&str] = &["ReceiveBackup", "ImportIdentities", "Apply"];
 
 /// Every user may call these for their own service accounts, unless a policy denies it.
 pub(crate) const SELF_SERVICE: &[&str] =

@@ -349,24 +349,54 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
         }
         Storage::AsText { check } => {
             let value = check(value, caution)?;
-            if [inline::SETTING, LIST_BUCKETS].contains(&spec.key)
-                && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
-            {
-                return Err(ChangeError::OldLevel.into());
-            }
-            if (spec.key, &*value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
-                return Err(SettingError::Refused(
-                    "this node has no encryption keys and would refuse all new objects: configure a \
-                     `key_file` on every node first; `ashlar key new` creates one"
-                        .into(),
-                ));
-            }
+            check_supported(member, spec, &value)?;
             member.put_setting(spec.key.to_owned(), Some(value.clone())).await?;
             Setting { value, ..spec.of(&member.map.borrow(), &member.upkeep) }
         }
     };
     tracing::info!(key = setting.key, value = setting.value, "setting changed");
     Ok(setting)
+}
+
+/// Checks a value without setting it. Returns the present setting, and the value in the form that it would show.
+/// An unsafe value passes only if it is already set.
+pub fn preview(member: &Member, key: &str, value: &str) -> Result<(Setting, String), SettingError> {
+    let before = ClusterMap::clone(&member.map.borrow());
+    if let Some(class) = find_class(key) {
+        let mut after = before.clone();
+        classes::set_class(&mut after, class, value)?;
+        classes::check_sturdy(&before, &after)?;
+        return Ok((of_class(&before, class), of_class(&after, class).value));
+    }
+    let spec = find(key)?;
+    let shown = |caution| match &spec.storage {
+        Storage::InMap { set, show } => {
+            let mut after = before.clone();
+            set(&mut after, value, caution).map(|()| show(&after))
+        }
+        Storage::AsText { check } => check(value, caution),
+    };
+    let (present, wanted) = (spec.of(&before, &member.upkeep), shown(Caution::Forced)?);
+    if wanted != present.value {
+        check_supported(member, spec, &shown(Caution::Careful)?)?;
+    }
+    Ok((present, wanted))
+}
+
+fn check_supported(member: &Member, spec: &Spec, value: &str) -> Result<(), SettingError> {
+    if [inline::SETTING, LIST_BUCKETS].contains(&spec.key)
+        && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
+    {
+        return Err(ChangeError::OldLevel.into());
+    }
+    if (spec.key, value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
+        return Err(SettingError::Refused(
+            "this node has no encryption keys and would refuse all new objects: configure a \
+                     `key_file` on every node first; `ashlar key new` creates one"
+                .into(),
+        ));
+    }
+    Ok(())
 }
 
 fn find(key: &str) -> Result<&'static Spec, SettingError> {

@@ -548,4 +548,11 @@ impl IdentityServiceTrait for IdentityService {
     ) -> Result<Response<wire::ImportIdentitiesReply>, Status> {
         Box::pin(self.take_identities(checked(request)?)).await.map(Response::new)
     }
+
+    async fn apply(
+        &self,
+        request: Request<wire::ApplyRequest>,
+    ) -> Result<Response<wire::ApplyReply>, Status> {
+        Box::pin(super::apply::apply(self, checked(request)?)).await.map(Response::new)
+    }
 }

@@ -1,0 +1,175 @@
+//! The steps of `ashlar apply` for policies, groups and users. Each section returns the names that exist after it.
+
+use super::{
+    Plan,
+    document::{Group, User},
+    invalid, require,
+};
+use ashlar_gateway::users::syntax;
+use ashlar_member::cluster::credentials::ROOT_USER;
+use ashlar_proto::admin::{self as wire, identity_service_server::IdentityService as _};
+use ashlar_s3api::policy::{Policy, PolicyOf};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::{Request, Status};
+
+type Names = BTreeSet<String>;
+
+impl Plan<'_> {
+    pub(super) async fn policies(&mut self, wanted: BTreeMap<String, String>) -> Result<Names, Status> {
+        let listed =
+            self.identities.list_policies(Request::new(wire::ListPoliciesRequest {})).await?.into_inner();
+        let all = listed.policies.into_iter().chain(listed.built_in);
+        let mut known: BTreeMap<_, _> = all.map(|policy| (policy.name, policy.document)).collect();
+        let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();
+        for (name, document) in wanted {
+            let entry = format!("policy {name}");
+            let (_, warnings) =
+                Policy::review(&document, PolicyOf::User).map_err(|error| invalid(&entry, error))?;
+            let verb = match known.insert(name.clone(), document.clone()) {
+                Some(now) if parsed(&now).is_some_and(|now| Some(now) == parsed(&document)) => continue,
+                Some(_) => "replace",
+                None => {
+                    syntax::policy_name(&name).map(|()| "create").map_err(|error| invalid(&entry, error))?
+                }
+            };
+            self.warnings.extend(warnings.iter().map(|warning| format!("{entry}: {warning}")));
+            self.step(
+                format!("{entry}: {verb}"),
+                self.identities.put_policy(Request::new(wire::Policy { name, document })),
+            );
+        }
+        Ok(known.into_keys().collect())
+    }
+
+    pub(super) async fn groups(
+        &mut self,
+        wanted: BTreeMap<String, Group>,
+        policies: &Names,
+    ) -> Result<Names, Status> {
+        let listed = self
+            .identities
+            .list_user_groups(Request::new(wire::ListUserGroupsRequest {}))
+            .await?
+            .into_inner();
+        let mut known: BTreeMap<_, _> =
+            listed.groups.into_iter().map(|group| (group.name, group.policies)).collect();
+        for (name, group) in wanted {
+            let entry = format!("group {name}");
+            require(&entry, "policy", group.policies.iter().flatten(), policies)?;
+            if !known.contains_key(&name) {
+                syntax::group_name(&name).map_err(|error| invalid(&entry, error))?;
+                let request = wire::CreateUserGroupRequest { name: name.clone() };
+                self.step(
+                    format!("{entry}: create"),
+                    self.identities.create_user_group(Request::new(request)),
+                );
+            }
+            let now = known.entry(name.clone()).or_default();
+            for (remove, verb) in [(false, "attach"), (true, "detach")] {
+                for policy in differing(now, group.policies.as_ref(), remove) {
+                    let description = format!("{entry}: {verb} the policy {policy}");
+                    let request = wire::SetGroupPolicyRequest { group: name.clone(), policy, remove };
+                    self.step(description, self.identities.set_group_policy(Request::new(request)));
+                }
+            }
+        }
+        Ok(known.into_keys().collect())
+    }
+
+    pub(super) async fn users(
+        &mut self,
+        wanted: BTreeMap<String, User>,
+        policies: &Names,
+        groups: &Names,
+    ) -> Result<Names, Status> {
+        let listed = self.identities.list_users(Request::new(wire::ListUsersRequest {})).await?.into_inner();
+        let mut known: BTreeMap<_, _> =
+            listed.users.into_iter().map(|user| (user.id.clone(), user)).collect();
+        let mut keys = Names::new();
+        for (id, user) in wanted {
+            let entry = format!("user {id}");
+            if id == ROOT_USER {
+                return Err(invalid(&entry, "cannot be changed from a file; use `ashlar user`"));
+            }
+            if user.access_key.clone().is_some_and(|key| !keys.insert(key)) {
+                return Err(invalid(&entry, "another user in the file has the same `access_key`"));
+            }
+            require(&entry, "policy", user.policies.iter().flatten(), policies)?;
+            require(&entry, "group", user.groups.iter().flatten(), groups)?;
+            self.key(&id, &user, known.get(&id)).await?;
+            self.rights(&id, &user, known.entry(id.clone()).or_default());
+        }
+        Ok(known.into_keys().collect())
+    }
+
+    /// Creates the user, adds the key or changes its secret.
+    async fn key(&mut self, id: &str, user: &User, now: Option<&wire::User>) -> Result<(), Status> {
+        let entry = format!("user {id}");
+        let (access_key, secret_key) = match (user.access_key.clone(), user.secret_key.clone()) {
+            (None, None) if now.is_some() => return Ok(()),
+            (Some(access), Some(secret)) if !access.is_empty() && !secret.is_empty() => (access, secret),
+            _ => return Err(invalid(&entry, "needs both `access_key` and `secret_key`")),
+        };
+        let (change, valid) = match self.running.gateway.stored_key(&access_key).await? {
+            Some(stored) if stored.user.id != id => {
+                return Err(invalid(
+                    &entry,
+                    format!("the access key {access_key} belongs to {}", stored.user.id),
+                ));
+            }
+            Some(stored) if stored.secret == secret_key => return Ok(()),
+            Some(_) => ("change the secret of", Ok(())),
+            None if now.is_some() => {
+                self.warnings
+                    .push(format!("{entry}: earlier keys stay valid until `ashlar user key delete`"));
+                ("add", syntax::access_key(&access_key))
+            }
+            None => ("create with", syntax::user_id(id).and(syntax::access_key(&access_key))),
+        };
+        valid.and(syntax::secret_key(&secret_key)).map_err(|error| invalid(&entry, error))?;
+        let description = format!("{entry}: {change} the access key {access_key}");
+        let request = wire::CreateUserRequest { id: id.into(), access_key, secret_key, ..Default::default() };
+        self.step(description, self.identities.create_user(Request::new(request)));
+        Ok(())
+    }
+
+    /// Adds before it removes, so that a Deny that moves between policies or groups always applies.
+    fn rights(&mut self, id: &str, user: &User, now: &wire::User) {
+        let identities = self.identities;
+        for (remove, verb) in [(false, "add to"), (true, "remove from")] {
+            for policy in differing(&now.policies, user.policies.as_ref(), remove) {
+                let description = |verb| format!("user {id}: {verb} the policy {policy}");
+                if remove {
+                    let request = wire::DetachPolicyRequest { user: id.into(), policy: policy.clone() };
+                    self.step(description("detach"), identities.detach_policy(Request::new(request)));
+                } else {
+                    let request = wire::AttachPolicyRequest { user: id.into(), policy: policy.clone() };
+                    self.step(description("attach"), identities.attach_policy(Request::new(request)));
+                }
+            }
+            for group in differing(&now.groups, user.groups.as_ref(), remove) {
+                let description = format!("user {id}: {verb} the group {group}");
+                let request = wire::SetGroupMemberRequest { group, user: id.into(), remove };
+                self.step(description, identities.set_group_member(Request::new(request)));
+            }
+        }
+        if let Some(disabled) = user.disabled.filter(|disabled| *disabled != now.disabled) {
+            let request =
+                wire::SetUserStateRequest { user: id.into(), disabled: Some(disabled), default_rights: None };
+            let description = format!("user {id}: {}", if disabled { "disable" } else { "enable" });
+            self.step(description, identities.set_user_state(Request::new(request)));
+        }
+        let loses_all = !now.policies.is_empty() && user.policies.as_ref().is_some_and(Names::is_empty);
+        if loses_all && !now.no_default_rights && user.groups.as_ref().is_none_or(Names::is_empty) {
+            self.warnings
+                .push(format!("user {id}: without policies, the user can create buckets and use their own"));
+        }
+    }
+}
+
+/// The names to add to `now`, or with `remove` those to take out.
+fn differing(now: &[String], wanted: Option<&Names>, remove: bool) -> Names {
+    let now: Names = now.iter().cloned().collect();
+    wanted.map(|wanted| if remove { &now - wanted } else { wanted - &now }).unwrap_or_default()
+}
