@@ -4,6 +4,7 @@
 //! `cluster init`, `join` and `bootstrap`. An existing directory is started with the nodes and drives that it
 //! was created with, whatever the defaults are.
 
+mod capacity;
 mod folder;
 mod greeting;
 mod keys;
@@ -18,8 +19,7 @@ use ashlar_member::{
     budgets::Budgets,
     cluster::{credentials::root_user, forming::Choices},
     config::{
-        CertificateFiles, Config, ConsoleConfig, DriveConfig, Times, WebsiteConfig, default_memory_limit,
-        parse_listen,
+        CertificateFiles, Config, ConsoleConfig, Times, WebsiteConfig, default_memory_limit, parse_listen,
     },
     sizing::{Machine, Sizing, Tuning},
     store_keys,
@@ -271,6 +271,7 @@ impl Dev {
             }
         }
         let env = Env { net: Arc::new(Moved { net: Arc::clone(&env.net), now }), ..env.clone() };
+        let free_share = capacity::free_share(&*env.disk, dir, made)?;
         let mut nodes = Vec::new();
         for node in &made.nodes {
             let listen = self.spare_address(&env, above + 2 * PORT_STEP, node.number).await;
@@ -281,7 +282,7 @@ impl Dev {
                 console: Some(ConsoleConfig { listen, certificate: None, s3_url: None }),
                 s3_certificate: certificate.cloned(),
                 website: Some(website),
-                ..self.config(&env, dir, made, node, above)?
+                ..self.config(dir, made, node, above, free_share)?
             };
             match Node::start(config, env.clone(), budgets.clone()).await {
                 Ok(node) => nodes.push(node),
@@ -329,15 +330,12 @@ impl Dev {
 
     fn config(
         &self,
-        env: &Env,
         dir: &Path,
         made: &Made,
         node: &MadeNode,
         above: u16,
+        free_share: u64,
     ) -> anyhow::Result<Config> {
-        // All directories of all nodes are on one device.
-        let directories: u64 = made.nodes.iter().map(|node| u64::from(node.drives)).sum();
-        let capacity = env.disk.usage(dir)?.total_bytes / directories.max(1);
         // A single node updates its own address in the cluster map.
         let known = node.rpc.filter(|_| made.nodes.len() > 1);
         // All nodes share this process.
@@ -346,12 +344,7 @@ impl Dev {
             Machine { processors: all.processors.div_ceil(nodes), open_files: all.open_files / nodes as u64 };
         Ok(Config {
             data_dir: folder::data_dir(dir, node.number),
-            drives: (1..=node.drives)
-                .map(|drive| DriveConfig {
-                    path: folder::drive_dir(dir, node.number, drive),
-                    capacity: Some(capacity),
-                })
-                .collect(),
+            drives: capacity::drives(dir, node, free_share),
             s3_listen: self.address(0, node.number)?,
             rpc_listen: self.address(above, node.number)?,
             rpc_advertise: known.map(|address| address.to_string()),

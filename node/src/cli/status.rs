@@ -274,6 +274,9 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
         size(status.used_bytes),
         size(status.capacity_bytes)
     )?;
+    if let Some(free) = status.free_bytes {
+        writeln!(out, "room for about {} of objects", size(free))?;
+    }
     if let Some(garbage) = garbage(status) {
         writeln!(out, "{garbage}")?;
     }
