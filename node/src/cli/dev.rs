@@ -36,7 +36,7 @@ use moved::Moved;
 use std::{
     collections::BTreeMap,
     io::IsTerminal,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -73,7 +73,7 @@ pub(super) struct Dev {
     /// Create this many drive directories per node (first run only). Default: 6 for one node, 2 for several.
     #[arg(long)]
     drives: Option<u16>,
-    /// Serve S3 on this loopback address. Further nodes use the following ports.
+    /// Serve S3 on this address; 0.0.0.0:9000 opens it to other machines. Further nodes use the following ports.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", value_parser = on_loopback)]
     listen: SocketAddr,
     /// Create this bucket if it does not exist.
@@ -137,7 +137,14 @@ fn bucket_name(text: &str) -> Result<BucketName, String> {
 impl Dev {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         if !self.listen.ip().is_loopback() {
-            bail!("`dev` listens on loopback only; use `ashlar server` for other addresses");
+            if self.s3_profile == S3Profile::Conformance {
+                bail!("the conformance profile weakens access control, so it listens on loopback only");
+            }
+            eprintln!(
+                "warning: other machines can reach this development store at {}{}. All its data is on one disk",
+                self.listen,
+                if self.tls { "" } else { ", without TLS" }
+            );
         }
         let env = Env::real();
         let dir = std::path::absolute(&self.dir)?;
@@ -274,10 +281,12 @@ impl Dev {
         let free_share = capacity::free_share(&*env.disk, dir, made)?;
         let mut nodes = Vec::new();
         for node in &made.nodes {
-            let listen = self.spare_address(&env, above + 2 * PORT_STEP, node.number).await;
+            let listen = self.spare_address(&env, self.listen.ip(), above + 2 * PORT_STEP, node.number).await;
             let website =
                 WebsiteConfig { listen, domain: Some("localhost".into()), certificate: certificate.cloned() };
-            let listen = self.spare_address(&env, above + 3 * PORT_STEP, node.number).await;
+            // Without TLS, the console refuses other machines.
+            let ip = if self.tls { self.listen.ip() } else { self.loopback() };
+            let listen = self.spare_address(&env, ip, above + 3 * PORT_STEP, node.number).await;
             let config = Config {
                 console: Some(ConsoleConfig { listen, certificate: None, s3_url: None }),
                 s3_certificate: certificate.cloned(),
@@ -313,19 +322,24 @@ impl Dev {
     }
 
     /// For websites and the console. If the port is in use, any free one.
-    async fn spare_address(&self, env: &Env, above: u16, number: u16) -> SocketAddr {
-        match self.address(above, number) {
+    async fn spare_address(&self, env: &Env, ip: IpAddr, above: u16, number: u16) -> SocketAddr {
+        match self.address(above, number).map(|address| SocketAddr::new(ip, address.port())) {
             Ok(address) if env.net.listen(address).await.is_ok() => address,
-            Ok(_) | Err(_) => SocketAddr::new(self.listen.ip(), 0),
+            Ok(_) | Err(_) => SocketAddr::new(ip, 0),
         }
     }
 
-    /// The address `above` ports above a node's S3 port.
+    /// The address for RPC and metrics, which never leave the machine.
+    fn loopback(&self) -> IpAddr {
+        Some(self.listen.ip()).filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// The loopback address `above` ports above a node's S3 port.
     fn address(&self, above: u16, number: u16) -> anyhow::Result<SocketAddr> {
         let port = self.listen.port().checked_add(above + number - 1);
         let port =
             port.context("the port of --listen is too high: the RPC and metrics ports must fit above it")?;
-        Ok(SocketAddr::new(self.listen.ip(), port))
+        Ok(SocketAddr::new(self.loopback(), port))
     }
 
     fn config(
@@ -345,7 +359,7 @@ impl Dev {
         Ok(Config {
             data_dir: folder::data_dir(dir, node.number),
             drives: capacity::drives(dir, node, free_share),
-            s3_listen: self.address(0, node.number)?,
+            s3_listen: SocketAddr::new(self.listen.ip(), self.address(0, node.number)?.port()),
             rpc_listen: self.address(above, node.number)?,
             rpc_advertise: known.map(|address| address.to_string()),
             rpc_peers: Vec::new(),
@@ -364,7 +378,7 @@ impl Dev {
             access_log: None,
             s3_domain: None,
             sigv2: None,
-            // Loopback traffic does not leave the machine.
+            // Applications under test need these without TLS.
             customer_keys_over_http: true,
             sts_over_http: true,
             trusted_proxies: Default::default(),

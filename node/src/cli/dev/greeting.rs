@@ -16,7 +16,7 @@ pub(super) fn greet(
     bucket: Option<&BucketName>,
     certificate: Option<&CertificateFiles>,
 ) {
-    let endpoint = nodes[0].addresses().s3_url();
+    let endpoint = nodes[0].shared().advertised_s3();
     println!("Ashlar is up, with its data in {}. Ctrl-C stops it; the data stays.", dir.display());
     for node in nodes {
         println!("  {}", node.addresses().s3_url());
@@ -26,7 +26,7 @@ pub(super) fn greet(
     }
     if let Some(link) = nodes[0].console_link(&keys.access_key, &keys.secret_key) {
         println!("The console, with a link that signs in once:");
-        println!("  {}", link);
+        println!("  {}", link.replace("//0.0.0.0:", "//127.0.0.1:"));
     }
     println!("\nPaste these credentials into a shell:\n");
     println!("export AWS_ACCESS_KEY_ID={}", keys.access_key);
