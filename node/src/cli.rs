@@ -35,6 +35,7 @@ mod bucket;
 mod check;
 mod cluster;
 mod connection;
+mod container;
 mod dev;
 mod drive;
 mod escape;
@@ -93,6 +94,12 @@ enum Command {
     Dev(dev::Dev),
     /// Run one node of a cluster.
     Server(server::Server),
+    /// Run the store of the container image.
+    ///
+    /// Runs the node of /etc/ashlar/node.toml if that exists. Otherwise it runs a single node on port 9000, with its
+    /// data in /var/lib/ashlar, and reads ASHLAR_ACCESS_KEY, ASHLAR_SECRET_KEY and ASHLAR_BUCKET.
+    #[command(hide = true)]
+    Container(container::Container),
     /// Check whether this machine is suitable as a node.
     ///
     /// Exit code 0: it is suitable. 1: a check failed. 2: usage error.
@@ -222,6 +229,7 @@ fn run(command: Command) -> Running {
             raise_open_file_limit();
             succeeding(server.run())
         }
+        Command::Container(container) => container.run(),
         Command::Preflight(preflight) => Box::pin(preflight.run()),
         Command::Plan(plan) => succeeding(ready(plan.run())),
         Command::Cluster(cluster) => succeeding(cluster.run()),

@@ -1,7 +1,8 @@
 //! The connection to a node: over its admin socket, or from any machine over its S3 port.
 //!
-//! The node is chosen once, by the first of: a flag, the environment, `./ashlar-data`, `/etc/ashlar`. If that
-//! node does not respond, the command fails. Falling back to the next could change the wrong cluster.
+//! The node is chosen once, by the first of: a flag, the environment, `./ashlar-data`, `/etc/ashlar`, a container's
+//! volume. If that node does not respond, the command fails. Falling back to the next could change the
+//! wrong cluster.
 
 mod encoded;
 mod keys;
@@ -46,10 +47,12 @@ const ENDPOINT_VARIABLE: &str = "ASHLAR_ENDPOINT";
 /// The default directory of `ashlar dev`.
 const FOLDER: &str = "ashlar-data";
 /// Where packages install the configuration.
-const CONFIG: &str = "/etc/ashlar/node.toml";
+pub(super) const CONFIG: &str = "/etc/ashlar/node.toml";
+/// The directory of the store that the container image starts without a configuration.
+pub(super) const VOLUME: &str = "/var/lib/ashlar";
 
 /// The options that select a node and the output format.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub(super) struct Admin {
     /// Connect to this admin socket, DATA_DIR/admin.sock of a local node. Default: ASHLAR_ADMIN or
     /// ASHLAR_ENDPOINT, then the node in ./ashlar-data, then the node of /etc/ashlar/node.toml.
@@ -157,6 +160,10 @@ impl Admin {
             let data_dir = data_dir(config)
                 .with_context(|| format!("cannot read the data directory from {}", config.display()))?;
             return Ok(Address::Socket(data_dir.join(ADMIN_SOCKET)));
+        }
+        let in_volume = Path::new(VOLUME).join("node-1/data");
+        if in_volume.is_dir() {
+            return Ok(Address::Socket(in_volume.join(ADMIN_SOCKET)));
         }
         bail!(
             "no node to connect to: neither ./{} nor {} exists. Choose a node with --admin \

@@ -5,6 +5,7 @@
 //! was created with, whatever the defaults are.
 
 mod capacity;
+mod container;
 mod folder;
 mod greeting;
 mod keys;
@@ -107,6 +108,8 @@ pub(super) struct Dev {
     /// Compute each MD5 separately, as a baseline for benchmarks.
     #[arg(long, hide = true)]
     md5_alone: bool,
+    #[arg(skip)]
+    in_container: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -146,10 +149,17 @@ impl Dev {
                 if self.tls { "" } else { ", without TLS" }
             );
         }
+        // Without a terminal, SIGHUP can only be an operator's request to reload.
+        let hangup = if std::io::stdin().is_terminal() { Hangup::Stop } else { Hangup::Reload };
+        // The kernel discards a signal that the first process of a container does not handle.
+        let early_signals = self.in_container.then(|| Signals::take(hangup)).transpose()?;
         let env = Env::real();
         let dir = std::path::absolute(&self.dir)?;
         env.disk.create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let _lock = folder::lock(&*env.disk, &dir)?;
+        if let Some(stale) = self.ready_file.as_ref().filter(|path| self.in_container && path.exists()) {
+            std::fs::remove_file(stale).with_context(|| format!("cannot remove {}", stale.display()))?;
+        }
         let found = Made::find(&*env.disk, &dir)?;
         let is_new = found.is_none();
         let mut made = match found {
@@ -191,9 +201,7 @@ impl Dev {
                 return Err(error);
             }
         };
-        // Without a terminal, SIGHUP can only be an operator's request to reload.
-        let signals =
-            Signals::take(if std::io::stdin().is_terminal() { Hangup::Stop } else { Hangup::Reload })?;
+        let signals = early_signals.map_or_else(|| Signals::take(hangup), Ok)?;
         if let (Some(name), Some(running)) = (&self.bucket, nodes[0].running()) {
             let create = CreateBucket {
                 name: name.clone(),
@@ -209,11 +217,15 @@ impl Dev {
                 .with_context(|| format!("cannot create the bucket {name}"))?;
         }
         if let Some(path) = &self.ready_file {
-            let shown = Some((keys.access_key.as_str(), keys.secret_key.as_str()));
+            let shown = (!self.in_container).then_some((keys.access_key.as_str(), keys.secret_key.as_str()));
             ready::write(&*env.disk, path, &nodes, shown)
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
-        greet(&self.dir, &nodes, &keys, self.bucket.as_ref(), certificate.as_ref());
+        if self.in_container {
+            self.greet_in_container(&keys, is_new);
+        } else {
+            greet(&self.dir, &nodes, &keys, self.bucket.as_ref(), certificate.as_ref());
+        }
         signals.until_stop(async || nodes.iter().for_each(Node::reload)).await;
         println!("stopping");
         stop(nodes).await;
@@ -448,7 +460,11 @@ impl Dev {
                 .gateway
                 .create_user(root_user(), ashlar_gateway::users::Deleted::Restored, access, secret)
                 .await?;
-            return Ok(Keys { access_key: access.clone(), secret_key: secret.clone() });
+            let new = Keys { access_key: access.clone(), secret_key: secret.clone() };
+            if self.in_container {
+                container::replace_key(&running, dir, &keys, &new).await?;
+            }
+            return Ok(new);
         }
         Ok(keys)
     }

@@ -32,6 +32,10 @@ pub(super) struct Server {
 }
 
 impl Server {
+    pub(super) fn with_config(config: PathBuf) -> Self {
+        Self { config, check: false, ready_file: None }
+    }
+
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let config = Config::load(&self.config)?;
         let env = Env::real();
