@@ -10,6 +10,10 @@ ashlar_feature_level: 0
 # Of each host: `{ device: /dev/disk/by-id/... }` or `{ path: /srv/prepared/ashlar }`, both with `capacity` if not the whole
 # device is to be used.
 ashlar_drives: []
+# Chooses blank disks by `min_size`, `max_size` and `model`, in addition to that list.
+ashlar_drive_filter: {}
+# A device for the data directory of a new node.
+ashlar_metadata_device: ""
 ashlar_file_system: xfs
 ashlar_mounts_dir: /srv/ashlar
 

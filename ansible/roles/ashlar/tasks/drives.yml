@@ -2,9 +2,10 @@
 # A device becomes a file system that is mounted by its UUID, whatever name the kernel gives it at the next boot. A host whose device is
 # away boots all the same, and its node goes on with the other drives.
 - name: Install the tools of the file system
-  ansible.builtin.apt:
-    name: "{{ {'xfs': 'xfsprogs', 'ext4': 'e2fsprogs'}[ashlar_file_system] }}"
-  when: ashlar_found | length > 0
+  ansible.builtin.include_tasks: packages.yml
+  vars:
+    ashlar_packages: ["{{ {'xfs': 'xfsprogs', 'ext4': 'e2fsprogs'}[ashlar_file_system] }}"]
+  when: ashlar_blank | length > 0
 
 - name: Make file systems on blank devices
   ansible.builtin.command:
@@ -24,7 +25,7 @@
     regexp: ^UUID=\S+\s+{{ directory | regex_escape }}\s
     line: "UUID={{ made.uuid }} {{ directory }} {{ made.type }} noatime,nofail,x-systemd.before=ashlar.service 0 0"
   vars:
-    directory: "{{ ashlar_mounts_dir }}/{{ item.key | basename }}"
+    directory: "{{ ashlar_mount_of[item.key] }}"
     made: "{{ item.value | first | default({'uuid': ashlar_new_uuid, 'type': ashlar_file_system}) }}"
   loop: "{{ ashlar_found | dict2items }}"
   loop_control:
@@ -33,19 +34,19 @@
 
 - name: Make the mount points
   ansible.builtin.file:
-    path: "{{ ashlar_mounts_dir }}/{{ item | basename }}"
+    path: "{{ ashlar_mount_of[item] }}"
     state: directory
     owner: root
     group: root
     mode: "0755"
-  loop: "{{ ashlar_found | list }}"
+  loop: "{{ ashlar_found | reject('equalto', ashlar_metadata_device) | list }}"
 
 - name: Mount them # noqa: command-instead-of-module - its module is not in ansible-core
   ansible.builtin.command:
     argv: [mount, "{{ directory }}"]
     creates: "{{ item }}/made" # As above.
   vars:
-    directory: "{{ ashlar_mounts_dir }}/{{ item | basename }}"
+    directory: "{{ ashlar_mount_of[item] }}"
   when: directory not in ansible_facts.mounts | map(attribute="mount")
   loop: "{{ ashlar_found | list }}"
 
@@ -56,4 +57,4 @@
     owner: ashlar
     group: ashlar
     mode: "0750"
-  loop: "{{ ashlar_directories }}"
+  loop: "{{ ashlar_all_drives | map(attribute='path') | list + ([ashlar_data_dir] if ashlar_metadata_device else []) }}"

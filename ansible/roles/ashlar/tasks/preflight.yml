@@ -10,8 +10,8 @@
 
 - name: Require drives
   ansible.builtin.assert:
-    that: ashlar_drives | length > 0
-    fail_msg: "{{ inventory_hostname }} has no `ashlar_drives`: list the devices that it should use."
+    that: ashlar_all_drives | length > 0
+    fail_msg: "{{ inventory_hostname }} has no drives: list them in `ashlar_drives`, or set an `ashlar_drive_filter` that matches."
     quiet: true
 
 - name: Require that each drive is a device or a directory
@@ -51,10 +51,23 @@
   loop_control:
     label: "{{ item.item.path }}"
 
+- name: Resolve the names of the devices
+  ansible.builtin.command:
+    argv: "{{ ['realpath', '/dev/null'] + ashlar_listed_devices }}"
+  register: ashlar_resolved
+  changed_when: false
+  check_mode: false
+
+- name: Refuse a device that is listed twice
+  ansible.builtin.assert:
+    that: ashlar_resolved.stdout_lines | unique == ashlar_resolved.stdout_lines
+    fail_msg: "`ashlar_drives` and `ashlar_metadata_device` name one device twice: {{ ashlar_resolved.stdout_lines[1:] | join(', ') }}."
+    quiet: true
+
 - name: Probe the devices
   ansible.builtin.command:
-    argv: [wipefs, --no-act, --json, "{{ item.device }}"]
-  loop: "{{ ashlar_drives | selectattr('device', 'defined') }}"
+    argv: [wipefs, --no-act, --json, "{{ item }}"]
+  loop: "{{ ashlar_mount_of | list }}"
   register: ashlar_signatures
   changed_when: false
   check_mode: false
@@ -63,7 +76,7 @@
   ansible.builtin.set_fact:
     ashlar_found: "{{ dict(devices | zip(signatures)) }}"
   vars:
-    devices: "{{ ashlar_signatures.results | map(attribute='item.device') }}"
+    devices: "{{ ashlar_signatures.results | map(attribute='item') }}"
     signatures: "{{ ashlar_signatures.results | map(attribute='stdout') | map('default', nothing, true) | map('from_json') | map(attribute='signatures') }}"
     nothing: '{"signatures": []}'
 
@@ -92,7 +105,7 @@
       has renamed the devices, use their names in /dev/disk/by-id. To replace a drive with a new device, run replace-drive.yml.
     quiet: true
   vars:
-    directory: "{{ ashlar_mounts_dir }}/{{ item.key | basename }}"
+    directory: "{{ ashlar_mount_of[item.key] }}"
     known: "{{ ashlar_fstab.content | b64decode | regex_findall('(?m)^UUID=(\\S+)\\s+' ~ (directory | regex_escape) ~ '\\s') | join(' ') }}"
   loop: "{{ ashlar_found | dict2items }}"
   loop_control:
@@ -103,6 +116,20 @@
   ansible.builtin.stat:
     path: "{{ ashlar_data_dir }}/node.json"
   register: ashlar_identity
+
+- name: Require a node that has joined
+  ansible.builtin.assert:
+    that: ashlar_identity.stat.exists
+    fail_msg: "{{ inventory_hostname }} is not in a cluster yet: run site.yml."
+    quiet: true
+  when: ashlar_adding or ashlar_replacing
+
+- name: Refuse to mount over the metadata of a node
+  ansible.builtin.assert:
+    that: ashlar_metadata_device not in ashlar_blank and ashlar_data_dir in ansible_facts.mounts | map(attribute="mount")
+    fail_msg: "{{ inventory_hostname }} already has its metadata on another device. `ashlar_metadata_device` is only for new nodes."
+    quiet: true
+  when: ashlar_metadata_device | length > 0 and ashlar_identity.stat.exists
 
 - name: Require what a new cluster needs
   ansible.builtin.include_tasks: keys.yml
@@ -126,13 +153,17 @@
   check_mode: false
   when: ashlar_identity.stat.exists
 
-- name: Refuse further drives of a node that has joined
-  ansible.builtin.assert:
-    that: further | length == 0
-    fail_msg: "{{ inventory_hostname }} has already joined. Use `ashlar drive add` on the running node to add {{ further | join(', ') }}."
-    quiet: true
+- name: Find the drives that the node does not have yet
+  ansible.builtin.set_fact:
+    ashlar_further: "{{ ashlar_all_drives | rejectattr('path', 'in', before) | list }}"
   vars:
-    further: "{{ ashlar_directories | difference(before) }}"
     before: "{{ configured + ashlar_added.stdout | regex_findall('\"path\": \"([^\"]+)\"') }}"
     configured: "{{ ashlar_configured_before.content | b64decode | regex_findall('path = \"([^\"]+)\"') }}"
-  when: ashlar_identity.stat.exists and not ashlar_replacing
+  when: ashlar_identity.stat.exists
+
+- name: Refuse further drives of a node that has joined
+  ansible.builtin.assert:
+    that: ashlar_further | length == 0
+    fail_msg: "{{ inventory_hostname }} has already joined. Run add-drive.yml to add {{ ashlar_further | map(attribute='path') | join(', ') }}."
+    quiet: true
+  when: ashlar_identity.stat.exists and not (ashlar_replacing or ashlar_adding)

@@ -2,7 +2,7 @@
 # Sets `ashlar_left_out`, the reason why this run cannot work on the host. Hosts without one join the group `ashlar_usable`.
 - name: Reach the host and look for its devices
   ansible.builtin.command:
-    argv: "{{ ['sh', '-c', script, 'sh'] + ashlar_drives | selectattr('device', 'defined') | map(attribute='device') | list }}"
+    argv: "{{ ['sh', '-c', script, 'sh'] + ashlar_listed_devices }}"
   vars:
     script: for device; do test -e "$device" || echo "$device"; done
   register: ashlar_reached
@@ -12,10 +12,18 @@
   changed_when: false
   check_mode: false
 
+- name: Choose drives by the filter
+  ansible.builtin.include_tasks: filter.yml
+  when: ashlar_drive_filter | length > 0 and ashlar_reached is not unreachable
+
 - name: Record why the host is left out
   ansible.builtin.set_fact:
-    ashlar_left_out: "{{ unreachable if ashlar_reached is unreachable else missing if ashlar_reached.stdout else '' }}"
+    ashlar_left_out: "{{ unreachable if ashlar_reached is unreachable else missing if ashlar_reached.stdout else lost if mounts else '' }}"
   vars:
+    mounts: "{{ ashlar_filtered.missing | default([]) }}"
+    lost: >-
+      {{ inventory_hostname }} has no disk for {{ mounts | join(', ') }}. Replace a failed drive with replace-drive.yml.
+      If it was removed on purpose, delete its line from /etc/fstab.
     unreachable: "{{ inventory_hostname }} is unreachable: {{ ashlar_reached.msg | default('') | trim }}"
     missing: >-
       {{ inventory_hostname }} has no device {{ ashlar_reached.stdout_lines | default([]) | join(', ') }}.

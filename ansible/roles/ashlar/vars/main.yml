@@ -6,16 +6,25 @@ ashlar_config_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
 ashlar_backup_dir: /var/lib/ashlar/backup
 ashlar_admin: [--admin, "{{ ashlar_data_dir }}/admin.sock", --json]
 ashlar_rpc_advertise: "{{ ashlar_address }}:{{ ashlar_rpc_listen.split(':') | last }}"
-# Of all drives: the given ones, and one in each file system that this role mounts.
-ashlar_directories: >-
-  {{ ashlar_drives | selectattr("path", "defined") | map(attribute="path") | list
-  + ashlar_drives | selectattr("device", "defined") | map(attribute="device")
-  | map("regex_replace", "^.*/(.*)$", ashlar_mounts_dir ~ "/\1/ashlar") | list }}
+ashlar_is_debian: "{{ ansible_facts.os_family == 'Debian' }}"
+# Drives, each with its directory as `path`. Devices also have `mount`.
+ashlar_listed: "{{ ashlar_drives | ashlar_listed_drives(ashlar_mounts_dir) }}"
+ashlar_all_drives: "{{ ashlar_listed + ashlar_filtered.drives | default([]) }}"
+ashlar_listed_devices: "{{ (ashlar_drives | map(attribute='device', default='') | list + [ashlar_metadata_device]) | select | list }}"
+# The mount point of every device.
+ashlar_mount_of: >-
+  {{ ashlar_all_drives | selectattr("device", "defined") | list | items2dict(key_name="device", value_name="mount")
+  | combine({ashlar_metadata_device: ashlar_data_dir} if ashlar_metadata_device else {}) }}
 # Devices that hold nothing, and where the first of them is mounted.
 ashlar_blank: "{{ ashlar_found | dict2items | selectattr('value', 'equalto', []) | map(attribute='key') | list }}"
-ashlar_new_mount: "{{ ashlar_mounts_dir }}/{{ ashlar_blank | first | basename }}"
-# Set by what puts a device in the place of another.
+ashlar_new_mount: "{{ ashlar_mount_of[ashlar_blank | first] }}"
+# The option for the capacity of the drive `item`. Below feature level 5, the next site.yml sets it instead.
+ashlar_capacity_flag: >-
+  {{ ["--capacity", item.capacity | string]
+  if item.capacity is defined and (ashlar_running_level.stdout | from_json).feature_level >= 5 else [] }}
+# Set by replace-drive.yml and add-drive.yml.
 ashlar_replacing: false
+ashlar_adding: false
 # Set by what replaces the package of hosts that have one.
 ashlar_upgrading: false
 ashlar_package_is_url: "{{ ashlar_package is match('https?://') }}"
@@ -23,7 +32,7 @@ ashlar_package_differs: "{{ ashlar_builds.installed != ashlar_builds.package }}"
 # Where a host that is to be removed is, and the nodes there.
 ashlar_gone_at: "{{ hostvars[ashlar_gone].ansible_host | default(ashlar_gone) }}:{{ ashlar_rpc_listen.split(':') | last }}"
 ashlar_gone_nodes: "{{ (ashlar_status.stdout | from_json).nodes | selectattr('rpc', 'equalto', ashlar_gone_at) | list }}"
-# By which a file system made by this role is known. XFS takes 12 characters.
-ashlar_label: ashlar
+# The label of the file system on the device `item.key`. XFS takes 12 characters.
+ashlar_label: "{{ 'ashlar-meta' if item.key == ashlar_metadata_device else 'ashlar' }}"
 # Of the file system that is made on a device, here called `item.key`: the same during a run, and never again.
 ashlar_new_uuid: "{{ (inventory_hostname ~ ansible_facts.date_time.iso8601_micro ~ item.key) | to_uuid }}"
