@@ -15,7 +15,7 @@
     ashlar_endpoints: "{{ ashlar_node_urls | split }}"
     ashlar_node_urls: >-
       {% for node in groups.ashlar | map('extract', hostvars) %}
-      {% set scheme = 'https' if node.ashlar_settings.s3.tls_cert is defined else 'http' %}
+      {% set scheme = 'https' if node.ashlar_settings.s3.tls_cert is defined or node.ashlar_tls_cert | default('') else 'http' %}
       {% set address = node.ashlar_address | default(node.ansible_host) | default(node.inventory_hostname) %}
       {% set port = node.ashlar_s3_listen | default('9000') | string | split(':') | last %}
       {{ node.ashlar_settings.s3_advertise | default(scheme ~ '://' ~ address ~ ':' ~ port) }}

@@ -46,3 +46,13 @@ ashlar_accept_outage: false
 
 # `true` starts a new node although `ashlar preflight` fails on its machine.
 ashlar_ignore_preflight: false
+
+# Files on the control machine, plain or encrypted by ansible-vault: the S3 certificate chain, its key, and the store keys.
+ashlar_tls_cert: ""
+ashlar_tls_key: ""
+ashlar_encryption_keys: ""
+
+ashlar_rack: ""
+ashlar_zone: ""
+# Empty: no console.
+ashlar_console_listen: ""

@@ -22,8 +22,16 @@
     is_running: "{{ ashlar_service.status.ActiveState | default('') == 'active' }}"
     present: "{{ ashlar_present_config.content | default('') | b64decode }}"
 
-- name: Validate the configuration
-  ansible.builtin.import_tasks: validate.yml
+- name: Refuse to take the encryption keys from a node
+  ansible.builtin.assert:
+    that: ashlar_all_settings.key_file is defined or not ashlar_present_key_file
+    fail_msg: >-
+      {{ inventory_hostname }} uses the keys in {{ ashlar_present_key_file }}, but the inventory has no `ashlar_encryption_keys`.
+      If no object is encrypted with them, delete `key_file` from {{ ashlar_config }} first.
+    quiet: true
+
+- name: Validate the configuration, and install its secrets
+  ansible.builtin.include_tasks: "{{ 'secrets.yml' if ashlar_secrets else 'validate.yml' }}"
   when: ashlar_binary.stat.exists or not ansible_check_mode
 
 - name: Write the configuration

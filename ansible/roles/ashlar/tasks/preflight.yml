@@ -36,6 +36,14 @@
     fail_msg: "Ashlar is not installed on {{ inventory_hostname }}: set `ashlar_package` to the path or the URL of its package."
     quiet: true
 
+- name: Require the certificate and key files
+  ansible.builtin.assert:
+    that: item.src is abs and item.src is file
+    fail_msg: "{{ item.src }} is not the absolute path of a file on the control machine."
+    quiet: true
+  loop: "{{ ashlar_secrets }}"
+  when: not (ashlar_adding or ashlar_replacing)
+
 - name: Check the prepared directories
   ansible.builtin.stat:
     path: "{{ item.path }}"

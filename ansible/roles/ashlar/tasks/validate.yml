@@ -15,6 +15,6 @@
   ansible.builtin.assert:
     that: ashlar_validated.rc == 0
     fail_msg: >-
-      The new configuration of {{ inventory_hostname }} is invalid, and none was written on any host. Check `ashlar_settings`.
-      {{ ashlar_validated.stderr | replace('/dev/stdin', ashlar_config) }}
+      The new configuration of {{ inventory_hostname }} is invalid, and none was written on any host. Check the inventory.
+      {{ ashlar_validated.stderr | replace('/dev/stdin', ashlar_config) | replace(ashlar_staged ~ '/', 'the new ') }}
     quiet: true

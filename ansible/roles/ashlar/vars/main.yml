@@ -36,3 +36,30 @@ ashlar_gone_nodes: "{{ (ashlar_status.stdout | from_json).nodes | selectattr('rp
 ashlar_label: "{{ 'ashlar-meta' if item.key == ashlar_metadata_device else 'ashlar' }}"
 # Of the file system that is made on a device, here called `item.key`: the same during a run, and never again.
 ashlar_new_uuid: "{{ (inventory_hostname ~ ansible_facts.date_time.iso8601_micro ~ item.key) | to_uuid }}"
+ashlar_secrets_dir: /etc/ashlar
+ashlar_staged: /run/ashlar-staged
+ashlar_secrets: >-
+  {{ {"s3.pem": ashlar_tls_cert, "s3.key": ashlar_tls_key, "keys": ashlar_encryption_keys}
+  | dict2items(key_name="name", value_name="src") | selectattr("src") | list }}
+# The key file in the host's present configuration, or an empty string.
+ashlar_key_file_pattern: (?m)^\s*key_file\s*=\s*["'](.+?)["']
+ashlar_present_key_file: >-
+  {{ ashlar_present_config.content | default("") | b64decode | regex_findall(ashlar_key_file_pattern) | join
+  | regex_replace("^credential:", "/run/credentials/ashlar.service/") }}
+# The keys of node.toml that follow from other variables. They override `ashlar_settings`.
+ashlar_derived_settings:
+  - if: "{{ ashlar_rack | string }}"
+    then: {labels: {rack: "{{ ashlar_rack | string }}"}}
+  - if: "{{ ashlar_zone | string }}"
+    then: {labels: {zone: "{{ ashlar_zone | string }}"}}
+  - if: "{{ ashlar_console_listen }}"
+    then: {console_listen: "{{ ashlar_console_listen }}"}
+  - if: "{{ ashlar_tls_cert }}"
+    then: {s3: {tls_cert: "{{ ashlar_secrets_dir }}/s3.pem"}}
+  - if: "{{ ashlar_tls_key }}"
+    then: {s3: {tls_key: "{{ ashlar_secrets_dir }}/s3.key"}}
+  - if: "{{ ashlar_encryption_keys }}"
+    then: {key_file: "{{ ashlar_secrets_dir }}/keys"}
+ashlar_all_settings: >-
+  {{ ashlar_settings | combine(ashlar_derived_settings | selectattr("if") | map(attribute="then") | list,
+  recursive=true, list_merge="append_rp") }}
