@@ -41,6 +41,17 @@
         tasks_from: restart
       when: ashlar_outdated and not ashlar_reconfigure
 
+- name: Set up the services around the cluster
+  hosts: ashlar:&ashlar_usable
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Set up or release the virtual address
+      ansible.builtin.include_role:
+        name: ashlar
+        tasks_from: "{{ 'balancer' if ashlar_virtual_address | default('') else 'no-balancer' }}"
+
 - name: Name the hosts that have another build than the package
   hosts: ashlar:&ashlar_usable
   gather_facts: false

@@ -56,3 +56,8 @@ ashlar_rack: ""
 ashlar_zone: ""
 # Empty: no console.
 ashlar_console_listen: ""
+
+# One IPv4 address for all clients, served by HAProxy and keepalived on the nodes. Empty: none.
+ashlar_virtual_address: ""
+ashlar_virtual_port: "{{ 443 if ashlar_has_tls else 80 }}"
+ashlar_virtual_router_id: "{{ ashlar_virtual_address.split('.') | last | int or 255 }}"

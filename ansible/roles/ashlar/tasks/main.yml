@@ -2,6 +2,9 @@
 - name: Check the host
   ansible.builtin.import_tasks: preflight.yml
 
+- name: Check the network settings
+  ansible.builtin.import_tasks: network.yml
+
 - name: Read the package
   when: ashlar_package | length > 0
   block:

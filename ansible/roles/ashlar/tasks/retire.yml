@@ -17,6 +17,9 @@
     left: "{{ asked.drives | selectattr('node', 'equalto', asked.node) | rejectattr('condition', 'equalto', 'out') | list }}"
   when: ashlar_status.rc | default(1) == 0
 
+- name: Release the virtual address
+  ansible.builtin.import_tasks: no-balancer.yml
+
 - name: Stop and disable the node
   ansible.builtin.systemd_service:
     name: ashlar

@@ -60,6 +60,13 @@ ashlar_derived_settings:
     then: {s3: {tls_key: "{{ ashlar_secrets_dir }}/s3.key"}}
   - if: "{{ ashlar_encryption_keys }}"
     then: {key_file: "{{ ashlar_secrets_dir }}/keys"}
+  - if: "{{ ashlar_virtual_address }}"
+    then: {s3: {trusted_proxies: ["{{ ashlar_virtual_address }}"], proxy_source: proxy-protocol}}
 ashlar_all_settings: >-
   {{ ashlar_settings | combine(ashlar_derived_settings | selectattr("if") | map(attribute="then") | list,
   recursive=true, list_merge="append_rp") }}
+ashlar_has_tls: "{{ ashlar_all_settings.s3.tls_cert is defined }}"
+# The ports of the node.
+ashlar_ports: >-
+  {{ [ashlar_s3_listen, ashlar_rpc_listen, ashlar_metrics_listen, ashlar_all_settings.console_listen | default(""),
+  ashlar_all_settings.website_listen | default("")] | select | map("split", ":") | map("last") | list }}

@@ -1,0 +1,33 @@
+---
+# Refuses network settings that would cut a node off. Sets `ashlar_route` for keepalived.
+- name: Check the virtual address
+  when: ashlar_virtual_address | length > 0
+  block:
+    - name: Find the interface of the virtual address
+      ansible.builtin.command:
+        argv: [ip, "-4", -json, route, show, match, "{{ ashlar_virtual_address }}", scope, link]
+      register: ashlar_route
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
+    - name: Require an unused address in a network of the host
+      ansible.builtin.assert:
+        that:
+          - ashlar_virtual_address is match("([0-9]+[.]){3}[0-9]+$")
+          - ashlar_route.rc == 0 and ashlar_route.stdout | from_json | length > 0
+          - ashlar_virtual_address != (ashlar_route.stdout | from_json)[0].prefsrc | default("")
+        fail_msg: "`ashlar_virtual_address` must be an unused IPv4 address, without a prefix length, in a network of {{ inventory_hostname }}."
+        quiet: true
+
+    - name: Require a free port for HAProxy
+      ansible.builtin.assert:
+        that: ashlar_virtual_port | int > 0 and ashlar_virtual_port | string not in ashlar_ports
+        fail_msg: "`ashlar_virtual_port` must be a port that the node does not use itself."
+        quiet: true
+
+    - name: Require that other trusted proxies use the PROXY protocol too
+      ansible.builtin.assert:
+        that: not ashlar_settings.s3.trusted_proxies | default([]) or ashlar_settings.s3.proxy_source | default("") == "proxy-protocol"
+        fail_msg: "With `ashlar_virtual_address`, the proxies in `ashlar_settings` need `proxy_source: proxy-protocol`."
+        quiet: true
