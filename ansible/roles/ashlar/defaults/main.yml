@@ -61,3 +61,14 @@ ashlar_console_listen: ""
 ashlar_virtual_address: ""
 ashlar_virtual_port: "{{ 443 if ashlar_has_tls else 80 }}"
 ashlar_virtual_router_id: "{{ ashlar_virtual_address.split('.') | last | int or 255 }}"
+
+# Settings of the machine. `false` leaves the machine as it is.
+ashlar_time_sync: false
+ashlar_time_servers: []
+ashlar_firewall: false
+ashlar_cluster_networks: []
+ashlar_monitoring_networks: []
+ashlar_sysctl: false
+ashlar_fstrim: false
+ashlar_log_rotation: false
+ashlar_log_days: 14

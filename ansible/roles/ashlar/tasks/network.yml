@@ -31,3 +31,23 @@
         that: not ashlar_settings.s3.trusted_proxies | default([]) or ashlar_settings.s3.proxy_source | default("") == "proxy-protocol"
         fail_msg: "With `ashlar_virtual_address`, the proxies in `ashlar_settings` need `proxy_source: proxy-protocol`."
         quiet: true
+
+- name: Check the networks of the firewall
+  when: ashlar_firewall | bool
+  block:
+    - name: Find the host's addresses in the cluster networks
+      ansible.builtin.command:
+        argv: [ip, -oneline, address, show, to, "{{ item }}"]
+      loop: "{{ [ashlar_cluster_networks] | flatten }}"
+      register: ashlar_inside
+      changed_when: false
+      check_mode: false
+
+    - name: Require that the firewall admits the host
+      ansible.builtin.assert:
+        that: wanted in ashlar_inside.results | map(attribute="stdout") | join
+        fail_msg: "{{ ashlar_address }} is not in `ashlar_cluster_networks`, so the firewall would cut {{ inventory_hostname }} off."
+        quiet: true
+      vars:
+        # A host may resolve its own name to loopback, so for a name any of its addresses counts.
+        wanted: "{{ ' ' ~ ashlar_address ~ '/' if ashlar_address is match('[0-9.]+$') else ' inet' }}"

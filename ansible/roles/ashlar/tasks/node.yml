@@ -38,6 +38,10 @@
   ansible.builtin.import_tasks: configure.yml
   when: not ashlar_reconfigure
 
+- name: Set up the machine
+  ansible.builtin.include_tasks: system.yml
+  when: '[ashlar_time_sync, ashlar_firewall, ashlar_sysctl, ashlar_fstrim, ashlar_log_rotation] | map("bool") is any'
+
 - name: Check a new machine
   ansible.builtin.import_tasks: machine.yml
   when: not (ashlar_identity.stat.exists or ashlar_was_running or ansible_check_mode)
