@@ -52,6 +52,20 @@
         name: ashlar
         tasks_from: "{{ 'balancer' if ashlar_virtual_address | default('') else 'no-balancer' }}"
 
+    - name: Write the Prometheus targets
+      ansible.builtin.include_role:
+        name: ashlar
+        tasks_from: prometheus
+      when: ashlar_prometheus_targets | default("") | length > 0 and inventory_hostname == ashlar_member
+
+    - name: Apply the content
+      ansible.builtin.include_role:
+        name: ashlar
+        tasks_from: content
+      when:
+        - ashlar_content | default({}) | length > 0 and inventory_hostname == ashlar_member
+        - ashlar_phase == "ready" or not ansible_check_mode
+
 - name: Name the hosts that have another build than the package
   hosts: ashlar:&ashlar_usable
   gather_facts: false

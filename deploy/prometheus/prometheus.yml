@@ -9,8 +9,10 @@ scrape_configs:
   # The alerts and the dashboard expect this job name.
   - job_name: ashlar
     static_configs:
-      # `metrics_listen` of every node. With Ansible, set `ashlar_metrics_listen`, whose default is loopback.
+      # `metrics_listen` of every node. It must not be on loopback.
       - targets: ["n1.example.net:9200", "n2.example.net:9200", "n3.example.net:9200"]
+    # With Ansible, use the file that `ashlar_prometheus_targets` names instead:
+    # file_sd_configs: [{ files: [ashlar-targets.yml] }]
 
 # alerting:
 #   alertmanagers:

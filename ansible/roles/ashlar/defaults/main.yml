@@ -21,7 +21,7 @@ ashlar_mounts_dir: /srv/ashlar
 ashlar_address: "{{ ansible_host | default(inventory_hostname) }}"
 ashlar_s3_listen: 0.0.0.0:9000
 ashlar_rpc_listen: 0.0.0.0:9100
-ashlar_metrics_listen: 127.0.0.1:9200
+ashlar_metrics_listen: "{{ '0.0.0.0' if ashlar_prometheus_targets else '127.0.0.1' }}:9200"
 
 # Further keys of node.toml, such as `labels`, `memory_limit` and `s3`.
 ashlar_settings: {}
@@ -72,3 +72,10 @@ ashlar_sysctl: false
 ashlar_fstrim: false
 ashlar_log_rotation: false
 ashlar_log_days: 14
+
+# The document for `ashlar apply`: settings, policies, groups, users and buckets.
+ashlar_content: {}
+
+# A file of scrape targets, and the host on which it is written. Empty: none.
+ashlar_prometheus_targets: ""
+ashlar_prometheus_host: localhost

@@ -51,3 +51,10 @@
       vars:
         # A host may resolve its own name to loopback, so for a name any of its addresses counts.
         wanted: "{{ ' ' ~ ashlar_address ~ '/' if ashlar_address is match('[0-9.]+$') else ' inet' }}"
+
+- name: Require that Prometheus can reach the metrics
+  ansible.builtin.assert:
+    that: not ashlar_metrics_listen.startswith(("127.", "localhost:", "[::1]"))
+    fail_msg: "With `ashlar_prometheus_targets`, `ashlar_metrics_listen` cannot be on loopback."
+    quiet: true
+  when: ashlar_prometheus_targets | length > 0

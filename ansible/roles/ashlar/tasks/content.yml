@@ -1,0 +1,22 @@
+---
+- name: Apply the users, policies, buckets and settings
+  ansible.builtin.command:
+    argv: "{{ ['ashlar', 'apply', '-'] + (['--dry-run'] if ansible_check_mode else []) + ashlar_admin }}"
+    stdin: "{{ ashlar_content | to_json }}"
+  register: ashlar_applied
+  changed_when: (ashlar_applied.stdout | default("{}", true) | from_json).changes | default([]) | length > 0
+  failed_when: false
+  check_mode: false
+  no_log: true
+
+- name: List the changes
+  ansible.builtin.debug:
+    msg: "{{ reply.changes + reply.warnings }}"
+  vars:
+    reply: "{{ ashlar_applied.stdout | from_json }}"
+  when: ashlar_applied.stdout | length > 0 and reply.changes | length > 0
+
+- name: Report why the content was not applied
+  ansible.builtin.fail:
+    msg: "`ashlar_content`: {{ ashlar_applied.stderr }}"
+  when: ashlar_applied.rc != 0
