@@ -11,7 +11,7 @@ DATA_DIR = "%dir %attr(0750, ashlar, ashlar) /var/lib/ashlar"
 OURS = ("etc/ashlar", "usr/share/doc/ashlar")
 
 
-def build(tree: Tree, binary: Binary, spec: Path, version: str, date: int, level: int) -> Made:
+def build(tree: Tree, binary: Binary, spec: Path, version: str, feature_level: int, date: int, level: int) -> Made:
     """`spec` is the head of the specification, with the scripts; the list of files is made here."""
     # Fedora and its relatives look for completions of zsh elsewhere.
     tree = Tree({path.replace("zsh/vendor-completions", "zsh/site-functions"): file for path, file in tree.files()})
@@ -30,6 +30,7 @@ def build(tree: Tree, binary: Binary, spec: Path, version: str, date: int, level
             "_binary_payload": f"w{level}.xzdio",
             "root": folder / "root",
             "given_version": version,
+            "feature_level": feature_level,
             "use_source_date_epoch_as_buildtime": 1,
             "clamp_mtime_to_source_date_epoch": 1,
         }

@@ -5,11 +5,14 @@ Release: 1
 Summary: S3-compatible object store for clusters of machines that you own
 License: Apache-2.0
 Requires(pre): shadow-utils
+Provides: ashlar-feature-level = %{feature_level}
 
 # The binary comes as it is to be packed.
 %define debug_package %{nil}
 %define __os_install_post %{nil}
 %define _build_id_links none
+# SHA-256, by which the playbooks compare builds.
+%define _binary_filedigest_algorithm 8
 
 %description
 Objects are erasure-coded over the drives of all nodes. Each node is one process: this package has its binary, its systemd

@@ -1,7 +1,7 @@
 ---
 # The README has a table of these.
 
-# Debian package: a path on the machine where Ansible runs, or a URL. Needed where no package is installed yet.
+# Debian or RPM package: a path on the machine where Ansible runs, or a URL. Needed where no package is installed yet.
 ashlar_package: ""
 
 # The feature level of the cluster, for going back to an older package while no node runs; 0: the nodes are asked.

@@ -10,13 +10,26 @@ digest() {
     sha256sum | cut -d ' ' -f 1
 }
 
+format=rpm
+[ ! -e /etc/debian_version ] || format=deb
+
+# Each of these prints a package's name, version and feature level.
+installed_deb() {
+    # An interrupted installation has no version, so that it is repeated.
+    [ "$(dpkg-query --show --showformat='${db:Status-Status}' ashlar 2>/dev/null)" != installed ] ||
+        dpkg-query --show --showformat="$FIELDS" ashlar
+}
+installed_rpm() {
+    ! rpm --quiet --query ashlar || query_rpm ashlar
+}
+query_rpm() {
+    rpm --query --queryformat '%{NAME} %{VERSION} ' "$@" &&
+        rpm --query --provides "$@" | sed -n 's/^ashlar-feature-level = //p'
+}
+
 installed='{"version": "", "level": 0, "sha256": ""}'
 if [ -e /usr/bin/ashlar ]; then
-    version='' level=''
-    # An interrupted installation has no version, so that it is repeated.
-    if [ "$(dpkg-query --show --showformat='${db:Status-Status}' ashlar 2>/dev/null)" = installed ]; then
-        read -r _ version level < <(dpkg-query --show --showformat="$FIELDS" ashlar)
-    fi
+    read -r _ version level <<<"$("installed_$format")"
     installed="{\"version\": \"$version\", \"level\": ${level:-$LEVEL_UNNAMED}, \"sha256\": \"$(digest </usr/bin/ashlar)\"}"
 fi
 
@@ -29,14 +42,20 @@ fi
 
 package=null
 if [ $# = 1 ]; then
-    fields=$(dpkg-deb --show --showformat="$FIELDS" "$1")
+    case $format in
+        deb) fields=$(dpkg-deb --show --showformat="$FIELDS" "$1") ;;
+        rpm) fields=$(query_rpm --package "$1") ;;
+    esac
     read -r name version level <<<"$fields"
     if [ "$name" != ashlar ]; then
         echo "the package is $name, not ashlar" >&2
         exit 1
     fi
-    sha256=$(dpkg-deb --fsys-tarfile "$1" | tar --extract --to-stdout ./usr/bin/ashlar | digest)
+    case $format in
+        deb) sha256=$(dpkg-deb --fsys-tarfile "$1" | tar --extract --to-stdout ./usr/bin/ashlar | digest) ;;
+        rpm) sha256=$(rpm --query --dump --package "$1" | awk '$1 == "/usr/bin/ashlar" { print $4 }') ;;
+    esac
     package="{\"version\": \"$version\", \"level\": ${level:-$LEVEL_UNNAMED}, \"sha256\": \"$sha256\"}"
 fi
 
-echo "{\"installed\": $installed, \"running\": \"$running\", \"package\": $package}"
+echo "{\"format\": \"$format\", \"installed\": $installed, \"running\": \"$running\", \"package\": $package}"

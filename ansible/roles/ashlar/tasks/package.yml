@@ -13,7 +13,7 @@
     - name: Copy the package there
       ansible.builtin.copy:
         src: "{{ ashlar_package }}"
-        dest: "{{ ashlar_staging.path }}/ashlar.deb"
+        dest: "{{ ashlar_staging.path }}/package"
         mode: "0644"
       changed_when: false
       when: not ashlar_package_is_url
@@ -21,14 +21,14 @@
     - name: Download the package there
       ansible.builtin.get_url:
         url: "{{ ashlar_package }}"
-        dest: "{{ ashlar_staging.path }}/ashlar.deb"
+        dest: "{{ ashlar_staging.path }}/package"
         mode: "0644"
       changed_when: false
       when: ashlar_package_is_url
 
     - name: Compare it with the build of the host
       ansible.builtin.command:
-        argv: [bash, -s, "{{ ashlar_staging.path }}/ashlar.deb"]
+        argv: [bash, -s, "{{ ashlar_staging.path }}/package"]
         stdin: "{{ lookup('ansible.builtin.file', 'builds.sh') }}"
       register: ashlar_compared
       changed_when: false

@@ -3,9 +3,9 @@
 - name: Require a supported system
   ansible.builtin.assert:
     that:
-      - ansible_facts.os_family == "Debian"
+      - ansible_facts.os_family in ["Debian", "RedHat"]
       - ansible_facts.service_mgr == "systemd"
-    fail_msg: "{{ inventory_hostname }} is not Debian or Ubuntu with systemd."
+    fail_msg: "{{ inventory_hostname }} is not of the Debian or RHEL family with systemd."
     quiet: true
 
 - name: Require drives
