@@ -1,0 +1,226 @@
+"""Runs playbooks on booted hosts, and checks the objects that were written meanwhile."""
+
+import contextlib
+import hashlib
+import itertools
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, NamedTuple
+
+try:
+    import boto3
+    from botocore.config import Config
+    from botocore.exceptions import BotoCoreError, ClientError
+except ImportError:
+    boto3 = None
+
+from hosts import Host, Hosts, Unavailable, default_cache, enter_namespaces, run
+
+ROOT = Path(__file__).resolve().parents[2]
+TOOLS = ("ansible-playbook", "ansible-vault", "readelf")
+BUCKET = "kept"
+# With the metadata, in a drive's log, in its extents.
+LENGTHS = (1_000, 100_000, 3_000_000)
+WRITERS = 2
+# Of a writer after each object, to leave the processors to the playbooks.
+PAUSE_SECONDS = 0.1
+SOCKET = "/var/lib/ashlar/admin.sock"
+# For a request, with all tries of it.
+ANSWER_SECONDS = 60
+MOVED_SECONDS = 300
+
+
+class Failed(Exception):
+    """What was expected and did not happen."""
+
+
+def expect(holds: bool, what: str) -> None:
+    if not holds:
+        raise Failed(what)
+
+
+class Package(NamedTuple):
+    path: Path
+    # As a node reports it.
+    build: str
+
+
+def pack(binary: Path, folder: Path, *arguments: str) -> Package:
+    path = run(ROOT / "packaging/build", "--only", "deb", "--fast", "--binary", binary, "--out", folder, *arguments)
+    return Package(Path(path.strip()), run(binary, "--version").strip().removeprefix("ashlar "))
+
+
+class Playbooks:
+    """Runs them with settings of its own, and tells what they said."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self.folder = hosts.folder
+        self.keys = hosts.folder / "keys.txt"
+        self.inventory: dict[str, Any] = hosts.inventory()
+        self.settings = {"ashlar_keys_file": str(self.keys)}
+        for host in self.inventory["ashlar"]["hosts"].values():
+            host["ashlar_drives"] = [{"device": drive, "capacity": "4 GiB"} for drive in host["test_drives"][:2]]
+            host["ashlar_settings"] = {"memory_limit": "256 MiB"}
+        (self.folder / "password").write_text("not a secret\n")
+        self.environment = os.environ | {
+            "ANSIBLE_HOME": str(self.folder / "ansible"),
+            "ANSIBLE_VAULT_PASSWORD_FILE": str(self.folder / "password"),
+            "ANSIBLE_PIPELINING": "1",
+            "ANSIBLE_NOCOLOR": "1",
+        }
+
+    def play(self, name: str, *arguments: str, fails: bool = False) -> str:
+        """Its output. `fails` is whether it has to."""
+        start = time.monotonic()
+        inventory = self.folder / "inventory.json"
+        self.inventory["ashlar"]["vars"] |= self.settings
+        inventory.write_text(json.dumps(self.inventory))
+        command = ["ansible-playbook", "--inventory", str(inventory), str(ROOT / "ansible" / name), *arguments]
+        done = subprocess.run(command, check=False, text=True, capture_output=True, env=self.environment)
+        print(f"   {name} {' '.join(arguments)}: {time.monotonic() - start:.0f} s", flush=True)
+        expect(
+            (done.returncode != 0) == fails,
+            f"{' '.join(command)}: exit code {done.returncode}\n{done.stdout}{done.stderr}",
+        )
+        return done.stdout
+
+    def credentials(self) -> dict[str, str]:
+        shown = subprocess.run(
+            ["ansible-vault", "view", self.keys], check=True, text=True, capture_output=True, env=self.environment
+        ).stdout
+        return dict(line.split(": ", 1) for line in shown.splitlines() if line)
+
+
+def changed(output: str) -> list[str]:
+    """Tasks that changed something, as the output names them."""
+    task, tasks = "", []
+    for line in output.splitlines():
+        if line.startswith("TASK ["):
+            task = line.removeprefix("TASK [").split("]")[0]
+        elif line.startswith("changed: ") and task not in tasks:
+            tasks.append(task)
+    return tasks
+
+
+class Store:
+    """Writes and reads objects through any node that answers, and remembers what was acknowledged."""
+
+    def __init__(self, hosts: Hosts, credentials: dict[str, str]) -> None:
+        # No request is tried again by the client: the next try goes to another node.
+        config = Config(
+            connect_timeout=2, read_timeout=20, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}
+        )
+        keys = {"aws_access_key_id": credentials["access_key"], "aws_secret_access_key": credentials["secret_key"]}
+        self.clients: dict[str, Any] = {
+            host.name: boto3.client(
+                "s3", endpoint_url=f"http://{host.address}:9000", region_name="us-east-1", config=config, **keys
+            )
+            for host in hosts.all
+        }
+        self.kept: dict[str, str] = {}
+
+    def ask(self, request: Callable[[Any], Any]) -> Any:
+        end = time.monotonic() + ANSWER_SECONDS
+        while True:
+            name = random.choice(list(self.clients))
+            try:
+                return request(self.clients[name])
+            except (BotoCoreError, ClientError) as error:
+                expect(time.monotonic() < end, f"{name}: {error}, {ANSWER_SECONDS} s long")
+                time.sleep(0.1)
+
+    def put(self, key: str) -> None:
+        body = os.urandom(random.choices(LENGTHS, weights=(10, 10, 1))[0])
+        self.ask(lambda client: client.put_object(Bucket=BUCKET, Key=key, Body=body))
+        self.kept[key] = hashlib.sha256(body).hexdigest()
+
+    @contextlib.contextmanager
+    def load(self, name: str) -> Iterator[None]:
+        """Writes as long as the `with` lasts, and fails if a writer failed."""
+        end = threading.Event()
+
+        def write(writer: int) -> int:
+            for count in itertools.count():
+                self.put(f"{name}/{writer}/{count}")
+                if end.wait(PAUSE_SECONDS):
+                    return count + 1
+            raise AssertionError("counting has no end")
+
+        before = len(self.kept)
+        with ThreadPoolExecutor(WRITERS) as pool:
+            writers = [pool.submit(write, writer) for writer in range(WRITERS)]
+            try:
+                yield
+            finally:
+                end.set()
+        for writer in writers:
+            writer.result()
+        print(f"   {len(self.kept) - before} objects written during {name}", flush=True)
+
+    def compare(self, node: str) -> None:
+        """Reads all through this node."""
+        client = self.clients[node]
+
+        def read(key: str) -> str:
+            return hashlib.sha256(client.get_object(Bucket=BUCKET, Key=key)["Body"].read()).hexdigest()
+
+        with ThreadPoolExecutor(WRITERS) as pool:
+            wrong = [
+                key
+                for key, sha256 in zip(self.kept, pool.map(read, self.kept), strict=True)
+                if sha256 != self.kept[key]
+            ]
+        expect(not wrong, f"{len(wrong)} of {len(self.kept)} objects read through {node} differ: {wrong[:10]}")
+        print(f"   {len(self.kept)} objects are as they were written", flush=True)
+
+
+def status(host: Host) -> dict[str, Any]:
+    """As the node there sees the cluster."""
+    told: dict[str, Any] = json.loads(
+        run(*host.ssh("ashlar", "status", "--json", "--admin", "/var/lib/ashlar/admin.sock"))
+    )
+    return told
+
+
+def processes(hosts: Hosts) -> list[str]:
+    return [run(*host.ssh("pidof", "ashlar")) for host in hosts.all]
+
+
+def until(holds: Callable[[], bool], what: str) -> None:
+    end = time.monotonic() + MOVED_SECONDS
+    while not holds():
+        expect(time.monotonic() < end, f"{MOVED_SECONDS} s were not enough for {what}")
+        time.sleep(1)
+
+
+def step(name: str) -> None:
+    print(f"== {name}", flush=True)
+
+
+def main(story: Callable[[Path], None]) -> int:
+    try:
+        missing = [tool for tool in TOOLS if shutil.which(tool) is None] + ([] if boto3 else ["boto3"])
+        if missing:
+            raise Unavailable(f"no {', '.join(missing)}")
+        enter_namespaces(default_cache())
+    except Unavailable as reason:
+        print(f"SKIP ansible: {reason}", file=sys.stderr)
+        return 0
+    binary = Path(os.environ.get("ASHLAR_BIN", ROOT / "target/debug/ashlar"))
+    try:
+        expect(binary.is_file(), f"there is no {binary}: run `cargo build -p ashlar`, or set ASHLAR_BIN")
+        story(binary)
+    except (Failed, RuntimeError) as failure:
+        print(f"{failure}\ntest result: FAILED. 0 passed; 1 failed")
+        return 1
+    print("test result: ok. 1 passed; 0 failed")
+    return 0
