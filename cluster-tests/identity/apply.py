@@ -1,0 +1,66 @@
+"""`ashlar apply`, with the example of the manual."""
+
+import json
+
+from world import ROOT, ROOT_KEYS, keys_of
+
+EXAMPLE = (ROOT / "docs/operations/apply.md").read_text().split("```toml\n")[1].split("```")[0]
+KEYS = ("gallery", "choose-a-long-secret", None)
+
+
+def apply(world, text, *flags, **options):
+    text = text if isinstance(text, str) else json.dumps(text)
+    return world.say("apply", world.file("content", text), *flags, **options)["changes"]
+
+
+def applied_twice_and_changed(world):
+    planned = apply(world, EXAMPLE, "--dry-run")
+    assert len(planned) == 8 and KEYS[1] not in str(planned), planned
+    assert apply(world, EXAMPLE) == planned
+    assert apply(world, "\ufeff" + EXAMPLE.replace("\n", "\r\n"), keys=ROOT_KEYS) == []
+    world.s3().put_object(Bucket="pictures", Key="a/key")
+    world.reads(KEYS, "pictures")
+
+    user = {"access_key": KEYS[0], "secret_key": "another-long-secret", "groups": [], "policies": ["writeonly"]}
+    changed = {"users": {"gallery": user}, "buckets": {"pictures": {"owner": "gallery", "quota_objects": 7}}}
+    assert len(apply(world, changed)) == 5 and apply(world, changed) == []
+    world.reads(KEYS, "pictures", "SignatureDoesNotMatch")
+    world.reads((KEYS[0], user["secret_key"], None), "pictures", "AccessDenied")
+    assert apply(world, "users.gallery.disabled = true") == ["user gallery: disable"]
+    info = world.say("bucket", "info", "pictures")
+    assert [info[key] for key in ("objects", "owner", "quota_bytes", "quota_objects")] == [1, "gallery", 10 << 40, 7]
+
+
+def mistakes_change_nothing(world):
+    key = "access_key = 'k', secret_key = 's'"
+    for text, reason in [
+        ("bukets.x = {}", "unknown field `bukets`"),
+        ("buckets.later.quota = 1", "bucket later: unknown field `quota`"),
+        ("buckets.later.quota_bytes = '1 XB'", "`quota_bytes`"),
+        ("buckets.later.owner = 'nobody'", "no user `nobody`"),
+        ("buckets.'No Name' = {}", "bucket No Name"),
+        ("settings.out-after = '1s'", "cluster set --force"),
+        ("settings.class.GLACIER = '20+4'", "setting class.GLACIER"),
+        ("policies.p = '{}'", "policy p"),
+        ("users.new = {}", "needs both"),
+        (f"users.new = {{ {key}, policies = ['absent'] }}", "no policy `absent`"),
+        (f"users = {{ a = {{ {key} }}, b = {{ {key} }} }}", "the same `access_key`"),
+        (f"users.new = {{ access_key = '{ROOT_KEYS[0]}', secret_key = 's' }}", "belongs to root"),
+        ("users.root.disabled = true", "user root"),
+        ("users.new.secret_key = 987654", "in quotes"),
+        ("users.new.secret_key = '987654", "line 2"),
+    ]:
+        done = world.run("apply", world.file("content", f"groups.early = {{}}\n{text}\n"))
+        assert done.returncode == 1 and reason in done.stderr and "987654" not in done.stderr, (text, done.stderr)
+    world.refused("has no settings", "apply", world.file("content", ""))
+    admin = keys_of(world.say("user", "create", "applier"))
+    world.say("policy", "attach", "admin", "--user", "applier")
+    world.refused("root", "apply", world.file("content", "groups.early = {}"), keys=admin)
+
+    # Only the change itself finds that a user id was used before.
+    world.say("user", "delete", "applier")
+    done = world.run("apply", world.file("content", f"groups.early = {{}}\nusers.applier = {{ {key} }}"))
+    assert done.returncode == 1 and json.loads(done.stdout)["changes"] == ["group early: create"], done
+
+
+PARTS = [applied_twice_and_changed, mistakes_change_nothing]
