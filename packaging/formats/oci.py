@@ -17,8 +17,11 @@ from .tree import Made, Tree
 
 # Nobody on the host, by the custom of images without a system.
 USER = 65532
+# After `docker load` or `podman load`; compose.yaml refers to it.
+NAME = "localhost/ashlar:latest"
 DATA_DIR = "var/lib/ashlar"
-COMMAND = ["/usr/bin/ashlar", "server", "--config", "/etc/ashlar/node.toml"]
+COMMAND = ["/usr/bin/ashlar", "container"]
+SECOND = 10**9
 
 
 def build(tree: Tree, binary: Binary, program: Path, version: str, date: int, level: int) -> Made:
@@ -47,6 +50,9 @@ def build(tree: Tree, binary: Binary, program: Path, version: str, date: int, le
             "User": f"{USER}:{USER}",
             "Entrypoint": COMMAND[:1],
             "Cmd": COMMAND[1:],
+            "StopSignal": "SIGTERM",
+            "Healthcheck": {"Test": ["CMD", *COMMAND, "--health"], "Interval": 5 * SECOND, "Timeout": 5 * SECOND,
+                            "StartPeriod": 600 * SECOND, "Retries": 6},
             "ExposedPorts": {"9000/tcp": {}, "9100/tcp": {}},
             "Volumes": {f"/{DATA_DIR}": {}},
             "Labels": {"org.opencontainers.image.version": version, "org.opencontainers.image.licenses": "Apache-2.0"},
@@ -60,9 +66,12 @@ def build(tree: Tree, binary: Binary, program: Path, version: str, date: int, le
         "layers": [blob("layer.v1.tar+gzip", gzip.compress(layer, level, mtime=0))],
     }
     described = blob("manifest.v1+json", encode(manifest))
-    named = {"org.opencontainers.image.ref.name": version}
+    named = {"org.opencontainers.image.ref.name": version, "io.containerd.image.name": NAME}
     index = {"schemaVersion": 2, "manifests": [{**described, "platform": platform, "annotations": named}]}
     blobs.add("index.json", encode(index))
+    # Docker's classic image store reads this file instead of the index.
+    paths = ["blobs/" + part["digest"].replace(":", "/") for part in (manifest["config"], *manifest["layers"])]
+    blobs.add("manifest.json", encode([{"Config": paths[0], "RepoTags": [NAME], "Layers": paths[1:]}]))
     blobs.add("oci-layout", encode({"imageLayoutVersion": "1.0.0"}))
     return Made(f"ashlar-{version}-{binary.machine}.oci.tar", blobs.tar(date, ""))
 
