@@ -27,7 +27,7 @@ from hosts import Host, Hosts, Unavailable, default_cache, enter_namespaces, run
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ("ansible-playbook", "ansible-vault", "readelf")
-BUCKET = "kept"
+BUCKET = "photos"
 # With the metadata, in a drive's log, in its extents.
 LENGTHS = (1_000, 100_000, 3_000_000)
 WRITERS = 2
@@ -114,28 +114,29 @@ def changed(output: str) -> list[str]:
 class Store:
     """Writes and reads objects through any node that answers, and remembers what was acknowledged."""
 
-    def __init__(self, hosts: Hosts, credentials: dict[str, str]) -> None:
+    def __init__(self, urls: dict[str, str], credentials: dict[str, str], ca: Path | None = None) -> None:
         # No request is tried again by the client: the next try goes to another node.
         config = Config(
             connect_timeout=2, read_timeout=20, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}
         )
         keys = {"aws_access_key_id": credentials["access_key"], "aws_secret_access_key": credentials["secret_key"]}
-        self.clients: dict[str, Any] = {
-            host.name: boto3.client(
-                "s3", endpoint_url=f"http://{host.address}:9000", region_name="us-east-1", config=config, **keys
-            )
-            for host in hosts.all
-        }
+        self.options = {"region_name": "us-east-1", "config": config, "verify": ca and str(ca), **keys}
+        self.clients = {name: boto3.client("s3", endpoint_url=url, **self.options) for name, url in urls.items()}
+        self.writers = list(self.clients.values())
         self.kept: dict[str, str] = {}
+
+    def route(self, url: str) -> None:
+        """Writes only through this address from now on."""
+        self.writers = [boto3.client("s3", endpoint_url=url, **self.options)]
 
     def ask(self, request: Callable[[Any], Any]) -> Any:
         end = time.monotonic() + ANSWER_SECONDS
         while True:
-            name = random.choice(list(self.clients))
+            client = random.choice(self.writers)
             try:
-                return request(self.clients[name])
+                return request(client)
             except (BotoCoreError, ClientError) as error:
-                expect(time.monotonic() < end, f"{name}: {error}, {ANSWER_SECONDS} s long")
+                expect(time.monotonic() < end, f"{client.meta.endpoint_url}: {error}, {ANSWER_SECONDS} s long")
                 time.sleep(0.1)
 
     def put(self, key: str) -> None:
@@ -191,8 +192,8 @@ def status(host: Host) -> dict[str, Any]:
     return told
 
 
-def processes(hosts: Hosts) -> list[str]:
-    return [run(*host.ssh("pidof", "ashlar")) for host in hosts.all]
+def processes(hosts: list[Host]) -> list[str]:
+    return [run(*host.ssh("pidof", "ashlar")) for host in hosts]
 
 
 def until(holds: Callable[[], bool], what: str) -> None:

@@ -32,6 +32,22 @@ from typing import Any, Self
 NETWORK = "10.213.77"
 BRIDGE = "ashlar-hosts"
 PACKAGES = "systemd-sysv,dbus,openssh-server,iproute2,python3,python3-apt,xfsprogs"
+# Not installed, but in a repository on each host, since the hosts reach no mirror.
+AVAILABLE = "haproxy keepalived chrony nftables logrotate"
+REPOSITORY = f"""
+apt-get clean
+apt-get update
+echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/no-recommends
+apt-get install --yes --download-only {AVAILABLE}
+mkdir /var/local/debs && cd /var/local/debs
+for deb in /var/cache/apt/archives/*.deb; do
+    name=$(dpkg-deb --field $deb Package).deb
+    mv $deb $name
+    dpkg-deb --field $name
+    printf 'Filename: ./%s\\nSize: %s\\nSHA256: %.64s\\n\\n' $name $(stat --format=%s $name) "$(sha256sum $name)"
+done >Packages
+echo 'deb [trusted=yes] file:/var/local/debs ./' >/etc/apt/sources.list
+"""
 TOOLS = ("debootstrap", "systemd-nspawn", "unshare", "losetup", "ssh", "ssh-keygen", "ip")
 BOOT_SECONDS = 60
 INSIDE = "ASHLAR_HOSTS_INSIDE"
@@ -82,7 +98,7 @@ def enter_namespaces(cache: Path) -> None:
 
 def base_of(cache: Path) -> Path:
     """Another list of packages makes another base."""
-    return cache / f"base-{zlib.crc32(PACKAGES.encode()):08x}"
+    return cache / f"base-{zlib.crc32((PACKAGES + REPOSITORY).encode()):08x}"
 
 
 def make_base(cache: Path) -> None:
@@ -95,6 +111,9 @@ def make_base(cache: Path) -> None:
     try:
         run("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", unfinished)
         unfinished.chmod(0o755)
+        shutil.copyfile("/etc/hosts", unfinished / "etc/hosts")
+        run("chroot", unfinished, "sh", "-ec", REPOSITORY)
+        (unfinished / "etc/hosts").write_text("127.0.0.1 localhost\n")
         for rest in ("var/cache/apt/archives", "var/lib/apt/lists"):
             shutil.rmtree(unfinished / rest)
         unfinished.rename(base)
@@ -138,6 +157,8 @@ class Host:
             f"[Match]\nName=host0\n[Network]\nAddress={self.address}/24\nLinkLocalAddressing=no\n"
         )
         (self.root / "etc/systemd/system/fstab-devices.service").write_text(MOUNT_UNIT)
+        for emptied in ("var/cache/apt/archives", "var/lib/apt/lists"):
+            (self.root / emptied / "partial").mkdir(parents=True)
         (self.root / "root/.ssh").mkdir(mode=0o700, exist_ok=True)
         (self.root / "root/.ssh/authorized_keys").write_text(self._key.with_suffix(".pub").read_text())
         run("systemctl", f"--root={self.root}", "enable", "systemd-networkd", "fstab-devices")
@@ -148,6 +169,7 @@ class Host:
             group.mkdir(exist_ok=True)
         command = ["systemd-nspawn", f"--directory={self.root}", f"--machine={self.name}", "--boot", "--register=no", "--keep-unit"]
         command += [f"--network-bridge={BRIDGE}", "--resolv-conf=off", *(f"--bind={drive}" for drive in self.drives)]
+        command.append("--drop-capability=CAP_SYS_TIME")  # The hosts share the clock of this machine.
         # The shell enters the groups and becomes the command.
         entering = [f"echo $$ >{group}/cgroup.procs" for group in self._groups]
         with open(self.log, "ab") as log:
