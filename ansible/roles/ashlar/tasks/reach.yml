@@ -4,7 +4,7 @@
   ansible.builtin.command:
     argv: "{{ ['sh', '-c', script, 'sh'] + ashlar_listed_devices }}"
   vars:
-    script: for device; do test -e "$device" || echo "$device"; done
+    script: for device; do wipefs --no-act "$device" >/dev/null || echo "$device"; done
   register: ashlar_reached
   ignore_unreachable: true
   # Otherwise an unreachable host would end the playbook, with exit code 0.
@@ -26,7 +26,7 @@
       If it was removed on purpose, delete its line from /etc/fstab.
     unreachable: "{{ inventory_hostname }} is unreachable: {{ ashlar_reached.msg | default('') | trim }}"
     missing: >-
-      {{ inventory_hostname }} has no device {{ ashlar_reached.stdout_lines | default([]) | join(', ') }}.
+      {{ inventory_hostname }} has no device {{ ashlar_reached.stdout_lines | default([]) | join(', ') }} that can be read.
       Correct `ashlar_drives`, or replace a failed drive with replace-drive.yml.
 
 - name: Select the usable hosts
