@@ -100,6 +100,10 @@ pub(super) async fn add(
             "the capacity must be at least 64 MiB; give a unit, as in 500GiB",
         ));
     }
+    let usage = path.ancestors().find_map(|existing| running.env.disk.usage(existing).ok());
+    if usage.is_some_and(|usage| capacity_bytes > Some(usage.total_bytes)) {
+        return Err(Status::invalid_argument("the capacity exceeds the size of the directory's file system"));
+    }
     let drive = DriveConfig { capacity: capacity_bytes.or(configured), path };
     let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
     let label = Some(label).filter(|label| !label.is_empty()).or(inherited);

@@ -44,11 +44,12 @@ impl Server {
         validate::directories(&config, &env)?;
         validate::ports(&config)?;
         if self.check {
-            check(&config, &env)?;
+            let is_member = check(&config, &env)?.is_some();
+            let of_drives = validate::storage(&config, &env, is_member)?;
             let unchecked = validate::files(&config, &env)?;
             println!("{} is valid", self.config.display());
             print_text(&sizes(&config))?;
-            for warning in warnings.into_iter().chain(unchecked) {
+            for warning in warnings.into_iter().chain(of_drives).chain(unchecked) {
                 eprintln!("warning: {warning}");
             }
             return Ok(());

@@ -24,6 +24,9 @@ fn check(folder: &Path, drive: &str, more: &str) -> (bool, String) {
 fn mistakes_are_named() {
     let folder = tempfile::tempdir().unwrap();
     for (drive, more, expected) in [
+        ("data", "", "a directory of its own"),
+        ("d1', 'd1/inner", "", "also holds d1/inner"),
+        ("d1", "s3.access_log = '.'", "is a directory"),
         ("~/d1", "", "not expanded"),
         ("disk{1...4}", "", "not expanded"),
         ("d1", "metrics_listen = '127.0.0.1:9000'", "`s3_listen` and `metrics_listen` both use port 9000"),

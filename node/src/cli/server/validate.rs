@@ -10,6 +10,7 @@ use ashlar_member::{
     text_file,
 };
 use ashlar_runtime::Env;
+use rustix::fs::{Access, access};
 use std::{net::SocketAddr, path::Path};
 
 /// Refuses to create a directory whose name was meant to be expanded, such as `~/d1` or `disk{1...4}`.
@@ -28,6 +29,50 @@ pub(super) fn directories(config: &Config, env: &Env) -> anyhow::Result<()> {
         );
     }
     Ok(())
+}
+
+/// Checks the places of the metadata and the drives. A member starts despite a bad drive, so it gets only warnings for those.
+pub(super) fn storage(config: &Config, env: &Env, is_member: bool) -> anyhow::Result<Vec<String>> {
+    let is_writable = |path: &Path| access(existing(path), Access::WRITE_OK | Access::EXEC_OK).is_ok();
+    let data_dir = &config.data_dir;
+    // The packaged service creates this one.
+    let is_created = data_dir == Path::new("/var/lib/ashlar") && !data_dir.exists();
+    ensure!(
+        is_created || is_writable(data_dir),
+        "`data_dir`: this user cannot write to {}",
+        existing(data_dir).display()
+    );
+    let mut warnings = Vec::new();
+    for drive in &config.drives {
+        let shown = drive.path.display();
+        let others = config.drives.iter().map(|other| &other.path).filter(|other| **other != drive.path);
+        let inside = others.chain([data_dir]).find(|other| other.starts_with(&drive.path));
+        let mistake = match (inside, drive.capacity) {
+            (Some(other), _) => {
+                Some(format!("also holds {}; a drive needs a directory of its own", other.display()))
+            }
+            (None, Some(bytes)) if bytes < 1 << 20 => {
+                Some(format!("has a capacity of {bytes} bytes; give a unit"))
+            }
+            (None, _) => None,
+        };
+        if let Some(mistake) = mistake {
+            ensure!(is_member, "`drives`: {shown} {mistake}");
+            warnings.push(format!("the drive {shown} {mistake}"));
+        }
+        if !is_writable(&drive.path) {
+            warnings.push(format!("this user cannot write to the drive {shown}"));
+        }
+        if env.disk.usage(existing(&drive.path)).is_ok_and(|usage| drive.capacity > Some(usage.total_bytes)) {
+            warnings.push(format!("the capacity of the drive {shown} exceeds the size of its file system"));
+        }
+    }
+    Ok(warnings)
+}
+
+/// The path itself, or the directory in which it would be created.
+fn existing(path: &Path) -> &Path {
+    path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
 }
 
 fn is_pattern(path: &Path) -> bool {
@@ -65,9 +110,10 @@ pub(super) fn files(config: &Config, env: &Env) -> anyhow::Result<Vec<String>> {
         ServedCertificate::load(env, table.into(), files)
             .with_context(|| format!("the certificate of `{table}`"))?;
     }
-    if let Some(AccessLogTarget::File(path)) = config.access_log.as_ref().map(|log| &log.to)
-        && let Some(directory) = path.parent().filter(|parent| !parent.as_os_str().is_empty())
-    {
+    if let Some(AccessLogTarget::File(path)) = config.access_log.as_ref().map(|log| &log.to) {
+        ensure!(!path.is_dir(), "`s3.access_log`: {} is a directory; name a file", path.display());
+        let directory =
+            path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // The node creates its data directory, and the packaged service its log directory.
         let is_created = config.data_dir.starts_with(directory) || directory == Path::new("/var/log/ashlar");
         ensure!(
