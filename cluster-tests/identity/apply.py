@@ -52,6 +52,7 @@ def mistakes_change_nothing(world):
     ]:
         done = world.run("apply", world.file("content", f"groups.early = {{}}\n{text}\n"))
         assert done.returncode == 1 and reason in done.stderr and "987654" not in done.stderr, (text, done.stderr)
+    world.refused("duplicate key `a`", "apply", world.file("content", '{"groups": {"a": {}, "a": {}}}'))
     world.refused("has no settings", "apply", world.file("content", ""))
     admin = keys_of(world.say("user", "create", "applier"))
     world.say("policy", "attach", "admin", "--user", "applier")

@@ -9,6 +9,7 @@ mod document;
 use super::{AdminService, bucket, buckets, settings, users::IdentityService};
 use crate::compose::running::Running;
 use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError, settings::preview};
+use ashlar_placement::Phase;
 use ashlar_proto::admin::{self as wire, identity_service_server::IdentityService as _};
 use document::{Bucket, Document};
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
@@ -35,6 +36,9 @@ pub(super) async fn apply(
     let document = Document::parse(&request.document)?;
     let admin = &AdminService { shared: Arc::clone(&identities.shared) };
     let running = admin.running()?;
+    if running.map.borrow().phase == Phase::Forming {
+        return Err(Status::failed_precondition("run `ashlar cluster bootstrap` first"));
+    }
     if !running.gateway.has_guards() {
         return Err(ChangeError::OldLevel.into());
     }

@@ -1,5 +1,7 @@
 //! `ashlar apply`: reads the file and reports the changes. The node plans and makes them.
 
+mod unique_keys;
+
 use super::{Admin, print_json, print_warnings};
 use anyhow::{Context, anyhow, ensure};
 use ashlar_member::text_file;
@@ -56,13 +58,14 @@ impl Apply {
             text_file::read(&self.file)?
         };
         if text.trim_start().starts_with('{') {
+            serde_json::from_str::<unique_keys::UniqueKeys>(&text).context("invalid JSON")?;
             return serde_json::from_str(&text).context("invalid JSON");
         }
         // The parser's full message quotes the line, which may hold a secret.
         toml::from_str(&text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = before.filter(|byte| *byte == b'\n').count() + 1;
-            anyhow!("line {line}: {}; the file must be TOML or JSON", error.message())
+            anyhow!("invalid TOML in line {line}: {} (JSON is accepted too, YAML is not)", error.message())
         })
     }
 }

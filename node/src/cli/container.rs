@@ -13,6 +13,7 @@ use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
 use ashlar_types::BucketName;
 use clap::Args;
+use rustix::fs::{Access, access};
 use std::{future::ready, path::Path};
 
 const READY_FILE: &str = "ready.json";
@@ -47,10 +48,15 @@ fn command() -> anyhow::Result<Command> {
         !volume.join("node.json").exists(),
         "{VOLUME} belongs to a node of a cluster: mount its configuration at {CONFIG}"
     );
+    access(volume, Access::WRITE_OK)
+        .with_context(|| format!("user {} cannot write to {VOLUME}", rustix::process::geteuid().as_raw()))?;
     let keys = match (variable("ASHLAR_ACCESS_KEY")?, variable("ASHLAR_SECRET_KEY")?) {
         (Some(access_key), Some(secret_key)) => {
             syntax::access_key(&access_key).context("ASHLAR_ACCESS_KEY")?;
             syntax::secret_key(&secret_key).context("ASHLAR_SECRET_KEY")?;
+            if secret_key.len() < 16 {
+                eprintln!("warning: an ASHLAR_SECRET_KEY of fewer than 16 characters is easy to guess");
+            }
             Some(Keys { access_key, secret_key })
         }
         (None, None) => None,
@@ -86,7 +92,10 @@ fn variable(name: &str) -> anyhow::Result<Option<String>> {
 
 /// A configured node only has to respond: restarting it would not help a cluster that is unformed or lacks other nodes.
 async fn health() -> anyhow::Result<()> {
-    let status = Admin::default().ask(wire::StatusRequest {}).await?;
+    let status = Admin::default()
+        .ask(wire::StatusRequest {})
+        .await
+        .context("the store does not respond; see the container's log")?;
     let volume = Path::new(VOLUME);
     if !is_configured() && volume.join("node-1").exists() {
         ensure!(volume.join(READY_FILE).exists(), "the store is starting");

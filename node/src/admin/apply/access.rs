@@ -128,6 +128,9 @@ impl Plan<'_> {
             None => ("create with", syntax::user_id(id).and(syntax::access_key(&access_key))),
         };
         valid.and(syntax::secret_key(&secret_key)).map_err(|error| invalid(&entry, error))?;
+        if secret_key.len() < 16 {
+            self.warnings.push(format!("{entry}: a secret key of fewer than 16 characters is easy to guess"));
+        }
         let description = format!("{entry}: {change} the access key {access_key}");
         let request = wire::CreateUserRequest { id: id.into(), access_key, secret_key, ..Default::default() };
         self.step(description, self.identities.create_user(Request::new(request)));
