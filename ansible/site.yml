@@ -81,6 +81,11 @@
   hosts: ashlar
   gather_facts: false
   tasks:
+    - name: Warn of unknown variables
+      ansible.builtin.debug:
+        msg: "WARNING: the role does not use {{ ashlar_unknown | join(', ') }}. Check the spelling."
+      when: ashlar_unknown | length > 0
+
     - name: Require that the host was usable
       ansible.builtin.assert:
         that: not ashlar_left_out
