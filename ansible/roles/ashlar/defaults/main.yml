@@ -51,6 +51,8 @@ ashlar_ignore_preflight: false
 ashlar_tls_cert: ""
 ashlar_tls_key: ""
 ashlar_encryption_keys: ""
+# `true` lets a run take the certificate out of the configuration.
+ashlar_remove_tls: false
 
 ashlar_rack: ""
 ashlar_zone: ""

@@ -30,6 +30,16 @@
       If no object is encrypted with them, delete `key_file` from {{ ashlar_config }} first.
     quiet: true
 
+- name: Refuse to turn TLS off by mistake
+  ansible.builtin.assert:
+    that: "certificate not in ashlar_present_config.content | default('') | b64decode or 'tls_cert' in ashlar_config_text"
+    fail_msg: >-
+      {{ inventory_hostname }} serves TLS, but the inventory has no `ashlar_tls_cert`. To serve plain HTTP, add `-e ashlar_remove_tls=true`.
+    quiet: true
+  vars:
+    certificate: '"{{ ashlar_secrets_dir }}/s3.pem"'
+  when: not ashlar_remove_tls | bool
+
 - name: Validate the configuration, and install its secrets
   ansible.builtin.include_tasks: "{{ 'secrets.yml' if ashlar_secrets else 'validate.yml' }}"
   when: ashlar_binary.stat.exists or not ansible_check_mode
