@@ -2,7 +2,7 @@
 # Sets `ashlar_left_out`, the reason why this run cannot work on the host. Hosts without one join the group `ashlar_usable`.
 - name: Find variables that may be misspelt
   ansible.builtin.set_fact:
-    ashlar_unknown: "{{ hostvars[inventory_hostname].keys() | select('match', 'ashlar_') | reject('in', defaults + others) | list }}"
+    ashlar_unknown: "{{ hostvars[inventory_hostname].keys() | select('match', 'ashlar_') | reject('in', defaults) | reject('in', others) | list }}"
   vars:
     defaults: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
     others: [ashlar_client_address, ashlar_bench, ashlar_endpoints, ashlar_program, ashlar_ca_bundle]
