@@ -2,7 +2,11 @@
 # Compares the new key file with the one that it would overwrite, and with the one that the node is configured with.
 - name: Read the fingerprints of the key files
   ansible.builtin.command:
-    argv: [sh, -c, 'test ! -e "$0" || ashlar key fingerprints --json "$0"', "{{ item }}"]
+    argv: [sh, -c, '{{ "" if required else unless_absent }} ashlar key fingerprints --json "$0"', "{{ item }}"]
+  vars:
+    # Only the role's own file may be absent. Keys elsewhere, such as a stopped node's credential, must be compared.
+    required: "{{ item != ashlar_secrets_dir ~ '/keys' }}"
+    unless_absent: test ! -e "$0" ||
   loop: "{{ [ashlar_staged ~ '/keys', ashlar_secrets_dir ~ '/keys', ashlar_present_key_file] | select | unique | list }}"
   register: ashlar_fingerprints
   changed_when: false

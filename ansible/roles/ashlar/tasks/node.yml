@@ -32,7 +32,7 @@
 
 - name: Refuse to turn TLS off by mistake
   ansible.builtin.assert:
-    that: "certificate not in ashlar_present_config.content | default('') | b64decode or 'tls_cert' in ashlar_config_text"
+    that: "certificate not in ashlar_present_config.content | default('') | b64decode or ashlar_has_tls or 's3.tls_cert' in ashlar_settings"
     fail_msg: >-
       {{ inventory_hostname }} serves TLS, but the inventory has no `ashlar_tls_cert`. To serve plain HTTP, add `-e ashlar_remove_tls=true`.
     quiet: true
