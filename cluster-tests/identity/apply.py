@@ -31,6 +31,24 @@ def applied_twice_and_changed(world):
     assert [info[key] for key in ("objects", "owner", "quota_bytes", "quota_objects")] == [1, "gallery", 10 << 40, 7]
 
 
+def restrictions_are_lifted_last(world):
+    """A run can stop after any step, and a policy may hold a Deny."""
+
+    def document(first, second, disabled):
+        users = {name: {"access_key": name, "secret_key": KEYS[1], "disabled": name == disabled} for name in "uv"}
+        users[disabled]["policies"] = ["readwrite"]
+        return {"groups": {"g1": {"policies": first}, "g2": {"policies": second}}, "users": users}
+
+    apply(world, document(["readonly"], [], "u"))
+    assert apply(world, document([], ["readonly"], "v")) == [
+        "group g2: attach the policy readonly",
+        "user v: disable",
+        "user v: attach the policy readwrite",
+        "group g1: detach the policy readonly",
+        "user u: enable",
+    ]
+
+
 def mistakes_change_nothing(world):
     key = "access_key = 'k', secret_key = 's'"
     for text, reason in [
@@ -64,4 +82,4 @@ def mistakes_change_nothing(world):
     assert done.returncode == 1 and json.loads(done.stdout)["changes"] == ["group early: create"], done
 
 
-PARTS = [applied_twice_and_changed, mistakes_change_nothing]
+PARTS = [applied_twice_and_changed, restrictions_are_lifted_last, mistakes_change_nothing]

@@ -20,12 +20,23 @@ use std::{
 };
 use tonic::{Request, Status};
 
+/// The order of the steps. A run can stop after any of them, so a Deny is attached in its new place before it is detached,
+/// and a user is enabled only with their final rights.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    Add,
+    Remove,
+    Enable,
+}
+
+type Call<'a> = BoxFuture<'a, Result<(), Status>>;
+
 struct Plan<'a> {
     running: &'a Running,
     admin: &'a AdminService,
     identities: &'a IdentityService,
     /// Descriptions with their calls, which run only when they are awaited.
-    steps: Vec<(String, BoxFuture<'a, Result<(), Status>>)>,
+    steps: Vec<(Turn, String, Call<'a>)>,
     warnings: Vec<String>,
 }
 
@@ -51,7 +62,8 @@ pub(super) async fn apply(
 
     let mut reply =
         wire::ApplyReply { dry_run: request.dry_run, warnings: plan.warnings, ..Default::default() };
-    for (description, call) in plan.steps {
+    plan.steps.sort_by_key(|(turn, ..)| *turn);
+    for (_, description, call) in plan.steps {
         if !request.dry_run
             && let Err(error) = call.await
         {
@@ -86,7 +98,16 @@ impl<'a> Plan<'a> {
         description: String,
         call: impl Future<Output = Result<T, Status>> + Send + 'a,
     ) {
-        self.steps.push((description, call.map_ok(drop).boxed()));
+        self.step_at(Turn::Add, description, call);
+    }
+
+    fn step_at<T: 'a>(
+        &mut self,
+        turn: Turn,
+        description: String,
+        call: impl Future<Output = Result<T, Status>> + Send + 'a,
+    ) {
+        self.steps.push((turn, description, call.map_ok(drop).boxed()));
     }
 
     fn settings(&mut self, wanted: Vec<(String, String)>) -> Result<(), Status> {

@@ -1,7 +1,7 @@
 //! The steps of `ashlar apply` for policies, groups and users. Each section returns the names that exist after it.
 
 use super::{
-    Plan,
+    Plan, Turn,
     document::{Group, User},
     invalid, require,
 };
@@ -70,7 +70,11 @@ impl Plan<'_> {
                 for policy in differing(now, group.policies.as_ref(), remove) {
                     let description = format!("{entry}: {verb} the policy {policy}");
                     let request = wire::SetGroupPolicyRequest { group: name.clone(), policy, remove };
-                    self.step(description, self.identities.set_group_policy(Request::new(request)));
+                    self.step_at(
+                        if remove { Turn::Remove } else { Turn::Add },
+                        description,
+                        self.identities.set_group_policy(Request::new(request)),
+                    );
                 }
             }
         }
@@ -137,15 +141,28 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Adds before it removes, so that a Deny that moves between policies or groups always applies.
     fn rights(&mut self, id: &str, user: &User, now: &wire::User) {
         let identities = self.identities;
+        if let Some(disabled) = user.disabled.filter(|disabled| *disabled != now.disabled) {
+            let request =
+                wire::SetUserStateRequest { user: id.into(), disabled: Some(disabled), default_rights: None };
+            let description = format!("user {id}: {}", if disabled { "disable" } else { "enable" });
+            self.step_at(
+                if disabled { Turn::Add } else { Turn::Enable },
+                description,
+                identities.set_user_state(Request::new(request)),
+            );
+        }
         for (remove, verb) in [(false, "add to"), (true, "remove from")] {
             for policy in differing(&now.policies, user.policies.as_ref(), remove) {
                 let description = |verb| format!("user {id}: {verb} the policy {policy}");
                 if remove {
                     let request = wire::DetachPolicyRequest { user: id.into(), policy: policy.clone() };
-                    self.step(description("detach"), identities.detach_policy(Request::new(request)));
+                    self.step_at(
+                        Turn::Remove,
+                        description("detach"),
+                        identities.detach_policy(Request::new(request)),
+                    );
                 } else {
                     let request = wire::AttachPolicyRequest { user: id.into(), policy: policy.clone() };
                     self.step(description("attach"), identities.attach_policy(Request::new(request)));
@@ -154,14 +171,12 @@ impl Plan<'_> {
             for group in differing(&now.groups, user.groups.as_ref(), remove) {
                 let description = format!("user {id}: {verb} the group {group}");
                 let request = wire::SetGroupMemberRequest { group, user: id.into(), remove };
-                self.step(description, identities.set_group_member(Request::new(request)));
+                self.step_at(
+                    if remove { Turn::Remove } else { Turn::Add },
+                    description,
+                    identities.set_group_member(Request::new(request)),
+                );
             }
-        }
-        if let Some(disabled) = user.disabled.filter(|disabled| *disabled != now.disabled) {
-            let request =
-                wire::SetUserStateRequest { user: id.into(), disabled: Some(disabled), default_rights: None };
-            let description = format!("user {id}: {}", if disabled { "disable" } else { "enable" });
-            self.step(description, identities.set_user_state(Request::new(request)));
         }
         let loses_all = !now.policies.is_empty() && user.policies.as_ref().is_some_and(Names::is_empty);
         if loses_all && !now.no_default_rights && user.groups.as_ref().is_none_or(Names::is_empty) {
