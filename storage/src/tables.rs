@@ -95,7 +95,8 @@ struct Totals {
     allocated: u64,
     log_spares: u64,
     extent_spares: u64,
-    open: [Option<SegmentId>; 2],
+    /// One of extents, and two of the log while the header of its next segment is written.
+    open: [Option<SegmentId>; 3],
 }
 
 /// How full the segments are.

@@ -4,13 +4,16 @@ use super::{
     fixture::{IDENTITY, Seeded, below, env, get, payload, put, real_disk, shard_id, unit, units, until},
     sim_drive::SimDrive,
 };
-use ashlar_runtime::{Clock, RealClock};
+use ashlar_runtime::{
+    Clock, RealClock,
+    disk::sim::{FaultKind, Operation},
+};
 use ashlar_storage::{
     DriveOptions, DriveStore, DriveUsage, FormatOptions, Housekeeping, ShardUnit, StoreError,
 };
 use ashlar_types::ShardId;
 use futures_util::future::join_all;
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path, sync::mpsc, time::Duration};
 
 const SEGMENT: u64 = 64 << 10;
 
@@ -398,4 +401,29 @@ async fn a_drive_left_alone_keeps_itself_in_order() {
     let store = drive.open_after_drop().await;
     assert!(store.recovery().checkpoint > Some(5), "{:?}", store.recovery());
     check(&store, &model).await;
+}
+
+#[tokio::test]
+async fn usage_adds_up_while_the_log_changes_its_segment() {
+    let drive = SimDrive::new(SEGMENT);
+    let store = drive.open().await;
+    let (watched, (record, recorded)) = (store.clone(), mpsc::channel());
+    let _ = drive.disk.clone().with_delay(move |_| record.send(watched.usage()).unwrap());
+    drive.fail_from(Operation::SyncFile, "log/", 0, FaultKind::Slow(Duration::ZERO));
+    // Reclaiming frees segments, so that the next one of the log is not always the newest of the drive.
+    for number in 0..=255 {
+        put(&store, shard_id(number), &units(number.into(), &[14_000])).await.unwrap();
+        let usages: Vec<DriveUsage> = recorded.try_iter().collect();
+        let after = store.usage();
+        assert!(!usages.is_empty());
+        // The extent is allocated before the log is flushed, so only the block of the record comes later.
+        assert!(usages.iter().all(|usage| usage.used + 4096 >= after.used), "{usages:?}, then {after:?}");
+        if number % 4 == 3 {
+            store.delete((number - 3..number).map(shard_id).collect()).await.unwrap();
+            store.reclaim().await.unwrap();
+            recorded.try_iter().for_each(check_usage);
+        }
+    }
+    drive.disk.faults().clear();
+    let _ = drive.disk.clone().with_delay(drop);
 }
