@@ -7,8 +7,9 @@ use super::{
 use ashlar_runtime::disk::sim::{FaultKind, Operation};
 use ashlar_storage::{DriveState, DriveStore, Housekeeping, OpenError, StoreError};
 use ashlar_types::{BlobId, ChunkId, ShardId, SlotIndex};
-use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use futures_util::{FutureExt as _, future::join_all};
+use std::{collections::BTreeMap, ops::Range};
+use tokio::task::unconstrained;
 
 const SEGMENT: u64 = 256 << 10;
 
@@ -24,12 +25,25 @@ async fn fill(store: &DriveStore, numbers: impl Iterator<Item = u64>, seed: u64)
     puts.into_iter().for_each(Result::unwrap);
 }
 
+/// Queues all writes before the first flush ends. Otherwise thread scheduling decides the size of the batches, and
+/// small batches leave so much padding that their segment is compacted.
+async fn fill_in_full_batches(drive: &SimDrive, store: &DriveStore, numbers: Range<u64>) {
+    let (content, gate) = (units(0, &[8]), drive.hold(Operation::SyncFile, "log/"));
+    let mut puts: Vec<_> = numbers.map(|number| Box::pin(put(store, id(number), &content))).collect();
+    for write in &mut puts {
+        assert!(unconstrained(write).now_or_never().is_none());
+    }
+    drive.disk.faults().clear();
+    gate.open();
+    join_all(puts).await.into_iter().for_each(Result::unwrap);
+}
+
 /// A closed drive with so many shards in several runs.
 async fn filled(shards: u64) -> SimDrive {
     let drive = SimDrive::new(SEGMENT);
     let store = drive.open().await;
     for first in (0..shards).step_by(1000) {
-        fill(&store, first..first + 1000, 0).await;
+        fill_in_full_batches(&drive, &store, first..first + 1000).await;
         store.checkpoint().await.unwrap();
     }
     store.checkpoint().await.unwrap();
@@ -105,7 +119,7 @@ async fn a_checkpoint_and_compaction_cost_what_changed_with_ten_times_the_shards
     for shards in [4000, 40_000] {
         let drive = filled(shards).await;
         let store = drive.open().await;
-        while store.reclaim().await.unwrap().moved_shards > 0 {}
+        assert_eq!(store.reclaim().await.unwrap().moved_shards, 0);
         store.checkpoint().await.unwrap();
         store.checkpoint().await.unwrap();
         let path = |shard: ShardId| store.locate(shard).unwrap().path;
