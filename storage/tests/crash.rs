@@ -1,5 +1,8 @@
 //! The crash proof of the drive store. The harness is in a file of its own, so that other packages can run it.
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[cfg(test)]
 #[path = "crash/harness.rs"]
 mod harness;

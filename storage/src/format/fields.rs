@@ -71,7 +71,9 @@ impl<'a> Fields<'a> {
 }
 
 pub(super) fn all_zero(bytes: &[u8]) -> bool {
-    bytes.iter().all(|byte| *byte == 0)
+    // Comparing slices is vectorised; a loop that stops at the first other byte is not.
+    static ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
 }
 
 /// What precedes the CRC at the end of `bytes`, if that is right.

@@ -15,6 +15,12 @@ pub(super) fn report(counts: Result<Counts, Failure>) -> Counts {
     counts
 }
 
+/// `.ci/release crashes` gives the torn drive sequences as long as those of the other drives.
+fn torn_limits() -> Limits {
+    let length = env::var("ASHLAR_CRASH_LENGTH").map_or(2, |length| length.parse().unwrap());
+    Limits { sequence_len: length, ..Limits::default() }
+}
+
 /// Everything once in small, through the entry points that other packages use.
 #[test]
 fn the_entry_points_run() {
@@ -42,7 +48,7 @@ fn every_short_sequence_on_an_aged_drive_survives_every_crash() {
 
 #[test]
 fn every_short_sequence_after_a_crash_survives_the_next_one() {
-    report(exhaustive_from(Base::Torn, &Limits::default()));
+    report(exhaustive_from(Base::Torn, &torn_limits()));
 }
 
 #[test]
