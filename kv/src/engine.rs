@@ -56,6 +56,12 @@ pub trait Kv: KvRead {
         self.snapshot()
     }
 
+    /// The size of the table files and of the rows that wait to be written to them. The default suits an engine without
+    /// files.
+    fn stored_bytes(&self) -> u64 {
+        0
+    }
+
     /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError>;
 }

@@ -172,6 +172,13 @@ impl FjallKv {
     }
 }
 
+/// Closes the engine before the drop returns, unless a snapshot holds it: the owner may rename the directory next.
+impl Drop for FjallKv {
+    fn drop(&mut self) {
+        self.shared.remove(&self.generation());
+    }
+}
+
 fn io_error(step: &'static str) -> impl Fn(io::Error) -> KvError {
     move |source| KvError::Io { step, source }
 }
@@ -302,6 +309,10 @@ impl Kv for FjallKv {
 
     fn caching_snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
         self.view(true)
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        self.generation().stored_bytes()
     }
 
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {

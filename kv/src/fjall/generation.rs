@@ -127,6 +127,10 @@ impl Generation {
         self.pins.bytes()
     }
 
+    pub(super) fn stored_bytes(&self) -> u64 {
+        self.keyspace().disk_space() + self.write_buffer_bytes()
+    }
+
     pub(super) fn is_flushing(&self) -> bool {
         self.buffers().sealed() > 0
     }

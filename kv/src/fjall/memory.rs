@@ -6,7 +6,7 @@
 //! busy.
 
 use super::{FjallOptions, generation::Generation, rows::RowCache};
-use ashlar_runtime::sync::{Arc, Mutex, MutexGuard, lock};
+use ashlar_runtime::sync::{self, Arc, Mutex, MutexGuard, RwLock, lock};
 use lsm_tree::Cache;
 use std::{
     sync::{Condvar, Weak},
@@ -21,6 +21,8 @@ pub(super) struct Shared {
     pub(super) cache: Arc<Cache>,
     pub(super) rows: Arc<RowCache>,
     stores: Mutex<Vec<Weak<Generation>>>,
+    /// Read-locked while a thread holds the stores of others, which keeps them open.
+    borrowed: RwLock<()>,
     /// Never told: waiting on it is waiting for a while.
     pause: Condvar,
 }
@@ -32,6 +34,7 @@ impl Shared {
             cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes / 4 * 3)),
             rows: Arc::new(RowCache::new(options.cache_bytes / 4)),
             stores: Mutex::default(),
+            borrowed: RwLock::new(()),
             pause: Condvar::new(),
         }
     }
@@ -47,24 +50,35 @@ impl Shared {
         stores.push(Arc::downgrade(store));
     }
 
-    /// Those that still write their buffers out.
-    fn sound(&self) -> Vec<Arc<Generation>> {
-        let stores: Vec<_> = self.stores().iter().filter_map(Weak::upgrade).collect();
-        stores.into_iter().filter(|store| !store.has_failed()).collect()
+    /// Stops counting a store, and waits until no writer of another store holds it.
+    pub(super) fn remove(&self, store: &Arc<Generation>) {
+        let _exclusive = sync::write(&self.borrowed);
+        self.stores().retain(|other| other.as_ptr() != Arc::as_ptr(store));
+    }
+
+    /// Calls `visit` with the stores that still write their buffers out.
+    fn with_sound<T>(&self, visit: impl FnOnce(&[Arc<Generation>]) -> T) -> T {
+        let _borrowed = sync::read(&self.borrowed);
+        let mut stores: Vec<_> = self.stores().iter().filter_map(Weak::upgrade).collect();
+        stores.retain(|store| !store.has_failed());
+        visit(&stores)
     }
 
     pub(super) fn write_buffer_bytes(&self) -> u64 {
-        self.sound().iter().map(|store| store.write_buffer_bytes()).sum()
+        self.with_sound(|stores| stores.iter().map(|store| store.write_buffer_bytes()).sum())
     }
 
     pub(super) fn pinned_bytes(&self) -> u64 {
-        self.sound().iter().map(|store| store.pinned_bytes()).sum()
+        self.with_sound(|stores| stores.iter().map(|store| store.pinned_bytes()).sum())
     }
 
     /// Has the largest buffer written out if all together are at the budget. `false`: the caller should wait.
     pub(super) fn relieve(&self) -> bool {
+        self.with_sound(|stores| self.relieve_among(stores))
+    }
+
+    fn relieve_among(&self, stores: &[Arc<Generation>]) -> bool {
         let budget = self.options.write_buffer_bytes;
-        let stores = self.sound();
         let total: u64 = stores.iter().map(|store| store.write_buffer_bytes()).sum();
         if total < budget {
             return true;
@@ -85,5 +99,33 @@ impl Shared {
         let stores = self.stores();
         // Poisoned or not: time has passed.
         drop(self.pause.wait_timeout(stores, LOOK_AGAIN));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::FjallMemory;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_dropped_store_is_closed_although_another_writer_was_counting_its_buffers() {
+        let (dir, memory) = (tempfile::tempdir().unwrap(), FjallMemory::new(FjallOptions::default()));
+        let store = memory.open(dir.path()).unwrap();
+        let engine = Arc::downgrade(&store.generation());
+        let ((counting, counts), (checked, check)) = (channel(), channel::<()>());
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                memory.0.with_sound(|_| {
+                    counting.send(()).unwrap();
+                    // Stands for a writer that waits for the engine's lock during a compaction.
+                    let _ = check.recv_timeout(Duration::from_millis(200));
+                });
+            });
+            counts.recv().unwrap();
+            drop(store);
+            assert_eq!(engine.strong_count(), 0);
+            drop(checked);
+        });
     }
 }
