@@ -31,6 +31,12 @@ def allowed(owner, s3):
     return found
 
 
+def without_keep_alive(s3):
+    """After it has denied GetObjectTagging, MinIO closes the connection without saying so."""
+    s3.meta.events.register("before-send", lambda request, **_: request.headers.update(Connection="close"))
+    return s3
+
+
 @needs("minio", "mc")
 def identities_of_minio(world):
     with stores.minio(world) as store:
@@ -70,7 +76,8 @@ def identities_of_minio(world):
             assert others == refused | {"diagnostics": "left-out"}, done.stdout
         for name in [*users, *accounts]:
             keys = (name, f"secret-of-{name}", None)
-            here, there = allowed(world.s3(), world.s3(keys)), allowed(store.s3, world.s3(keys, url=store.url))
+            minio = without_keep_alive(world.s3(keys, url=store.url))
+            here, there = allowed(world.s3(), world.s3(keys)), allowed(store.s3, minio)
             assert here == (set() if name in [*refused, "of-foreign"] else there), (name, here - there, there - here)
         world.refused("admin:Status", "status", keys=("has-consoleAdmin", "secret-of-has-consoleAdmin", None))
         world.refused("not the zip file", "import", "identities", world.folder / "reader.json")

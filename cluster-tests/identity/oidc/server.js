@@ -1,5 +1,5 @@
 // An OpenID provider for tests: `node server.js PORT`. Each client stands for one person, and gets JWT access tokens.
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import process from "node:process";
 import Provider from "oidc-provider";
 
@@ -12,7 +12,9 @@ const claims = {
 // This client signs in any of them in a browser, with any password.
 const webConsole = { client_id: "console", client_secret: "secret", redirect_uris: [`http://127.0.0.1:${port + 10}/oidc`] };
 // A new key at every start, which is a key rotation.
-const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+// It passes through PEM: Node.js 20 deadlocks if it collects garbage while it exports a generated key object.
+const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { type: "pkcs8", format: "pem" } });
+const key = createPrivateKey(privateKey).export({ format: "jwk" });
 
 new Provider(`http://127.0.0.1:${port}`, {
   jwks: { keys: [{ ...key, kid: randomUUID() }] },

@@ -18,7 +18,9 @@ fn texts(root: &Path) -> BTreeMap<PathBuf, String> {
             let (path, name) = (entry.path(), entry.file_name().into_string().unwrap_or_default());
             if entry.file_type().unwrap().is_dir() {
                 // A store that was tried out, and what was built, are nobody's text.
-                if !name.starts_with('.') && name != "ashlar-data" && !path.join("CACHEDIR.TAG").exists() {
+                // Cargo writes its tag only into a directory that it has created itself.
+                let is_built = name == "target" || path.join("CACHEDIR.TAG").exists();
+                if !name.starts_with('.') && name != "ashlar-data" && !is_built {
                     folders.push(path);
                 }
             } else if name.ends_with(".md") || name.ends_with(".rs") {

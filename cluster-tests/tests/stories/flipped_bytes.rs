@@ -57,16 +57,21 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut random = story.random();
     let cluster = Cluster::start(story, 6, 2).await?;
     client::create_bucket(&cluster.client(1), BUCKET).await?;
-    for (n, damage) in READABLE.iter().enumerate() {
-        let key = format!("readable/{n}");
-        let content = Content::new(random.next(), damage.len);
-        let slots = damage_object(&cluster, &key, content, damage, &mut random).await?;
+    // All are written before any is damaged: a repair beside a write would split its shard into several extents.
+    let mut objects = Vec::new();
+    for (n, damage) in READABLE.iter().chain(&UNREADABLE).enumerate() {
+        let (key, content) = (format!("object/{n}"), Content::new(random.next(), damage.len));
+        client::put_now(&cluster.client(1), BUCKET, &key, content).await?;
+        whole_chunk(&cluster, &key).await?;
+        objects.push((key, content, damage));
+    }
+    let unreadable = objects.split_off(READABLE.len());
+    for (key, content, damage) in objects {
+        let slots = damage_object(&cluster, &key, damage, &mut random).await?;
         read_around(&cluster, &key, content, slots, &mut random).await.with_context(|| key.clone())?;
     }
-    for (n, damage) in UNREADABLE.iter().enumerate() {
-        let key = format!("unreadable/{n}");
-        let content = Content::new(random.next(), damage.len);
-        let slots = damage_object(&cluster, &key, content, damage, &mut random).await?;
+    for (key, content, damage) in unreadable {
+        let slots = damage_object(&cluster, &key, damage, &mut random).await?;
         fail_loudly(&cluster, &key, content, slots, &mut random).await.with_context(|| key.clone())?;
     }
     cluster.stop().await
@@ -78,17 +83,9 @@ async fn chunk(cluster: &Cluster, node: u32, key: &str) -> Result<ChunkStatus> {
     explain.chunks.into_iter().next().context("it has one")
 }
 
-/// Writes an object, waits for all its shards, damages some of them, and says which slots.
-async fn damage_object(
-    cluster: &Cluster,
-    key: &str,
-    content: Content,
-    damage: &Damage,
-    random: &mut Random,
-) -> Result<BTreeSet<u32>> {
-    client::put_now(&cluster.client(1), BUCKET, key, content).await?;
-    // A shard that came too late for the acknowledgement is finished or repaired without being asked.
-    let whole = until("all shards to be there", EXPLAINED_WITHIN, async || {
+/// Waits for all shards. One that came too late for the acknowledgement is finished or repaired automatically.
+async fn whole_chunk(cluster: &Cluster, key: &str) -> Result<ChunkStatus> {
+    until("all shards to be there", EXPLAINED_WITHIN, async || {
         let chunk = chunk(cluster, 1, key).await?;
         let missing = chunk.slots.iter().find(|slot| slot.state != "ok");
         Ok(match missing {
@@ -96,7 +93,17 @@ async fn damage_object(
             None => Probe::Done(chunk),
         })
     })
-    .await?;
+    .await
+}
+
+/// Damages some shards of an object, and returns their slots.
+async fn damage_object(
+    cluster: &Cluster,
+    key: &str,
+    damage: &Damage,
+    random: &mut Random,
+) -> Result<BTreeSet<u32>> {
+    let whole = whole_chunk(cluster, key).await?;
     let slots = whole.k + whole.m;
     ensure!((whole.k, whole.m) == (4, 2) && whole.slots.len() == usize::try_from(slots)?, "{whole:?}");
     let mut chosen = random.sample(&(0..whole.k).collect::<Vec<_>>(), damage.data);
