@@ -60,7 +60,8 @@ fn planted_bugs_are_caught_by_seeds_that_pass_without() {
                 loop {
                     let bug = lock(&next).next();
                     let Some((plant, seed, rule)) = bug else { return };
-                    wrong.lock().unwrap().extend(survives(plant, seed, rule));
+                    let survivor = survives(plant, seed, rule);
+                    wrong.lock().unwrap().extend(survivor);
                 }
             });
         }
