@@ -203,7 +203,7 @@ impl Reading {
                 self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted)?;
                 continue;
             };
-            let coding = Coding::of(&self.core, blob.profile)?;
+            let coding = Coding::for_reading(&self.core, blob.profile).await?;
             for chunk in placed.chunks(&coding, blob, *offset, self.position.offset)? {
                 let suspects = &self.experience.suspects;
                 let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
@@ -229,7 +229,7 @@ impl Reading {
         let ExtentSource::Blob { blob, offset } = &placed.section.entry.source else {
             return self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted);
         };
-        let coding = Coding::of(&self.core, blob.profile)?;
+        let coding = Coding::for_reading(&self.core, blob.profile).await?;
         let mut chunk =
             placed.chunks(&coding, blob, *offset, self.position.offset)?.next().ok_or(PAST_THE_END)?;
         let row_len = coding.profile.row_len();
