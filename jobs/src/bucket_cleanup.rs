@@ -6,7 +6,6 @@ use crate::{
 };
 use ashlar_member::config::Times;
 use ashlar_types::GroupId;
-use async_trait::async_trait;
 
 pub(crate) fn spec(times: &Times) -> Spec<Context> {
     let purpose = "finishes creating or deleting a bucket after its node stopped halfway";
@@ -18,7 +17,6 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
 
 struct BucketCleanup;
 
-#[async_trait]
 impl Job<Context> for BucketCleanup {
     /// The leader of the directory finishes creates, the leader of the bucket's group deletes.
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {

@@ -8,7 +8,6 @@ use crate::{
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_storage::DriveStore;
 use ashlar_types::DriveId;
-use async_trait::async_trait;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +26,6 @@ impl Upgrade {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Upgrade {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         if let Some(store) = self.waiting(context) {

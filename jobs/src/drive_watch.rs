@@ -12,7 +12,6 @@ use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_proto::node::DriveCondition;
 use ashlar_storage::RecoveryReport;
 use ashlar_types::DriveId;
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,7 +57,6 @@ fn may_have_lost_shards(report: &RecoveryReport, next_record_before: u64) -> boo
     has_damage || report.rebuilt || report.next_record < next_record_before
 }
 
-#[async_trait]
 impl Job<Context> for Watch {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         if context.level() < FEATURE_LEVEL_GUARDS {

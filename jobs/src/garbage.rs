@@ -19,7 +19,6 @@ use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{EARLY_GRACE, GarbagePass, HoldsTaken};
 use ashlar_runtime::TaskHandle;
 use ashlar_types::{GroupId, ObjectError};
-use async_trait::async_trait;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -137,7 +136,6 @@ async fn without_backups(context: &Context, taken: HoldsTaken, grace: Duration) 
     )
 }
 
-#[async_trait]
 impl Job<Context> for Garbage {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let interval = (read_grace(context) / PASSES_PER_GRACE).clamp(INTERVAL_MIN, INTERVAL_MAX);

@@ -15,7 +15,6 @@ use ashlar_catalog::{
     replication::{ReplicationAnswer, ReplicationQuery},
 };
 use ashlar_types::GroupId;
-use async_trait::async_trait;
 use run::RunTask;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,7 +40,6 @@ struct Imports {
     running: u64,
 }
 
-#[async_trait]
 impl Job<Context> for Imports {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let mut records = Vec::new();

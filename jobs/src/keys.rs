@@ -12,7 +12,6 @@ use ashlar_member::{
     store_keys::{self, KeyFileError},
     text::with_causes,
 };
-use async_trait::async_trait;
 use std::{path::Path, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +74,6 @@ impl Keys {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Keys {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (member, keyring) = (&context.member, context.member.store.keyring());

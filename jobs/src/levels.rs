@@ -13,7 +13,6 @@ use crate::{
 use ashlar_catalog::command::FEATURE_LEVEL_UPKEEP;
 use ashlar_member::member::Member;
 use ashlar_types::{GroupId, MapEpoch, ObjectError};
-use async_trait::async_trait;
 use std::{collections::BTreeSet, time::Duration};
 
 /// Between two checks. A group that is raised and scanned is not asked again while this node leads it.
@@ -41,7 +40,6 @@ struct Levels {
     left: u64,
 }
 
-#[async_trait]
 impl Job<Context> for Levels {
     /// One page of each group. A group that fails holds up no other.
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {

@@ -6,7 +6,6 @@ use crate::{
 };
 use ashlar_gateway::bucket_logs::ClosedLog;
 use ashlar_s3api::S3Service;
-use async_trait::async_trait;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 const ACCESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -44,7 +43,6 @@ struct AccessLogs {
     failure: Option<JobError>,
 }
 
-#[async_trait]
 impl Job<Context> for AccessLogs {
     /// One file. A file that fails holds up no other.
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
@@ -84,7 +82,6 @@ struct AuditCopy {
     left: u64,
 }
 
-#[async_trait]
 impl Job<Context> for AuditCopy {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let Some(service) = service(context) else { return Ok(Step::Idle { again: AUDIT_INTERVAL }) };

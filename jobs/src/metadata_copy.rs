@@ -9,7 +9,6 @@ use crate::{
 };
 use ashlar_member::{backup::Kept, cluster::hold::Hold, member::Member, text::with_causes};
 use ashlar_types::DriveId;
-use async_trait::async_trait;
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -42,7 +41,6 @@ struct MetadataCopy {
     if_asked: Duration,
 }
 
-#[async_trait]
 impl Job<Context> for MetadataCopy {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let began = context.now();

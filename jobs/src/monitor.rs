@@ -8,7 +8,6 @@ use ashlar_member::{member::Member, shards::fill::DriveSeen};
 use ashlar_placement::{ClusterMap, DriveState, Slot};
 use ashlar_runtime::sync::lock;
 use ashlar_types::DriveId;
-use async_trait::async_trait;
 use std::{collections::BTreeSet, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +28,6 @@ struct Monitor {
     dead: BTreeSet<DriveId>,
 }
 
-#[async_trait]
 impl Job<Context> for Monitor {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let member = &context.member;

@@ -14,7 +14,6 @@ use ashlar_datapath::Floors;
 use ashlar_member::{config::Times, member::Member};
 use ashlar_placement::Phase;
 use ashlar_types::{DriveId, ShardId, Timestamp};
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -74,7 +73,6 @@ struct Orphans {
     is_due: bool,
 }
 
-#[async_trait]
 impl Job<Context> for Orphans {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (drive, member) = (self.drive, &context.member);

@@ -7,7 +7,6 @@ use crate::{
 use ashlar_catalog::command::FEATURE_LEVEL_OWNERS;
 use ashlar_gateway::policy_check;
 use ashlar_member::cluster::earlier_policies::State;
-use async_trait::async_trait;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -22,7 +21,6 @@ pub(crate) fn spec() -> Spec<Context> {
 
 struct Policies;
 
-#[async_trait]
 impl Job<Context> for Policies {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (member, policies) = (&context.member, &context.member.earlier_policies);

@@ -12,7 +12,6 @@ use crate::{
 };
 use ashlar_member::{config::Times, text::counted};
 use ashlar_types::{GroupId, MissingSlot, ObjectError};
-use async_trait::async_trait;
 use std::{collections::BTreeMap, ops::RangeBounds, time::Duration};
 
 /// Before a scan that repaired something is repeated: more rows are probably being queued.
@@ -134,7 +133,6 @@ impl Repair {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Repair {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (group, lacking) = (self.group, self.lacking(context));
@@ -170,7 +168,6 @@ struct Rebalance {
     scan: Scan,
 }
 
-#[async_trait]
 impl Job<Context> for Rebalance {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let group = self.group;

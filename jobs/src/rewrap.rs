@@ -14,7 +14,6 @@ use ashlar_member::{member::Member, text::with_causes};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::RngExt;
 use ashlar_types::{GroupId, ObjectError, service::BucketInfo};
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, time::Duration};
 
@@ -70,7 +69,6 @@ struct Rewrap {
     left: Backlog,
 }
 
-#[async_trait]
 impl Job<Context> for Rewrap {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (request, keys) = (context.member.upkeep.get(REQUEST), context.member.store.keyring().mark());

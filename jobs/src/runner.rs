@@ -21,7 +21,7 @@ mod table;
 mod turns;
 
 pub use host::{Host, Pause};
-pub use job::{Backlog, Batch, Job, JobError, Pacing, Pausing, Schedule, Scope, Spec, Step, Urgency};
+pub use job::{Backlog, Batch, DynJob, Job, JobError, Pacing, Pausing, Schedule, Scope, Spec, Step, Urgency};
 pub use record::Record;
 pub use table::{State, merge};
 

@@ -9,7 +9,6 @@ use crate::{
 use ashlar_member::{config::Times, shards::drives::ReadThrough};
 use ashlar_storage::ScrubLimits;
 use ashlar_types::{DriveId, ShardId, Timestamp};
-use async_trait::async_trait;
 use std::time::Duration;
 
 pub(crate) const NAME: &str = "scrub";
@@ -55,7 +54,6 @@ impl Scrub {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Scrub {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         if !std::mem::replace(&mut self.is_in_pass, true) {

@@ -14,7 +14,6 @@ use ashlar_member::{
     member::Member,
 };
 use ashlar_types::{GroupId, ShardOwner};
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -57,7 +56,6 @@ fn searched(member: &Member, hold: u64) -> Option<usize> {
     left.into_iter().all(|drive| !member.health.answers(&map, drive)).then_some(done.len())
 }
 
-#[async_trait]
 impl Job<Context> for Check {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (group, member) = (self.group, &context.member);

@@ -9,7 +9,6 @@ use crate::{
 use ashlar_datapath::{Found, Standing};
 use ashlar_member::cluster::hold::{Hold, Searched, drive_setting};
 use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat};
-use async_trait::async_trait;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +44,6 @@ struct Search {
     position: Position,
 }
 
-#[async_trait]
 impl Job<Context> for Search {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (drive, member, position) = (self.drive, &context.member, &mut self.position);

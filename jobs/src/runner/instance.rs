@@ -1,7 +1,8 @@
 //! The task of one job instance: waits until a step is due and has its turn, takes it, and records the result.
 
 use super::{
-    Batch, Host, Job, JobError, Pacing, Pause, Pausing, Record, Schedule, Scope, Shared, Spec, Step, Urgency,
+    Batch, DynJob, Host, JobError, Pacing, Pause, Pausing, Record, Schedule, Scope, Shared, Spec, Step,
+    Urgency,
     table::{Entry, Failing, Id, Table},
 };
 use ashlar_member::text::with_causes;
@@ -28,7 +29,7 @@ pub(super) struct Instance<H: Host> {
 
 /// What a panic discards. Durations are times of the monotonic clock.
 struct Work<H: Host> {
-    job: Box<dyn Job<H>>,
+    job: Box<dyn DynJob<H>>,
     record: Record,
     created: Timestamp,
     not_before: Duration,
@@ -143,7 +144,7 @@ impl<H: Host> Instance<H> {
             std::mem::take(&mut entry.is_requested)
         });
         let mut batch = Batch { done: 0, is_requested, began: work.record.began, before: work.record.before };
-        let result = work.job.step(self.host(), &mut batch).await;
+        let result = work.job.boxed_step(self.host(), &mut batch).await;
         work.last_step = self.now().saturating_sub(began);
         self.table().jobs[self.id.job].done += batch.done;
         self.entry(|entry| entry.has_progressed = batch.done > 0);

@@ -2,17 +2,18 @@
 
 use super::Record;
 use ashlar_types::Timestamp;
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use std::time::Duration;
 
 /// Shown to operators with its causes, so it says what failed.
 pub type JobError = Box<dyn std::error::Error + Send + Sync>;
 
 /// One instance of a background job. It never sleeps between batches and never retries.
-#[async_trait]
 pub trait Job<H: Sync>: Send {
     /// One bounded batch. It may run twice, and on two nodes.
-    async fn step(&mut self, host: &H, batch: &mut Batch) -> Result<Step, JobError>;
+    fn step(&mut self, host: &H, batch: &mut Batch) -> impl Future<Output = Result<Step, JobError>> + Send
+    where
+        Self: Sized;
 
     /// Of the next step.
     fn urgency(&self, _host: &H) -> Urgency {
@@ -31,6 +32,26 @@ pub trait Job<H: Sync>: Send {
     /// What an instance needs to continue on another node or after a restart. See [`Record::position`].
     fn position(&self) -> serde_json::Value {
         serde_json::Value::Null
+    }
+}
+
+/// A job as a trait object. With `#[async_trait]` instead, rustc proves `Send` for the whole node again in every job
+/// (rust-lang/rust#157595), which takes minutes.
+pub trait DynJob<H: Sync>: Job<H> {
+    fn boxed_step<'a>(
+        &'a mut self,
+        host: &'a H,
+        batch: &'a mut Batch,
+    ) -> BoxFuture<'a, Result<Step, JobError>>;
+}
+
+impl<H: Sync, J: Job<H>> DynJob<H> for J {
+    fn boxed_step<'a>(
+        &'a mut self,
+        host: &'a H,
+        batch: &'a mut Batch,
+    ) -> BoxFuture<'a, Result<Step, JobError>> {
+        Box::pin(self.step(host, batch))
     }
 }
 
@@ -134,7 +155,7 @@ pub enum Pausing {
     Allowed,
 }
 
-type Make<H> = Box<dyn Fn(&H, u32, &Record) -> Box<dyn Job<H>> + Send + Sync>;
+type Make<H> = Box<dyn Fn(&H, u32, &Record) -> Box<dyn DynJob<H>> + Send + Sync>;
 
 /// A job as the runner and operators know it.
 pub struct Spec<H> {

@@ -111,7 +111,6 @@ struct Scripted {
     index: u64,
 }
 
-#[async_trait]
 impl Job<Machine> for Scripted {
     async fn step(&mut self, machine: &Machine, batch: &mut Batch) -> Result<Step, JobError> {
         lock(&machine.steps).push((machine.now(), self.name, self.instance));

@@ -10,7 +10,6 @@ use ashlar_jobs::{
 };
 use ashlar_proto::node::DriveCondition;
 use ashlar_types::GroupId;
-use async_trait::async_trait;
 use metrics::gauge;
 use std::{sync::Weak, time::Duration};
 
@@ -25,7 +24,6 @@ pub(crate) fn spec(node: Weak<Running>) -> Spec<Context> {
 
 struct Sampler(Weak<Running>);
 
-#[async_trait]
 impl Job<Context> for Sampler {
     async fn step(&mut self, _: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         // The runner starts a moment before its node is complete.
