@@ -111,6 +111,11 @@ impl Layout {
         self.drives[drive.0]
     }
 
+    /// The same number for all drives of a node.
+    pub(crate) fn node(&self, drive: DriveIndex) -> usize {
+        self.node[drive.0]
+    }
+
     pub(crate) fn standing(&self, drive: DriveIndex) -> Standing {
         self.standing[drive.0]
     }

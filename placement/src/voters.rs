@@ -5,6 +5,7 @@
 use crate::{
     load::mix,
     map::{ClusterMap, Domain, NodeState},
+    planted::{Plant, planted},
 };
 use ashlar_types::{FailureDomain, GroupId, NodeId};
 use std::{
@@ -15,23 +16,28 @@ use std::{
 /// More voters cost every commit more than they add.
 const VOTERS_MAX: usize = 7;
 
-/// What a cluster of so many domains affords, however little parity its data has.
-const VOTERS_OF_FIVE_DOMAINS: usize = 5;
+/// What a cluster of five nodes affords, however little parity its data has.
+const VOTERS_OF_FIVE_NODES: usize = 5;
 
-/// Voters of a metadata group: min(2m + 1, 7, largest odd number of domains), so that metadata survives what
-/// data survives; at least 5 where there are 5 domains. One node always votes.
-pub fn voter_count(m: u8, domains: usize) -> usize {
-    let largest_odd = if domains.is_multiple_of(2) { domains.saturating_sub(1) } else { domains };
-    let floor = if domains >= VOTERS_OF_FIVE_DOMAINS { VOTERS_OF_FIVE_DOMAINS } else { 1 };
+/// Voters of a metadata group: min(2m + 1, 7, largest odd number of nodes), so that metadata survives what
+/// data survives; at least 5 where there are 5 nodes. One node always votes.
+pub fn voter_count(m: u8, nodes: usize) -> usize {
+    let largest_odd = if nodes.is_multiple_of(2) { nodes.saturating_sub(1) } else { nodes };
+    let floor = if nodes >= VOTERS_OF_FIVE_NODES { VOTERS_OF_FIVE_NODES } else { 1 };
     (2 * usize::from(m) + 1).max(floor).min(VOTERS_MAX).min(largest_odd.max(1))
 }
 
-/// How many domains there are to vote: those of the default profile's level with a node that is not given up. Nodes
-/// of a cluster whose drives are the domains, because voters are nodes. A draining node counts until it is out: a
-/// group must not become smaller while nobody has taken its votes.
-pub fn voter_domains(map: &ClusterMap) -> usize {
-    let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out);
-    members.map(|(id, _)| domain(map, *id)).collect::<BTreeSet<_>>().len()
+/// [`voter_count`] for the nodes of a map, lowered if one rack or zone would otherwise need the majority. A draining
+/// node counts until it is out: a group must not become smaller while nobody has taken its votes.
+pub fn voters_of(map: &ClusterMap, m: u8) -> usize {
+    let mut domains: BTreeMap<Domain, usize> = BTreeMap::new();
+    for (id, _) in map.nodes_in_service() {
+        *domains.entry(domain(map, id)).or_default() += 1;
+    }
+    let most = voter_count(m, domains.values().sum());
+    let can_spread =
+        |count: &usize| domains.values().map(|nodes| (count / 2).min(*nodes)).sum::<usize>() >= *count;
+    (3..=most).rev().step_by(2).find(can_spread).unwrap_or(most)
 }
 
 /// Voters for each of `groups`, as many as `count` and the member nodes allow, in the order of node ids. Few of
@@ -55,14 +61,10 @@ pub fn plan_voters(map: &ClusterMap, groups: &[GroupId], count: usize) -> BTreeM
 
 /// The domain of a node among voters.
 fn domain(map: &ClusterMap, id: NodeId) -> Domain {
-    let profile = map.default_profile.and_then(|id| map.profiles.get(&id));
-    let label =
-        map.nodes.get(&id).map_or("", |node| match profile.map_or(FailureDomain::Node, |p| p.domain) {
-            FailureDomain::Drive | FailureDomain::Node => "",
-            FailureDomain::Rack => &node.labels.rack,
-            FailureDomain::Zone => &node.labels.zone,
-        });
-    if label.is_empty() { Domain::Node(id) } else { Domain::Label(label.to_owned()) }
+    map.node_domain(
+        id,
+        if planted(Plant::VotersIgnoreRacks) { FailureDomain::Node } else { map.failure_domain() },
+    )
 }
 
 struct Ballot {
@@ -291,7 +293,7 @@ mod tests {
             nodes in 1_usize..14, count in 0_u32..40, m in 0_u8..5,
         ) {
             let map = cluster(nodes, 2);
-            let voters = voter_count(m, voter_domains(&map));
+            let voters = voters_of(&map, m);
             let plan = plan_voters(&map, &groups(count), voters);
             prop_assert!(plan.values().all(|nodes| nodes.len() == voters));
             assert_even(&map, &plan);
@@ -325,7 +327,7 @@ mod tests {
         for id in 2..=5 {
             map.nodes.insert(NodeId(id), node(id, ""));
         }
-        let five = plan_voters(&map, &groups(8), voter_count(2, voter_domains(&map)));
+        let five = plan_voters(&map, &groups(8), voters_of(&map, 2));
         assert!(five.values().all(|nodes| nodes.len() == 5));
     }
 
@@ -337,7 +339,7 @@ mod tests {
         }
         map.profiles.insert(PROFILE, Profile::new(4, 2, FailureDomain::Rack).unwrap());
         map.default_profile = Some(PROFILE);
-        assert_eq!(voter_domains(&map), 3);
+        assert_eq!(voters_of(&map, 2), 5);
         let crowded = groups(6).into_iter().map(|group| (group, [1, 2, 3].map(NodeId).to_vec())).collect();
         let plan = plan_voters(&voting(map.clone(), &crowded), &groups(6), 3);
         for nodes in plan.values() {

@@ -15,7 +15,37 @@ pub enum FailureDomain {
     Zone,
 }
 
-/// k data and m parity slots with their geometry. Immutable once it is in the cluster map.
+impl FailureDomain {
+    pub const ALL: [Self; 4] = [Self::Drive, Self::Node, Self::Rack, Self::Zone];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Drive => "drive",
+            Self::Node => "node",
+            Self::Rack => "rack",
+            Self::Zone => "zone",
+        }
+    }
+
+    /// Ignores letter case, surrounding spaces and a plural ending.
+    pub fn parse(text: &str) -> Option<Self> {
+        let text = text.trim().to_ascii_lowercase();
+        Self::ALL.into_iter().find(|level| level.name() == text.strip_suffix('s').unwrap_or(&text))
+    }
+
+    /// Whether the labels of nodes define the domains of this level.
+    pub fn is_labelled(self) -> bool {
+        self >= Self::Rack
+    }
+}
+
+impl fmt::Display for FailureDomain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// k data and m parity slots with their geometry. Only the domain changes once it is in the cluster map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Profile {
     k: u8,
