@@ -8,18 +8,22 @@
 //!  - no domain holds more than m slots of a PG, if the cluster allows;
 //!  - no drive has more slots than it has space for, if that is known;
 //!  - as few slots of a PG as possible share a node, then a domain of the profile's level;
+//!  - no drive holds more than [`EXCESS_PERCENT`] above its share of the bytes, if those are known;
 //!  - drives carry slots by weight, within [`GAP_PERCENT`] or [`GAP_SLOTS`] of each other.
 //!
 //! Each profile is planned by itself, on the drives with its label: a slot of one profile may hold far more than a slot of another.
 //!
 //! Invariants: the drives of a PG are distinct; a slot that is already moving is never moved again.
 
+mod bytes;
+mod level;
 mod rebalance;
 mod state;
 #[cfg(test)]
 mod tests;
 mod warning;
 
+pub use bytes::EXCESS_PERCENT;
 pub use warning::Warning;
 
 use crate::{
@@ -58,13 +62,12 @@ pub struct Plan {
     pub warnings: Vec<Warning>,
 }
 
-/// Acting sets for `pg_count` new PGs of a profile of the map, beside the PGs that exist. A slot is empty when
+/// Acting sets for `pg_count` new PGs of a profile of the map, spread by capacity. A slot is empty when
 /// there are fewer drives than slots. Empty when the map does not know the profile.
 pub fn plan_initial(map: &ClusterMap, profile: ProfileId, pg_count: u32) -> Vec<PlacementGroup> {
     let Some(known) = map.profiles.get(&profile) else { return Vec::new() };
     let layout = Layout::new(map, profile);
-    let mut state = State::new(map, &layout, profile);
-    state.add_empty(profile, known, pg_count);
+    let mut state = State::of_new(map, &layout, (profile, known), pg_count);
     state.settle();
     let acting_set = |(ordinal, mut drives): (u32, Vec<DriveId>)| {
         turn(&mut drives, ordinal);
@@ -73,7 +76,7 @@ pub fn plan_initial(map: &ClusterMap, profile: ProfileId, pg_count: u32) -> Vec<
         slots.resize(usize::from(known.slots()), Slot::default());
         PlacementGroup { profile, interval: Interval(1), slots }
     };
-    (0..).zip(state.added()).map(acting_set).collect()
+    (0..).zip(state.places()).map(acting_set).collect()
 }
 
 /// Starts the slots at another drive in each PG: a drive that is always picked first would otherwise only ever
@@ -97,9 +100,9 @@ pub fn plan(map: &ClusterMap) -> Plan {
 /// The same, with no more slots on a drive than it has space for.
 pub(crate) fn plan_within(map: &ClusterMap, space: &Space) -> Plan {
     let (mut moves, mut warnings) = (Vec::new(), Vec::new());
-    for profile in map.profiles.keys() {
-        let layout = Layout::new(map, *profile);
-        let mut state = State::new(map, &layout, *profile).within(space, *profile);
+    for (profile, _) in map.live_profiles() {
+        let layout = Layout::new(map, profile);
+        let mut state = State::new(map, &layout, profile, space);
         state.settle();
         moves.extend(state.moves());
         warnings.extend(state.warnings());

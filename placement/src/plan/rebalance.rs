@@ -2,7 +2,7 @@
 //! what is left.
 //!
 //! Each step lowers a measure of its own and never raises that of a step before it (slots without a proper
-//! drive; then slots beyond the space of their drive; then slots over the limit, pairs on one node, pairs in one domain; then the unevenness of loads), so
+//! drive; then slots beyond the space of their drive; then slots over the limit, pairs on one node, pairs in one domain; then the bytes of drives that have too many; then the unevenness of slot counts), so
 //! repeating them ends, and planning again after the moves finds nothing to do.
 
 use super::{
@@ -32,28 +32,28 @@ impl State<'_> {
     /// Repeats the steps until none finds anything to do: a move may open a place for another PG's slot.
     pub(super) fn settle(&mut self) {
         loop {
-            let steps = [self.mend(), self.relieve(), self.spread(), self.balance()];
-            if steps == [Step::Nothing; 4] {
+            let steps = [self.mend(), self.relieve(), self.spread(), Step::of(self.level()), self.balance()];
+            if steps == [Step::Nothing; 5] {
                 return;
             }
         }
     }
 
-    /// Gives a drive to every slot that has none, and to every slot of a draining drive. The shards of a
-    /// draining drive are whole, so they stay if leaving would put more than m of them in one domain.
+    /// Gives a drive to every slot that has none, or whose drive is draining or has another slot of its PG. The shards
+    /// of the latter are whole, so they stay if leaving would put more than m of them in one domain.
     fn mend(&mut self) -> Step {
         let mut mended = 0;
         for at in self.open_pgs().flat_map(|pg| self.slots_of(pg)).collect::<Vec<_>>() {
             let slot = self.slot(at);
-            let draining = match slot.place.map(|drive| self.layout.standing(drive)) {
+            let is_whole = match slot.place.map(|drive| self.layout.standing(drive)) {
                 _ if slot.is_moving() => continue,
-                Some(Standing::Placeable) => continue,
-                Some(Standing::Draining) => true,
+                Some(Standing::Placeable) if !self.shares_drive(at) => continue,
+                Some(Standing::Placeable | Standing::Draining) => true,
                 Some(Standing::Out) | None => false,
             };
             let Some((then, drive)) = self.pick(at) else { continue };
             let crowds = then.over_limit && !self.crowding(at).is_some_and(|now| now.over_limit);
-            if !(draining && crowds) {
+            if !(is_whole && crowds) {
                 self.place(at, drive);
                 mended += 1;
             }
@@ -67,8 +67,7 @@ impl State<'_> {
         let Some(limits) = self.limits else { return Step::Nothing };
         let mut relieved = 0;
         for at in self.open_pgs().flat_map(|pg| self.slots_of(pg)).collect::<Vec<_>>() {
-            let is_overloaded = self.slot(at).place.is_some_and(|drive| self.load.fill(drive) > limits.keeps);
-            if is_overloaded
+            if self.is_overloaded(at, limits.keeps)
                 && self.may_leave(at)
                 && let Some((then, drive)) = self.pick_with_room(at, |limits| limits.takes)
                 && (self.is_safe(at, then) || self.crowding(at).is_some_and(|now| then <= now))
@@ -104,21 +103,16 @@ impl State<'_> {
         Step::of(spread)
     }
 
-    /// Moves slots from the fullest drives to the emptiest, never to a place that is more crowded.
+    /// Moves slots from the drives with the most to those with the fewest, never to a place that is more crowded.
     fn balance(&mut self) -> Step {
         let mut balanced = 0;
-        let mut slots_of: Vec<Vec<SlotAt>> = vec![Vec::new(); self.layout.drives.len()];
-        for at in self.open_pgs().flat_map(|pg| self.slots_of(pg)).filter(|at| self.may_leave(*at)) {
-            if let Some(drive) = self.slot(at).place {
-                slots_of[drive.0].push(at);
-            }
-        }
+        let mut slots_of = self.movable_slots();
         let gap =
             Fill((self.load.mean_fill().0 * u128::from(GAP_PERCENT) / 100).max(Fill::slots(GAP_SLOTS).0));
         let mut givers: BTreeSet<(Fill, DriveIndex)> =
             self.layout.placeable().map(|drive| (self.load.fill(drive), drive)).collect();
         while let Some((full, giver)) = givers.pop_last() {
-            let Some((position, taker)) = self.give(&slots_of[giver.0], full, gap) else { continue };
+            let Some((position, taker)) = self.give(giver, &slots_of[giver.0], full, gap) else { continue };
             let at = slots_of[giver.0].remove(position);
             givers.remove(&(self.load.fill(taker), taker));
             self.place(at, taker);
@@ -131,28 +125,28 @@ impl State<'_> {
     }
 
     /// Which of these slots of a drive with this fill goes to which drive: the emptiest that can take one.
-    fn give(&self, slots: &[SlotAt], full: Fill, gap: Fill) -> Option<(usize, DriveIndex)> {
+    fn give(
+        &self,
+        giver: DriveIndex,
+        slots: &[SlotAt],
+        full: Fill,
+        gap: Fill,
+    ) -> Option<(usize, DriveIndex)> {
         let takers = self
             .load
             .ascending()
             .take_while(|taker| self.load.fill(*taker).0 + gap.0 < full.0)
-            .filter(|taker| self.load.fill_after_one_more(*taker) < full)
-            .filter(|taker| self.has_room(*taker, |limits| limits.takes));
+            .filter(|taker| self.load.fill_after_one_more(*taker) < full);
         for taker in takers {
             let fits = slots.iter().position(|at| {
-                self.crowding(*at).zip(self.crowding_on(*at, taker)).is_some_and(|(now, then)| then <= now)
+                self.bytes.allows(giver, taker, self.size(*at))
+                    && self.has_room(*at, taker, |limits| limits.takes)
+                    && self.is_no_worse(*at, taker)
             });
             if let Some(position) = fits {
                 return Some((position, taker));
             }
         }
         None
-    }
-
-    /// Slots that stay where they are unless something gets better.
-    fn may_leave(&self, at: SlotAt) -> bool {
-        let slot = self.slot(at);
-        let placeable = slot.place.is_some_and(|drive| self.layout.standing(drive) == Standing::Placeable);
-        placeable && !slot.is_moving()
     }
 }

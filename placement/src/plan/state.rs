@@ -2,9 +2,9 @@
 //!
 //! Owns the copy of the acting sets that the steps change; the difference to the map is the list of moves, so a
 //! slot that one step moves and another moves again is still one move.
-//! Invariant: `load` counts exactly the `place`s of `pgs`.
+//! Invariant: `load` and `bytes` count exactly the `place`s of `pgs`.
 
-use super::{Move, Warning, warning};
+use super::{Move, Warning, bytes::Bytes, warning};
 use crate::{
     layout::{Crowding, DriveIndex, Layout, SpreadRule, Standing},
     load::{Fill, Load},
@@ -18,9 +18,10 @@ pub(super) struct State<'a> {
     pub(super) map: &'a ClusterMap,
     pub(super) layout: &'a Layout,
     pub(super) load: Load<'a>,
+    pub(super) bytes: Bytes<'a>,
     pub(super) pgs: Vec<PgState>,
-    /// PGs before this one count, but stay as they are.
-    fixed: usize,
+    /// The fill of every drive if capacities alone decided.
+    mean: Fill,
     /// `None`: space is not considered.
     pub(super) limits: Option<Limits>,
     full: BTreeSet<DriveIndex>,
@@ -30,6 +31,8 @@ pub(super) struct PgState {
     pub(super) id: PgId,
     pub(super) profile: ProfileId,
     pub(super) rule: SpreadRule,
+    /// Of each slot.
+    bytes: u64,
     pub(super) slots: Vec<SlotState>,
 }
 
@@ -68,15 +71,20 @@ pub(super) enum Urgency {
 }
 
 impl<'a> State<'a> {
+    /// Without PGs, and without limits.
+    fn empty(map: &'a ClusterMap, layout: &'a Layout) -> Self {
+        let (load, bytes) = (Load::new(layout), Bytes::new(layout, 0, 0));
+        Self { map, layout, load, bytes, pgs: Vec::new(), mean: Fill(0), limits: None, full: BTreeSet::new() }
+    }
+
     /// The PGs of one profile.
-    pub(super) fn new(map: &'a ClusterMap, layout: &'a Layout, profile: ProfileId) -> Self {
-        let mut load = Load::new(layout);
+    pub(super) fn new(map: &'a ClusterMap, layout: &'a Layout, profile: ProfileId, space: &Space) -> Self {
+        let mut state = Self::empty(map, layout);
+        let Some(known) = map.profiles.get(&profile) else { return state };
         let held = |drive: Option<DriveId>| {
             layout.find(drive?).filter(|drive| layout.standing(*drive) != Standing::Out)
         };
-        let mut pgs = Vec::with_capacity(map.pgs.len());
         for (id, pg) in map.pgs.iter().filter(|(_, pg)| pg.profile == profile) {
-            let Some(profile) = map.profiles.get(&pg.profile) else { continue };
             let slots: Vec<SlotState> = pg
                 .slots
                 .iter()
@@ -87,23 +95,89 @@ impl<'a> State<'a> {
                     leaving: slot.next.and_then(|_| held(slot.current)),
                 })
                 .collect();
-            slots.iter().filter_map(|slot| slot.place).for_each(|drive| load.add(drive));
-            pgs.push(PgState { id: *id, profile: pg.profile, rule: SpreadRule::of(profile), slots });
+            let bytes = space.sizes.of(*id) / u64::from(known.k());
+            state.pgs.push(PgState { id: *id, profile, rule: SpreadRule::of(known), bytes, slots });
         }
-        Self { map, layout, load, pgs, fixed: 0, limits: None, full: BTreeSet::new() }
+        let (k, of_slots) =
+            (u128::from(known.k()), state.pgs.iter().map(|pg| u128::from(pg.bytes)).sum::<u128>());
+        let shard_len =
+            space.sizes.squares.get(&profile).and_then(|squares| squares.checked_div(of_slots * k * k));
+        state.bytes = Bytes::new(layout, of_slots * u128::from(known.slots()), shard_len.unwrap_or(0));
+        for pg in &state.pgs {
+            for drive in pg.slots.iter().filter_map(|slot| slot.place) {
+                state.load.add(drive);
+                state.bytes.add(drive, pg.bytes);
+            }
+        }
+        let slots: usize = state.pgs.iter().map(|pg| pg.slots.len()).sum();
+        let mean =
+            Fill(Fill::slots(slots as u64).0.checked_div(layout.placeable().count() as u128).unwrap_or(0));
+        let full = space.full.iter().filter_map(|drive| layout.find(*drive)).collect();
+        Self { limits: space.limits(profile, mean), mean, full, ..state }
     }
 
-    pub(super) fn within(self, space: &Space, profile: ProfileId) -> Self {
-        let slots: usize = self.pgs.iter().map(|pg| pg.slots.len()).sum();
-        let mean = Fill::slots(slots as u64).0.checked_div(self.layout.placeable().count() as u128);
-        let full = space.full.iter().filter_map(|drive| self.layout.find(*drive)).collect();
-        Self { limits: space.limits(profile, Fill(mean.unwrap_or_default())), full, ..self }
+    /// New PGs, whose slots have no drive yet. Those that exist do not count: every drive gets its share of the new
+    /// ones, and of the old ones by moves.
+    pub(super) fn of_new(
+        map: &'a ClusterMap,
+        layout: &'a Layout,
+        (profile, known): (ProfileId, &Profile),
+        count: u32,
+    ) -> Self {
+        let empty = |id| PgState {
+            id: PgId(id),
+            profile,
+            rule: SpreadRule::of(known),
+            bytes: 0,
+            slots: (0..known.slots())
+                .map(|_| SlotState { current: None, next: None, place: None, leaving: None })
+                .collect(),
+        };
+        Self { pgs: (0..count).map(empty).collect(), ..Self::empty(map, layout) }
     }
 
-    /// Whether a drive stays within a limit with one more slot.
-    pub(super) fn has_room(&self, drive: DriveIndex, limit: impl Fn(Limits) -> Fill) -> bool {
+    pub(super) fn size(&self, at: SlotAt) -> u64 {
+        self.pgs[at.pg].bytes
+    }
+
+    /// Whether a drive stays within a limit with this slot, by the number of its slots and by their bytes.
+    pub(super) fn has_room(&self, at: SlotAt, drive: DriveIndex, limit: impl Fn(Limits) -> Fill) -> bool {
+        let by_bytes = || Fill(self.bytes.relative(drive, self.size(at), self.mean.0));
         !self.full.contains(&drive)
-            && self.limits.is_none_or(|limits| self.load.fill_after_one_more(drive) <= limit(limits))
+            && self
+                .limits
+                .is_none_or(|limits| self.load.fill_after_one_more(drive).max(by_bytes()) <= limit(limits))
+    }
+
+    /// Whether the drive of a slot is beyond a limit, and would gain by giving it away.
+    pub(super) fn is_overloaded(&self, at: SlotAt, limit: Fill) -> bool {
+        self.slot(at).place.is_some_and(|drive| {
+            self.load.fill(drive) > limit
+                || self.size(at) > 0 && self.bytes.relative(drive, 0, self.mean.0) > limit.0
+        })
+    }
+
+    /// Slots that stay where they are unless something gets better.
+    pub(super) fn may_leave(&self, at: SlotAt) -> bool {
+        let slot = self.slot(at);
+        let placeable = slot.place.is_some_and(|drive| self.layout.standing(drive) == Standing::Placeable);
+        placeable && !slot.is_moving()
+    }
+
+    /// Those slots, by drive.
+    pub(super) fn movable_slots(&self) -> Vec<Vec<SlotAt>> {
+        let mut slots_of = vec![Vec::new(); self.layout.drives.len()];
+        for at in self.open_pgs().flat_map(|pg| self.slots_of(pg)).filter(|at| self.may_leave(*at)) {
+            if let Some(drive) = self.slot(at).place {
+                slots_of[drive.0].push(at);
+            }
+        }
+        slots_of
+    }
+
+    /// Whether a slot could move to this drive without being more crowded.
+    pub(super) fn is_no_worse(&self, at: SlotAt, drive: DriveIndex) -> bool {
+        self.crowding_on(at, drive).is_some_and(|then| self.crowding(at).is_some_and(|now| then <= now))
     }
 
     /// Whether the PG of a slot that stands so survives the loss of the slot's node and domain.
@@ -111,31 +185,15 @@ impl<'a> State<'a> {
         !crowding.over_limit && crowding.same_node < self.pgs[at.pg].rule.limit
     }
 
-    /// New PGs, whose slots have no drive yet; only they may be changed from now on.
-    pub(super) fn add_empty(&mut self, profile: ProfileId, known: &Profile, count: u32) {
-        self.fixed = self.pgs.len();
-        let first = self.map.pgs.last_key_value().map_or(1, |(last, _)| last.0 + 1);
-        let empty = |id| PgState {
-            id: PgId(id),
-            profile,
-            rule: SpreadRule::of(known),
-            slots: (0..known.slots())
-                .map(|_| SlotState { current: None, next: None, place: None, leaving: None })
-                .collect(),
-        };
-        self.pgs.extend((first..).take(usize::try_from(count).expect("a u32 fits in a usize")).map(empty));
-    }
-
-    /// The drives of the PGs that were added.
-    pub(super) fn added(&self) -> impl Iterator<Item = Vec<DriveId>> {
-        self.pgs[self.fixed..]
+    /// The drives of each PG.
+    pub(super) fn places(&self) -> impl Iterator<Item = Vec<DriveId>> {
+        self.pgs
             .iter()
             .map(|pg| pg.slots.iter().filter_map(|slot| Some(self.layout.id(slot.place?))).collect())
     }
 
-    /// The PGs that may be changed.
     pub(super) fn open_pgs(&self) -> std::ops::Range<usize> {
-        self.fixed..self.pgs.len()
+        0..self.pgs.len()
     }
 
     pub(super) fn slots_of(&self, pg: usize) -> impl Iterator<Item = SlotAt> + use<> {
@@ -159,6 +217,12 @@ impl<'a> State<'a> {
     /// Drives that a slot may not have: another slot of its PG is there, or has not left yet.
     fn taken(&self, at: SlotAt) -> Vec<DriveIndex> {
         self.slots_but(at).flat_map(|slot| [slot.place, slot.leaving]).flatten().collect()
+    }
+
+    /// A map of an earlier build can have two slots of a PG on one drive.
+    pub(super) fn shares_drive(&self, at: SlotAt) -> bool {
+        let place = self.slot(at).place;
+        self.slots_but(at).any(|other| other.place == place)
     }
 
     /// How a slot stands where it is.
@@ -194,7 +258,7 @@ impl<'a> State<'a> {
         at: SlotAt,
         limit: impl Fn(Limits) -> Fill,
     ) -> Option<(Crowding, DriveIndex)> {
-        self.pick_among(at, |drive| self.has_room(drive, &limit))
+        self.pick_among(at, |drive| self.has_room(at, drive, &limit))
     }
 
     fn pick_among(
@@ -215,8 +279,27 @@ impl<'a> State<'a> {
     pub(super) fn place(&mut self, at: SlotAt, drive: DriveIndex) {
         if let Some(before) = self.pgs[at.pg].slots[at.slot].place.replace(drive) {
             self.load.remove(before);
+            self.bytes.remove(before, self.size(at));
         }
         self.load.add(drive);
+        self.bytes.add(drive, self.size(at));
+    }
+
+    /// The drive of each slot after the plan. A drive that stays in the PG keeps its slot, so no move depends on
+    /// another one: they begin one at a time, and the next plan may decide otherwise.
+    fn targets(&self, pg: &PgState) -> Vec<Option<DriveId>> {
+        let mut targets =
+            Vec::from_iter(pg.slots.iter().map(|slot| slot.place.map(|drive| self.layout.id(drive))));
+        let moved = Vec::from_iter(
+            (0..targets.len())
+                .filter(|at| !pg.slots[*at].is_moving() && targets[*at] != pg.slots[*at].current),
+        );
+        for &at in moved.iter().filter(|at| pg.slots[**at].current.is_some()) {
+            if let Some(&other) = moved.iter().find(|other| targets[**other] == pg.slots[at].current) {
+                targets.swap(at, other);
+            }
+        }
+        targets
     }
 
     /// The difference to the map. Sorting puts the most urgent first.
@@ -232,8 +315,7 @@ impl<'a> State<'a> {
                 },
             };
             let lost = pg.slots.iter().filter(|slot| urgency(slot) == Urgency::Lost).count();
-            for (index, slot) in (0..).zip(&pg.slots) {
-                let to = slot.place.map(|drive| self.layout.id(drive));
+            for ((index, slot), to) in (0..).zip(&pg.slots).zip(self.targets(pg)) {
                 if slot.is_moving() || to == slot.current {
                     continue;
                 }
