@@ -3,8 +3,10 @@
 //! Owns no state and no randomness: the caller knows what is usable now and brings a random number.
 
 use crate::{
+    crowding::margin,
     load::mix,
     map::{ClusterMap, Domain, PlacementGroup},
+    space::PgSizes,
 };
 use ashlar_types::{DriveId, PgId, Profile, ProfileId};
 use std::collections::BTreeSet;
@@ -44,6 +46,27 @@ pub fn choose_pg(
     let can_stand_in =
         || map.drives_of(profile).filter(|drive| usable(*drive) && !targets(pg).any(|t| t == *drive));
     (usable_slots >= quorum || usable_slots + can_stand_in().take(quorum).count() >= quorum).then_some(id)
+}
+
+/// The lighter of two PGs that [`choose_pg`] draws, so that new ones catch up with old ones. Sizes within a tenth count as
+/// equal: they are seconds old, and following every difference would load the drives unevenly.
+pub fn choose_light_pg(
+    map: &ClusterMap,
+    profile: ProfileId,
+    usable: impl Fn(DriveId) -> bool,
+    sizes: &PgSizes,
+    random: u64,
+) -> Option<PgId> {
+    let is_whole = |id: &PgId| {
+        map.pgs.get(id).is_some_and(|pg| targets(pg).filter(|drive| usable(*drive)).count() == pg.slots.len())
+    };
+    let first = choose_pg(map, profile, &usable, random)?;
+    let (size, other) = (sizes.of(first), mix(random, u64::MAX));
+    if size == 0 || !is_whole(&first) {
+        return Some(first);
+    }
+    let second = choose_pg(map, profile, &usable, other).filter(|id| sizes.of(*id) < size - size / 10);
+    second.filter(is_whole).or(Some(first))
 }
 
 /// PGs of a profile: some drawn, then all in turn from a random one on. Drawing first keeps the PG behind a run
@@ -89,6 +112,21 @@ pub fn handoff(
     map.drives_of(pg.profile)
         .filter(|id| !own.contains(id) && !taken.contains(id) && usable(*id))
         .min_by_key(|id| (used.crowding(map, *id), mix(random, u64::from(id.0))))
+}
+
+/// Whether a chunk with shards only on `holding` would be lost with one rack or zone, although its placement group is
+/// not, and a usable drive could take a missing shard in a domain that has room for it.
+pub fn is_exposed(map: &ClusterMap, pg: PgId, holding: &[DriveId], usable: impl Fn(DriveId) -> bool) -> bool {
+    let Some((pg, profile)) = map.pgs.get(&pg).and_then(|pg| Some((pg, map.profiles.get(&pg.profile)?)))
+    else {
+        return false;
+    };
+    if !profile.domain.is_labelled() || holding.len() >= pg.slots.len() || margin(map, profile, holding) > 0 {
+        return false;
+    }
+    let used = Used::by(map, profile, &holding.iter().copied().collect());
+    let helps = |drive: DriveId| !holding.contains(&drive) && usable(drive) && !used.crowding(map, drive).0;
+    margin(map, profile, &Vec::from_iter(targets(pg))) > 0 && map.drives_of(pg.profile).any(helps)
 }
 
 /// The domains that a chunk already has.

@@ -5,11 +5,13 @@
 //! group, so that a writer with an older map is found out.
 
 use crate::{
+    domains::drives_of_silent_domains,
     map::{ClusterMap, Domain, DriveState, NodeState, PlacementGroup, Slot},
     plan::{Move, plan_within},
+    planted::{Plant, planted},
     space::Space,
 };
-use ashlar_types::{Chunk, DriveId, Interval, PgId, SlotIndex};
+use ashlar_types::{Chunk, DriveId, FailureDomain, Interval, PgId, SlotIndex};
 use std::collections::BTreeSet;
 
 /// Slots that may be under way at a time, those of lost drives not counted: a move that was begun is hard to take back.
@@ -155,8 +157,9 @@ fn change(map: &mut ClusterMap, pg: PgId, change: impl FnOnce(&mut PlacementGrou
     }
 }
 
-/// Counts drives that do not answer since long as lost, and takes those back that do. At most as many failure domains are lost at a time as
-/// the default profile has parity: where more are away, the fault is not theirs. Gives the drives that are away and not counted so.
+/// Marks drives that have long been silent as lost, and takes back those that answer. At most m nodes are lost at a time
+/// (drives, in a cluster of one node), by the smallest m in use: more suggest a common cause. A silent rack or zone is never lost, because its
+/// rebuild would fill the others. Returns the drives that are too many.
 pub fn count_lost(
     map: &mut ClusterMap,
     away: &BTreeSet<DriveId>,
@@ -179,12 +182,13 @@ pub fn count_lost(
     }
     // Those whose data is on other drives again do not count any more.
     let lost = drives.iter().filter(|drive| is(map, drive, DriveState::Lost) && is_placed_on(map, **drive));
-    let mut domains: BTreeSet<Domain> =
-        lost.filter_map(|drive| map.domain_of(*drive, profile.domain)).collect();
-    let mut too_many = Vec::new();
-    for drive in away.iter().filter(|drive| is(map, drive, DriveState::In)).copied().collect::<Vec<_>>() {
-        let Some(domain) = map.domain_of(drive, profile.domain) else { continue };
-        if domains.contains(&domain) || domains.len() < usize::from(profile.m()) {
+    let (level, parity) = (profile.domain.min(FailureDomain::Node), map.smallest_parity().unwrap_or(0));
+    let mut domains: BTreeSet<Domain> = lost.filter_map(|drive| map.domain_of(*drive, level)).collect();
+    let (silent, mut too_many) = (unrebuilt_drives(map, answers), Vec::new());
+    let away = away.difference(&silent).filter(|drive| is(map, drive, DriveState::In));
+    for drive in away.copied().collect::<Vec<_>>() {
+        let Some(domain) = map.domain_of(drive, level) else { continue };
+        if domains.contains(&domain) || domains.len() < usize::from(parity) {
             domains.insert(domain);
             set(map, drive, DriveState::Lost);
         } else {
@@ -192,6 +196,11 @@ pub fn count_lost(
         }
     }
     too_many
+}
+
+/// The drives for which the timer of [`count_lost`] does not run.
+pub fn unrebuilt_drives(map: &ClusterMap, answers: impl Fn(DriveId) -> bool) -> BTreeSet<DriveId> {
+    if planted(Plant::SilentRackRebuilt) { BTreeSet::new() } else { drives_of_silent_domains(map, answers) }
 }
 
 /// Whether a placement group still counts on the drive.
@@ -203,8 +212,13 @@ pub fn is_placed_on(map: &ClusterMap, drive: DriveId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{PROFILE, cluster, with_pgs};
-    use ashlar_types::{FailureDomain, Profile};
+    use crate::{
+        PgSizes,
+        load::mix,
+        plan_moves, set_failure_domain,
+        testing::{PROFILE, TIB, add_drive, cluster, node, with_pgs},
+    };
+    use ashlar_types::{FailureDomain, NodeId, Profile};
 
     fn map() -> ClusterMap {
         let map = with_pgs(cluster(6, 2), Profile::new(2, 2, FailureDomain::Node).unwrap(), 100);
@@ -233,8 +247,51 @@ mod tests {
             if !begin_moves(map) {
                 return;
             }
+            assert_distinct_drives(map);
         }
         panic!("moves do not end");
+    }
+
+    fn assert_distinct_drives(map: &ClusterMap) {
+        for pg in map.pgs.values() {
+            let drives = Vec::from_iter(pg.slots.iter().flat_map(|slot| [slot.current, slot.next]).flatten());
+            assert_eq!(BTreeSet::from_iter(&drives).len(), drives.len(), "{pg:?}");
+        }
+    }
+
+    #[test]
+    fn no_slot_moves_to_a_drive_that_another_slot_has_yet_to_leave() {
+        let mut map = with_pgs(cluster(3, 3), "3+3".parse().unwrap(), 150);
+        map.nodes.extend((1..).zip(["a", "b", "c", "a"]).map(|(id, rack)| (NodeId(id), node(id, rack))));
+        for _ in 0..3 {
+            add_drive(&mut map, NodeId(4), TIB);
+        }
+        // Each change comes before the moves of the last one have ended.
+        for seed in 0..30 {
+            let level = if seed % 6 < 3 { FailureDomain::Rack } else { FailureDomain::Node };
+            set_failure_domain(&mut map, level).unwrap();
+            let bytes = map
+                .pgs
+                .keys()
+                .map(|pg| (*pg, (mix(pg.0.into(), seed) % 8).saturating_sub(5) << 30))
+                .collect();
+            let space = Space { sizes: PgSizes { bytes, ..PgSizes::default() }.into(), ..Space::default() };
+            begin_moves_within(&mut map, &space, Moves::All);
+            assert_distinct_drives(&map);
+            for (id, pg) in map.pgs.clone() {
+                end_moves(&mut map, id, pg.interval);
+            }
+        }
+    }
+
+    #[test]
+    fn of_two_slots_on_one_drive_one_moves_away() {
+        let mut map = with_pgs(cluster(1, 6), Profile::new(2, 2, FailureDomain::Node).unwrap(), 100);
+        change(&mut map, PgId(1), |pg| pg.slots[0] = pg.slots[1]);
+        assert!(begin_moves(&mut map));
+        assert_eq!(plan_moves(&map), []);
+        settle(&mut map);
+        assert_distinct_drives(&map);
     }
 
     #[test]

@@ -1,11 +1,15 @@
 //! How full the drives are, and the limits that this puts on a plan.
 //!
-//! Slots of one profile hold about the same, so a drive's fill follows from its slots, its capacity and the fill of the
-//! whole. A drive's own used space would mislead: it includes the old copies of shards that have just moved away.
+//! A drive's fill follows from its slots, their sizes, its capacity and the fill of the whole. Its own used space would
+//! mislead: it includes the old copies of shards that have just moved away.
 
 use crate::load::Fill;
-use ashlar_types::{DriveId, ProfileId};
-use std::collections::{BTreeMap, BTreeSet};
+use ashlar_types::{DriveId, PgId, ProfileId};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A drive gets no slot that would fill it beyond this percentage, and gives slots away beyond the second.
 const TAKES_PERCENT: u64 = 80;
@@ -24,6 +28,30 @@ pub struct Space {
     pub used_percent: BTreeMap<ProfileId, u64>,
     /// Drives that refuse shards for lack of space.
     pub full: BTreeSet<DriveId>,
+    /// Empty while they are not known: all slots of a profile then count the same.
+    pub sizes: Arc<PgSizes>,
+}
+
+/// The data in placement groups, without parity.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PgSizes {
+    pub bytes: BTreeMap<PgId, u64>,
+    /// The sum of the squared lengths of each profile's chunks.
+    pub squares: BTreeMap<ProfileId, u128>,
+}
+
+impl PgSizes {
+    pub fn of(&self, pg: PgId) -> u64 {
+        self.bytes.get(&pg).copied().unwrap_or(0)
+    }
+
+    /// Whether more than a percent of the bytes differ. Less is not worth a new plan.
+    pub fn differs_from(&self, older: &Self) -> bool {
+        let changed = self.bytes.iter().map(|(pg, bytes)| bytes.abs_diff(older.of(*pg)));
+        let gone = older.bytes.iter().filter(|(pg, _)| !self.bytes.contains_key(pg)).map(|(_, bytes)| *bytes);
+        changed.chain(gone).map(u128::from).sum::<u128>() * 100
+            > older.bytes.values().copied().map(u128::from).sum()
+    }
 }
 
 /// The fills up to which drives take and keep slots.
@@ -69,7 +97,11 @@ mod tests {
     }
 
     fn space(used_percent: u64, full: &[DriveId]) -> Space {
-        Space { used_percent: [(PROFILE, used_percent)].into(), full: full.iter().copied().collect() }
+        Space {
+            used_percent: [(PROFILE, used_percent)].into(),
+            full: full.iter().copied().collect(),
+            ..Space::default()
+        }
     }
 
     fn settle(map: &mut ClusterMap, space: &Space) {
