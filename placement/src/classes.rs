@@ -1,14 +1,14 @@
 //! Changes of the map for storage classes: a class gets a profile, drives get a label.
 //!
-//! Profiles and their placement groups are only ever added: versions name them for as long as they live. Slots on a drive whose
+//! Profiles are only added here: versions name them until `restripe` has re-encoded their data. Slots on a drive whose
 //! label has changed are moved by the plan.
 
 use crate::{
     default_profile::pg_count,
-    map::{ClusterMap, Domain},
-    plan::plan_initial,
+    map::{ClusterMap, Domain, Stage},
+    more_pgs,
 };
-use ashlar_types::{DriveId, PgId, Profile, ProfileId, StorageClass};
+use ashlar_types::{DriveId, Profile, ProfileId, StorageClass};
 use std::collections::BTreeMap;
 
 /// A change would leave a profile with fewer drives than it has slots. The map that was changed is to be dropped.
@@ -32,12 +32,15 @@ pub fn assign_class(
     label: Option<&str>,
 ) -> Result<ProfileId, TooFewDrives> {
     let label_of = |id| map.classes.profile_labels.get(id).map(String::as_str);
-    let known = map.profiles.iter().find(|(id, known)| **known == profile && label_of(*id) == label);
+    let mut open =
+        map.profiles.iter().filter(|(id, _)| matches!(map.stage(**id), None | Some(Stage::Closed)));
+    let known = open.find(|(id, known)| **known == profile && label_of(*id) == label);
     let id = match known {
         Some((id, _)) => *id,
         None => add_profile(map, profile, label),
     };
     check_drives(map, id, profile)?;
+    map.growth.retiring.remove(&id);
     if class == StorageClass::Standard {
         map.default_profile = Some(id);
     } else {
@@ -50,9 +53,8 @@ fn add_profile(map: &mut ClusterMap, profile: Profile, label: Option<&str>) -> P
     let id = ProfileId(map.profiles.last_key_value().map_or(1, |(last, _)| last.0 + 1));
     map.profiles.insert(id, profile);
     map.classes.profile_labels.extend(label.map(|label| (id, label.to_owned())));
-    let pgs = plan_initial(map, id, pg_count(map.drives_of(id).count(), &profile));
-    let first = map.pgs.last_key_value().map_or(1, |(last, _)| last.0 + 1);
-    map.pgs.extend((first..).map(PgId).zip(pgs));
+    let count = pg_count(map.drives_of(id).count(), &profile);
+    more_pgs::add(map, id, count);
     id
 }
 
@@ -69,7 +71,7 @@ pub fn label_drives(
     drives: &[DriveId],
     label: Option<&str>,
 ) -> Result<(), TooFewDrives> {
-    let before: Vec<usize> = map.profiles.keys().map(|id| map.drives_of(*id).count()).collect();
+    let before: Vec<usize> = map.live_profiles().map(|(id, _)| map.drives_of(id).count()).collect();
     for drive in drives {
         match label {
             Some(label) => map.classes.drive_labels.insert(*drive, label.to_owned()),
@@ -78,8 +80,8 @@ pub fn label_drives(
     }
     // A profile that was short of drives before is no reason to refuse the one that mends it.
     let mut shrunk =
-        map.profiles.iter().zip(before).filter(|((id, _), had)| map.drives_of(**id).count() < *had);
-    shrunk.try_for_each(|((id, profile), _)| check_drives(map, *id, *profile))
+        map.live_profiles().zip(before).filter(|((id, _), had)| map.drives_of(*id).count() < *had);
+    shrunk.try_for_each(|((id, profile), _)| check_drives(map, id, profile))
 }
 
 fn check_drives(map: &ClusterMap, id: ProfileId, profile: Profile) -> Result<(), TooFewDrives> {
