@@ -2,7 +2,10 @@
 //!
 //! A value, not a service: whoever changes it makes the next one and proposes it with the epoch it was made from.
 
+mod difference;
 mod kept;
+
+pub use difference::MapDifference;
 
 use ashlar_types::{
     ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Incarnation, Interval, MapEpoch, NodeId, PgId,
@@ -30,6 +33,40 @@ pub struct ClusterMap {
     pub read_grace_ms: u64,
     /// Empty below feature level 4.
     pub classes: Classes,
+    /// Empty below feature level 5.
+    pub growth: Growth,
+}
+
+/// The state of changes to what `bootstrap` chose.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Growth {
+    /// The labels in the configuration of each node that an operator has given other labels.
+    pub configured_labels: BTreeMap<NodeId, Labels>,
+    /// Profiles whose data is being re-encoded, or has been.
+    pub retiring: BTreeMap<ProfileId, Retiring>,
+    /// The highest number of a placement group when some were last removed.
+    pub last_pg: u32,
+    /// Metadata groups that are starting. They hold nothing until they are opened, which moves them to `groups`.
+    pub new_groups: BTreeMap<GroupId, Group>,
+    /// The highest number that an added metadata group has had.
+    pub last_group: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retiring {
+    pub stage: Stage,
+    /// The profile that the operator chose. Objects of other classes go to their own.
+    pub successor: ProfileId,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// No class has the profile, and its data is re-encoded. A class can still get it back.
+    Closed,
+    /// The same for good: groups may refuse writes that name it.
+    Sealed,
+    /// Its placement groups are gone. The entry stays, because garbage and running reads name it.
+    Retired,
 }
 
 /// Storage classes with profiles of their own, and the drives that are set apart for profiles.
@@ -62,9 +99,21 @@ pub struct Node {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Labels {
-    /// Empty: not told.
+    /// Empty: not set.
     pub rack: String,
     pub zone: String,
+}
+
+impl Labels {
+    /// `None` if it is not set, or the level has no labels.
+    pub fn of(&self, level: FailureDomain) -> Option<&str> {
+        let label = match level {
+            FailureDomain::Drive | FailureDomain::Node => "",
+            FailureDomain::Rack => &self.rack,
+            FailureDomain::Zone => &self.zone,
+        };
+        (!label.is_empty()).then_some(label)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +195,7 @@ impl ClusterMap {
             feature_level: 1,
             read_grace_ms: READ_GRACE_MS,
             classes: Classes::default(),
+            growth: Growth::default(),
         }
     }
 
@@ -190,10 +240,18 @@ impl ClusterMap {
         if self.nodes.values().filter(|node| node.state != NodeState::Out).count() < 2 {
             return FailureDomain::Drive;
         }
-        match self.default_profile.and_then(|id| self.profiles.get(&id)).map(|profile| profile.domain) {
-            None | Some(FailureDomain::Drive) => FailureDomain::Node,
-            Some(wider) => wider,
-        }
+        self.failure_domain().max(FailureDomain::Node)
+    }
+
+    /// The level over which shards and voters are spread.
+    pub fn failure_domain(&self) -> FailureDomain {
+        let standard = self.default_profile.and_then(|id| self.profiles.get(&id));
+        standard.map_or(FailureDomain::Node, |profile| profile.domain)
+    }
+
+    /// Nodes that were not removed.
+    pub fn nodes_in_service(&self) -> impl Iterator<Item = (NodeId, &Node)> {
+        self.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, node)| (*id, node))
     }
 
     /// Whether the drive was removed, by itself or with its node, or is not in the map at all.
@@ -204,16 +262,14 @@ impl ClusterMap {
 
     /// What a drive shares its fate with at a level; nodes that carry no label of that level stand alone.
     pub fn domain_of(&self, drive: DriveId, level: FailureDomain) -> Option<Domain> {
-        let (id, node) = self.drive_node(drive)?;
-        let labelled = |label: &str| {
-            if label.is_empty() { Domain::Node(id) } else { Domain::Label(label.to_owned()) }
-        };
-        Some(match level {
-            FailureDomain::Drive => Domain::Drive(drive),
-            FailureDomain::Node => Domain::Node(id),
-            FailureDomain::Rack => labelled(&node.labels.rack),
-            FailureDomain::Zone => labelled(&node.labels.zone),
-        })
+        let (node, _) = self.drive_node(drive)?;
+        Some(if level == FailureDomain::Drive { Domain::Drive(drive) } else { self.node_domain(node, level) })
+    }
+
+    /// The same for a node, which is its own domain below the level of racks.
+    pub fn node_domain(&self, id: NodeId, level: FailureDomain) -> Domain {
+        let label = self.nodes.get(&id).and_then(|node| node.labels.of(level));
+        label.map_or(Domain::Node(id), |label| Domain::Label(label.to_owned()))
     }
 }
 
@@ -224,6 +280,9 @@ pub enum Domain {
     Node(NodeId),
     Label(String),
 }
+
+/// Map epochs of one history: more than a cluster has changes of its map.
+pub const HISTORY_EPOCHS: u64 = 1 << 20;
 
 /// One hour: longer than any GET that makes progress.
 pub const READ_GRACE_MS: u64 = 3_600_000;

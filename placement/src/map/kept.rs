@@ -1,7 +1,7 @@
-//! The encoding of a map. One without classes has the bytes that the first release reads; classes travel in a further variant of
-//! the phase, which that release refuses rather than overlooks.
+//! The encoding of a map. One without classes has the bytes that the first release reads; later fields travel in further variants of
+//! the phase, which older releases refuse rather than overlook.
 
-use super::{Classes, ClusterMap, Drive, Group, Node, Phase, PlacementGroup};
+use super::{Classes, ClusterMap, Drive, Group, Growth, Node, Phase, PlacementGroup};
 use ashlar_types::{ClusterId, DriveId, GroupId, MapEpoch, NodeId, PgId, Profile, ProfileId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{borrow::Cow, collections::BTreeMap};
@@ -26,11 +26,15 @@ enum KeptPhase<'a> {
     Forming,
     Ready,
     WithClasses(Phase, Cow<'a, Classes>),
+    WithGrowth(Phase, Cow<'a, Classes>, Cow<'a, Growth>),
 }
 
 impl Serialize for ClusterMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let phase = match self.phase {
+            phase if self.growth != Growth::default() => {
+                KeptPhase::WithGrowth(phase, Cow::Borrowed(&self.classes), Cow::Borrowed(&self.growth))
+            }
             phase if self.classes != Classes::default() => {
                 KeptPhase::WithClasses(phase, Cow::Borrowed(&self.classes))
             }
@@ -57,10 +61,11 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let kept = Kept::deserialize(deserializer)?;
-        let (phase, classes) = match kept.phase {
-            KeptPhase::Forming => (Phase::Forming, Classes::default()),
-            KeptPhase::Ready => (Phase::Ready, Classes::default()),
-            KeptPhase::WithClasses(phase, classes) => (phase, classes.into_owned()),
+        let (phase, classes, growth) = match kept.phase {
+            KeptPhase::Forming => (Phase::Forming, Cow::default(), Cow::default()),
+            KeptPhase::Ready => (Phase::Ready, Cow::default(), Cow::default()),
+            KeptPhase::WithClasses(phase, classes) => (phase, classes, Cow::default()),
+            KeptPhase::WithGrowth(phase, classes, growth) => (phase, classes, growth),
         };
         Ok(Self {
             cluster: kept.cluster,
@@ -74,7 +79,8 @@ impl<'de> Deserialize<'de> for ClusterMap {
             groups: kept.groups.into_owned(),
             feature_level: kept.feature_level,
             read_grace_ms: kept.read_grace_ms,
-            classes,
+            classes: classes.into_owned(),
+            growth: growth.into_owned(),
         })
     }
 }
