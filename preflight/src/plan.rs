@@ -87,6 +87,11 @@ impl Cluster {
         self.object_bytes as f64 <= INLINE_BYTES
     }
 
+    /// Of one replica of all objects.
+    pub fn metadata_bytes(&self) -> u64 {
+        whole(Self { groups: 1, ..*self }.plan().node_metadata_disk_bytes as f64 / METADATA_HEADROOM)
+    }
+
     pub fn plan(&self) -> Plan {
         let (nodes, drives) = (f64::from(self.nodes), f64::from(self.drives_per_node));
         let (k, slots, size) =
