@@ -6,7 +6,7 @@ use ashlar_catalog::{
     command::{Command, FEATURE_LEVEL_GUARDS, Outcome, SystemCommand},
     query::{Answer, Query},
 };
-use ashlar_metadata::MetadataClient;
+use ashlar_metadata::ranges::Router;
 use ashlar_placement::ClusterMap;
 use ashlar_s3api::actor::actor;
 use ashlar_types::{BucketId, GroupId, RequestId};
@@ -18,13 +18,13 @@ const NODE: &str = "node";
 const DEADLINE: Duration = Duration::from_secs(5);
 
 pub struct Audited {
-    inner: Arc<MetadataClient>,
+    inner: Arc<Router>,
     log: Arc<AuditLog>,
 }
 
 impl fmt::Debug for Audited {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Audited").field("inner", &self.inner).finish_non_exhaustive()
+        f.debug_struct("Audited").finish_non_exhaustive()
     }
 }
 
@@ -36,7 +36,7 @@ impl AuditLog {
 }
 
 impl Audited {
-    pub fn new(inner: Arc<MetadataClient>, log: Arc<AuditLog>) -> Arc<Self> {
+    pub fn new(inner: Arc<Router>, log: Arc<AuditLog>) -> Arc<Self> {
         Arc::new(Self { inner, log })
     }
 
@@ -87,6 +87,10 @@ impl MetadataApi for Audited {
             self.name_bucket(change).await;
             if let Command::System(SystemCommand::UpdateMap { map: after, .. }) = &command {
                 change["UpdateMap"]["to"] = map::difference(&*self.newest_map().await, after);
+            } else if let Command::System(SystemCommand::ChangeMap(difference)) = &command {
+                let before = self.newest_map().await;
+                change["UpdateMap"]["to"] =
+                    map::difference(&before, &difference.apply(ClusterMap::clone(&before)));
             }
         }
         let outcome = self.inner.propose(group, request, command, deadline).await;
@@ -99,6 +103,10 @@ impl MetadataApi for Audited {
 
     async fn query(&self, group: GroupId, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {
         self.inner.query(group, query, deadline).await
+    }
+
+    async fn home(&self, group: GroupId, bucket: BucketId) -> Result<GroupId, MetadataError> {
+        self.inner.home(group, bucket).await
     }
 
     async fn local_system(&self, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {

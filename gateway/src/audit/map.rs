@@ -17,7 +17,9 @@ fn facts(map: &ClusterMap) -> BTreeMap<String, Value> {
         (format!("voters of group {id}"), group.voters.iter().map(|voter| voter.node.0).collect())
     });
     let level = ("feature level".to_owned(), json!(map.feature_level));
-    settings.chain(nodes).chain(drives).chain(groups).chain([level]).collect()
+    let retiring =
+        map.growth.retiring.iter().map(|(id, retiring)| (format!("profile {id}"), json!(retiring.stage)));
+    settings.chain(retiring).chain(nodes).chain(drives).chain(groups).chain([level]).collect()
 }
 
 /// The new value of each fact that differs; `null` for a removed one.

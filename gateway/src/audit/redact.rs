@@ -121,6 +121,9 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
     if let SystemCommand::UpdateMap { map, .. } = command {
         return is_requested.then(|| json!({ "UpdateMap": { "epoch": map.epoch } }));
     }
+    if let SystemCommand::ChangeMap(difference) = command {
+        return is_requested.then(|| json!({ "UpdateMap": { "epoch": difference.epoch } }));
+    }
     if let SystemCommand::JoinNode(join) = command {
         return Some(json!({ "JoinNode": { "rpc": join.rpc, "s3": join.s3, "drives": join.drives.len() } }));
     }
