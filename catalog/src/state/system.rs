@@ -2,11 +2,11 @@
 
 use super::apply::{Applied, Apply};
 use crate::{
-    command::{Done, Refusal},
+    command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
     tables,
 };
 use ashlar_kv::Table;
-use ashlar_placement::{ClusterMap, Group};
+use ashlar_placement::{ClusterMap, Group, MapDifference};
 use ashlar_types::{GroupId, MapEpoch, ReplicaId, Revision};
 
 impl Apply<'_> {
@@ -20,7 +20,16 @@ impl Apply<'_> {
     }
 
     pub(super) fn update_map(&mut self, expected: MapEpoch, map: &ClusterMap) -> Applied {
-        let known = self.current_map()?;
+        self.replace_map(self.current_map()?, expected, map.clone())
+    }
+
+    pub(super) fn change_map(&mut self, difference: &MapDifference) -> Applied {
+        let known = self.current_map()?.filter(|known| known.feature_level >= FEATURE_LEVEL_GUARDS);
+        let next = difference.apply(known.clone().ok_or(Refusal::NotUnderstood)?);
+        self.replace_map(known, difference.base, next)
+    }
+
+    fn replace_map(&mut self, known: Option<ClusterMap>, expected: MapEpoch, map: ClusterMap) -> Applied {
         let epoch = known.as_ref().map_or(MapEpoch(0), |known| known.epoch);
         let known = known.filter(|known| {
             known.epoch == expected && map.cluster == known.cluster && map.epoch == MapEpoch(expected.0 + 1)
@@ -31,7 +40,7 @@ impl Apply<'_> {
                 return Err(Refusal::GroupForgotten { group: *id }.into());
             }
         }
-        self.put_map(map.clone())
+        self.put_map(map)
     }
 
     /// Refused unless the replica is newer than every one that the map lists on its node.

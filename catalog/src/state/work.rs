@@ -8,6 +8,7 @@
 //! `garbage_uncounted`.
 
 mod layouts;
+pub(super) mod pg_sizes;
 mod size;
 
 use super::{
