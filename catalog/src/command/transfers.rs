@@ -11,6 +11,9 @@ pub enum TransferKind {
     Restore,
     /// The end of the blobs that a transition has replaced. The row has the time of the transition, and waits for backups.
     Release,
+    /// The re-encoding of blobs in a closed profile. It has no queue: their rows in `Reverse` are the work that is left.
+    /// This kind exists from feature level 5 on.
+    Restripe,
 }
 
 /// A row of a queue: a version that is to be looked at from a time on.

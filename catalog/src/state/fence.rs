@@ -68,12 +68,16 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    /// What of a write may count. Refused with `Retry` if a chunk has too few shards left, and with `Expired` if a blob
+    /// The content of a write without its superseded shards. Refused with `Retry` if a chunk has too few shards left or a
+    /// sealed profile, and with `Expired` if a blob
     /// was begun so long ago that its shards may be deleted as orphans.
     pub(super) fn fenced<'c>(&self, content: &'c Content) -> Applied<Fenced<'c>> {
         let floor = self.group.floor();
         if content.manifest.blobs().any(|blob| blob.group == self.id && blob.write_epoch < floor) {
             return Err(Refusal::Expired.into());
+        }
+        if self.names_refused_profile(content) {
+            return Err(Refusal::Retry.into());
         }
         let mut superseded = BTreeMap::new();
         for blob in content.manifest.blobs() {

@@ -6,7 +6,7 @@
 //!
 //! Invariants (`verify` checks them in tests):
 //!  - a version has restored copies only while it is being restored, or is; then it has a row, and once restored a copy of every blob;
-//!  - a blob that a transition replaces stays as a former copy, with a row of the transition or of its release;
+//!  - a blob that a transition or `restripe` replaces stays as a former copy, with a row of the transition or of its release;
 //!  - copies are named like other blobs, so that repair and moves take care of them.
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
     record,
 };
 use crate::{
-    command::{Done, Refusal, Transfer, TransferBlob, TransferKind},
+    command::{Done, FEATURE_LEVEL_GUARDS, Refusal, Transfer, TransferBlob, TransferKind},
     query::Transferred,
     tables::{
         self,
@@ -119,12 +119,19 @@ impl Apply<'_> {
                     .map_err(StateError::from)?
                     .is_some() =>
             {
-                copies.former.push((self.now(), std::mem::replace(entry, new.clone())));
+                self.keep_former(&mut copies, std::mem::replace(entry, new.clone()));
+            }
+            TransferKind::Restripe if self.group.feature_level >= FEATURE_LEVEL_GUARDS => {
+                self.queue_release(transfer);
+                self.keep_former(&mut copies, std::mem::replace(entry, new.clone()));
             }
             TransferKind::Restore if found.is_restoring() && !copies.restored.contains_key(&index) => {
                 copies.restored.insert(index, new.clone());
             }
-            TransferKind::Transition | TransferKind::Restore | TransferKind::Release => {
+            TransferKind::Transition
+            | TransferKind::Restore
+            | TransferKind::Release
+            | TransferKind::Restripe => {
                 return Err(Refusal::Conflict.into());
             }
         }
@@ -134,11 +141,23 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
+    fn keep_former(&mut self, copies: &mut Copies, entry: ManifestEntry) {
+        let former = [(self.now(), entry)];
+        self.count_former(&former, u64::saturating_add);
+        copies.former.extend(former);
+    }
+
     pub(super) fn end_transfer(&mut self, transfer: &Transfer, class: StorageClass) -> Applied {
         if transfer.due > self.now() {
             return Err(Refusal::Conflict.into());
         }
-        let next = match (transfer.kind, subject(&self.tables, transfer)?) {
+        let found = match self.share(transfer.bucket)? {
+            Some(share) if share.is_in_transit(transfer.key.as_str()) => return Err(Refusal::Conflict.into()),
+            // The key's new owner has a row of its own.
+            Some(share) if !share.owns(transfer.key.as_str()) => None,
+            Some(_) | None => subject(&self.tables, transfer)?,
+        };
+        let next = match (transfer.kind, found) {
             (TransferKind::Transition, Some((found, _))) if found.object.metadata.class() != class => {
                 return Err(Refusal::Conflict.into());
             }
@@ -152,7 +171,7 @@ impl Apply<'_> {
                 self.release(transfer, &found, record)?;
                 None
             }
-            (_, None) => None,
+            (TransferKind::Restripe, Some(_)) | (_, None) => None,
         };
         self.remove(Table::Due, tables::transfer(transfer));
         if let Some((kind, due)) = next {
@@ -166,6 +185,7 @@ impl Apply<'_> {
         let mut copies = record.copies()?;
         let over = copies.former.partition_point(|(replaced, _)| *replaced <= transfer.due);
         if over > 0 {
+            self.count_former(&copies.former[..over], u64::saturating_sub);
             self.discard_copies(found, copies.former.drain(..over).map(|(_, entry)| entry))?;
             record.set_copies(&copies);
             self.put_manifest(manifest_row(transfer), record)?;
@@ -242,7 +262,7 @@ impl Reader<'_> {
         let Some((found, record)) = subject(self.kv, transfer)? else { return Ok(Transferred::default()) };
         let class = found.object.metadata.class();
         let done = match transfer.kind {
-            TransferKind::Transition => Copies::default(),
+            TransferKind::Transition | TransferKind::Restripe => Copies::default(),
             TransferKind::Restore if found.is_restoring() => record.copies()?,
             TransferKind::Restore | TransferKind::Release => {
                 return Ok(Transferred { class, entries: Vec::new() });

@@ -1,0 +1,169 @@
+//! Re-striping: the versions with blobs in a closed profile, the old copies that re-encoding leaves, and the fence that
+//! ends a profile. From feature level 5 on.
+//!
+//! The rows of `Reverse` are the queue. Every commit writes them, they name the profile through their placement group,
+//! and they go only with their blob. So no write can land behind a walk unnoticed, and an empty index after the fence
+//! proves that the profile is unused.
+
+use super::{
+    StateError,
+    apply::{Applied, Apply},
+    query::{Reader, rows_max},
+    repair::{Named, named},
+    transfers::Located,
+};
+use crate::{
+    command::{Done, Refusal, Transfer, TransferKind, Walk},
+    encoding::{decode, encode},
+    query::{OldCopies, RestripePage, ReversePosition, ReverseRow},
+    tables::{self, record::WorkRecord},
+};
+use ashlar_kv::Table;
+use ashlar_placement::planted::{Plant, planted};
+use ashlar_types::{Content, ManifestEntry, PgId, ProfileId, Sequence, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Tags of the fields of the [`WorkRecord`].
+const FORMER: u32 = 3;
+const REFUSED: u32 = 4;
+/// The blobs of a version that are replaced within so many milliseconds share a release, which reads its whole manifest.
+const RELEASE_STEP_MS: u64 = 10_000;
+
+/// The lengths of former copies by profile, counted from the group's first re-encoding on.
+#[derive(Serialize, Deserialize)]
+struct Former {
+    since: Timestamp,
+    bytes: BTreeMap<ProfileId, u64>,
+}
+
+impl WorkRecord {
+    fn former(&self) -> Option<Former> {
+        decode(self.kept.get(FORMER)?).ok()
+    }
+
+    pub(super) fn refused(&self) -> BTreeSet<ProfileId> {
+        self.kept.get(REFUSED).and_then(|field| decode(field).ok()).unwrap_or_default()
+    }
+}
+
+impl Apply<'_> {
+    pub(super) fn refuse_profile(&mut self, profile: ProfileId) -> Applied {
+        let work = self.work.as_mut().ok_or(Refusal::NotUnderstood)?;
+        let mut refused = work.refused();
+        refused.insert(profile);
+        work.kept.put(REFUSED, encode(&refused));
+        Ok(Done::Nothing)
+    }
+
+    pub(super) fn names_refused_profile(&self, content: &Content) -> bool {
+        let refused = self.work.as_ref().map(WorkRecord::refused).unwrap_or_default();
+        content.manifest.blobs().any(|blob| refused.contains(&blob.profile))
+            && !planted(Plant::SealedProfileAccepted)
+    }
+
+    /// For a blob of the version that is re-encoded now.
+    pub(super) fn queue_release(&mut self, transfer: &Transfer) {
+        let since = self.now();
+        if let Some(work) = self.work.as_mut().filter(|work| !work.kept.has(FORMER)) {
+            work.kept.put(FORMER, encode(&Former { since, bytes: BTreeMap::new() }));
+        }
+        let due = Timestamp(since.0.checked_next_multiple_of(RELEASE_STEP_MS).unwrap_or(u64::MAX));
+        self.queue_transfer(&Transfer { kind: TransferKind::Release, due, ..transfer.clone() });
+    }
+
+    /// For former copies that begin (`saturating_add`) or end (`saturating_sub`).
+    pub(super) fn count_former(
+        &mut self,
+        copies: &[(Timestamp, ManifestEntry)],
+        change: fn(u64, u64) -> u64,
+    ) {
+        let Some(work) = self.work.as_mut().filter(|_| !copies.is_empty()) else { return };
+        let Some(mut former) = work.former() else { return };
+        for blob in copies
+            .iter()
+            .filter(|(replaced, _)| *replaced >= former.since)
+            .filter_map(|(_, entry)| entry.blob())
+        {
+            let sum = former.bytes.entry(blob.profile).or_default();
+            *sum = change(*sum, blob.len);
+        }
+        former.bytes.retain(|_, sum| *sum > 0);
+        work.kept.put(FORMER, encode(&former));
+    }
+}
+
+/// The owner of a chunk in a closed profile.
+enum Holder {
+    /// With its size.
+    Version(Sequence, u64),
+    /// An unfinished upload or a restored copy, which end by themselves.
+    Temporary,
+    /// An old copy that waits for its release.
+    Former,
+}
+
+impl Reader<'_> {
+    pub(super) fn old_copies(&self) -> Result<OldCopies, StateError> {
+        let work = self.work_record()?.unwrap_or_default();
+        let first = self.transfers(TransferKind::Release, Timestamp(u64::MAX - 1), None, 1)?;
+        Ok(OldCopies {
+            former: work.former().map(|former| former.bytes).unwrap_or_default(),
+            garbage: work.garbage_size().unwrap_or_default(),
+            oldest: first.first().map(|row| row.due),
+        })
+    }
+
+    /// Looks at `limit` chunks at most, and ends after the version with which the page reaches `bytes`.
+    pub(super) fn restripes(
+        &self,
+        pgs: &[PgId],
+        mut after: Option<ReversePosition>,
+        (limit, mut bytes): (u32, u64),
+    ) -> Result<RestripePage, StateError> {
+        let (mut page, mut left, mut seen) =
+            (RestripePage::default(), rows_max(limit).max(1), BTreeSet::new());
+        for &pg in pgs {
+            for row in self.reverse(pg, after.take(), u32::try_from(left).unwrap_or(limit))? {
+                page.next = Walk::At { pg, after: Some(row.position) };
+                match self.holder(&row)? {
+                    Holder::Version(sequence, size)
+                        if seen.insert((row.bucket, row.key.clone(), sequence)) =>
+                    {
+                        let (kind, due) = (TransferKind::Restripe, Timestamp(0));
+                        page.versions.push(Transfer {
+                            kind,
+                            due,
+                            bucket: row.bucket,
+                            key: row.key,
+                            sequence,
+                        });
+                        bytes = bytes.saturating_sub(size);
+                    }
+                    Holder::Temporary => page.temporary = Some(row),
+                    Holder::Version(..) | Holder::Former => {}
+                }
+                left -= 1;
+                if left == 0 || bytes == 0 {
+                    return Ok(page);
+                }
+            }
+        }
+        Ok(RestripePage { next: Walk::Ended, ..page })
+    }
+
+    fn holder(&self, ReverseRow { position, bucket, key }: &ReverseRow) -> Result<Holder, StateError> {
+        let id = position.chunk.blob;
+        let is_it = |entry: &ManifestEntry| entry.blob().is_some_and(|blob| blob.id == id);
+        let Some(Named::Version { page, copies }) = named(self.kv, *bucket, key, position.owner, id)? else {
+            return Ok(Holder::Temporary);
+        };
+        if !page.record.manifest.entries.iter().any(is_it) {
+            return Ok(if copies.restored.values().any(is_it) { Holder::Temporary } else { Holder::Former });
+        }
+        let sequence = self.record(Table::Owners, &tables::owner(*bucket, key, position.owner))?;
+        let sequence = sequence.ok_or(StateError::MissingRow { table: Table::Owners })?;
+        let size = Located::find(self.kv, *bucket, key, sequence)?.map_or(0, |found| found.object.size);
+        Ok(Holder::Version(sequence, size))
+    }
+}
