@@ -16,6 +16,7 @@ use crate::{
     encoding::{Row, encode_row},
     notify::Target,
     planted::{Plant, planted},
+    ranges::planted as ranges,
     tables::{
         self,
         record::{BucketRecord, CounterRecord, GroupRecord, OutcomeRecord, WorkRecord},
@@ -144,6 +145,10 @@ impl<'a> Apply<'a> {
             if request.write_epoch < self.group.floor() && !planted(Plant::ExpiredCommandApplied) {
                 return Ok(Err(Refusal::Expired));
             }
+            if ranges::planted(ranges::Plant::OwnerBeforeOutcome) && self.check_owner(&entry.command).is_err()
+            {
+                return Ok(Err(Refusal::NotOwner));
+            }
             if !self.recent.is_new(request, &self.tables)?
                 && let Some(known) =
                     record::<OutcomeRecord>(&self.tables, Table::Requests, &tables::request(request))?
@@ -169,6 +174,12 @@ impl<'a> Apply<'a> {
             Ok(done) => Ok(done),
             // Shards of blobs that are too old are the sweep's: it may have deleted some already.
             Err(Halt::Refused(Refusal::Expired)) => Err(Refusal::Expired),
+            // The proposer sends the same blobs again.
+            Err(Halt::Refused(refusal @ (Refusal::NotOwner | Refusal::AllowanceExceeded(_))))
+                if !ranges::planted(ranges::Plant::NotOwnerFreesBlobs) =>
+            {
+                Err(refusal)
+            }
             Err(Halt::Refused(refusal)) => {
                 self.garbage.extend(blobs_of(&entry.command).cloned());
                 Err(refusal)
@@ -193,6 +204,7 @@ impl<'a> Apply<'a> {
         if command.feature_level() > self.group.feature_level {
             return Err(Refusal::NotUnderstood.into());
         }
+        self.check_owner(command)?;
         match command {
             Command::System(command) if self.id == GroupId::SYSTEM => self.system(command),
             Command::Partition(command) if self.id != GroupId::SYSTEM => self.partition(command),
@@ -225,6 +237,7 @@ impl<'a> Apply<'a> {
         match command {
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
+            SystemCommand::ChangeMap(difference) => self.change_map(difference),
             SystemCommand::ListRecovered { group, replica } => self.list_recovered(*group, *replica),
             SystemCommand::Rights(change) => self.change_rights(change),
             SystemCommand::PutTarget { name, config, secret, replace } => self.put_target(
@@ -279,7 +292,7 @@ impl<'a> Apply<'a> {
         }
     }
 
-    fn partition(&mut self, command: &PartitionCommand) -> Applied {
+    pub(super) fn partition(&mut self, command: &PartitionCommand) -> Applied {
         match command {
             PartitionCommand::Caused { cause, command } => {
                 self.cause = Some(cause.clone());
@@ -315,6 +328,12 @@ impl<'a> Apply<'a> {
             PartitionCommand::FillSlot(fill) => self.fill_slot(fill),
             PartitionCommand::FillSlots(slots) => self.fill_slots(slots),
             PartitionCommand::FillMisplaced(slots) => self.fill_misplaced(slots),
+            PartitionCommand::Home { bucket, command } => self.home_command(*bucket, command),
+            PartitionCommand::Share { bucket, command } => self.share_command(*bucket, command),
+            PartitionCommand::ForAllRanges(command) => self.for_all_ranges(command),
+            PartitionCommand::PauseSlices { holder, for_ms } => self.pause_slices(*holder, *for_ms),
+            PartitionCommand::CountSizes => self.count_sizes(),
+            PartitionCommand::RefuseProfile(profile) => self.refuse_profile(*profile),
             PartitionCommand::KeepShards(shards) => self.keep_shards(shards),
             PartitionCommand::ReportSlots { bucket, key, owner, slots } => {
                 self.report_slots(*bucket, key, *owner, slots)
@@ -478,7 +497,7 @@ impl<'a> Apply<'a> {
 
 /// What becomes garbage if the command is refused.
 #[allow(clippy::wildcard_enum_match_arm, reason = "no other command brings blobs")]
-fn blobs_of(command: &Command) -> impl Iterator<Item = &Blob> {
+pub(super) fn blobs_of(command: &Command) -> impl Iterator<Item = &Blob> {
     let command =
         if let Command::Partition(command) = command { Some(command.without_cause()) } else { None };
     let content = command.and_then(|command| match command {

@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 const ROWS_MAX: usize = 10_000;
 
 pub(super) struct Reader<'a> {
-    id: GroupId,
+    pub(super) id: GroupId,
     pub(super) kv: &'a dyn KvRead,
 }
 
@@ -37,7 +37,14 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn answer(&self, state: &StateMachine, query: &Query) -> Result<Answer, StateError> {
+        if self.can_answer(query)? { self.answer_here(state, query) } else { Ok(Answer::NotOwner) }
+    }
+
+    /// Answers from this group's rows, whichever group owns the keys.
+    pub(super) fn answer_here(&self, state: &StateMachine, query: &Query) -> Result<Answer, StateError> {
         Ok(match query {
+            Query::Ranges { query } => Answer::Ranges(self.ranges(&state.sampler, query)?),
+            Query::OfShare { bucket, from, query } => self.of_share(state, *bucket, from, query)?,
             Query::Map => Answer::Map(self.record(Table::Map, tables::MAP)?.map(Box::new)),
             Query::Bucket { name } => {
                 Answer::Bucket(self.record(Table::Directory, &tables::directory_name(name))?)
@@ -139,6 +146,11 @@ impl<'a> Reader<'a> {
                 let work: Option<WorkRecord> = self.record(Table::Meta, tables::WORK)?;
                 Answer::GarbageSize(work.and_then(|work| work.garbage_size()))
             }
+            Query::PgSizes { from, limit } => Answer::PgSizes(self.pg_sizes(*from, *limit)?),
+            Query::Restripes { pgs, after, limit, bytes } => {
+                Answer::Restripes(self.restripes(pgs, *after, (*limit, *bytes))?)
+            }
+            Query::OldCopies => Answer::OldCopies(self.old_copies()?),
             Query::Layouts => Answer::Layouts(self.layouts()?),
             Query::LeftShards { shards } => Answer::LeftShards(self.left_shards(shards)?),
             Query::GarbageAfter { before, after, limit } => {
@@ -179,7 +191,7 @@ impl<'a> Reader<'a> {
         self.record(Table::Buckets, &tables::bucket(bucket))
     }
 
-    fn counters(&self, bucket: BucketId) -> Result<Counters, StateError> {
+    pub(super) fn counters(&self, bucket: BucketId) -> Result<Counters, StateError> {
         let record: Option<CounterRecord> = self.record(Table::Counters, &tables::bucket(bucket))?;
         Ok(record.unwrap_or_default().counters)
     }

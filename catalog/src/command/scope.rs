@@ -1,0 +1,114 @@
+//! The keys that a command is about, which decide the group that may apply it.
+
+use super::{ContentWrite, PartitionCommand};
+use crate::{import::ImportCommand, notify::NotifyCommand, replication::ReplicationCommand};
+use ashlar_types::{BucketId, ObjectKey};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope<'a> {
+    Key(BucketId, &'a ObjectKey),
+    /// Several keys, which may have different owners.
+    Keys(BucketId),
+    /// All keys, or the settings.
+    Bucket(BucketId),
+    /// The rows that the group itself has.
+    Group,
+}
+
+impl Scope<'_> {
+    pub fn bucket(self) -> Option<BucketId> {
+        match self {
+            Self::Key(bucket, _) | Self::Keys(bucket) | Self::Bucket(bucket) => Some(bucket),
+            Self::Group => None,
+        }
+    }
+}
+
+impl PartitionCommand {
+    pub fn scope(&self) -> Scope<'_> {
+        match self {
+            Self::Caused { command, .. } => command.scope(),
+            Self::PutVersion(put) => Scope::Key(put.bucket, &put.key),
+            Self::PutPart(part) => Scope::Key(part.bucket, &part.key),
+            Self::AppendVersion(append) => Scope::Key(append.bucket, &append.key),
+            Self::TransferBlob(blob) => Scope::Key(blob.transfer.bucket, &blob.transfer.key),
+            Self::CrowdedWrite(crowded) => match &crowded.write {
+                ContentWrite::PutVersion(put) => Scope::Key(put.bucket, &put.key),
+                ContentWrite::PutPart(part) => Scope::Key(part.bucket, &part.key),
+                ContentWrite::AppendVersion(append) => Scope::Key(append.bucket, &append.key),
+                ContentWrite::TransferBlob(blob) => Scope::Key(blob.transfer.bucket, &blob.transfer.key),
+            },
+            Self::CreateUpload(create) => Scope::Key(create.bucket, &create.key),
+            Self::BeginUpload(begin) => Scope::Key(begin.create.bucket, &begin.create.key),
+            Self::CompleteUpload(complete) => Scope::Key(complete.bucket, &complete.key),
+            Self::ChangeVersion(change) => Scope::Key(change.bucket, &change.key),
+            Self::AbortUpload { bucket, key, .. } | Self::ReportSlots { bucket, key, .. } => {
+                Scope::Key(*bucket, key)
+            }
+            Self::FillSlot(fill) => Scope::Key(fill.bucket, &fill.key),
+            Self::FillSlots(slots) | Self::FillMisplaced(slots) => match slots.as_slice() {
+                [one] => Scope::Key(one.fill.bucket, &one.fill.key),
+                _ => Scope::Group,
+            },
+            Self::DeleteVersions { bucket, keys, .. } | Self::DeleteBypassing { bucket, keys, .. } => {
+                if let [one] = keys.as_slice() {
+                    Scope::Key(*bucket, &one.key)
+                } else {
+                    Scope::Keys(*bucket)
+                }
+            }
+            Self::Replication { bucket, command } => of_replication(*bucket, command),
+            Self::SealBucket { bucket }
+            | Self::UnsealBucket { bucket }
+            | Self::PurgeBucket { bucket, .. }
+            | Self::SetVersioning { bucket, .. }
+            | Self::SetQuota { bucket, .. }
+            | Self::ChangeQuota { bucket, .. }
+            | Self::SetEvents { bucket, .. }
+            | Self::Notify(NotifyCommand::SetRules { bucket, .. }) => Scope::Bucket(*bucket),
+            Self::CreateBucket { .. }
+            | Self::QueueGarbage { .. }
+            | Self::GarbageDone { .. }
+            | Self::FencePg(_)
+            | Self::SetOutboxLimits(_)
+            | Self::TrimOutbox { .. }
+            | Self::WalkReverse(_)
+            | Self::HoldBlobs { .. }
+            | Self::Age { .. }
+            | Self::EndTransfer { .. }
+            | Self::KeepShards(_)
+            | Self::Notify(_)
+            | Self::CountSizes
+            | Self::RefuseProfile(_)
+            | Self::Home { .. }
+            | Self::Share { .. }
+            | Self::ForAllRanges(_)
+            | Self::PauseSlices { .. } => Scope::Group,
+        }
+    }
+}
+
+fn of_replication(bucket: BucketId, command: &ReplicationCommand) -> Scope<'_> {
+    match command {
+        ReplicationCommand::Offer(offer) => Scope::Key(bucket, &offer.key),
+        ReplicationCommand::Resend(_, versions) => {
+            if let [(key, _)] = versions.as_slice() {
+                Scope::Key(bucket, key)
+            } else {
+                Scope::Keys(bucket)
+            }
+        }
+        ReplicationCommand::Configure(_) | ReplicationCommand::Receive => Scope::Bucket(bucket),
+        ReplicationCommand::Advance(_) | ReplicationCommand::Acknowledge(..) => Scope::Group,
+        ReplicationCommand::Import(command) => match &**command {
+            ImportCommand::PutMarker { key, .. } | ImportCommand::Change { key, .. } => {
+                Scope::Key(bucket, key)
+            }
+            ImportCommand::Start(_)
+            | ImportCommand::Advance { .. }
+            | ImportCommand::Fail { .. }
+            | ImportCommand::Finish => Scope::Bucket(bucket),
+            ImportCommand::Purge => Scope::Group,
+        },
+    }
+}
