@@ -3,7 +3,7 @@
 
 use crate::{encoding::Row, rights::Secret};
 use ashlar_types::{
-    BucketId, Timestamp,
+    BucketId, GroupId, Timestamp,
     event::{EventRule, ObjectEvent},
 };
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,27 @@ pub enum NotifyCommand {
     Remove { queue: String, through: u64, are_lost: bool },
     /// The size of all queues together. Also drops a bounded number of events beyond it, and answers `Purged`.
     SetLimit { bytes: u64 },
+    /// Removes barriers whose events have been delivered.
+    Release(Vec<Barrier>),
+}
+
+/// Keeps the events of a key in order when the key moves between groups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Barrier {
+    pub queue: String,
+    /// Events with a higher number wait.
+    pub after: u64,
+    /// They wait for the events of the same queue in this group, up to this number.
+    pub group: GroupId,
+    pub through: u64,
+}
+
+impl Barrier {
+    /// Decides by the queues of the other group. Its numbers go back if it is recovered.
+    pub fn is_passed(&self, there: &Queues) -> bool {
+        let is_delivered = |queue: &Queue| queue.events == 0 || queue.removed >= self.through;
+        there.last < self.through || there.by_name.get(&self.queue).is_none_or(is_delivered)
+    }
 }
 
 /// A row of `Meta`.
@@ -36,6 +57,7 @@ pub struct Queues {
     pub limit_bytes: u64,
     /// A queue is here while a rule names it or an event waits in it.
     pub by_name: BTreeMap<String, Queue>,
+    pub barriers: Vec<Barrier>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,15 +73,23 @@ pub struct Queue {
     /// Removed without being delivered.
     pub lost: u64,
     pub last_loss: Option<Timestamp>,
+    /// Like `buckets`, for those whose home is another group.
+    pub shares: u64,
 }
 
 impl Default for Queues {
     fn default() -> Self {
-        Self { last: 0, limit_bytes: QUEUE_BYTES_DEFAULT, by_name: BTreeMap::new() }
+        Self { last: 0, limit_bytes: QUEUE_BYTES_DEFAULT, by_name: BTreeMap::new(), barriers: Vec::new() }
     }
 }
 
 impl Queues {
+    /// The highest number that may be delivered from the queue now.
+    pub fn deliverable(&self, queue: &str) -> u64 {
+        let barriers = self.barriers.iter().filter(|barrier| barrier.queue == queue);
+        barriers.map(|barrier| barrier.after).fold(self.last, u64::min)
+    }
+
     pub fn bytes(&self) -> u64 {
         self.by_name.values().map(|queue| queue.bytes).sum()
     }

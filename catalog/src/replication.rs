@@ -47,6 +47,8 @@ pub struct Offer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub number: u64,
+    /// A key that has moved has another number in its new group, so the number alone may name another version.
+    pub version: (ObjectKey, VersionId),
     pub revision: u32,
     /// The id that another store gave the version, or why it failed.
     pub result: Result<Option<String>, String>,
@@ -73,6 +75,8 @@ pub struct Lane {
     pub sent_bytes: u64,
     /// Versions that were deleted before they were sent.
     pub dropped: u64,
+    /// Rows below this number may have come from another group, and be as old as this.
+    pub moved: Option<(u64, Timestamp)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +117,21 @@ pub struct LaneState {
 }
 
 impl LaneState {
+    /// Adds the state of the same lane in another group of a split bucket.
+    pub fn add(&mut self, other: Self) {
+        let (lane, more) = (&mut self.lane, other.lane);
+        lane.walk = lane.walk.take().into_iter().chain(more.walk).min_by(|a, b| a.0.cmp(&b.0));
+        lane.pending += more.pending;
+        lane.pending_bytes += more.pending_bytes;
+        lane.existing += more.existing;
+        lane.failed += more.failed;
+        lane.sent += more.sent;
+        lane.sent_bytes = lane.sent_bytes.saturating_add(more.sent_bytes);
+        lane.dropped += more.dropped;
+        self.clock = self.clock.min(other.clock);
+        self.oldest = self.oldest.into_iter().chain(other.oldest).min().map(|oldest| oldest.min(self.clock));
+    }
+
     /// The time before which the destination has everything. `None` while existing versions are still to be found or sent.
     pub fn recovery_point(&self) -> Option<Timestamp> {
         (self.lane.walk.is_none() && self.lane.existing == 0).then(|| self.oldest.unwrap_or(self.clock))

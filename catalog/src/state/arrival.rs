@@ -17,7 +17,7 @@ use crate::{
     replication::{Offer, Placed, ReplicationRefusal},
     tables::{
         self,
-        record::{BucketRecord, ManifestRecord, Stored, VersionBody, VersionRecord},
+        record::{BucketRecord, ManifestRecord, ObjectRecord, Stored, VersionBody, VersionRecord},
         replication as rows,
     },
 };
@@ -257,15 +257,34 @@ impl Apply<'_> {
         }
         self.remove(Table::Manifest, row.clone());
         self.remove(Table::Inline, row);
+        let release = content.copies()?.former.last().map(|(replaced, _)| *replaced);
         self.put_content(place, sequence, object, content, &inline)?;
         // Its transfers name the old sequence, and end without it.
+        self.requeue_transfers(place, (sequence, object), release, true);
+        Ok(())
+    }
+
+    /// Queues every transfer that a version may be waiting for. `release`: the time of its latest former copy.
+    pub(super) fn requeue_transfers(
+        &mut self,
+        place: &KeyContext<'_>,
+        (sequence, object): (Sequence, &ObjectRecord),
+        release: Option<Timestamp>,
+        may_transition: bool,
+    ) {
         let restore = match object.metadata.archived {
             Some(Archived::Restoring(_)) => Some(self.now()),
             Some(Archived::Restored { until }) => Some(until),
             Some(Archived::Stored) | None => None,
         };
-        let transition = (has_manifest && object.metadata.storage_class.is_some()).then(|| self.now());
-        for (kind, due) in [(TransferKind::Restore, restore), (TransferKind::Transition, transition)] {
+        let transition =
+            (may_transition && object.stored == Stored::Manifest && object.metadata.storage_class.is_some())
+                .then(|| self.now());
+        for (kind, due) in [
+            (TransferKind::Restore, restore),
+            (TransferKind::Transition, transition),
+            (TransferKind::Release, release),
+        ] {
             if let Some(due) = due {
                 self.queue_transfer(&Transfer {
                     kind,
@@ -276,7 +295,6 @@ impl Apply<'_> {
                 });
             }
         }
-        Ok(())
     }
 
     pub(super) fn index_timed(&mut self, place: &KeyContext<'_>, version: &VersionRecord) {

@@ -38,6 +38,10 @@ impl BucketRecord {
     pub(super) fn imports(&self) -> bool {
         self.kept.has(IMPORTS)
     }
+
+    pub(super) fn set_imports(&mut self, imports: bool) {
+        if imports { self.kept.set(IMPORTS) } else { self.kept.remove(IMPORTS) }
+    }
 }
 
 impl Apply<'_> {
@@ -103,7 +107,7 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    fn import(&self, bucket: BucketId) -> Result<Option<Import>, StateError> {
+    pub(super) fn import(&self, bucket: BucketId) -> Result<Option<Import>, StateError> {
         self.record(Outbox, &rows::of_bucket(rows::IMPORTS, bucket))
     }
 
@@ -273,7 +277,9 @@ impl Reader<'_> {
         let mut records = Vec::new();
         for (bucket, import) in self.collect(Outbox, &KeyRange::prefix(prefix), u32::MAX, of_bucket)? {
             records.extend(
-                self.bucket(bucket)?.filter(|bucket| !bucket.sealed).map(|bucket| (bucket.info, import)),
+                self.bucket(bucket)?
+                    .filter(|bucket| !bucket.sealed && bucket.info.group == self.id)
+                    .map(|bucket| (bucket.info, import)),
             );
         }
         Ok(ImportAnswer::Records(records))

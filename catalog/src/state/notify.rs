@@ -15,7 +15,7 @@ use super::{
 use crate::{
     command::{Done, Refusal},
     encoding::{Extensions, encode_row},
-    notify::{EventPage, LISTENERS, NotifyCommand, Queues, TARGET_NAME_LEN_MAX, TARGETS_MAX, Target},
+    notify::{EventPage, LISTENERS, NotifyCommand, Queue, Queues, TARGET_NAME_LEN_MAX, TARGETS_MAX, Target},
     tables::{
         self,
         record::{BucketRecord, VersionRecord},
@@ -38,12 +38,12 @@ const REMOVED_MAX: usize = 4096;
 /// Events dropped for each new one. Enough to make room for the largest.
 const DROPPED_PER_EVENT: usize = 64;
 
-fn listened_until(kept: &Extensions) -> Timestamp {
+pub(super) fn listened_until(kept: &Extensions) -> Timestamp {
     let field = kept.get(LISTENED_UNTIL).and_then(|field| field.try_into().ok());
     Timestamp(field.map_or(0, u64::from_le_bytes))
 }
 
-fn listen_until(kept: &mut Extensions, until: Timestamp) {
+pub(super) fn listen_until(kept: &mut Extensions, until: Timestamp) {
     kept.put(LISTENED_UNTIL, listened_until(kept).max(until).0.to_le_bytes().to_vec());
 }
 
@@ -152,6 +152,10 @@ impl Apply<'_> {
                 let removed = self.remove_events(&mut queues, queue, *through, REMOVED_MAX, *are_lost)?;
                 Done::Purged { more: removed == REMOVED_MAX }
             }
+            NotifyCommand::Release(passed) => {
+                queues.barriers.retain(|barrier| !passed.contains(barrier));
+                Done::Nothing
+            }
             NotifyCommand::SetLimit { bytes } => {
                 queues.limit_bytes = *bytes;
                 self.drop_excess(&mut queues, REMOVED_MAX)?;
@@ -180,11 +184,17 @@ impl Apply<'_> {
         document: Option<&String>,
     ) -> Result<(), StateError> {
         let targets = |rules: &[EventRule]| BTreeSet::from_iter(rules.iter().map(|rule| rule.target.clone()));
+        // A split bucket counts once, in its home.
+        let record: BucketRecord = self.promised(Table::Buckets, &tables::bucket(bucket))?;
+        let count = |queue: &mut Queue, change| {
+            let count = if record.info.group == self.id { &mut queue.buckets } else { &mut queue.shares };
+            *count = count.saturating_add_signed(change);
+        };
         for target in targets(&self.rules(bucket)?) {
-            queues.by_name.entry(target).and_modify(|queue| queue.buckets -= 1);
+            queues.by_name.entry(target).and_modify(|queue| count(queue, -1));
         }
         for target in targets(rules) {
-            queues.by_name.entry(target).or_default().buckets += 1;
+            count(queues.by_name.entry(target).or_default(), 1);
         }
         let rows = [tables::EVENT_RULES, tables::EVENT_DOCUMENT].map(|kind| tables::of_events(kind, bucket));
         if rules.is_empty() {
@@ -240,13 +250,15 @@ impl Apply<'_> {
         Ok(self.record(Table::Outbox, &tables::of_events(tables::EVENT_RULES, bucket))?.unwrap_or_default())
     }
 
-    fn queues(&self) -> Result<Queues, StateError> {
+    pub(super) fn queues(&self) -> Result<Queues, StateError> {
         Ok(self.record(Table::Meta, tables::QUEUES)?.unwrap_or_default())
     }
 
-    fn put_queues(&mut self, mut queues: Queues) {
+    pub(super) fn put_queues(&mut self, mut queues: Queues) {
         // The listeners' queue stays, because its `removed` shows a slow listener that it has missed events.
-        queues.by_name.retain(|name, queue| queue.buckets + queue.events > 0 || name == LISTENERS);
+        queues
+            .by_name
+            .retain(|name, queue| queue.buckets + queue.shares + queue.events > 0 || name == LISTENERS);
         self.put(Table::Meta, tables::QUEUES.to_vec(), &queues);
     }
 

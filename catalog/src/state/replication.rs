@@ -3,6 +3,8 @@
 //! Invariants: a row exists exactly while its version's delivery has its number, and a lane's counts match its rows. A
 //! row goes only when that very revision is acknowledged, its version is deleted, or its lane is removed.
 
+mod moved;
+
 use super::{
     StateError,
     apply::{Applied, Apply},
@@ -12,6 +14,7 @@ use super::{
 };
 use crate::{
     command::{Done, Refusal},
+    ranges::LaneName,
     replication::{
         DESTINATIONS_MAX, Lane, LaneState, Pending, PendingKind, ReplicationAnswer, ReplicationCommand,
         ReplicationQuery, ReplicationRefusal, Report,
@@ -52,10 +55,10 @@ fn rule_for<'r>(
     rules.deciding(to, key.as_str(), tags).filter(|rule| rule.delete_markers || !version.is_delete_marker())
 }
 
-fn rows_of(id: LaneId, lane: &Lane, from: u64) -> KeyRange {
+fn rows_of(bucket: BucketId, id: LaneId, lane: &Lane, from: u64) -> KeyRange {
     KeyRange {
-        from: rows::pending(id, from.max(lane.first)),
-        to: Some(rows::pending(id, lane.next.max(from))),
+        from: rows::pending(bucket, id, from.max(lane.first)),
+        to: Some(rows::pending(bucket, id, lane.next.max(from))),
     }
 }
 
@@ -70,7 +73,7 @@ impl Apply<'_> {
     pub(super) fn replication_command(&mut self, bucket: BucketId, command: &ReplicationCommand) -> Applied {
         match command {
             ReplicationCommand::Configure(configuration) => {
-                self.configure(self.open_bucket(bucket)?, configuration.as_ref())
+                self.configure(self.open_bucket(bucket)?, configuration.as_ref(), None)
             }
             ReplicationCommand::Advance(id) => Ok(Done::Purged { more: self.advance(bucket, *id)? }),
             ReplicationCommand::Acknowledge(id, reports) => self.acknowledge(bucket, *id, reports),
@@ -81,7 +84,13 @@ impl Apply<'_> {
         }
     }
 
-    fn configure(&mut self, mut record: BucketRecord, configuration: Option<&(Rules, String)>) -> Applied {
+    /// `names`: the lanes of the bucket's home, if this is another group.
+    pub(super) fn configure(
+        &mut self,
+        mut record: BucketRecord,
+        configuration: Option<&(Rules, String)>,
+        names: Option<&[LaneName]>,
+    ) -> Applied {
         let (bucket, none) = (record.info.id, Rules::default());
         let rules = configuration.map_or(&none, |(rules, _)| rules);
         if configuration.is_some() && record.versioning != Versioning::Enabled {
@@ -98,18 +107,20 @@ impl Apply<'_> {
         let walk = |to: &Destination| of(rules, to).iter().any(|rule| rule.existing).then(Default::default);
         let mut live = Vec::new();
         for (id, mut lane) in self.lanes(bucket)? {
-            lane.is_removed = !wanted.contains(&&lane.destination);
+            lane.is_removed = !wanted.contains(&&lane.destination)
+                || names.is_some_and(|names| names.iter().all(|name| name.id != id));
             live.extend((!lane.is_removed).then_some(id));
-            wanted.retain(|to| **to != lane.destination);
+            wanted.retain(|to| lane.is_removed || **to != lane.destination);
             if of(rules, &lane.destination) != of(&before, &lane.destination) {
                 lane.walk = walk(&lane.destination);
             }
             self.put_lane(bucket, id, &lane);
         }
         for destination in wanted {
-            let lane = Lane {
+            let name = names.into_iter().flatten().find(|name| name.destination == *destination);
+            let new = Lane {
                 destination: destination.clone(),
-                created: self.now(),
+                created: name.map_or(self.now(), |name| name.created),
                 is_removed: false,
                 walk: walk(destination),
                 first: 0,
@@ -121,8 +132,14 @@ impl Apply<'_> {
                 sent: 0,
                 sent_bytes: 0,
                 dropped: 0,
+                moved: None,
             };
-            let id = LaneId(self.next_revision().0);
+            let id = name.map_or_else(|| LaneId(self.next_revision().0), |name| name.id);
+            // A recovered home may bring back a lane whose rows are still being deleted here.
+            let lane = match self.record::<Lane>(Outbox, &rows::lane(bucket, id))? {
+                Some(removed) => Lane { is_removed: false, walk: new.walk, ..removed },
+                None => new,
+            };
             live.push(id);
             self.put_lane(bucket, id, &lane);
         }
@@ -174,7 +191,12 @@ impl Apply<'_> {
     }
 
     /// Makes the version pending for a lane, or counts a further revision if it is.
-    fn queue(&mut self, (id, lane): (LaneId, &mut Lane), tracked: &mut Tracked<'_>, kind: PendingKind) {
+    fn queue(
+        &mut self,
+        (bucket, id, lane): (BucketId, LaneId, &mut Lane),
+        tracked: &mut Tracked<'_>,
+        kind: PendingKind,
+    ) {
         let Tracked { key, version, lineage } = tracked;
         if lineage.delivery(id).is_none() {
             let is_sent = lineage.source == Source::Replica;
@@ -193,16 +215,20 @@ impl Apply<'_> {
             lane.existing += u64::from(kind != PendingKind::Written);
             let (key, version_id) = ((*key).clone(), version.version_id);
             let row = Pending { number, key, version_id, size, since: self.now(), kind, failure: None };
-            self.tables.put_first(Outbox, rows::pending(id, number), crate::encoding::encode_row(&row));
+            self.tables.put_first(
+                Outbox,
+                rows::pending(bucket, id, number),
+                crate::encoding::encode_row(&row),
+            );
         }
         version.set_lineage(lineage);
     }
 
-    fn unqueue(&mut self, (id, lane): (LaneId, &mut Lane), row: &Pending) {
+    fn unqueue(&mut self, (bucket, id, lane): (BucketId, LaneId, &mut Lane), row: &Pending) {
         (lane.pending, lane.pending_bytes) = (lane.pending - 1, lane.pending_bytes - row.size);
         lane.existing -= u64::from(row.kind != PendingKind::Written);
         lane.failed -= u64::from(row.failure.is_some());
-        self.remove(Outbox, rows::pending(id, row.number));
+        self.remove(Outbox, rows::pending(bucket, id, row.number));
     }
 
     /// Before the row of a new version is written.
@@ -219,7 +245,7 @@ impl Apply<'_> {
         let mut tracked = Tracked { key: place.key, lineage: version.lineage().unwrap_or_default(), version };
         for (id, mut lane) in self.lanes(place.bucket)? {
             if rule_for(&rules, &lane.destination, place.key, tracked.version).is_some() {
-                self.queue((id, &mut lane), &mut tracked, PendingKind::Written);
+                self.queue((place.bucket, id, &mut lane), &mut tracked, PendingKind::Written);
                 self.put_lane(place.bucket, id, &lane);
             }
         }
@@ -258,24 +284,28 @@ impl Apply<'_> {
                 }
             };
             if is_due {
-                self.queue((id, &mut lane), &mut tracked, PendingKind::Written);
+                self.queue((bucket, id, &mut lane), &mut tracked, PendingKind::Written);
                 self.put_lane(bucket, id, &lane);
             }
         }
         Ok(())
     }
 
-    /// When a version is deleted.
+    /// When a version is deleted, or has moved to another group.
     pub(super) fn drop_pending(
         &mut self,
         bucket: BucketId,
         version: &VersionRecord,
+        is_deleted: bool,
     ) -> Result<(), StateError> {
         for Delivery { lane: id, pending, .. } in version.lineage().unwrap_or_default().deliveries {
             let Some(number) = pending else { continue };
             let mut lane: Lane = self.promised(Outbox, &rows::lane(bucket, id))?;
-            self.unqueue((id, &mut lane), &self.promised(Outbox, &rows::pending(id, number))?);
-            lane.dropped += 1;
+            self.unqueue(
+                (bucket, id, &mut lane),
+                &self.promised(Outbox, &rows::pending(bucket, id, number))?,
+            );
+            lane.dropped += u64::from(is_deleted);
             self.put_lane(bucket, id, &lane);
         }
         Ok(())
@@ -318,12 +348,12 @@ impl Apply<'_> {
     fn advance(&mut self, bucket: BucketId, id: LaneId) -> Applied<bool> {
         let Some(mut lane) = self.record::<Lane>(Outbox, &rows::lane(bucket, id))? else { return Ok(false) };
         if lane.is_removed {
-            for row in self.keys(Outbox, &rows_of(id, &lane, 0), STEP as usize)? {
+            for row in self.keys(Outbox, &rows_of(bucket, id, &lane, 0), STEP as usize)? {
                 let row: Pending = self.promised(Outbox, &row)?;
                 self.track(bucket, (&row.key, row.version_id), |_, tracked| {
                     tracked.lineage.deliveries.retain(|delivery| delivery.lane != id);
                 })?;
-                self.unqueue((id, &mut lane), &row);
+                self.unqueue((bucket, id, &mut lane), &row);
                 lane.first = row.number + 1;
             }
             if lane.pending == 0 {
@@ -338,25 +368,32 @@ impl Apply<'_> {
             for entry in page.entries.iter().rev() {
                 let ListEntry::Object(info) = entry else { continue };
                 self.track(bucket, (&info.key, info.version_id), |apply, tracked| {
-                    let rule = rule_for(&rules, &lane.destination, tracked.key, tracked.version);
-                    let is_due =
-                        rule.filter(|rule| rule.existing).is_some_and(|rule| match tracked.lineage.source {
-                            Source::Client | Source::Import { .. } => true,
-                            // Its tags or lock may have been changed here before this lane existed.
-                            Source::Replica => {
-                                rule.replica_changes && tracked.lineage.changed != Changed::default()
-                            }
-                            Source::Lifecycle => false,
-                        });
-                    if is_due && tracked.lineage.delivery(id).is_none() {
-                        apply.queue((id, &mut lane), tracked, PendingKind::Existing);
-                    }
+                    apply.queue_existing(&rules, (bucket, id, &mut lane), tracked);
                 })?;
             }
             lane.walk = page.next;
         }
         self.put_lane(bucket, id, &lane);
         Ok(lane.is_removed || lane.walk.is_some())
+    }
+
+    /// Queues a version from before the lane, if a rule asks for that.
+    fn queue_existing(
+        &mut self,
+        rules: &Rules,
+        (bucket, id, lane): (BucketId, LaneId, &mut Lane),
+        tracked: &mut Tracked<'_>,
+    ) {
+        let rule = rule_for(rules, &lane.destination, tracked.key, tracked.version);
+        let is_due = rule.filter(|rule| rule.existing).is_some_and(|rule| match tracked.lineage.source {
+            Source::Client | Source::Import { .. } => true,
+            // Its tags or lock may have been changed here before this lane existed.
+            Source::Replica => rule.replica_changes && tracked.lineage.changed != Changed::default(),
+            Source::Lifecycle => false,
+        });
+        if is_due && tracked.lineage.delivery(id).is_none() {
+            self.queue((bucket, id, lane), tracked, PendingKind::Existing);
+        }
     }
 
     fn live_lane(&self, bucket: BucketId, id: LaneId) -> Applied<Lane> {
@@ -367,10 +404,14 @@ impl Apply<'_> {
     fn acknowledge(&mut self, bucket: BucketId, id: LaneId, reports: &[Report]) -> Applied {
         let (mut lane, keeps_ages) = (self.live_lane(bucket, id)?, self.bucket(bucket)?.keeps_ages()?);
         let mut more = false;
-        for Report { number, revision, result } in reports {
-            let Some(mut row) = self.record::<Pending>(Outbox, &rows::pending(id, *number))? else {
+        for Report { number, version, revision, result } in reports {
+            let Some(mut row) = self.record::<Pending>(Outbox, &rows::pending(bucket, id, *number))? else {
                 continue;
             };
+            if (&row.key, row.version_id) != (&version.0, version.1) {
+                more = true;
+                continue;
+            }
             let is_done = self.track(bucket, (&row.key, row.version_id), |_, tracked| {
                 let delivery = tracked.lineage.deliveries.iter_mut().find(|delivery| delivery.lane == id)?;
                 delivery.has_failed = result.is_err();
@@ -380,7 +421,7 @@ impl Apply<'_> {
                 delivery.pending.take_if(|_| delivery.revision == *revision)
             })?;
             if is_done.flatten().is_some() {
-                self.unqueue((id, &mut lane), &row);
+                self.unqueue((bucket, id, &mut lane), &row);
                 (lane.sent, lane.sent_bytes) = (lane.sent + 1, lane.sent_bytes.saturating_add(row.size));
                 if keeps_ages {
                     self.look_again(bucket, self.now(), &row.key);
@@ -390,9 +431,9 @@ impl Apply<'_> {
             more |= result.is_ok();
             lane.failed = lane.failed - u64::from(row.failure.is_some()) + u64::from(result.is_err());
             row.failure = result.clone().err();
-            self.put(Outbox, rows::pending(id, *number), &row);
+            self.put(Outbox, rows::pending(bucket, id, *number), &row);
         }
-        let first = self.keys(Outbox, &rows_of(id, &lane, 0), usize::from(lane.pending > 0))?.pop();
+        let first = self.keys(Outbox, &rows_of(bucket, id, &lane, 0), usize::from(lane.pending > 0))?.pop();
         lane.first = first.and_then(|row| row.last_chunk().copied()).map_or(lane.next, u64::from_be_bytes);
         self.put_lane(bucket, id, &lane);
         Ok(Done::Purged { more })
@@ -402,7 +443,7 @@ impl Apply<'_> {
         let (mut lane, mut queued) = (self.live_lane(bucket, id)?, Vec::new());
         for (key, version) in versions {
             let found = self.track(bucket, (key, *version), |apply, tracked| {
-                apply.queue((id, &mut lane), tracked, PendingKind::Resent);
+                apply.queue((bucket, id, &mut lane), tracked, PendingKind::Resent);
             })?;
             queued.push(found.is_some());
         }
@@ -430,7 +471,7 @@ impl Reader<'_> {
                 let lane =
                     self.record::<Lane>(Outbox, &rows::lane(bucket, id))?.filter(|lane| !lane.is_removed);
                 ReplicationAnswer::Pending(
-                    lane.map_or(Ok(Vec::new()), |lane| self.pending(id, &lane, from, limit))?,
+                    lane.map_or(Ok(Vec::new()), |lane| self.pending((bucket, id), &lane, from, limit))?,
                 )
             }
             ReplicationQuery::Lanes(bucket) => {
@@ -449,7 +490,11 @@ impl Reader<'_> {
                 for ((bucket, id), lane) in found {
                     let bucket =
                         self.bucket(bucket)?.ok_or(StateError::MissingRow { table: Table::Buckets })?.info;
-                    let oldest = self.pending(id, &lane, 0, 1)?.pop().map(|row| row.since);
+                    let oldest = self.pending((bucket.id, id), &lane, 0, 1)?.pop().map(|row| {
+                        lane.moved
+                            .filter(|(below, _)| row.number < *below)
+                            .map_or(row.since, |(_, since)| since.min(row.since))
+                    });
                     lanes.push(LaneState { bucket, id, lane, oldest, clock: self.group()?.clock });
                 }
                 ReplicationAnswer::Lanes(lanes)
@@ -457,10 +502,16 @@ impl Reader<'_> {
         })
     }
 
-    fn pending(&self, id: LaneId, lane: &Lane, from: u64, limit: u32) -> Result<Vec<Pending>, StateError> {
+    fn pending(
+        &self,
+        (bucket, id): (BucketId, LaneId),
+        lane: &Lane,
+        from: u64,
+        limit: u32,
+    ) -> Result<Vec<Pending>, StateError> {
         if lane.pending == 0 || from >= lane.next {
             return Ok(Vec::new());
         }
-        self.collect(Outbox, &rows_of(id, lane, from), limit, |_, row| Some(row))
+        self.collect(Outbox, &rows_of(bucket, id, lane, from), limit, |_, row| Some(row))
     }
 }

@@ -7,7 +7,7 @@ pub const RULES: u8 = 0;
 pub const DOCUMENT: u8 = 1;
 pub const LANES: u8 = 2;
 const PENDING: u8 = 3;
-const PLACED: u8 = 4;
+pub const PLACED: u8 = 4;
 const DELETED: u8 = 5;
 /// The lanes of a bucket that are not removed, so that a write finds them without a scan.
 pub const LIVE: u8 = 6;
@@ -27,8 +27,9 @@ pub fn parse_lane(row: &[u8]) -> Option<(BucketId, LaneId)> {
     Some((super::parse_bucket(row.get(2..)?)?, LaneId(u64::from_be_bytes(*row.last_chunk()?))))
 }
 
-pub fn pending(lane: LaneId, number: u64) -> Vec<u8> {
-    [&[REPLICATION, PENDING][..], &lane.0.to_be_bytes(), &number.to_be_bytes()].concat()
+/// Lanes are numbered by the home of their bucket, so two buckets in one group can have the same lane id.
+pub fn pending(bucket: BucketId, lane: LaneId, number: u64) -> Vec<u8> {
+    [&of_bucket(PENDING, bucket)[..], &lane.0.to_be_bytes(), &number.to_be_bytes()].concat()
 }
 
 pub fn placed(bucket: BucketId, key: &ObjectKey, version: VersionId) -> Vec<u8> {
