@@ -25,7 +25,7 @@ fn aging(versioning: Versioning) -> Group {
     group
 }
 
-fn keep(group: &mut Group) {
+pub(super) fn keep(group: &mut Group) {
     while age(group, AgeStep::Keep { limit: 2 }) == Ok(Done::Purged { more: true }) {}
 }
 
@@ -33,7 +33,7 @@ fn put(group: &mut Group, name: &str) {
     group.try_put(name, inline(b"small"), WriteCondition::default()).unwrap();
 }
 
-fn aged(group: &Group, awaited: bool, until: u64) -> Vec<ObjectKey> {
+pub(super) fn aged(group: &Group, awaited: bool, until: u64) -> Vec<ObjectKey> {
     let (mut keys, mut after) = (Vec::new(), None);
     loop {
         let aged = Aging { awaited, from: Timestamp(0), until: Timestamp(until), after };

@@ -16,7 +16,7 @@ fn notify(group: &mut Group, command: NotifyCommand) -> Done {
 }
 
 /// Each rule is a target and a prefix.
-fn group_with(rules: &[(&str, &str)]) -> Group {
+pub(super) fn group_with(rules: &[(&str, &str)]) -> Group {
     let mut group = Group::new(Versioning::Unversioned);
     group.run_any(Command::SetFeatureLevel { level: FEATURE_LEVEL }).unwrap();
     let events = [EventName::Put, EventName::Delete].into_iter().collect();
@@ -33,7 +33,7 @@ fn group_with(rules: &[(&str, &str)]) -> Group {
     group
 }
 
-fn queues(group: &Group) -> Queues {
+pub(super) fn queues(group: &Group) -> Queues {
     let Answer::Queues(queues) = group.query(Query::Queues) else { panic!("another answer") };
     queues
 }

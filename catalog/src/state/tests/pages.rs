@@ -14,7 +14,7 @@ use ashlar_types::{BlobId, Content, DriveId, Interval, PgId, SlotIndex, Versioni
 const PART: u64 = PART_MIN_LEN;
 
 /// An object of nine parts, whose blobs have the numbers of the parts and lack their third shard.
-fn uploaded(is_raised: bool) -> Group {
+pub(super) fn uploaded(is_raised: bool) -> Group {
     let mut group = Group::new(Versioning::Unversioned);
     if is_raised {
         group.raise();

@@ -104,7 +104,7 @@ proptest! {
     }
 }
 
-fn lanes(group: &Group) -> Vec<LaneState> {
+pub(super) fn lanes(group: &Group) -> Vec<LaneState> {
     let Answer::Replication(ReplicationAnswer::Lanes(lanes)) =
         group.query(Query::Replication { query: ReplicationQuery::Lanes(None) })
     else {
@@ -113,7 +113,7 @@ fn lanes(group: &Group) -> Vec<LaneState> {
     lanes
 }
 
-fn configure(group: &mut Group) -> LaneId {
+pub(super) fn configure(group: &mut Group) -> LaneId {
     let rule = Rule {
         destination: Destination { remote: None, bucket: BucketName::parse("other").unwrap() },
         prefix: String::new(),
@@ -150,13 +150,22 @@ fn a_replica_that_was_changed_before_the_configuration_sends_only_its_change() {
 #[test]
 fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point() {
     let mut group = group();
-    group.put("old");
+    let old = group.put("old");
     let lane = configure(&mut group);
     let point = |group: &Group| lanes(group)[0].recovery_point();
+    let new = group.put("new");
     let acknowledge = |group: &mut Group, number, revision| {
-        run(group, ReplicationCommand::Acknowledge(lane, vec![Report { number, revision, result: Ok(None) }]))
+        let (name, written) = if number == 0 { ("new", &new) } else { ("old", &old) };
+        let version = (key(name), written.version_id.unwrap());
+        run(
+            group,
+            ReplicationCommand::Acknowledge(
+                lane,
+                vec![Report { number, version, revision, result: Ok(None) }],
+            ),
+        )
     };
-    let written = group.put("new").last_modified;
+    let written = new.last_modified;
     assert_eq!(point(&group), None, "before the walk");
     assert_eq!(run(&mut group, ReplicationCommand::Advance(lane)), Done::Purged { more: false });
     assert_eq!((lanes(&group)[0].lane.pending, point(&group)), (2, None));

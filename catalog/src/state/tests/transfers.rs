@@ -46,7 +46,7 @@ fn planned(group: &mut Group, kind: TransferKind) -> Vec<PartitionCommand> {
     rows.into_iter().flat_map(|transfer| steps(group, transfer)).collect()
 }
 
-fn steps(group: &mut Group, transfer: Transfer) -> Vec<PartitionCommand> {
+pub(super) fn steps(group: &mut Group, transfer: Transfer) -> Vec<PartitionCommand> {
     let Answer::Transferred(Transferred { class, entries }) =
         group.query(Query::Transferred(transfer.clone()))
     else {

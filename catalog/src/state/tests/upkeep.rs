@@ -17,7 +17,12 @@ fn shard(blob: u64, slot: u8) -> ShardId {
     ShardId { chunk: ChunkId { blob: BlobId(u128::from(blob)), index: 0 }, slot: SlotIndex(slot) }
 }
 
-fn put_crowded(group: &mut Group, key: &str, id: u64, condition: WriteCondition) -> Result<Done, Refusal> {
+pub(super) fn put_crowded(
+    group: &mut Group,
+    key: &str,
+    id: u64,
+    condition: WriteCondition,
+) -> Result<Done, Refusal> {
     let put = group.put_command(key, of_blob(&blob(id, 20_000, WHOLE)), condition);
     group.run(PartitionCommand::PutVersion(Box::new(put)).with_crowded(vec![shard(id, 1)]))
 }
@@ -262,7 +267,7 @@ fn a_slot_whose_place_is_where_it_stands_after_all_is_not_moved() {
 }
 
 /// The fill of the first queued slot with a shard on this drive.
-fn first_to(group: &Group, drive: u32) -> Vec<WrittenSlot> {
+pub(super) fn first_to(group: &Group, drive: u32) -> Vec<WrittenSlot> {
     let crate::query::RepairRow { slot, bucket, key, owner } = group.queued().remove(0).1;
     let fill = FillSlot {
         bucket,

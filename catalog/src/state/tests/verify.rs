@@ -3,8 +3,10 @@
 use super::fixture::{Dump, dump};
 use crate::{
     encoding::{Extensions, Row, decode_row as decode},
-    query::{Counters, RepairReason},
-    state::{ages::AgeRows, digest::Digests, garbage::left_shards, pages::PageInfo},
+    query::{Counters, PgSize, RepairReason},
+    state::{
+        ages::AgeRows, digest::Digests, garbage::left_shards, pages::PageInfo, work::pg_sizes::chunk_len,
+    },
     tables::{
         self,
         record::{
@@ -28,6 +30,8 @@ struct Derived {
     counters: BTreeMap<BucketId, Counters>,
     blobs: BTreeMap<BlobId, usize>,
     reverse: BTreeMap<Vec<u8>, ReverseRecord>,
+    /// The length of each chunk, by its row of `Reverse`.
+    lengths: BTreeMap<Vec<u8>, u64>,
     /// Every slot of every chunk with its drive.
     slots: BTreeMap<Vec<u8>, (RepairRecord, bool)>,
 }
@@ -72,6 +76,7 @@ pub(super) fn verify(kv: &dyn KvRead) {
     assert_eq!(reverse, derived.reverse, "reverse index");
     repairs(&dump, &derived);
     layouts(&dump, &derived);
+    sizes(&dump, &derived);
     for (row, record) in rows::<CounterRecord>(&dump, Table::Counters) {
         let bucket = bucket_of(&row);
         assert_eq!(record.counters, derived.counters.remove(&bucket).unwrap_or_default(), "counters");
@@ -84,6 +89,24 @@ pub(super) fn verify(kv: &dyn KvRead) {
         });
         assert_eq!(due.count(), 1, "{table:?} row without its end");
     }
+}
+
+fn sizes(dump: &Dump, derived: &Derived) {
+    let work: Option<WorkRecord> =
+        dump.get(&(Table::Meta, tables::WORK.to_vec())).map(|row| decode(row).unwrap());
+    let from = work.and_then(|work| work.unsized_from()).unwrap_or(Some(Vec::new()));
+    let mut expected: BTreeMap<Vec<u8>, PgSize> = BTreeMap::new();
+    for (row, len) in
+        derived.lengths.iter().filter(|(row, len)| **len > 0 && from.as_ref().is_none_or(|from| *row < from))
+    {
+        let size = expected.entry([tables::PG_SIZES, &row[..4]].concat()).or_default();
+        (size.bytes, size.squares) = (size.bytes + len, size.squares + u128::from(len * len));
+    }
+    let stored =
+        dump.iter().filter(|((table, row), _)| *table == Table::Meta && row.starts_with(tables::PG_SIZES));
+    let stored: BTreeMap<_, PgSize> =
+        stored.map(|((_, row), size)| (row.clone(), decode(size).unwrap())).collect();
+    assert_eq!(stored, expected, "sizes of placement groups");
 }
 
 fn digests(kv: &dyn KvRead, dump: &Dump) {
@@ -361,6 +384,7 @@ fn named(derived: &mut Derived, bucket: BucketId, key: &ObjectKey, owner: ShardO
         let id = ChunkId { blob: blob.id, index };
         let record = ReverseRecord { bucket, key: key.clone() };
         derived.reverse.insert(tables::reverse(chunk.pg, owner, id), record);
+        derived.lengths.insert(tables::reverse(chunk.pg, owner, id), chunk_len(blob.len, index));
         for (drive, slot) in chunk.slots.iter().zip(0u8..) {
             let repair = RepairRecord {
                 pg: chunk.pg,
