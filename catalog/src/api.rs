@@ -7,7 +7,7 @@ use crate::{
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_types::{GroupId, RequestId};
+use ashlar_types::{BucketId, GroupId, RequestId};
 use async_trait::async_trait;
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ pub trait MetadataApi: Send + Sync + 'static {
     /// The newest map known here.
     fn map(&self) -> Arc<ClusterMap>;
 
-    /// A fresh request id under the group's present write epoch.
+    /// A fresh request id under the group's present write epoch. Afterwards [`Self::map`] lists the group as open.
     async fn begin(&self, group: GroupId) -> Result<RequestId, MetadataError>;
 
     /// Proposes until there is an outcome or the deadline is over; retries under the same request id, so the command
@@ -33,6 +33,11 @@ pub trait MetadataApi: Send + Sync + 'static {
 
     /// Linearizable.
     async fn query(&self, group: GroupId, query: Query, deadline: Duration) -> Result<Answer, MetadataError>;
+
+    /// The home group of a bucket that has rows in `group`. Shards are always written under the home's write epoch.
+    async fn home(&self, group: GroupId, _bucket: BucketId) -> Result<GroupId, MetadataError> {
+        Ok(group)
+    }
 
     /// From this node's own copy of group 0 where that will do: an active bucket and what was set for it, a user or an
     /// access key, while its leader was heard within a minute. Everything else, and that something is not there, is linearizable.

@@ -68,6 +68,8 @@ macro_rules! questions {
 fn mismatch(answer: &Answer) -> MetadataError {
     if matches!(answer, Answer::NoSuchBucket) {
         MetadataError::NoSuchBucket
+    } else if matches!(answer, Answer::NotOwner) {
+        MetadataError::NotOwner
     } else {
         MetadataError::WrongAnswer
     }
@@ -130,6 +132,11 @@ questions! {
     Chunks { rows: Vec<query::ReverseRow> } => Chunks(Vec<Option<query::ChunkAnswer>>);
     PgChunks { pgs: Vec<PgId>, after: Option<ReversePosition>, limit: u32 } => PgChunks(query::PgPage);
     DriveChunks { drive: DriveId, after: Option<ShardId>, limit: u32 } => DriveChunks(query::DrivePage);
+    PgSizes { from: PgId, limit: u32 } => PgSizes(Option<query::PgSizePage>);
+    Restripes { pgs: Vec<PgId>, after: Option<ReversePosition>, limit: u32, bytes: u64 }
+        => Restripes(query::RestripePage);
+    OldCopies => OldCopies(query::OldCopies);
+    Ranges { query: crate::ranges::RangeQuery } => Ranges(crate::ranges::RangeAnswer);
     Fence { pg: PgId } => Fence(Option<Box<FenceRecord>>);
     Due { limit: u32 } => Due(Vec<query::DueRow>);
     Outbox { after: u64, limit: u32 } => Outbox(Box<query::OutboxPage>);

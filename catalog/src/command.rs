@@ -8,6 +8,7 @@ mod ages;
 pub(crate) mod golden;
 mod limits;
 mod outcome;
+mod scope;
 mod transfers;
 mod upkeep;
 
@@ -15,6 +16,7 @@ pub use crate::values::Walk;
 pub use ages::{AgeStep, Expired, Expiry, Looked, SeenKey, SeenVersion, fingerprint};
 pub use limits::{NAME_LEN_MAX, TEXT_LEN_MAX, TooLong};
 pub use outcome::{Done, Outcome, Refusal, WrittenVersion};
+pub use scope::Scope;
 pub use transfers::{Transfer, TransferBlob, TransferKind};
 pub use upkeep::{
     ContentWrite, CrowdedChunk, CrowdedWrite, FencePg, FillSlot, GarbageId, HOLD_MAX, SupersededSlot,
@@ -24,15 +26,16 @@ pub use upkeep::{
 use crate::{
     event::{EventRecording, OutboxLimits},
     notify::NotifyCommand,
+    ranges::{HomeCommand, ShareCommand},
     replication::ReplicationCommand,
     rights::{RightsChange, Secret},
 };
-use ashlar_placement::{ClusterMap, Labels};
+use ashlar_placement::{ClusterMap, Labels, MapDifference};
 use ashlar_types::{
     BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content, DriveId,
     DriveUuid, ETag, ETagPolicy, GroupId, MapEpoch, MissingSlot, ObjectChecksum, ObjectKey, ObjectMetadata,
-    PieceTag, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId, VersionId,
-    VersionUid, Versioning, WriteCondition, WriteEpoch,
+    PieceTag, ProfileId, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId,
+    VersionId, VersionUid, Versioning, WriteCondition, WriteEpoch,
     event::Cause,
     service::{BucketInfo, DeleteKey, ObjectChange, Quota, User},
 };
@@ -148,6 +151,12 @@ impl PartitionCommand {
             | Self::FillMisplaced(_)
             | Self::KeepShards(_)
             | Self::Notify(_)
+            | Self::CountSizes
+            | Self::RefuseProfile(_)
+            | Self::Home { .. }
+            | Self::Share { .. }
+            | Self::ForAllRanges(_)
+            | Self::PauseSlices { .. }
             | Self::Replication { .. } => FEATURE_LEVEL_GUARDS,
             Self::FillSlots(_)
             | Self::DeleteBypassing { .. }
@@ -368,6 +377,20 @@ pub enum SystemCommand {
         expected: String,
         config: String,
     },
+    /// `UpdateMap` without the unchanged entries. It needs [`FEATURE_LEVEL_GUARDS`] of the stored map, not of the group:
+    /// the map has to stay changeable while the group's level lags.
+    ChangeMap(Box<MapDifference>),
+}
+
+impl SystemCommand {
+    /// Replaces `known` by `next`, in the smallest form that all nodes understand.
+    pub fn replace_map(known: &ClusterMap, next: &ClusterMap) -> Self {
+        if known.feature_level >= FEATURE_LEVEL_GUARDS {
+            Self::ChangeMap(Box::new(MapDifference::between(known, next)))
+        } else {
+            Self::UpdateMap { expected: known.epoch, map: Box::new(next.clone()) }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -529,6 +552,25 @@ pub enum PartitionCommand {
     Replication {
         bucket: BucketId,
         command: ReplicationCommand,
+    },
+    /// Begins to count the sizes of placement groups, or counts more of the chunks from before that.
+    CountSizes,
+    /// Writes that name the profile are refused with `Retry` from here on.
+    RefuseProfile(ProfileId),
+    Home {
+        bucket: BucketId,
+        command: HomeCommand,
+    },
+    Share {
+        bucket: BucketId,
+        command: ShareCommand,
+    },
+    /// A command about a whole split bucket, whose proposer then updates the other members.
+    ForAllRanges(Box<Self>),
+    /// No slice of a bucket with this home begins for so long. 0 ends the holder's pause.
+    PauseSlices {
+        holder: u64,
+        for_ms: u64,
     },
 }
 

@@ -18,6 +18,9 @@ pub enum MetadataError {
     /// A typed question names a bucket that the group does not know. Only [`crate::Ask`] returns this.
     #[error("no such bucket")]
     NoSuchBucket,
+    /// A query about a group's own rows names a key that is moving. Only [`crate::Ask`] returns this.
+    #[error("the keys are moving to another metadata group")]
+    NotOwner,
     /// The answer belongs to another query than the one that was asked, which is a bug.
     #[error("a metadata group returned an answer of the wrong type")]
     WrongAnswer,

@@ -14,6 +14,7 @@ pub mod notify;
 #[doc(hidden)]
 pub mod planted;
 pub mod query;
+pub mod ranges;
 pub mod replication;
 pub mod rights;
 pub mod state;

@@ -5,10 +5,14 @@ mod answer;
 mod golden;
 
 pub use self::answer::*;
-pub use crate::values::{AgingVersion, BucketPhase, BucketRow, Counters, RepairReason, ReversePosition};
+pub use crate::values::{
+    AgingVersion, BucketPhase, BucketRow, Counters, PgSize, RepairReason, ReversePosition,
+};
 
 use crate::{
-    command::{GarbageId, Transfer, TransferKind},
+    command::{GarbageId, Scope, Transfer, TransferKind},
+    import::ImportQuery,
+    ranges::RangeQuery,
     replication::ReplicationQuery,
     rights::RightsQuery,
 };
@@ -255,6 +259,31 @@ pub enum Query {
     Replication {
         query: ReplicationQuery,
     },
+    /// Partition group: the sizes of the placement groups that are not empty, beginning with this one.
+    PgSizes {
+        from: PgId,
+        limit: u32,
+    },
+    /// Partition group: the versions that have chunks in these placement groups, positioned like `PgChunks`.
+    Restripes {
+        pgs: Vec<PgId>,
+        after: Option<ReversePosition>,
+        limit: u32,
+        /// The page ends once its versions have this size together.
+        bytes: u64,
+    },
+    /// Partition group.
+    OldCopies,
+    Ranges {
+        query: RangeQuery,
+    },
+    /// A query to one share of a split bucket; a group without one answers `NotOwner`. A listing covers the range that
+    /// has the key `from`, from there on, and answers `Clipped`.
+    OfShare {
+        bucket: BucketId,
+        from: String,
+        query: Box<Self>,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -270,6 +299,30 @@ pub enum Span {
 }
 
 impl Query {
+    #[allow(clippy::wildcard_enum_match_arm, reason = "all other queries are about the rows of one group")]
+    pub fn scope(&self) -> Scope<'_> {
+        match self {
+            Self::Version { bucket, key, .. }
+            | Self::Excerpt { bucket, key, .. }
+            | Self::Upload { bucket, key, .. }
+            | Self::Initiator { bucket, key, .. }
+            | Self::Parts { bucket, key, .. }
+            | Self::Chunk { bucket, key, .. }
+            | Self::Replication { query: ReplicationQuery::Import(bucket, ImportQuery::Key { key, .. }) } => {
+                Scope::Key(*bucket, key)
+            }
+            Self::List { bucket, .. } | Self::Versions { bucket, .. } | Self::Uploads { bucket, .. } => {
+                Scope::Keys(*bucket)
+            }
+            Self::BucketState { bucket }
+            | Self::Counters { bucket }
+            | Self::BucketStats { bucket }
+            | Self::NotificationDocument { bucket }
+            | Self::Replication { query: ReplicationQuery::Document(bucket) } => Scope::Bucket(*bucket),
+            _ => Scope::Group,
+        }
+    }
+
     /// Whether answering may read many rows.
     pub fn scans(&self) -> bool {
         match self {
@@ -297,6 +350,8 @@ impl Query {
             | Self::NotificationDocument { .. }
             | Self::GroupState => false,
             Self::Rights { query } => !query.names_one(),
+            Self::Ranges { query } => !matches!(query, RangeQuery::Share(_)),
+            Self::OfShare { query, .. } => query.scans(),
             Self::Buckets { .. }
             | Self::AllBucketsPage { .. }
             | Self::Targets
@@ -316,6 +371,9 @@ impl Query {
             | Self::Reverse { .. }
             | Self::Chunks { .. }
             | Self::PgChunks { .. }
+            | Self::PgSizes { .. }
+            | Self::Restripes { .. }
+            | Self::OldCopies
             | Self::DriveChunks { .. }
             | Self::Due { .. }
             | Self::Outbox { .. }

@@ -50,11 +50,13 @@ mod pages;
 mod put;
 mod query;
 mod quota;
+mod ranges;
 mod recent;
 mod remembered;
 mod repair;
 mod replication;
 mod rescan;
+mod restripe;
 mod rights;
 mod scans;
 mod snapshot;
@@ -72,6 +74,7 @@ pub use self::{
     digest::{Marked, TableDigest},
     garbage::NO_PG,
     install::{InstallError, is_whole},
+    listing::NOT_SHOWN,
     rescan::{Rescan, RescanStep},
     snapshot::StateSnapshot,
     undo::Spill,
@@ -81,7 +84,7 @@ pub use crate::tables::record::FLOOR_DISTANCE;
 pub use self::anew::Restart;
 use self::{
     apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, owners::Owners, query::Reader,
-    recent::Recent, remembered::Remembered, scans::Scans,
+    ranges::Sampler, recent::Recent, remembered::Remembered, scans::Scans,
 };
 
 use crate::{
@@ -111,6 +114,7 @@ pub struct StateMachine {
     /// Used only while `applying` is held.
     gaps: Mutex<Gaps>,
     scans: Scans,
+    sampler: Sampler,
     spill: Option<Spill>,
 }
 
@@ -173,6 +177,7 @@ impl StateMachine {
             owners: Owners::default(),
             gaps: Mutex::default(),
             scans: Scans::default(),
+            sampler: Sampler::default(),
             spill: None,
         })
     }
@@ -194,6 +199,7 @@ impl StateMachine {
             let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             let outcomes = entries.iter().map(|entry| apply.entry(entry)).collect::<Result<_, _>>()?;
             self.write(apply.finish(position, cached)?)?;
+            self.sampler.observe(entries);
             Ok(outcomes)
         })
     }
@@ -238,6 +244,11 @@ impl StateMachine {
     /// Group 0, once the cluster was formed: the newest map applied.
     pub fn map(&self) -> Option<Arc<ClusterMap>> {
         self.cached().map.clone()
+    }
+
+    /// The size of the tables. It differs between replicas, so apply must not depend on it.
+    pub fn stored_bytes(&self) -> u64 {
+        self.kv.stored_bytes()
     }
 
     fn cached(&self) -> std::sync::RwLockReadGuard<'_, Cached> {

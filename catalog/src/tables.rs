@@ -33,14 +33,32 @@ pub const CHUNK_LAYOUTS: &[u8] = b"chunk/";
 pub const LAYOUT_COUNTS: &[u8] = b"layout/";
 /// Followed by a drive and a shard: that slot has a row in `Repair` and references this drive. From feature level 5 on.
 pub const QUEUED_ON: &[u8] = b"drive/";
+/// Followed by a placement group: the size of its chunks. From feature level 5 on.
+pub const PG_SIZES: &[u8] = b"size/";
 /// The queues of event notifications, counted. From feature level 5 on.
 pub const QUEUES: &[u8] = b"queues";
+/// Followed by a bucket: the directory of a split bucket with this home. From feature level 5 on, like the next two.
+pub const DIRECTORIES: &[u8] = b"ranges/";
+/// Followed by a bucket: its record has a share.
+pub const SHARES: &[u8] = b"share/";
+/// The changes and pauses of all those directories.
+pub const SLICES: &[u8] = b"slices";
 /// The only row of [`Table::Map`](ashlar_kv::Table::Map).
 pub const MAP: &[u8] = b"map";
 
 /// `Buckets`, `Counters`, `Purged`; before the keys of objects.
 pub fn bucket(bucket: BucketId) -> Vec<u8> {
     bucket.0.to_be_bytes().to_vec()
+}
+
+/// `Meta`: a row of [`DIRECTORIES`] or [`SHARES`].
+pub fn of_split(kind: &[u8], id: BucketId) -> Vec<u8> {
+    [kind, &bucket(id)].concat()
+}
+
+/// `Repair`, `Left`: the prefix of the rows of a blob.
+pub fn shards_of(blob: BlobId) -> Vec<u8> {
+    repair(ChunkId { blob, index: 0 }, SlotIndex(0))[..size_of::<u128>()].to_vec()
 }
 
 /// `Fences`.
@@ -196,6 +214,11 @@ pub fn queued_on(drive: DriveId) -> Vec<u8> {
     [QUEUED_ON, &drive.0.to_be_bytes()].concat()
 }
 
+/// `Meta`: the size of a placement group.
+pub fn pg_size(id: PgId) -> Vec<u8> {
+    [PG_SIZES, &pg(id)].concat()
+}
+
 /// `Left`.
 pub fn left(shard: ShardId, drive: DriveId) -> Vec<u8> {
     let mut row = shard.encode().to_vec();
@@ -302,6 +325,7 @@ pub fn transfers_from(kind: TransferKind, due: Timestamp) -> Vec<u8> {
         TransferKind::Transition => DUE_TRANSITION,
         TransferKind::Restore => DUE_RESTORE,
         TransferKind::Release => DUE_RELEASE,
+        TransferKind::Restripe => DUE_RESTRIPE,
     };
     [&[kind][..], &due.0.to_be_bytes()].concat()
 }
@@ -358,6 +382,8 @@ pub const DUE_AWAITED: u8 = 4;
 pub const DUE_TRANSITION: u8 = 5;
 pub const DUE_RESTORE: u8 = 6;
 pub const DUE_RELEASE: u8 = 7;
+/// Reserved: such transfers have no rows.
+const DUE_RESTRIPE: u8 = 8;
 pub const HOLD_READERS: u8 = 0;
 pub const HOLD_BLOBS: u8 = 1;
 pub const HOLD_HOLDERS: u8 = 2;

@@ -21,6 +21,17 @@ pub enum BucketPhase {
     Active,
 }
 
+/// The chunks of a placement group in one metadata group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PgSize {
+    /// The sum of their lengths, without parity.
+    pub bytes: u64,
+    /// The sum of the squares, which says how much `bytes` varies by chance.
+    pub squares: u128,
+}
+
+impl crate::encoding::Row for PgSize {}
+
 /// Exact counts, updated in the same apply as the rows that they count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
@@ -32,6 +43,41 @@ pub struct Counters {
     pub bytes: u64,
     pub uploads: u64,
     pub upload_bytes: u64,
+}
+
+/// The rows of one version with their indexes, roughly.
+const VERSION_BYTES: u64 = 512;
+
+impl Counters {
+    /// All versions and delete markers.
+    pub fn versions(&self) -> u64 {
+        self.objects + self.noncurrent + self.delete_markers
+    }
+
+    /// An estimate of the size of the rows. Objects count as inline if their mean size allows it.
+    pub fn metadata_bytes(&self) -> u64 {
+        let is_inline = self.bytes / self.versions().max(1) <= ashlar_types::limits::INLINE_MAX;
+        self.versions() * VERSION_BYTES + if is_inline { self.bytes } else { 0 }
+    }
+
+    /// Applies the function to each pair of counts.
+    #[must_use]
+    pub fn combine(self, other: Self, with: fn(u64, u64) -> u64) -> Self {
+        Self {
+            objects: with(self.objects, other.objects),
+            noncurrent: with(self.noncurrent, other.noncurrent),
+            delete_markers: with(self.delete_markers, other.delete_markers),
+            bytes: with(self.bytes, other.bytes),
+            uploads: with(self.uploads, other.uploads),
+            upload_bytes: with(self.upload_bytes, other.upload_bytes),
+        }
+    }
+}
+
+impl std::iter::Sum for Counters {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, next| sum.combine(next, u64::saturating_add))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -211,6 +211,13 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
             SystemCommand::ChangeRemote { name: "r".into(), expected: "b".into(), config: "c".into() },
             "030020 0172 0162 0163",
         ),
+        (
+            SystemCommand::replace_map(
+                &ClusterMap { feature_level: 5, nodes: [].into(), ..*map() },
+                &ClusterMap { epoch: MapEpoch(2), groups: [].into(), ..*map() },
+            ),
+            "030021 0102 01 00 00 01 80dddb01 0000 0101 01720173000000 00 0000 0000 0000 000100 0000 0000 0000 0000 0000 0000",
+        ),
     ]
 }
 
@@ -623,14 +630,15 @@ fn replication() -> Vec<(PartitionCommand, &'static str)> {
         grants: Grants::default(),
     };
     let import = |command| ReplicationCommand::Import(Box::new(command));
-    let report = Report { number: 1, revision: 2, result: Err("e".into()) };
+    let report =
+        Report { number: 1, version: (key(), VersionId::Null), revision: 2, result: Err("e".into()) };
     let commands = [
         (
             ReplicationCommand::Configure(Some((rules, "d".into()))),
             "030124ac02 00 01 01 010172 03616263 0170 00 010001 00 01016b 0175 00 01ac02 0164",
         ),
         (ReplicationCommand::Advance(LaneId(5)), "030124ac02 01 05"),
-        (ReplicationCommand::Acknowledge(LaneId(5), vec![report]), "030124ac02 02 05 01 0102 010165"),
+        (ReplicationCommand::Acknowledge(LaneId(5), vec![report]), "030124ac02 02 05 01 01 016b00 02 010165"),
         (
             ReplicationCommand::Resend(LaneId(5), vec![(key(), VersionId::Null)]),
             "030124ac02 03 05 01 016b 00",
@@ -700,6 +708,20 @@ pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
         guards(),
         notifications(),
         replication(),
+        vec![
+            (PartitionCommand::CountSizes, "030125"),
+            (PartitionCommand::RefuseProfile(ProfileId(2)), "030126 02"),
+            (
+                PartitionCommand::Home { bucket: BUCKET, command: HomeCommand::EndRound(5) },
+                "030127 ac02 06 05",
+            ),
+            (
+                PartitionCommand::Share { bucket: BUCKET, command: ShareCommand::Purge { limit: 5 } },
+                "030128 ac02 09 05",
+            ),
+            (PartitionCommand::ForAllRanges(Box::new(PartitionCommand::CountSizes)), "030129 25"),
+            (PartitionCommand::PauseSlices { holder: 1, for_ms: 2 }, "03012a 01 02"),
+        ],
     ]
     .concat();
     any_group()
@@ -724,7 +746,7 @@ fn every_command_has_its_bytes() {
     }
     assert!(differing.is_empty(), "{differing:#?}");
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 32), (1, 36)] {
+    for (kind, last) in [(0, 33), (1, 42)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

@@ -40,6 +40,7 @@ impl SystemCommand {
             Self::Form { map } => check_nodes(map),
             // A map that is stored already must stay changeable. Addresses and labels are checked where they enter.
             Self::UpdateMap { .. }
+            | Self::ChangeMap(_)
             | Self::ListRecovered { .. }
             | Self::PutJoinToken { .. }
             | Self::ActivateBucket { .. }

@@ -40,6 +40,7 @@ pub enum Done {
     /// The number of the group's newest event.
     LastEvent(u64),
     Presence(ashlar_types::replication::Presence),
+    Range(crate::ranges::RangeDone),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,4 +132,10 @@ pub enum Refusal {
     PolicyNotAttached,
     Rights(RightsRefusal),
     Replication(ReplicationRefusal),
+    /// A joining node lacks the label of this failure domain, or spells an existing one differently.
+    BadLabel(ashlar_types::FailureDomain),
+    /// The bucket is split, and this group does not serve the key now. The blobs are not touched.
+    NotOwner,
+    /// The group's part of the quota has no room for this growth. The blobs are not touched.
+    AllowanceExceeded(crate::ranges::Usage),
 }

@@ -3,11 +3,11 @@
 use crate::command::{GarbageId, Looked, Transfer, Walk};
 use crate::event::Event;
 use crate::tables::record::{FenceRecord, VersionRecord};
-use crate::values::{AgingVersion, BucketRow, Counters, RepairReason, ReversePosition};
+use crate::values::{AgingVersion, BucketRow, Counters, PgSize, RepairReason, ReversePosition};
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
     Blob, BucketId, Chunk, Content, DriveId, Interval, ListPage, ManifestEntry, MissingSlot, ObjectKey,
-    PartInfo, ProfileId, Sequence, ShardId, ShardOwner, SlotIndex, StorageClass, Timestamp, UploadId,
+    PartInfo, PgId, ProfileId, Sequence, ShardId, ShardOwner, SlotIndex, StorageClass, Timestamp, UploadId,
     UploadInfo, UploadPage, VersionId, VersionInfo, VersionPage, Versioning, WriteEpoch,
     service::{AccessKey, BucketInfo, BucketSettings, PolicyDocument, Quota, User},
 };
@@ -73,6 +73,41 @@ pub enum Answer {
     Queued(crate::notify::EventPage),
     NotificationDocument(Option<String>),
     Replication(crate::replication::ReplicationAnswer),
+    /// `None` until all chunks are counted.
+    PgSizes(Option<PgSizePage>),
+    Restripes(RestripePage),
+    OldCopies(OldCopies),
+    Ranges(crate::ranges::RangeAnswer),
+    /// The bucket is split, and this group cannot answer alone. It never means that something is absent.
+    NotOwner,
+    /// A page of one range, and the key at which the next range begins.
+    Clipped(Box<Self>, Option<String>),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestripePage {
+    pub versions: Vec<Transfer>,
+    /// One of the chunks that belong to an unfinished upload or a restored copy, which are not re-encoded.
+    pub temporary: Option<ReverseRow>,
+    pub next: Walk,
+}
+
+/// Data that has been replaced or deleted, and still takes space.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldCopies {
+    /// The lengths of the blobs that wait for their release, by profile. Counted from the group's first re-encoding on.
+    pub former: BTreeMap<ProfileId, u64>,
+    /// Empty while it is not known.
+    pub garbage: GarbageSize,
+    /// When the first of `former` was replaced.
+    pub oldest: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PgSizePage {
+    pub sizes: Vec<(PgId, PgSize)>,
+    /// Ask again from this one; `None`: there are no more.
+    pub next: Option<PgId>,
 }
 
 /// Layouts, each with the number of chunks that have it.

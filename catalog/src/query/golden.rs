@@ -134,6 +134,14 @@ fn questions() -> Vec<(Query, &'static str)> {
         (Query::NotificationDocument { bucket: BUCKET }, "0334 ac02"),
         (Query::Remotes, "0335"),
         (Query::Replication { query: ReplicationQuery::Rules(BUCKET) }, "0336 01 ac02"),
+        (Query::PgSizes { from: PgId(9), limit: 2 }, "0337 09 02"),
+        (Query::Restripes { pgs: vec![PgId(9)], after: None, limit: 2, bytes: 3 }, "0338 0109 00 02 03"),
+        (Query::OldCopies, "0339"),
+        (Query::Ranges { query: crate::ranges::RangeQuery::Writes(BUCKET) }, "033a 09 ac02"),
+        (
+            Query::OfShare { bucket: BUCKET, from: "k".into(), query: Box::new(Query::OldCopies) },
+            "033b ac02 016b 39",
+        ),
     ]
 }
 
@@ -233,6 +241,24 @@ fn answers() -> Vec<(Answer, &'static str)> {
             Answer::Excerpt(Box::new(Excerpt { version: VersionAnswer::NoSuchVersion, origin: Some(5) })),
             "032c 02 0105",
         ),
+        (
+            Answer::PgSizes(Some(PgSizePage {
+                sizes: vec![(PgId(9), PgSize { bytes: 3, squares: 5 })],
+                next: None,
+            })),
+            "0333 01 01 09 0305 00",
+        ),
+        (
+            Answer::Restripes(RestripePage {
+                versions: vec![Transfer { kind: TransferKind::Restripe, ..transfer() }],
+                ..RestripePage::default()
+            }),
+            "0334 01 030507016b02 00 00",
+        ),
+        (
+            Answer::OldCopies(OldCopies { former: [(ProfileId(1), 2)].into(), ..OldCopies::default() }),
+            "0335 010102 00 00",
+        ),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
@@ -275,8 +301,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=54).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 55]);
+    assert_eq!(tags, (0..=59).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 60]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

@@ -15,6 +15,7 @@ use super::{
     decode, for_each,
     put::KeyContext,
     query::{Reader, rows_max},
+    ranges::may_write,
     transfers::Located,
 };
 use crate::{
@@ -24,6 +25,7 @@ use crate::{
     encoding::{decode as decode_field, encode},
     event::EventKind,
     query::{AgedKeys, Ages, AgesState, Aging, AgingVersion, KeyVersions},
+    ranges::Holding,
     tables::{
         self,
         record::{BucketRecord, VersionRecord},
@@ -286,6 +288,12 @@ impl Apply<'_> {
         expiry: &Expiry,
         salt: u128,
     ) -> Applied<Result<Deleted, Refusal>> {
+        if let Some(share) = record.share()?.filter(|share| !may_write(share, &expiry.key)) {
+            if share.keys.get(expiry.key.as_str()) != Holding::Absent && record.keeps_ages()? {
+                self.look_again(bucket, self.now(), &expiry.key);
+            }
+            return Ok(Err(Refusal::NotOwner));
+        }
         let mut place = self.place(bucket, record, &expiry.key)?;
         place.expires = true;
         match self.expire_version(&mut place, expiry, &record.info.owner, salt) {

@@ -33,11 +33,13 @@ pub struct Restart {
     pub settings: Vec<(String, String)>,
     /// Added to every counter. Two restores of one backup need different ones.
     pub jump: u64,
+    /// Buckets that were split, perhaps after these tables were written.
+    pub split: Vec<BucketId>,
 }
 
 impl Default for Restart {
     fn default() -> Self {
-        Self { map: None, settings: Vec::new(), jump: JUMP }
+        Self { map: None, settings: Vec::new(), jump: JUMP, split: Vec::new() }
     }
 }
 
@@ -49,6 +51,7 @@ impl StateMachine {
             if !planted(Plant::NumbersComeBack) {
                 apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
+            apply.suspend_shares(&restart.split)?;
             // The group reaches the level of its map a moment after the map, and a backup may lie in between.
             let level =
                 restart.map.as_ref().map_or(0, |map| map.feature_level).max(cached.group.feature_level);

@@ -88,7 +88,7 @@ impl Apply<'_> {
         self.put_sealed(record, false)
     }
 
-    fn put_sealed(&mut self, mut record: BucketRecord, sealed: bool) -> Applied {
+    pub(super) fn put_sealed(&mut self, mut record: BucketRecord, sealed: bool) -> Applied {
         record.sealed = sealed;
         self.put(Table::Buckets, tables::bucket(record.info.id), &record);
         Ok(Done::Nothing)
@@ -135,6 +135,10 @@ impl Apply<'_> {
         }
         self.remove_counters(bucket);
         self.drop_rules(&record)?;
+        if record.is_split() {
+            self.remove(Table::Meta, tables::of_split(tables::DIRECTORIES, bucket));
+            self.remove(Table::Meta, tables::of_split(tables::SHARES, bucket));
+        }
         self.remove(Table::Buckets, tables::bucket(bucket));
         let purged = self.now();
         self.put(Table::Purged, tables::bucket(bucket), &PurgedRecord { purged });
@@ -162,7 +166,7 @@ impl Apply<'_> {
     }
 
     /// Answers its bytes.
-    fn purge_part(&mut self, row: &[u8]) -> Applied<u64> {
+    pub(super) fn purge_part(&mut self, row: &[u8]) -> Applied<u64> {
         let part: PartRecord = self.promised(Table::Parts, row)?;
         let malformed = || StateError::Key { table: Table::Parts };
         let (_, after) = tables::parse_escaped(row).ok_or_else(malformed)?;

@@ -4,6 +4,7 @@ use super::{
     apply::{Applied, Apply, Halt},
     put::{KeyContext, existing},
     query,
+    ranges::may_write,
 };
 use crate::{
     command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
@@ -29,8 +30,12 @@ impl Apply<'_> {
         bypass: Bypass,
     ) -> Applied {
         let record = self.open_bucket(bucket)?;
-        let mut results = Vec::with_capacity(keys.len());
+        let (mut results, share) = (Vec::with_capacity(keys.len()), record.share()?);
         for delete in keys {
+            if share.as_ref().is_some_and(|share| !may_write(share, &delete.key)) {
+                results.push(Err(Refusal::NotOwner));
+                continue;
+            }
             let mut place = self.place(bucket, &record, &delete.key)?;
             let result = match delete.version {
                 None => self.delete_latest(&mut place, &delete.condition, owner, salt),

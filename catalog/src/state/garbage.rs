@@ -10,6 +10,7 @@
 use super::{
     StateError,
     apply::{Applied, Apply},
+    work::pg_sizes::{Change, chunk_len},
 };
 use crate::{
     command::{Done, GarbageId},
@@ -51,7 +52,9 @@ impl Apply<'_> {
     pub(super) fn discard_blob(&mut self, owner: ShardOwner, blob: Blob) -> Result<(), StateError> {
         for (chunk, index) in blob.chunks.iter().zip(0u32..) {
             let id = ChunkId { blob: blob.id, index };
-            self.remove(Table::Reverse, tables::reverse(chunk.pg, owner, id));
+            let row = tables::reverse(chunk.pg, owner, id);
+            self.count_chunk((chunk.pg, &row), chunk_len(blob.len, index), Change::Removed)?;
+            self.remove(Table::Reverse, row);
             for (_, slot) in chunk.slots.iter().zip(slot_numbers()) {
                 self.set_repair((id, chunk), SlotIndex(slot), None)?;
             }

@@ -6,7 +6,10 @@ use crate::{
     tables::record::{TokenRecord, TokenUse},
 };
 use ashlar_kv::Table;
-use ashlar_placement::{ClusterMap, Drive, DriveState, Node, NodeState};
+use ashlar_placement::{
+    ClusterMap, Drive, DriveState, Node, NodeState, admits_labels,
+    planted::{Plant, planted},
+};
 use ashlar_types::{DriveId, DriveUuid, GroupId, Incarnation, MapEpoch, NodeId, ReplicaId, Timestamp};
 
 impl Apply<'_> {
@@ -29,6 +32,10 @@ impl Apply<'_> {
             Some(_) => return Err(Refusal::BadToken.into()),
             None if token.expires <= self.now() => return Err(Refusal::BadToken.into()),
             None => {}
+        }
+        // No map has racks or zones as its failure domain below feature level 5.
+        if !admits_labels(&map, &join.labels) && !planted(Plant::UnlabelledJoins) {
+            return Err(Refusal::BadLabel(map.failure_domain()).into());
         }
         let node = known_node(&map, &drives)?;
         let before = map.clone();
@@ -61,6 +68,7 @@ fn admit(map: &mut ClusterMap, known: Option<NodeId>, join: &JoinNode, lost: (u3
         known.unwrap_or_else(|| NodeId(map.nodes.last_key_value().map_or(0, |(id, _)| id.0).max(lost.0) + 1));
     let state = map.nodes.get(&node).map_or(NodeState::Member, |known| known.state);
     map.nodes.insert(node, Node { rpc: rpc.clone(), s3: s3.clone(), labels: labels.clone(), state });
+    map.growth.configured_labels.remove(&node);
     for drive in drives {
         if map.drives.values().all(|known| known.uuid != drive.uuid) {
             let id = DriveId(map.drives.last_key_value().map_or(0, |(id, _)| id.0).max(lost.1) + 1);

@@ -22,7 +22,7 @@ use ashlar_types::{
 };
 
 /// Ends a marker in a group that is still to be shown. A character that means nothing, and that XML can carry.
-const NOT_SHOWN: char = '\u{1FFFF}';
+pub const NOT_SHOWN: char = '\u{1FFFF}';
 
 fn page_len(max_entries: u32) -> usize {
     usize::try_from(max_entries.min(PAGE_MAX)).expect("a page is small")

@@ -8,6 +8,7 @@ use super::{
     overlay::Overlay,
     pages,
     quota::Growth,
+    work::pg_sizes::{Change, chunk_len},
 };
 use crate::{
     command::{Done, PutVersion, Refusal, WrittenVersion},
@@ -25,8 +26,8 @@ use crate::{
 };
 use ashlar_kv::Table;
 use ashlar_types::{
-    BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata,
-    Sequence, ShardOwner, Timestamp, VersionId, Versioning, WriteCondition,
+    Blob, BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey,
+    ObjectMetadata, Sequence, ShardOwner, Timestamp, VersionId, Versioning, WriteCondition,
     condition::ConditionOutcome,
     event::EventName,
     limits::PUT_MAX_LEN,
@@ -42,7 +43,9 @@ pub(super) struct KeyContext<'a> {
     pub(super) key: &'a ObjectKey,
     /// Written back by whoever opened the place.
     pub(super) counts: CounterRecord,
+    /// For a split bucket, this group's part of it.
     pub(super) quota: Quota,
+    pub(super) is_split: bool,
     pub(super) events: EventRecording,
     /// A change may have an event notification.
     notifies: bool,
@@ -82,7 +85,7 @@ impl Apply<'_> {
         record: &BucketRecord,
         key: &'k ObjectKey,
     ) -> Applied<KeyContext<'k>> {
-        let BucketRecord { versioning, quota, events, .. } = *record;
+        let BucketRecord { versioning, events, .. } = *record;
         let keeps_ages = record.keeps_ages()?;
         let (counts, notifies) = (self.counters(bucket)?, self.notifies(record));
         Ok(KeyContext {
@@ -90,7 +93,8 @@ impl Apply<'_> {
             versioning,
             key,
             counts,
-            quota,
+            quota: record.allowed()?,
+            is_split: record.is_split(),
             events,
             notifies,
             expires: false,
@@ -413,11 +417,16 @@ impl Apply<'_> {
     }
 
     fn drop_content(&mut self, place: &mut KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
-        self.drop_pending(place.bucket, record)?;
+        self.drop_pending(place.bucket, record, true)?;
         self.remember_deleted(place, record)?;
         self.mark_changed(place);
+        place.counts.counters.bytes -= record.size();
+        self.remove_content(place, record)
+    }
+
+    /// Removes the rows with the bytes of a version, and makes its blobs garbage.
+    pub(super) fn remove_content(&mut self, place: &KeyContext<'_>, record: &VersionRecord) -> Applied<()> {
         let Some(object) = record.object() else { return Ok(()) };
-        place.counts.counters.bytes -= object.size;
         let row = tables::version(place.bucket, place.key, record.sequence);
         match object.stored {
             Stored::Nothing => {}
@@ -425,6 +434,7 @@ impl Apply<'_> {
             Stored::Manifest => {
                 let content = self.manifest(&row)?;
                 let copies = content.copies()?;
+                self.count_former(&copies.former, u64::saturating_sub);
                 if content.may_be_long() {
                     self.replace_pages(&row, &[])?;
                 }
@@ -490,11 +500,7 @@ impl Apply<'_> {
         fenced: &Fenced<'_>,
     ) -> Applied<()> {
         for blob in fenced.content.manifest.blobs() {
-            let named = ReverseRecord { bucket: place.bucket, key: place.key.clone() };
-            for (chunk, index) in blob.chunks.iter().zip(0u32..) {
-                let id = ChunkId { blob: blob.id, index };
-                self.put(Table::Reverse, tables::reverse(chunk.pg, owner, id), &named);
-            }
+            self.index_blob(place, owner, blob)?;
             for missing in blob.missing() {
                 // A late shard under an older interval does not fill a slot that was fenced.
                 let superseded = fenced.superseded.get(&(missing.chunk, missing.slot)).copied();
@@ -513,6 +519,22 @@ impl Apply<'_> {
                     self.set_repair((missing.chunk, chunk), missing.slot, Some(&repair))?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Writes the rows of `Reverse` for a blob.
+    pub(super) fn index_blob(
+        &mut self,
+        place: &KeyContext<'_>,
+        owner: ShardOwner,
+        blob: &Blob,
+    ) -> Result<(), StateError> {
+        let named = ReverseRecord { bucket: place.bucket, key: place.key.clone() };
+        for (chunk, index) in blob.chunks.iter().zip(0u32..) {
+            let row = tables::reverse(chunk.pg, owner, ChunkId { blob: blob.id, index });
+            self.count_chunk((chunk.pg, &row), chunk_len(blob.len, index), Change::Added)?;
+            self.put(Table::Reverse, row, &named);
         }
         Ok(())
     }

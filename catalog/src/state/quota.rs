@@ -5,8 +5,7 @@
 //! takes overwrites that do not grow, and deletes always.
 
 use super::{apply::Applied, put::KeyContext};
-use crate::{command::Refusal, query::Counters};
-use ashlar_types::service::Quota;
+use crate::{command::Refusal, ranges::Usage};
 
 /// What a write adds to the counters of its bucket, and what it takes away.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,17 +19,12 @@ pub(super) struct Growth {
 impl KeyContext<'_> {
     /// To be asked before anything is changed.
     pub(super) fn check_quota(&self, growth: Growth) -> Applied<()> {
-        let Counters { objects, noncurrent, bytes, upload_bytes, delete_markers: _, uploads: _ } =
-            self.counts.counters;
-        let Quota { bytes: bytes_max, objects: objects_max } = self.quota;
-        let exceeds = |max: Option<u64>, held: u64, added: u64, freed: u64| {
-            max.is_some_and(|max| added > freed && held.saturating_add(added - freed) > max)
-        };
-        if exceeds(bytes_max, bytes + upload_bytes, growth.bytes_added, growth.bytes_freed)
-            || exceeds(objects_max, objects + noncurrent, growth.objects_added, growth.objects_freed)
-        {
-            return Err(Refusal::QuotaExceeded.into());
+        let needed = Usage { bytes: growth.bytes_added, objects: growth.objects_added }
+            .minus(Usage { bytes: growth.bytes_freed, objects: growth.objects_freed });
+        match Usage::from(self.counts.counters).may_grow(needed, self.quota) {
+            true => Ok(()),
+            false if self.is_split => Err(Refusal::AllowanceExceeded(needed).into()),
+            false => Err(Refusal::QuotaExceeded.into()),
         }
-        Ok(())
     }
 }

@@ -122,9 +122,8 @@ impl Apply<'_> {
     }
 
     pub(super) fn fill_slots(&mut self, slots: &[WrittenSlot]) -> Applied {
-        let floor = self.group.floor();
         let filled = slots.iter().map(|WrittenSlot { fill, written, stays }| {
-            if *written < floor {
+            if *written < self.floor_of(fill.bucket)? {
                 return Ok(false);
             }
             match self.fill(fill, *stays) {

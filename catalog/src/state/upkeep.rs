@@ -145,7 +145,7 @@ impl Reader<'_> {
         Ok(WalkState { walk: work.walk, counted: work.is_counted() })
     }
 
-    fn work_record(&self) -> Result<Option<WorkRecord>, StateError> {
+    pub(super) fn work_record(&self) -> Result<Option<WorkRecord>, StateError> {
         self.record(Table::Meta, tables::WORK)
     }
 }
