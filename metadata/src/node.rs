@@ -405,6 +405,13 @@ impl MetadataNode {
         self.replica(group).map(|replica| replica.state_shared())
     }
 
+    /// The size of the tables of a replica here.
+    pub async fn table_bytes(&self, group: GroupId) -> Option<u64> {
+        let tables = self.tables(group)?;
+        // The engine's list of files is locked while a compaction flushes it.
+        self.shared.lookup_pool.run(move || tables.stored_bytes()).await.ok()
+    }
+
     /// Stops following the map, then every replica, in order.
     pub async fn shutdown(&self) {
         self.stop(Stop::Orderly).await;
@@ -482,6 +489,7 @@ fn no_cluster() -> ClusterMap {
         feature_level: 1,
         read_grace_ms: READ_GRACE_MS,
         classes: ashlar_placement::Classes::default(),
+        growth: ashlar_placement::Growth::default(),
     }
 }
 

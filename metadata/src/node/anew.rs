@@ -19,22 +19,19 @@ use crate::{
     },
 };
 use ashlar_catalog::state::{InstallError, Restart, StateError, StateMachine};
-use ashlar_placement::{ClusterMap, Group};
+use ashlar_placement::{ClusterMap, Group, map::HISTORY_EPOCHS};
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Env, Pool, Rng, RngExt, sync::lock};
 use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use std::{io, path::Path, sync::Arc};
 use tokio::sync::watch;
 
-/// Map epochs of one history: more than a cluster has changes of its map.
-const EPOCHS: u64 = 1 << 20;
-
 /// A restored map may be older than the fences in its groups, which would refuse every shard below their intervals.
 const INTERVALS_SKIPPED: u64 = 1_000;
 
 /// The number of restores and recoveries of group 0 that led to a map.
 pub fn history_of(epoch: MapEpoch) -> u64 {
-    epoch.0 / EPOCHS
+    epoch.0 / HISTORY_EPOCHS
 }
 
 /// The cluster has been restored so often that no incarnations are left for another history.
@@ -52,17 +49,23 @@ pub fn new_history(
     rng: &dyn Rng,
 ) -> Result<(ReplicaId, Restart), NoHistoryLeft> {
     let (before, history) = (history_of(map.epoch), history_of(map.epoch.max(highest)) + 1);
-    let offset = rng.below(EPOCHS / 4);
-    if history * EPOCHS > u64::from(u32::MAX) {
+    let offset = rng.below(HISTORY_EPOCHS / 4);
+    if history * HISTORY_EPOCHS > u64::from(u32::MAX) {
         return Err(NoHistoryLeft);
     }
-    map.epoch = MapEpoch(history * EPOCHS + offset);
+    map.epoch = MapEpoch(history * HISTORY_EPOCHS + offset);
     let id = ReplicaId { node, incarnation: incarnation_at(map.epoch) };
     map.groups.extend(alone.iter().map(|group| (*group, Group { voters: vec![id], learners: Vec::new() })));
+    // They may have been opened since, and hold buckets that this directory lacks.
+    map.growth.new_groups.clear();
     map.pgs.values_mut().for_each(|pg| pg.interval.0 += INTERVALS_SKIPPED);
+    // The groups may be newer than this map, and refuse its closed profiles already.
+    for profile in map.closed_profiles().collect::<Vec<_>>() {
+        ashlar_placement::seal_profile(&mut map, profile);
+    }
     // Far beyond the counters of every history in between, recoveries of single groups included.
     let jump = ((history - before) << 40) + (offset << 20);
-    Ok((id, Restart { map: Some(map), settings: Vec::new(), jump }))
+    Ok((id, Restart { map: Some(map), jump, ..Restart::default() }))
 }
 
 /// Replicas are numbered by the map that lists them first.
@@ -71,7 +74,7 @@ pub fn incarnation_at(epoch: MapEpoch) -> Incarnation {
 }
 
 fn history(incarnation: Incarnation) -> u64 {
-    u64::from(incarnation.0) / EPOCHS
+    u64::from(incarnation.0) / HISTORY_EPOCHS
 }
 
 /// Whether this replica of group 0 is of a history that the cluster has left. Replicas of other groups end as ever: nobody asks

@@ -81,7 +81,7 @@ pub(super) fn is_off(node: &MetadataNode) -> bool {
 /// Whose clocks count in some group in which this node votes, or will vote when the group begins.
 fn fellow_voters(node: &MetadataNode, replicas: &[Arc<Replica>], me: NodeId) -> BTreeSet<NodeId> {
     let map = Arc::clone(&node.map.borrow());
-    let planned = map.groups.values().map(|group| group.voters.iter().map(|voter| voter.node).collect());
+    let planned = map.hosted_groups().map(|(_, group)| group.voters.iter().map(|voter| voter.node).collect());
     let present = replicas.iter().map(|replica| replica.voter_clocks().0.into_keys().collect());
     let with_me = |voters: &BTreeSet<NodeId>| voters.contains(&me);
     let mut fellows: BTreeSet<NodeId> = planned.chain(present).filter(with_me).flatten().collect();

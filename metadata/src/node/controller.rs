@@ -167,7 +167,7 @@ pub(super) async fn look(
 }
 
 async fn propose(node: &MetadataNode, replica: &Replica, known: &ClusterMap, next: ClusterMap) {
-    let command = Command::System(SystemCommand::UpdateMap { expected: known.epoch, map: Box::new(next) });
+    let command = Command::System(SystemCommand::replace_map(known, &next));
     match node.shared.env.clock.timeout(PROPOSE_LIMIT, replica.propose(command)).await {
         Ok(Ok(Ok(_))) => {}
         // Someone else changed it: the next round plans from there.

@@ -80,7 +80,7 @@ impl MetadataNode {
         self.shared.peers.identity().set(map.cluster, node).map_err(taken)?;
         {
             let mut closed = lock(&self.closed);
-            for (group, members) in &map.groups {
+            for (group, members) in map.hosted_groups() {
                 let mut listed = members.voters.iter().chain(&members.learners);
                 if self.replica(*group).is_none()
                     && let Some(id) = listed.find(|replica| replica.node == node)

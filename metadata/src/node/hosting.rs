@@ -130,7 +130,7 @@ impl MetadataNode {
         }
         let older = self.replicas.write().remove(&group);
         if let Some(older) = older {
-            older.shut_down().await;
+            older.close().await;
         }
         self.shared.log.get().begin(group, id.raft_id()).await?;
         lock(&self.closed).remove(&group);
@@ -152,7 +152,7 @@ impl MetadataNode {
             if meant { replicas.remove(&group) } else { None }
         };
         if let Some(open) = open {
-            open.shut_down().await;
+            open.close().await;
         }
         lock(&self.closed).remove(&group);
         let (disk, root) = (Arc::clone(&self.shared.env.disk), self.config.dir.clone());

@@ -3,7 +3,8 @@
 //! Every node opens the replicas that the map gives it. The first listed voter of a group that has not begun begins
 //! it, once all its voters are there, none of them knows otherwise, and no other node has a replica of it. A replica
 //! that the others remember as a voter but that has no files here is not made again: it forgot what it promised. One that the map does not list any more ends when
-//! the group's leader says that it is no member, not before: the group may still count on it. Each leader moves its
+//! the group's leader says that it is no member, or the group is dropped. Until then the group may count on it.
+//! Each leader moves its
 //! group's members towards the map, one step a pass, and raises the write epoch when it is due. A node without a replica of group 0
 //! asks others for the map. All of it may be done again at any time.
 
@@ -20,10 +21,13 @@ use crate::{
     },
 };
 use ashlar_catalog::{command::Command, encoding::decode};
-use ashlar_placement::{ClusterMap, Group};
+use ashlar_placement::{
+    ClusterMap, Group,
+    planted::{Plant, planted},
+};
 use ashlar_rpc::Target;
 use ashlar_runtime::{ClockExt, RngExt, sync::lock};
-use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
+use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -87,7 +91,7 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
     hear_of_newer_map(node, map, memory).await;
     node.leave_older_history(map).await;
     let mut led = Vec::new();
-    for (id, group) in &map.groups {
+    for (id, group) in map.hosted_groups() {
         let Some(mine) = listed(group, me) else { continue };
         match node.ensure(map, *id, mine).await {
             Ok(()) => {}
@@ -188,19 +192,16 @@ async fn tend_closed(node: &Arc<MetadataNode>) {
     }
 }
 
-/// Ends replicas here that the map does not list and whose groups do not count on them any more.
+/// Ends replicas here that the map does not list and whose groups were dropped or do not count on them any more.
 async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId) {
     let open = node.replicas.read().values().map(|replica| (replica.group, replica.id)).collect::<Vec<_>>();
     let closed = lock(&node.closed).iter().map(|(group, closed)| (*group, closed.id)).collect::<Vec<_>>();
     for (id, replica) in open.into_iter().chain(closed) {
-        let Some(group) = map.groups.get(&id) else { continue };
-        if listed(group, me).is_some() || lock(&node.reinstalling).contains(&id) {
+        let is_listed = map.hosted_group(id).is_some_and(|group| listed(group, me).is_some());
+        if is_listed || lock(&node.reinstalling).contains(&id) {
             continue;
         }
-        let question = Question::Member { group: id, replica };
-        let asked = group.voters.iter().map(|voter| ask(node, map, voter.node, &question, PROBE_LIMIT));
-        let told = join_all(asked).await;
-        if !told.contains(&Some(Answer::Member(Membership::NotMember))) {
+        if !map.is_group_dropped(id) && !has_left(node, map, id, replica).await {
             continue;
         }
         match node.retire(id, replica).await {
@@ -210,6 +211,14 @@ async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId)
             Err(error) => tracing::warn!(group = %id, %error, "cannot retire a metadata replica"),
         }
     }
+}
+
+/// Whether the group's leader says that the replica is no member.
+async fn has_left(node: &Arc<MetadataNode>, map: &ClusterMap, id: GroupId, replica: ReplicaId) -> bool {
+    let Some(group) = map.groups.get(&id) else { return false };
+    let question = Question::Member { group: id, replica };
+    let asked = group.voters.iter().map(|voter| ask(node, map, voter.node, &question, PROBE_LIMIT));
+    join_all(asked).await.contains(&Some(Answer::Member(Membership::NotMember)))
 }
 
 /// Replicas here that lead their groups although the map does not list them any more. Only a leader can change the members.
@@ -241,7 +250,10 @@ fn listed(group: &Group, node: NodeId) -> Option<ReplicaId> {
 }
 
 async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, group: &Group) {
-    if replica.is_initialized().await {
+    // Any other group has had a leader. Initializing it again would replace its buckets with nothing.
+    let is_of_bootstrap = group.voters.iter().all(|voter| voter.incarnation == Incarnation(1));
+    let may_begin = is_of_bootstrap || map.growth.new_groups.contains_key(&replica.group);
+    if !may_begin || replica.is_initialized().await {
         return;
     }
     for voter in group.voters.iter().filter(|voter| **voter != replica.id) {
@@ -268,7 +280,7 @@ async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, gr
 
 /// Whether no node has a replica that may have begun the group, beside its voters, who were asked. A map can be wrong, and a vote
 /// can move to a node that has heard nothing of the group yet: were the group begun anew there, what it holds would be gone. A node
-/// that does not answer may have such a replica.
+/// that does not answer may have such a replica, unless the group is new: its voters have never changed.
 async fn is_unheard_of(node: &Arc<MetadataNode>, map: &ClusterMap, id: GroupId, group: &Group) -> bool {
     let looks = map.nodes.keys().map(|other| async move {
         let report = controller::look(node, map, *other, PROBE_LIMIT).await;
@@ -276,6 +288,9 @@ async fn is_unheard_of(node: &Arc<MetadataNode>, map: &ClusterMap, id: GroupId, 
     });
     join_all(looks).await.into_iter().all(|(other, report)| {
         let Some(report) = report else {
+            if map.growth.new_groups.contains_key(&id) && !planted(Plant::NewGroupWaitsForAll) {
+                return true;
+            }
             tracing::info!(
                 group = %id,
                 node = %other,
@@ -350,7 +365,7 @@ pub(super) async fn history(
     group: GroupId,
     asker: ReplicaId,
 ) -> History {
-    let voters = map.groups.get(&group).map_or(&[][..], |group| &group.voters);
+    let voters = map.hosted_group(group).map_or(&[][..], |group| &group.voters);
     let others: Vec<ReplicaId> = voters.iter().filter(|voter| **voter != asker).copied().collect();
     let enough = (voters.len() - voters.len() / 2).min(others.len());
     let probes = others.iter().map(|other| probe(node, map, group, *other, asker));
@@ -420,7 +435,6 @@ async fn advance_epoch(node: &MetadataNode, replica: &Replica, now: Duration, la
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ashlar_types::Incarnation;
 
     #[test]
     fn a_group_that_a_learner_knows_is_not_begun_anew() {

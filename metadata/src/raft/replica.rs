@@ -508,6 +508,16 @@ impl Replica {
         }
     }
 
+    /// [`Self::shut_down`] for a replica whose directory is about to be renamed. Dropping the tables flushes them,
+    /// so this waits for the calls that still hold the replica.
+    pub(crate) async fn close(self: Arc<Self>) {
+        self.shut_down().await;
+        let deadline = self.shared.env.clock.monotonic() + RELEASE_LIMIT;
+        while Arc::strong_count(&self) > 1 && self.shared.env.clock.monotonic() < deadline {
+            self.shared.env.clock.sleep(RELEASE_POLL).await;
+        }
+    }
+
     /// Stops without flushing the tables, as a crash would.
     pub(crate) async fn halt(&self) {
         self.reads.stop();

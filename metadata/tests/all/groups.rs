@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
+mod added;
 mod cluster;
 mod control;
 mod divergence;

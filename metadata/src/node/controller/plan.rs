@@ -17,7 +17,8 @@
 
 use super::views::Views;
 use crate::raft::status::{Condition, GroupStatus};
-use ashlar_placement::{ClusterMap, Group, NodeState, Phase, plan_voters, voter_count, voter_domains};
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_placement::{ClusterMap, Group, NodeState, Phase, plan_voters, voter_count, voters_of};
 use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -173,10 +174,15 @@ impl Planner<'_> {
     /// The number of voters, and whether it was rounded down to an odd one. Counted with the nodes that are dead: losing
     /// one must not make the group smaller.
     fn wanted(&self) -> Option<(usize, bool)> {
-        let m = self.map.profiles.get(&self.map.default_profile?)?.m();
-        let domains = voter_domains(self.map);
-        let count = voter_count(m, domains);
-        Some((count, domains > count && (count == 1 || voter_count(m, domains + 1) > count)))
+        let standard = self.map.profiles.get(&self.map.default_profile?)?.m();
+        // Older builds go by STANDARD, and would undo each other's changes with newer ones.
+        let m = if self.map.feature_level >= FEATURE_LEVEL_GUARDS {
+            self.map.largest_parity()?
+        } else {
+            standard
+        };
+        let (nodes, count) = (self.map.nodes_in_service().count(), voters_of(self.map, m));
+        Some((count, nodes > count && (count == 1 || voter_count(m, nodes + 1) > count)))
     }
 
     fn is_member(&self, node: NodeId) -> bool {
