@@ -18,7 +18,7 @@ use ashlar_catalog::{
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_runtime::{Env, RngExt, sync::ReadMostly};
+use ashlar_runtime::{ClockExt, Env, RngExt, sync::ReadMostly};
 use ashlar_types::{GroupId, NodeId, RequestId, SessionId, WriteEpoch};
 use async_trait::async_trait;
 use attempt::{Ask, AskPropose, AskQuery};
@@ -85,6 +85,23 @@ impl MetadataClient {
         self.0.map.clone()
     }
 
+    /// An added group lacks the fences from before it was opened. It needs none, because no write to it places shards by
+    /// an older map: this waits for a map in which the group is open.
+    async fn until_open(&self, group: GroupId) -> Result<(), MetadataError> {
+        if group == GroupId::SYSTEM || self.0.map.borrow().groups.contains_key(&group) {
+            return Ok(());
+        }
+        let mut map = self.watch_map();
+        let opened = async { map.wait_for(|map| map.groups.contains_key(&group)).await.is_ok() };
+        match self.0.env().clock.timeout(self.0.node.patience().min(BEGIN_LIMIT), opened).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(MetadataError::Unavailable {
+                group,
+                reason: "the group is not open in this node's cluster map",
+            }),
+        }
+    }
+
     /// Raises the group to the feature level of the map if the command needs that. The group's leader does the same
     /// within a second, but in a new or just finalized cluster a command can come first, and would be refused.
     async fn raise_for(
@@ -116,6 +133,7 @@ impl MetadataApi for MetadataClient {
     }
 
     async fn begin(&self, group: GroupId) -> Result<RequestId, MetadataError> {
+        self.until_open(group).await?;
         let now = self.0.env().clock.monotonic();
         let known = self.0.known(group).write_epoch;
         let write_epoch = match known.filter(|heard| now.saturating_sub(heard.at) < EPOCH_FRESH) {

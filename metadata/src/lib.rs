@@ -6,6 +6,7 @@ pub mod log;
 pub(crate) mod metrics;
 pub mod node;
 pub(crate) mod raft;
+pub mod ranges;
 pub(crate) mod space;
 
 pub use client::MetadataClient;

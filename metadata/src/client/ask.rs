@@ -103,7 +103,7 @@ impl Inner {
     /// Proposals go to the leader, and to voters to ask for it; queries to this node's own replica, and to any other.
     fn turn<A: Ask>(&self, group: GroupId) -> Turn {
         let map = Arc::clone(&self.map.borrow());
-        let Some(replicas) = map.groups.get(&group) else { return Turn::default() };
+        let Some(replicas) = map.hosted_group(group) else { return Turn::default() };
         let learners = if A::CHANGES { &[][..] } else { &replicas.learners };
         let nodes: Vec<NodeId> = replicas.voters.iter().chain(learners).map(|replica| replica.node).collect();
         let here = self.node.node().filter(|_| !A::CHANGES && self.node.replica(group).is_some());
