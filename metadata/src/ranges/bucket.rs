@@ -1,0 +1,280 @@
+//! The steps that all operations on a split bucket share: reading its directory, finding an owner, updating members.
+
+use super::{Router, remember};
+use ashlar_catalog::{
+    Ask, MetadataError, ask,
+    command::{Command, Done, Outcome, PartitionCommand, Refusal},
+    query::{Answer, Query},
+    ranges::{
+        Directory, HomeCommand, LOST, RangeAnswer, RangeDone, RangeQuery, ShareCommand, ShareState, Update,
+    },
+};
+use ashlar_types::{BucketId, GroupId};
+use futures_util::future::{join_all, try_join_all};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// A slice is unavailable for about two commits.
+const PAUSE_FIRST: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+const REFRESH_DEADLINE: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+pub struct SplitBucket<'a> {
+    pub(super) router: &'a Router,
+    pub(super) home: GroupId,
+    pub(super) id: BucketId,
+    /// By the monotonic clock.
+    pub(super) end: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RangeError {
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+    #[error("metadata group {0} refused a step: {1:?}")]
+    Refused(GroupId, Refusal),
+}
+
+pub(super) const WRONG_ANSWER: RangeError = RangeError::Metadata(MetadataError::WrongAnswer);
+
+impl RangeError {
+    /// Whether another node was faster or holds a pause, so that the step can be tried again.
+    pub fn is_contention(&self) -> bool {
+        matches!(self, Self::Refused(_, Refusal::Conflict | Refusal::Retry))
+    }
+
+    /// The error of a request whose own command has not been proposed.
+    pub fn into_unavailable(self) -> MetadataError {
+        match self {
+            Self::Metadata(MetadataError::Ambiguous { group }) | Self::Refused(group, _) => {
+                MetadataError::Unavailable { group, reason: "a metadata group of the bucket is not ready" }
+            }
+            Self::Metadata(error) => error,
+        }
+    }
+}
+
+/// The answers of all members. Rows that moved meanwhile are in at least one of them.
+pub(super) struct Survey<T> {
+    pub(super) answers: BTreeMap<GroupId, T>,
+    /// No rows moved, so each is in exactly one.
+    pub(super) is_exact: bool,
+}
+
+impl SplitBucket<'_> {
+    pub(super) fn left(&self) -> Duration {
+        self.end.saturating_sub(self.router.env.clock.monotonic())
+    }
+
+    pub(super) fn unavailable(&self, reason: &'static str) -> MetadataError {
+        MetadataError::Unavailable { group: self.home, reason }
+    }
+
+    /// Waits longer with each attempt, and fails with the reason at the deadline.
+    pub(super) async fn pause(&self, attempts: &mut u32, reason: &'static str) -> Result<(), MetadataError> {
+        let pause = PAUSE_MAX.min(PAUSE_FIRST * attempts.saturating_pow(2));
+        *attempts += 1;
+        if self.left() <= pause {
+            return Err(self.unavailable(reason));
+        }
+        if !pause.is_zero() {
+            self.router.env.clock.sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    pub async fn ask(&self, group: GroupId, query: RangeQuery) -> Result<RangeAnswer, MetadataError> {
+        self.router.direct.ask(group, ask::Ranges { query }, self.left()).await
+    }
+
+    /// Proposes under a new request id. After silence, only the same group is asked again.
+    pub(super) async fn send_once(
+        &self,
+        group: GroupId,
+        command: PartitionCommand,
+    ) -> Result<Outcome, MetadataError> {
+        let request = self.router.direct.begin(group).await?;
+        self.router.direct.propose(group, Some(request), Command::Partition(command), self.left()).await
+    }
+
+    pub async fn tell_home(&self, command: HomeCommand) -> Result<u64, RangeError> {
+        match self.send_once(self.home, PartitionCommand::Home { bucket: self.id, command }).await? {
+            Ok(Done::Range(RangeDone::Number(number))) => Ok(number),
+            Ok(_) => Err(WRONG_ANSWER),
+            Err(refusal) => Err(RangeError::Refused(self.home, refusal)),
+        }
+    }
+
+    /// These commands are idempotent, so they have no request id.
+    pub(super) async fn tell(&self, group: GroupId, command: ShareCommand) -> Result<Done, RangeError> {
+        let command = Command::Partition(PartitionCommand::Share { bucket: self.id, command });
+        let outcome = self.router.direct.propose(group, None, command, self.left()).await?;
+        outcome.map_err(|refusal| RangeError::Refused(group, refusal))
+    }
+
+    /// Repeats a bounded step until nothing is left.
+    pub(super) async fn repeat(&self, group: GroupId, command: ShareCommand) -> Result<(), RangeError> {
+        while self.tell(group, command.clone()).await? == (Done::Purged { more: true }) {}
+        Ok(())
+    }
+
+    /// A linearizable read, which also renews this node's copy. `None`: the bucket is not split.
+    pub async fn directory(&self) -> Result<Option<Arc<Directory>>, MetadataError> {
+        if !self.router.can_split() {
+            return Ok(None);
+        }
+        let RangeAnswer::Directory(directory) = self.ask(self.home, RangeQuery::Directory(self.id)).await?
+        else {
+            if self.router.is_split(self.id) {
+                self.router.directories.write().remove(&self.id);
+            }
+            return Ok(None);
+        };
+        let directory = Arc::<Directory>::from(directory);
+        if self.cached().is_none_or(|cached| cached != directory) {
+            remember(&self.router.directories, self.id, Arc::clone(&directory));
+        }
+        Ok(Some(directory))
+    }
+
+    /// The same, and `None` also for a deleted bucket, which its home answers for alone.
+    pub(super) async fn live_directory(&self) -> Result<Option<Arc<Directory>>, MetadataError> {
+        Ok(self.directory().await?.filter(|directory| !directory.is_deleted))
+    }
+
+    /// The groups that have a share, or else the home.
+    pub async fn members(&self) -> Result<Vec<GroupId>, MetadataError> {
+        Ok(self
+            .directory()
+            .await?
+            .map_or(vec![self.home], |directory| directory.members.keys().copied().collect()))
+    }
+
+    fn cached(&self) -> Option<Arc<Directory>> {
+        self.router.directories.read().get(&self.id).cloned()
+    }
+
+    /// The owner according to this node's copy of the directory.
+    pub(super) fn likely_owner(&self, key: &str) -> Option<GroupId> {
+        self.router.directories.read().get(&self.id).filter(|is| !is.is_deleted)?.candidates(key).next()
+    }
+
+    /// A group that is down cannot say that it has given the keys away, so a failure renews the directory.
+    pub(super) async fn refresh_after<T>(
+        &self,
+        group: GroupId,
+        result: Result<T, MetadataError>,
+    ) -> Result<T, MetadataError> {
+        if result.is_err() && group != self.home {
+            drop(self.router.bucket(self.home, self.id, REFRESH_DEADLINE).directory().await);
+        }
+        result
+    }
+
+    pub async fn state(&self, group: GroupId) -> Result<Option<Box<ShareState>>, MetadataError> {
+        Ok(share_state(Answer::Ranges(self.ask(group, RangeQuery::Share(self.id)).await?)))
+    }
+
+    /// Waits until a group serves the key. `None`: the bucket is not split.
+    pub(super) async fn locate(
+        &self,
+        key: &str,
+        attempts: &mut u32,
+    ) -> Result<Option<GroupId>, MetadataError> {
+        loop {
+            self.pause(attempts, "the key is moving between metadata groups").await?;
+            let Some(directory) = self.live_directory().await? else { return Ok(None) };
+            let candidates = Vec::from_iter(directory.candidates(key));
+            if candidates.is_empty() {
+                return Err(self.unavailable(LOST));
+            }
+            for group in candidates.into_iter().rev() {
+                if self.state(group).await?.and_then(|state| state.share).is_some_and(|share| share.owns(key))
+                {
+                    return Ok(Some(group));
+                }
+            }
+        }
+    }
+
+    /// Waits for the end of the slice in progress. The caller must have stopped new ones.
+    pub(super) async fn settled_directory(&self) -> Result<Arc<Directory>, RangeError> {
+        let mut attempts = 0;
+        loop {
+            self.pause(&mut attempts, "keys of the bucket are moving between metadata groups").await?;
+            match self.live_directory().await? {
+                Some(directory) if directory.is_settled() => return Ok(directory),
+                Some(_) => {}
+                None => return Err(RangeError::Refused(self.home, Refusal::Conflict)),
+            }
+        }
+    }
+
+    /// Sends the home's settings and floor to all other members. One that is down keeps them from no other.
+    pub async fn update_members(&self) -> Result<(), RangeError> {
+        let RangeAnswer::Update(update, mut members) =
+            self.ask(self.home, RangeQuery::Update(self.id)).await?
+        else {
+            return Ok(());
+        };
+        members.retain(|group| *group != self.home);
+        let updates = Vec::from_iter(
+            members.iter().map(|group| self.repeat(*group, ShareCommand::Update(update.clone()))),
+        );
+        join_all(updates).await.into_iter().collect::<Result<(), _>>()?;
+        let Update { revision, floor, .. } = *update;
+        self.tell_home(HomeCommand::Synced { revision, floor }).await.map(drop)
+    }
+
+    /// Afterwards, all members have the settings that the home had before.
+    pub async fn finish_changes(&self) -> Result<(), RangeError> {
+        match self.live_directory().await? {
+            Some(directory) if directory.synced_revision < directory.revision => self.update_members().await,
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Asks every member. All slices of one move have the same target, so that one is asked last.
+    pub(super) async fn survey(&self, query: &Query) -> Result<Survey<Answer>, MetadataError> {
+        let (mut attempts, direct) = (0, &self.router.direct);
+        loop {
+            self.pause(&mut attempts, "the bucket's ranges keep changing").await?;
+            let Some(before) = self.live_directory().await? else {
+                let answer = direct.query(self.home, query.clone(), self.left()).await?;
+                return Ok(Survey { answers: [(self.home, answer)].into(), is_exact: true });
+            };
+            let targets =
+                before.slice.iter().map(|slice| slice.to).chain(before.moves.front().map(|first| first.to));
+            let mut targets = Vec::from_iter(targets);
+            targets.dedup();
+            let others =
+                Vec::from_iter(before.members.keys().copied().filter(|group| !targets.contains(group)));
+            let asking =
+                Vec::from_iter(others.iter().map(|group| direct.query(*group, query.clone(), self.left())));
+            let mut answers = BTreeMap::from_iter(others.into_iter().zip(try_join_all(asking).await?));
+            for target in targets {
+                answers.insert(target, direct.query(target, query.clone(), self.left()).await?);
+            }
+            if let Some(after) =
+                self.live_directory().await?.filter(|after| after.move_number == before.move_number)
+            {
+                return Ok(Survey {
+                    answers,
+                    is_exact: before.is_settled() && after.generation == before.generation,
+                });
+            }
+        }
+    }
+
+    pub(super) async fn states(&self) -> Result<Survey<Box<ShareState>>, MetadataError> {
+        let Survey { answers, is_exact } =
+            self.survey(&Query::Ranges { query: RangeQuery::Share(self.id) }).await?;
+        let answers =
+            answers.into_iter().filter_map(|(group, answer)| Some((group, share_state(answer)?))).collect();
+        Ok(Survey { answers, is_exact })
+    }
+}
+
+fn share_state(answer: Answer) -> Option<Box<ShareState>> {
+    if let Answer::Ranges(RangeAnswer::Share(state)) = answer { Some(state) } else { None }
+}
