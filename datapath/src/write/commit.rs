@@ -77,6 +77,7 @@ fn settle(proposed: Result<Outcome, MetadataError>, blob: BlobWriter) -> Result<
             error @ (MetadataError::Ambiguous { .. }
             | MetadataError::Failed(_)
             | MetadataError::NoSuchBucket
+            | MetadataError::NotOwner
             | MetadataError::WrongAnswer),
         ) => Err(propose_error(error)),
     }

@@ -4,12 +4,16 @@
 //! the quorum's word. Does not know bodies, digests or commits.
 //!
 //! A slot whose drive fails is replaced by another drive as long as all units sent so far are kept (the first
-//! `replay_rows`), and is missing afterwards: its units are gone.
+//! `replay_rows`), and is missing afterwards: its units are gone. Where racks or zones are the failure domain, no
+//! slot is left out if the loss of one domain would then make the chunk unreadable, unless no drive can take it.
 
+mod waiting;
+
+use self::waiting::split;
 use super::{
     blob::ChunkContext,
     place::{Placement, Refused, shortage},
-    quorum::{Patience, SlotProgress, Verdict, judge},
+    quorum::SlotProgress,
     slot_stream::{SlotEnd, SlotStream},
 };
 use crate::{
@@ -23,7 +27,7 @@ use ashlar_types::{Chunk, ChunkId, DriveId, ObjectError, ProfileId, ShardId, Sha
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{sync::Arc, time::Duration};
 
-/// Between two looks at whether a drive that has not opened its slot is still up.
+/// Between two checks of whether a drive that is waited for is still up.
 const OPEN_LOOK: Duration = Duration::from_millis(500);
 /// Before a chunk tries again to get a place on a busy drive.
 const BUSY_PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -147,6 +151,11 @@ impl FanOut {
         self.slots.iter().filter(|slot| slot.stream.is_some()).count()
     }
 
+    /// By slot.
+    fn drives(&self) -> Vec<Option<DriveId>> {
+        self.slots.iter().map(|slot| slot.stream.as_ref().map(|stream| stream.drive)).collect()
+    }
+
     fn chunk(&self) -> ChunkId {
         self.meta.id.chunk
     }
@@ -219,7 +228,7 @@ impl FanOut {
             Some(_) => self.let_go(refused).await?,
             None => {}
         }
-        let lost = self.all_slots(Step::Send(units)).await?;
+        let lost = self.all_slots(Step::Send(units), refused).await?;
         self.replace(lost, refused).await;
         self.check_quorum(refused)
     }
@@ -228,7 +237,7 @@ impl FanOut {
     /// while that is possible.
     async fn let_go(&mut self, refused: &mut Refused) -> Result<(), ObjectError> {
         loop {
-            let lost = self.all_slots(Step::Prove).await?;
+            let lost = self.all_slots(Step::Prove, refused).await?;
             if lost.is_empty() {
                 break;
             }
@@ -254,87 +263,6 @@ impl FanOut {
             return Err(shortage(&self.core, self.profile_id, refused));
         }
         Ok(())
-    }
-
-    /// Waits until all slots have done a step, but for those returned, which failed or were left behind.
-    async fn all_slots(&mut self, step: Step) -> Result<Vec<(usize, Loss)>, ObjectError> {
-        let started = self.core.now();
-        let mut progress: Vec<SlotProgress> = self.slots.iter().map(SlotProgress::of).collect();
-        let mut lost = Vec::new();
-        let mut units = match step {
-            Step::Send(units) => units.into_iter().map(Some).collect(),
-            Step::Prove => vec![None; self.slots.len()],
-        };
-        {
-            let mut stepping: FuturesUnordered<_> = self
-                .slots
-                .iter()
-                .zip(units.drain(..))
-                .enumerate()
-                .filter_map(|(position, (slot, unit))| {
-                    let stream = slot.stream.as_ref()?;
-                    Some(async move {
-                        let done = match unit {
-                            Some(unit) => stream.send(unit).await,
-                            None => stream.proven().await,
-                        };
-                        (position, done)
-                    })
-                })
-                .collect();
-            loop {
-                let elapsed = self.core.now().saturating_sub(started);
-                for (progress, slot) in progress.iter_mut().zip(&self.slots) {
-                    progress.wait_for(slot.blocked + elapsed);
-                }
-                let deadline = self.core.settings.request_deadline.saturating_sub(elapsed);
-                let limit = match judge(&progress, self.quorum, self.patience()) {
-                    Verdict::Settled => break,
-                    Verdict::TooFew if self.kept.is_none() => {
-                        return Err(ObjectError::TooFewDrives);
-                    }
-                    // Those that failed may be replaced, once the others are done.
-                    Verdict::TooFew | Verdict::Wait(None) => deadline,
-                    Verdict::Wait(Some(limit)) => limit,
-                    Verdict::Leave(positions) => {
-                        for position in positions {
-                            progress[position] = SlotProgress::Lost;
-                            self.core.metrics.stragglers.increment(1);
-                            lost.push((position, Loss::Slow));
-                        }
-                        continue;
-                    }
-                };
-                if deadline.is_zero() {
-                    return Err(ObjectError::Unavailable("the drives are not accepting data"));
-                }
-                match self.core.env.clock.timeout(limit, stepping.next()).await {
-                    Ok(Some((position, true))) => {
-                        let blocked = self.slots[position].blocked + self.core.now().saturating_sub(started);
-                        progress[position] = SlotProgress::Done(blocked);
-                    }
-                    Ok(Some((position, false))) => {
-                        progress[position] = SlotProgress::Lost;
-                        lost.push((position, Loss::Failed));
-                    }
-                    Ok(None) => break,
-                    Err(_) => {}
-                }
-            }
-        }
-        for (slot, progress) in self.slots.iter_mut().zip(&progress) {
-            if let SlotProgress::Done(blocked) = progress {
-                slot.blocked = *blocked;
-            }
-        }
-        Ok(lost)
-    }
-
-    fn patience(&self) -> Patience {
-        if planted(Plant::AckAtK) {
-            return Patience { min: Duration::ZERO, factor: 0 };
-        }
-        Patience { min: self.core.settings.straggler_min, factor: self.core.settings.straggler_factor }
     }
 
     /// Takes slots out, and opens them elsewhere if the units they got are still there.
@@ -388,8 +316,9 @@ impl FanOut {
     ) -> Result<Option<(Chunk, Vec<LateSlot>)>, ObjectError> {
         let started = self.core.now();
         let mut progress: Vec<SlotProgress> = self.slots.iter().map(SlotProgress::of).collect();
+        let mut waited_since = started;
         loop {
-            self.flush(started, &mut progress).await?;
+            self.flush(waited_since, &mut progress, refused).await?;
             // A drive that failed its flush is replaced like one that failed before, if its units are there.
             let failed: Vec<(usize, Loss)> = progress
                 .iter()
@@ -408,6 +337,10 @@ impl FanOut {
                 break;
             }
             self.replace(failed, refused).await;
+            // Otherwise a replacement that the chunk cannot do without would lag from the start, and be replaced too.
+            if self.meta.profile.domain.is_labelled() {
+                waited_since = self.core.now();
+            }
             for position in positions {
                 if self.slots[position].stream.is_some() {
                     progress[position] = SlotProgress::Waiting(Duration::ZERO);
@@ -429,45 +362,14 @@ impl FanOut {
         if done < self.quorum {
             return Err(shortage(&self.core, self.profile_id, refused));
         }
-        Ok(Some(self.settle(&progress)))
-    }
-
-    /// Waits for flushes until the quorum's rules say that it is enough.
-    async fn flush(&mut self, started: Duration, progress: &mut [SlotProgress]) -> Result<(), ObjectError> {
-        let (quorum, patience) = (self.quorum, self.patience());
-        let mut ending: FuturesUnordered<_> = self
-            .slots
-            .iter_mut()
-            .enumerate()
-            .filter(|(position, _)| matches!(progress[*position], SlotProgress::Waiting(_)))
-            .filter_map(|(position, slot)| {
-                let stream = slot.stream.as_mut()?;
-                stream.commit();
-                Some(async move { (position, stream.end().await) })
-            })
-            .collect();
-        loop {
-            let elapsed = self.core.now().saturating_sub(started);
-            progress.iter_mut().for_each(|progress| progress.wait_for(elapsed));
-            let limit = match judge(progress, quorum, patience) {
-                Verdict::Settled | Verdict::TooFew | Verdict::Leave(_) => return Ok(()),
-                Verdict::Wait(Some(limit)) => limit,
-                Verdict::Wait(None) => self.core.settings.request_deadline.saturating_sub(elapsed),
-            };
-            if limit.is_zero() {
-                return Err(ObjectError::Unavailable("the drives did not flush in time"));
-            }
-            match self.core.env.clock.timeout(limit, ending.next()).await {
-                Ok(Some((position, SlotEnd::Committed))) => {
-                    progress[position] = SlotProgress::Done(self.core.now().saturating_sub(started));
-                }
-                Ok(Some((position, SlotEnd::Failed(_) | SlotEnd::Cancelled))) => {
-                    progress[position] = SlotProgress::Lost;
-                }
-                Ok(None) => return Ok(()),
-                Err(_) => {}
+        if done < progress.len() {
+            let is_late = |position: &usize| matches!(progress[*position], SlotProgress::Waiting(_));
+            let late: Vec<usize> = (0..progress.len()).filter(is_late).collect();
+            if self.placement.is_exposed(&self.core, &split(&self.drives(), &progress, &late).0, refused) {
+                return Err(ObjectError::SlowDown("a drive failed during the upload"));
             }
         }
+        Ok(Some(self.settle(&progress)))
     }
 
     fn settle(&mut self, progress: &[SlotProgress]) -> (Chunk, Vec<LateSlot>) {

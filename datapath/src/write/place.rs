@@ -3,7 +3,10 @@
 //! Owns the set of drives that a chunk uses or has given up, so that no two of its slots share a drive.
 
 use crate::{shard_io::ShardError, store::Core};
-use ashlar_placement::{ClusterMap, PlacementGroup};
+use ashlar_placement::{
+    ClusterMap, PlacementGroup, Stage,
+    planted::{Plant, planted},
+};
 use ashlar_runtime::RngExt;
 use ashlar_types::{DriveId, Interval, ObjectError, PgId, ProfileId};
 use std::{
@@ -17,12 +20,24 @@ pub(crate) type Refused = BTreeMap<DriveId, ShardError>;
 /// Why a chunk cannot be acknowledged: drives that answer are full, or too few answer.
 pub(crate) fn shortage(core: &Core, profile: ProfileId, refused: &Refused) -> ObjectError {
     let map = core.map();
+    if map.stage(profile) == Some(Stage::Retired) {
+        return ObjectError::SlowDown("the profile was retired while the bytes were written");
+    }
     let quorum = map.profiles.get(&profile).map_or(0, |profile| usize::from(profile.ack_quorum()));
     let sound = |drive: &DriveId| {
         core.shards.answers(*drive) && matches!(refused.get(drive), None | Some(ShardError::Full))
     };
     let sound = map.drives_of(profile).filter(sound).count();
     if sound >= quorum { ObjectError::StoreFull } else { ObjectError::TooFewDrives }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lagging {
+    /// The chunk does without them.
+    Leave,
+    /// It needs them, and other drives can take them.
+    Replace,
+    Wait,
 }
 
 /// The drives of one chunk.
@@ -40,7 +55,15 @@ impl Placement {
         let map = core.map();
         let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
         let pg = Self::without_slow(core, &map, profile, &usable)
-            .or_else(|| ashlar_placement::choose_pg(&map, profile, usable, core.env.rng.u64()))
+            .or_else(|| {
+                ashlar_placement::choose_light_pg(
+                    &map,
+                    profile,
+                    usable,
+                    &core.pg_sizes.read(),
+                    core.env.rng.u64(),
+                )
+            })
             .ok_or_else(|| shortage(core, profile, refused))?;
         let group: &PlacementGroup = map
             .pgs
@@ -79,9 +102,34 @@ impl Placement {
     /// Another drive for a slot whose own is down, full or failing.
     pub(crate) fn handoff(&mut self, core: &Core, refused: &Refused) -> Option<DriveId> {
         let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
+        // A drive that has failed leaves room in its node and rack.
+        self.taken.retain(|drive| !refused.contains_key(drive) || planted(Plant::HandoffLeavesRack));
         let drive = ashlar_placement::handoff(&self.map, self.pg, &self.taken, usable, core.env.rng.u64())?;
         self.taken.insert(drive);
         Some(drive)
+    }
+
+    /// Whether a commit with only these drives would needlessly depend on one rack or zone.
+    pub(crate) fn is_exposed(&self, core: &Core, holding: &[DriveId], refused: &Refused) -> bool {
+        let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
+        ashlar_placement::is_exposed(&self.map, self.pg, holding, usable)
+            && !planted(Plant::ShortCommitExposed)
+    }
+
+    /// The action for slots that lag. `can_replay`: their units are still in memory.
+    pub(crate) fn lagging(
+        &self,
+        core: &Core,
+        (holding, slow): (&[DriveId], &[DriveId]),
+        can_replay: bool,
+        refused: &Refused,
+    ) -> Lagging {
+        if !self.is_exposed(core, holding, refused) {
+            return Lagging::Leave;
+        }
+        let mut without = refused.clone();
+        without.extend(slow.iter().map(|drive| (*drive, ShardError::Busy)));
+        if can_replay && self.is_exposed(core, holding, &without) { Lagging::Replace } else { Lagging::Wait }
     }
 
     /// Whether a newer map changed the group since.

@@ -69,10 +69,11 @@ fn drive_for(core: &Core, chunk: &Chunk, slot: usize) -> Option<DriveId> {
     let takes = |drive: DriveId| core.shards.takes_shards(drive) && !taken.contains(&drive);
     let own = map.pgs.get(&chunk.pg)?.slots.get(slot)?;
     let stands = chunk.slots.get(slot).copied().flatten();
+    let others = taken.iter().copied().filter(|drive| Some(*drive) != stands).collect();
     own.next
         .or(own.current)
         .filter(|drive| takes(*drive) || (stands == Some(*drive) && core.shards.takes_shards(*drive)))
-        .or_else(|| ashlar_placement::handoff(&map, chunk.pg, &taken, takes, core.env.rng.u64()))
+        .or_else(|| ashlar_placement::handoff(&map, chunk.pg, &others, takes, core.env.rng.u64()))
 }
 
 #[derive(Debug, thiserror::Error)]
