@@ -26,7 +26,7 @@ mod version;
 mod write;
 
 pub use explain::{ExplainedChunk, ExplainedEntry, ExplainedSlot, ExplainedSource, Explanation, SlotState};
-pub use refusal::{object_error, propose_error, query_error};
+pub use refusal::{NOT_OWNER, object_error, propose_error, query_error};
 pub use replica::{Arriving, Outgoing, sent_len};
 pub use seal::{Keyring, StoreKey};
 pub use settings::{Memory, Settings, TagHashing};

@@ -3,6 +3,8 @@
 use ashlar_catalog::{MetadataError, command::Refusal, replication::ReplicationRefusal};
 use ashlar_types::ObjectError;
 
+/// The result of work on a group's own rows whose keys have moved, and of a delete whose owner did not respond.
+pub const NOT_OWNER: ObjectError = ObjectError::Unavailable("no metadata group serves the key at the moment");
 const WRONG_ANSWER: ObjectError = ObjectError::Internal("metadata returned an answer of the wrong type");
 
 /// What the S3 front end is told of a refused command.
@@ -16,6 +18,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         Refusal::BucketSealed | Refusal::BucketGone => ObjectError::BucketBusy,
         Refusal::BucketNotEmpty => ObjectError::BucketNotEmpty,
         Refusal::Retry => ObjectError::SlowDown("placement changed while the bytes were written"),
+        Refusal::NotOwner | Refusal::AllowanceExceeded(_) => NOT_OWNER,
         Refusal::QuotaExceeded => ObjectError::QuotaExceeded,
         Refusal::NoSuchKey { delete_marker } => ObjectError::NoSuchKey { delete_marker },
         Refusal::NoSuchVersion => ObjectError::NoSuchVersion,
@@ -63,6 +66,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         }),
         Refusal::MapChanged { .. }
         | Refusal::BadToken
+        | Refusal::BadLabel(_)
         | Refusal::DriveKnownElsewhere { .. }
         | Refusal::GroupForgotten { .. }
         | Refusal::NoSuchPolicy
@@ -87,6 +91,7 @@ pub fn query_error(error: MetadataError) -> ObjectError {
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Unavailable(reason),
         MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,
+        MetadataError::NotOwner => NOT_OWNER,
         MetadataError::WrongAnswer => WRONG_ANSWER,
     }
 }
@@ -99,6 +104,7 @@ pub fn propose_error(error: MetadataError) -> ObjectError {
         MetadataError::NoSpace { .. } => ObjectError::StoreFull,
         MetadataError::Failed(reason) => ObjectError::Ambiguous(reason),
         MetadataError::NoSuchBucket => ObjectError::NoSuchBucket,
+        MetadataError::NotOwner => NOT_OWNER,
         MetadataError::WrongAnswer => WRONG_ANSWER,
     }
 }

@@ -18,19 +18,20 @@ use crate::{
 };
 use ashlar_catalog::{
     Ask, MetadataApi,
-    ask::Question,
+    ask::{self, Question},
     command::{Command, Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, PartitionCommand},
+    ranges::{RangeAnswer, RangeQuery},
 };
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
-use ashlar_placement::ClusterMap;
+use ashlar_placement::{ClusterMap, PgSizes};
 use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
     cause::current_cause,
     sync::{ReadMostly, lock},
 };
 use ashlar_types::{
-    Archived, DriveId, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX,
+    Archived, BucketId, DriveId, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -79,6 +80,8 @@ pub(crate) struct Core {
     pub(crate) keeps_all_shards: AtomicBool,
     /// See [`ObjectStore::set_inline_max`].
     inline_max: ReadMostly<BTreeMap<GroupId, u64>>,
+    /// See [`ObjectStore::set_pg_sizes`].
+    pub(crate) pg_sizes: ReadMostly<Arc<PgSizes>>,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -119,6 +122,7 @@ impl ObjectStore {
             collecting: Mutex::default(),
             keeps_all_shards: AtomicBool::new(false),
             inline_max: ReadMostly::default(),
+            pg_sizes: ReadMostly::default(),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -140,6 +144,15 @@ impl ObjectStore {
     /// The size up to which each group stores objects in its metadata, at most [`INLINE_MAX`], which is also the default.
     pub fn set_inline_max(&self, by_group: BTreeMap<GroupId, u64>) {
         *self.0.inline_max.write() = by_group;
+    }
+
+    /// Writes prefer the lighter placement groups.
+    pub fn set_pg_sizes(&self, sizes: Arc<PgSizes>) {
+        *self.0.pg_sizes.write() = sizes;
+    }
+
+    pub fn pg_sizes(&self) -> Arc<PgSizes> {
+        Arc::clone(&self.0.pg_sizes.read())
     }
 
     /// Percent of its time that background work may take for the clients of this node: 100 while there are none.
@@ -243,6 +256,23 @@ impl Core {
 
     pub(crate) async fn begin(&self, group: GroupId) -> Result<RequestId, ObjectError> {
         self.metadata.begin(group).await.map_err(refusal::query_error)
+    }
+
+    /// The group under whose write epoch shards are written for rows that are in `group`.
+    pub(crate) async fn home(&self, group: GroupId, bucket: BucketId) -> Result<GroupId, ObjectError> {
+        self.metadata.home(group, bucket).await.map_err(refusal::query_error)
+    }
+
+    /// `Absent` below the feature level of split buckets.
+    pub(crate) async fn ask_ranges(
+        &self,
+        group: GroupId,
+        query: RangeQuery,
+    ) -> Result<RangeAnswer, ObjectError> {
+        if self.map().feature_level < FEATURE_LEVEL_GUARDS {
+            return Ok(RangeAnswer::Absent);
+        }
+        self.ask(group, ask::Ranges { query }).await
     }
 
     /// A linearizable query with a typed answer.

@@ -15,6 +15,9 @@ impl ObjectStore {
     pub async fn report_damaged(&self, drive: DriveId, shard: ShardMeta) -> Result<bool, ObjectError> {
         let core: &Core = &self.0;
         let ShardMeta { id, pg, interval, group, owner, bucket, key, .. } = shard;
+        if core.map().is_group_dropped(group) {
+            return Ok(false);
+        }
         let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id.chunk };
         let Some(found) = core.ask(group, question).await? else { return Ok(false) };
         let stands = found.chunk.slots.get(usize::from(id.slot.0)).copied().flatten();

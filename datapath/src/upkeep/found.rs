@@ -10,6 +10,7 @@ use ashlar_catalog::{
     ask,
     command::{FillSlot, PartitionCommand, WrittenSlot},
     query::ChunkAnswer,
+    ranges::{LOST, RangeAnswer, RangeQuery},
 };
 use ashlar_types::{DriveId, MissingSlot, ObjectError, ShardMeta, ShardStat};
 
@@ -29,10 +30,15 @@ impl ObjectStore {
     pub async fn relocate(&self, drive: DriveId, shard: &ShardStat) -> Result<Found, ObjectError> {
         let core = &self.0;
         let ShardMeta { id, group, owner, bucket, key, .. } = shard.meta.clone();
+        if core.map().is_group_dropped(group) {
+            return Ok(Found::Unreferenced);
+        }
         let found =
             match core.ask(group, ask::Chunk { bucket, key: key.clone(), owner, chunk: id.chunk }).await {
                 Ok(Some(found)) => found,
-                Ok(None) | Err(ObjectError::NoSuchBucket) => return Ok(Found::Unreferenced),
+                Ok(None) | Err(ObjectError::NoSuchBucket | ObjectError::Unavailable(LOST)) => {
+                    return Ok(Found::Unreferenced);
+                }
                 Err(error) => return Err(error),
             };
         let map = core.map();
@@ -49,7 +55,10 @@ impl ObjectStore {
         }
         let slot = MissingSlot { chunk: id.chunk, slot: id.slot, pg: found.chunk.pg, interval: pg.interval };
         let written = core.begin(group).await?.write_epoch;
-        allow_return(core, group, vec![(id, drive)]).await?;
+        let directory = core.ask_ranges(group, RangeQuery::Directory(bucket)).await?;
+        let holder =
+            if let RangeAnswer::Directory(is) = directory { is.owners.get(key.as_str()) } else { None };
+        allow_return(core, holder.unwrap_or(group), vec![(id, drive)]).await?;
         // Only a slot with a repair row can be filled.
         core.propose(
             group,

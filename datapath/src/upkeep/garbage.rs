@@ -5,6 +5,7 @@
 //! reconciled if they ever return.
 
 mod early;
+mod foreign;
 
 pub(crate) use early::HOLD_AFTER;
 pub use early::{EARLY_GRACE, HoldsTaken};
@@ -105,7 +106,8 @@ impl ObjectStore {
             if let Some(last) = page.rows.last() {
                 pass.left.through = Some(last.id);
             }
-            done = self.collect_rows(group, page.rows, &mut pass.left.down).await?;
+            let rows = foreign::without_held(&self.0, group, page.rows).await;
+            done = self.collect_rows(group, rows, &mut pass.left.down).await?;
             pass.after = page.next;
             if pass.after.is_some() {
                 return Ok(done);

@@ -327,11 +327,12 @@ async fn repair(
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
     let slot = MissingSlot { interval, ..*slot };
     let stands = found.chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
+    let home = core.home(group, *bucket).await?;
     // The new shard carries this write epoch, so that the orphan sweep does not delete it.
-    let request = core.begin(group).await?;
+    let request = core.begin(home).await?;
     let target = Target {
         bucket: *bucket,
-        group,
+        group: home,
         key: key.clone(),
         owner: *owner,
         profile: found.profile,
@@ -379,7 +380,7 @@ async fn repair(
         len: blob_len,
         crc64: 0,
         profile,
-        group,
+        group: home,
         write_epoch: request.write_epoch,
         chunks: vec![chunk; count],
     };

@@ -10,6 +10,7 @@ use crate::{read::candidates, store::ObjectStore};
 use ashlar_catalog::{
     ask,
     query::{ChunkAnswer, ContentWanted, GroupState, ReversePosition, ReverseRow, VersionAnswer},
+    ranges::{RangeAnswer, RangeQuery},
 };
 use ashlar_types::{BucketId, DriveId, GroupId, ObjectError, ShardMeta, Timestamp};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -40,6 +41,8 @@ pub struct Floors {
     groups: BTreeMap<GroupId, GroupState>,
     /// All buckets in the directory, including those being created or deleted.
     buckets: BTreeSet<BucketId>,
+    /// Those that were split after their home's floor was read begin with that floor everywhere.
+    split: BTreeSet<BucketId>,
 }
 
 impl Floors {
@@ -54,14 +57,19 @@ impl ObjectStore {
     /// shards count as young.
     pub async fn floors(&self) -> Result<Floors, ObjectError> {
         let core = &self.0;
-        let mut groups = BTreeMap::new();
+        let (mut groups, mut split) = (BTreeMap::new(), BTreeSet::new());
         for group in core.map().groups.keys().copied().filter(|group| *group != GroupId::SYSTEM) {
-            if let Ok(state) = core.ask(group, ask::GroupState).await {
+            if let Ok(state) = core.ask(group, ask::GroupState).await
+                && let Ok(shares) = core.ask_ranges(group, RangeQuery::Shares).await
+            {
+                if let RangeAnswer::Shares(buckets) = shares {
+                    split.extend(buckets.iter().map(|bucket| bucket.id));
+                }
                 groups.insert(group, state);
             }
         }
         let rows = core.ask(GroupId::SYSTEM, ask::BucketRows).await?;
-        Ok(Floors { groups, buckets: rows.iter().map(|row| row.info.id).collect() })
+        Ok(Floors { groups, split, buckets: rows.iter().map(|row| row.info.id).collect() })
     }
 
     /// [`Self::standing`] for a range of a drive's shards, with one query for each group. Only those that it does not
@@ -107,7 +115,22 @@ impl ObjectStore {
     ) -> Result<Standing, ObjectError> {
         let core = &self.0;
         let ShardMeta { id, group, key, write_epoch, .. } = shard;
+        // Only a restore or recovery drops a group that has had objects.
+        if core.map().is_group_dropped(*group) {
+            return Ok(Standing::BeforeRestore);
+        }
         let Some(state) = floors.groups.get(group) else { return Ok(Standing::Young) };
+        let (mut floor, mut checked) = (state.floor, None);
+        // The other groups of a split bucket follow its home's floor with a delay.
+        if floors.split.contains(&shard.bucket)
+            && let RangeAnswer::Directory(directory) =
+                core.ask_ranges(*group, RangeQuery::Directory(shard.bucket)).await?
+        {
+            if directory.owners.get(key.as_str()).is_none() {
+                return Ok(Standing::BeforeRestore);
+            }
+            (floor, checked) = (floor.min(directory.floor), directory.checked_epoch);
+        }
         let mut was_latest = false;
         let is_named = loop {
             if let Some(found) = self.chunk_now(shard, floors).await? {
@@ -134,8 +157,10 @@ impl ObjectStore {
         // After two restores, the history in between may have the higher epochs.
         Ok(if state.write_epoch.0.abs_diff(write_epoch.0) > EPOCHS_OF_ONE_HISTORY {
             Standing::BeforeRestore
-        } else if *write_epoch >= state.floor {
+        } else if *write_epoch >= floor {
             Standing::Young
+        } else if Some(*write_epoch) <= checked {
+            Standing::BeforeRestore
         } else {
             Standing::Unnamed
         })

@@ -17,7 +17,7 @@ use ashlar_catalog::{
     query::Transferred,
 };
 use ashlar_types::{
-    BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, StorageClass,
+    Blob, BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, StorageClass,
 };
 use futures_util::TryStreamExt;
 use std::sync::Arc;
@@ -43,12 +43,13 @@ impl ObjectStore {
         let Transferred { class, entries } = core.ask(group, ask::Transferred(transfer.clone())).await?;
         let is_restore = transfer.kind == TransferKind::Restore;
         let profile = core.profile(if is_restore { StorageClass::Standard } else { class })?;
-        let mut bytes = 0;
+        let (map, is_restripe, mut bytes) = (core.map(), transfer.kind == TransferKind::Restripe, 0);
+        let has_to_move = |blob: &&Blob| {
+            if is_restripe { map.is_closed(blob.profile) } else { is_restore || blob.profile != profile }
+        };
         for (index, owner, entry) in entries {
-            let Some(from) = entry.blob().filter(|blob| is_restore || blob.profile != profile) else {
-                continue;
-            };
-            let (from, began) = (from.id, core.now());
+            let Some(from) = entry.blob().filter(has_to_move) else { continue };
+            let (from, began, group) = (from.id, core.now(), core.home(group, transfer.bucket).await?);
             let (bucket, key, request) = (transfer.bucket, transfer.key.clone(), core.begin(group).await?);
             let target =
                 Target { bucket, group, key, owner, profile, has_client: false, inline_max: 0, request };
@@ -61,8 +62,10 @@ impl ObjectStore {
                 core.rest(core.now().saturating_sub(began)).await;
             }
         }
-        core.propose(group, None, PartitionCommand::EndTransfer { transfer: transfer.clone(), class })
-            .await?;
+        if !is_restripe {
+            core.propose(group, None, PartitionCommand::EndTransfer { transfer: transfer.clone(), class })
+                .await?;
+        }
         Ok(bytes)
     }
 }

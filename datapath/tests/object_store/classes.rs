@@ -1,6 +1,6 @@
 //! Storage classes: shards lie as the profile of their class says, and archived bytes are read from a restored copy alone.
 
-use crate::world::{GROUP, World, body, bucket, collect, get, key, profile, put, world};
+use crate::world::{GROUP, World, body, bucket, collect, get, key, ms, profile, put, settle, world};
 use ashlar_catalog::{
     ask,
     command::{AgeStep, Expired, Expiry, PartitionCommand, TransferKind},
@@ -11,7 +11,10 @@ use ashlar_types::{
     service::{ChangeObject, GetObject, ObjectChange, PutObject, Selection},
 };
 use bytes::Bytes;
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 const SLOW: [DriveId; 2] = [DriveId(7), DriveId(8)];
 const ARCHIVED: ObjectError = ObjectError::Archived(StorageClass::Glacier);
@@ -50,6 +53,28 @@ async fn drives_in_use(world: &World) -> BTreeSet<DriveId> {
     world.metadata.pass(Duration::from_secs(1));
     world.store.collect_garbage(GROUP, Duration::ZERO).await.unwrap();
     world.drives.shards().into_iter().map(|(drive, _)| drive).collect()
+}
+
+#[tokio::test]
+async fn a_read_waits_for_the_map_that_has_its_profile() {
+    let world = world();
+    let bytes = world.bytes(50_000);
+    world.put("k", &bytes).await.unwrap();
+    let mut profiles = BTreeMap::new();
+    world.metadata.set_map(|map| profiles.append(&mut map.profiles));
+    let (read, ()) = tokio::join!(world.read("k"), async {
+        for _ in 0..300 {
+            settle().await;
+            world.clock.advance(ms(20));
+        }
+    });
+    assert!(matches!(read, Err(ObjectError::Unavailable(_))), "{read:?}");
+    let (read, ()) = tokio::join!(world.read("k"), async {
+        settle().await;
+        world.metadata.set_map(|map| map.profiles = profiles);
+        world.clock.advance(ms(20));
+    });
+    assert_eq!(read.unwrap(), bytes);
 }
 
 #[tokio::test]

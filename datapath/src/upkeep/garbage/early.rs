@@ -23,7 +23,7 @@
 //! a gateway that is suspended or cut off for longer ends with an error. It never returns wrong bytes: blob ids are not used
 //! twice, and every unit is verified.
 
-use super::{GarbagePass, earlier};
+use super::{GarbagePass, earlier, foreign};
 use crate::store::ObjectStore;
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_types::{GroupId, ObjectError, Timestamp};
@@ -67,9 +67,12 @@ impl ObjectStore {
         }
         self.tick(group, TICK_DEADLINE).await?;
         let began = self.group_clock(group).await?;
+        let homes = foreign::homes(&self.0, group).await?;
         for _ in 0..TICKS {
             self.0.env.clock.sleep(EARLY_GRACE / TICKS).await;
-            self.tick(group, TICK_DEADLINE).await?;
+            for home in &homes {
+                self.tick(*home, TICK_DEADLINE).await?;
+            }
         }
         let ended = self.group_clock(group).await?;
         // Later entries may have the very stamp that was read.
