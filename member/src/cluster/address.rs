@@ -2,7 +2,7 @@
 //!
 //! The map holds the addresses that a node had when it formed or joined the cluster. If its configuration has
 //! changed since, the node, which can still reach the others, updates the map. Certificates name nodes, not
-//! addresses.
+//! addresses. Labels that would break the failure domain wait until they no longer do.
 
 use crate::{
     cluster::{error::ChangeError, twin::Start},
@@ -11,7 +11,7 @@ use crate::{
 };
 use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
-use ashlar_placement::{ClusterMap, Labels};
+use ashlar_placement::{ClusterMap, Labels, with_configured_labels};
 use ashlar_types::{GroupId, MapEpoch, NodeId};
 use std::{
     sync::{Arc, Weak},
@@ -46,6 +46,10 @@ pub async fn announce(
     else {
         return;
     };
+    let labelled = with_configured_labels(&map.borrow(), id, &advertised.labels);
+    if let Some(Err(error)) = labelled {
+        tracing::warn!(%error, "the labels in this node's configuration are not applied; it keeps its previous ones");
+    }
     // A joining node receives its map from others. An error means that the node is stopping.
     while map.wait_for(|map| moved(map, id, &advertised).is_some()).await.is_ok() {
         let Some(node) = member.upgrade() else { return };
@@ -76,8 +80,7 @@ impl Member {
         if start.has_twin_at(&address, self.identity.node, &self.env, &self.peers).await {
             return Ok(Moved::Twin { address });
         }
-        let update = SystemCommand::UpdateMap { expected: known.epoch, map: Box::new(next) };
-        self.system(update).await?;
+        self.system(SystemCommand::replace_map(&known, &next)).await?;
         tracing::info!(
             rpc = advertised.rpc,
             s3 = advertised.s3,
@@ -99,15 +102,15 @@ enum Moved {
 /// The map with this node's current addresses; `None` if it has them already or does not list the node.
 fn moved(map: &ClusterMap, id: NodeId, advertised: &Advertised) -> Option<ClusterMap> {
     let known = map.nodes.get(&id)?;
-    if (&known.rpc, &known.s3, &known.labels) == (&advertised.rpc, &advertised.s3, &advertised.labels) {
+    let labelled = with_configured_labels(map, id, &advertised.labels).and_then(Result::ok);
+    if (&known.rpc, &known.s3) == (&advertised.rpc, &advertised.s3) && labelled.is_none() {
         return None;
     }
-    let mut next = map.clone();
+    let mut next = labelled.unwrap_or_else(|| map.clone());
     next.epoch = MapEpoch(map.epoch.0 + 1);
     let node = next.nodes.get_mut(&id)?;
     node.rpc.clone_from(&advertised.rpc);
     node.s3.clone_from(&advertised.s3);
-    node.labels.clone_from(&advertised.labels);
     Some(next)
 }
 

@@ -1,15 +1,16 @@
 //! Storage classes and drive labels in operator syntax: `class.GLACIER` is `8+2 on hdd`.
 
-use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
+use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS};
 use ashlar_placement::{
-    ClusterMap, DriveState, TooFewDrives, assign_class, label_drives, release_class, survives_a_domain,
+    ClusterMap, DriveState, TooFewDrives, assign_class, close_unused_profiles, label_drives, release_class,
+    survives_a_domain,
 };
-use ashlar_types::{DriveId, Profile, ProfileError, ProfileId, StorageClass};
+use ashlar_types::{DriveId, FailureDomain, Profile, ProfileError, ProfileId, StorageClass};
 
 /// Clears the profile of a class or the label of a drive.
 pub(crate) const NONE: &str = "none";
 const LABEL_MAX_LEN: usize = 32;
-/// Each profile permanently adds about 100 slots per drive to the map.
+/// Until it is retired, each profile adds about 100 slots per drive to the map.
 const PROFILES_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,17 +28,26 @@ pub enum ClassError {
     NoDrive(DriveId),
     #[error("{0}. Add drives with `ashlar drive add`, or label existing ones with `ashlar drive label`")]
     Drives(#[from] TooFewDrives),
-    #[error(
-        "objects in {0} would not survive the loss of one node (one drive in a single-node cluster); use \
-         --force to proceed anyway"
-    )]
-    Fragile(String),
+    #[error("objects in {0} would not survive the loss of one {1}; use --force to proceed anyway")]
+    Fragile(String, FailureDomain),
     #[error("a cluster can have at most {PROFILES_MAX} profiles: reuse one that `ashlar status` lists")]
     TooMany,
+    #[error("re-striping needs feature level 5: run `ashlar upgrade finalize` once all nodes are upgraded")]
+    OldLevel,
+    #[error(
+        "{profile} cannot be retired while storage class {class} uses it too: give that class a profile first with \
+         `ashlar cluster set class.{class} K+M`"
+    )]
+    Shared { profile: String, class: &'static str },
+    #[error(
+        "storage class {0} has no profile of its own and is stored like STANDARD: re-stripe STANDARD, or give new \
+         objects of the class a profile with `ashlar cluster set class.{0} K+M`"
+    )]
+    NoProfile(&'static str),
 }
 
 /// A profile as it is written, with its label.
-pub(crate) fn show_profile(map: &ClusterMap, id: ProfileId) -> String {
+pub fn show_profile(map: &ClusterMap, id: ProfileId) -> String {
     let profile = map.profiles.get(&id).map(ToString::to_string).unwrap_or_default();
     match map.classes.profile_labels.get(&id) {
         Some(label) => format!("{profile} on {label}"),
@@ -71,7 +81,31 @@ pub(crate) fn set_class(map: &mut ClusterMap, class: StorageClass, value: &str) 
     let mut profile: Profile = code.replace(' ', "").parse()?;
     profile.domain = domain;
     assign_class(map, class, profile, parse_label(label)?.as_deref())?;
-    if map.profiles.len() > PROFILES_MAX { Err(ClassError::TooMany) } else { Ok(()) }
+    if map.live_profiles().count() > PROFILES_MAX { Err(ClassError::TooMany) } else { Ok(()) }
+}
+
+/// Gives a class a profile, and has the data of its earlier ones re-encoded.
+pub fn restripe(
+    map: &mut ClusterMap,
+    class: StorageClass,
+    value: &str,
+    force: bool,
+) -> Result<(), ClassError> {
+    let before = map.clone();
+    let old = map.class_profile(class).or(map.default_profile).ok_or(ClassError::TooEarly)?;
+    if map.feature_level < FEATURE_LEVEL_GUARDS {
+        return Err(ClassError::OldLevel);
+    }
+    set_class(map, class, value)?;
+    let new = map.class_profile(class).or(map.default_profile).ok_or(ClassError::TooEarly)?;
+    if let Some(other) = map.classes_of(old).next().filter(|_| old != new) {
+        if before.class_profile(class).is_none() {
+            return Err(ClassError::NoProfile(class.name()));
+        }
+        return Err(ClassError::Shared { profile: show_profile(map, old), class: other.name() });
+    }
+    close_unused_profiles(map, old, new);
+    if force { Ok(()) } else { check_sturdy(&before, map) }
 }
 
 /// A label that drives of this cluster can be given.
@@ -93,8 +127,12 @@ pub(crate) fn set_label(map: &mut ClusterMap, drives: &[DriveId], label: &str) -
 /// before.
 pub(crate) fn check_sturdy(before: &ClusterMap, after: &ClusterMap) -> Result<(), ClassError> {
     let was_fragile = |id: &ProfileId| before.profiles.contains_key(id) && !survives_a_domain(before, *id);
-    match after.profiles.keys().find(|id| !survives_a_domain(after, **id) && !was_fragile(id)) {
-        Some(id) => Err(ClassError::Fragile(show_profile(after, *id))),
+    match after
+        .live_profiles()
+        .map(|(id, _)| id)
+        .find(|id| !survives_a_domain(after, *id) && !was_fragile(id))
+    {
+        Some(id) => Err(ClassError::Fragile(show_profile(after, id), after.failure_domain())),
         None => Ok(()),
     }
 }

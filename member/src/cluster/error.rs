@@ -42,6 +42,8 @@ pub enum ChangeError {
     )]
     BadToken,
     #[error(transparent)]
+    Domain(#[from] ashlar_placement::DomainError),
+    #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("cannot join through the node at {peer}: {reason}")]
     Refused { peer: String, reason: String },
@@ -120,6 +122,7 @@ impl From<ChangeError> for Status {
             | ChangeError::TooLong(_)
             | ChangeError::Refused { .. }
             | ChangeError::BadToken
+            | ChangeError::Domain(_)
             | ChangeError::Tls(_)
             | ChangeError::Capacity(_)
             | ChangeError::Start(_)

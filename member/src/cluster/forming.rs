@@ -3,21 +3,20 @@
 use crate::{
     cluster::{
         credentials::{JoinToken, token_hash},
+        domains,
         error::ChangeError,
     },
     member::Member,
 };
 use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
-use ashlar_placement::{ClusterMap, Group, Phase};
+use ashlar_placement::{
+    ClusterMap, Group, Phase,
+    more_groups::{GROUPS_MAX, default_group_count},
+};
 use ashlar_types::{FailureDomain, GroupId, Incarnation, MapEpoch, NodeId, Profile, ProfileId, ReplicaId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Partition groups of a new cluster: few, because each has its own timers and heartbeats, but enough to
-/// spread buckets over the nodes.
-pub const GROUPS_DEFAULT: u32 = 8;
-/// Each group costs every voter threads and open files, and the number cannot be lowered after the bootstrap.
-const GROUPS_MAX: u32 = 1024;
 /// Long enough for an operator to walk to the next machine.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// Time for a group to elect a leader and commit.
@@ -39,6 +38,10 @@ pub struct Choices {
     pub profile: Option<String>,
     pub groups: Option<u32>,
     pub read_grace: Option<Duration>,
+    /// `None`: the widest that the labels allow.
+    pub domain: Option<FailureDomain>,
+    /// The feature level that all nodes support, if the cluster is to be finalized. Racks and zones need it at once.
+    pub finalized_level: Option<u32>,
 }
 
 impl Member {
@@ -97,12 +100,14 @@ pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, Change
     if let Some(grace) = choices.read_grace {
         map.read_grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
     }
+    warnings.extend(settle_domain(map, choices)?);
+    let profile = map.profiles[&id];
     let count = ashlar_placement::default_pg_count(map, &profile);
     let pgs = ashlar_placement::plan_initial(map, id, count);
     let crowded = pgs.iter().filter(|pg| crowded(map, pg, profile)).count();
     if crowded > 0 {
         warnings.push(format!(
-            "{crowded} placement groups have more than {} slots in one {:?}: losing it makes their data \
+            "{crowded} placement groups have more than {} slots in one {}: losing it makes their data \
              unreadable",
             profile.m(),
             profile.domain
@@ -110,14 +115,14 @@ pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, Change
     }
     map.pgs = (1..).map(ashlar_types::PgId).zip(pgs).collect();
 
-    let groups = choices.groups.unwrap_or(GROUPS_DEFAULT).max(1);
+    let groups = choices.groups.unwrap_or_else(|| default_group_count(map.member_count())).max(1);
     if groups > GROUPS_MAX {
         return Err(ChangeError::Invalid(format!(
             "{groups} metadata groups are too many; the limit is {GROUPS_MAX}"
         )));
     }
     let ids: Vec<_> = (0..=groups).map(GroupId).collect();
-    let voters = ashlar_placement::voter_count(profile.m(), ashlar_placement::voter_domains(map));
+    let voters = ashlar_placement::voters_of(map, profile.m());
     let planned = ashlar_placement::plan_voters(map, &ids, voters);
     let first = |node: NodeId| ReplicaId { node, incarnation: Incarnation(1) };
     for (group, mut nodes) in planned {
@@ -134,6 +139,20 @@ pub fn settle(map: &mut ClusterMap, choices: &Choices) -> Result<Settled, Change
     }
     let placement_groups = map.pgs.len();
     Ok(Settled { profile, groups, voters, placement_groups, warnings })
+}
+
+/// Returns warnings. The feature level is raised in the same change only if the domain needs it.
+fn settle_domain(map: &mut ClusterMap, choices: &Choices) -> Result<Vec<String>, ChangeError> {
+    let level = map.feature_level;
+    map.feature_level = level.max(choices.finalized_level.unwrap_or(level));
+    let advice = match choices.domain {
+        Some(domain) => domains::set(map, domain).map(|()| None)?,
+        None => domains::choose(map),
+    };
+    if !map.failure_domain().is_labelled() {
+        map.feature_level = level;
+    }
+    Ok(advice.into_iter().chain(domains::warnings(map)).collect())
 }
 
 /// More than m slots in one domain.

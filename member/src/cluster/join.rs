@@ -60,11 +60,12 @@ impl JoinServiceTrait for JoinService {
             .drives
             .iter()
             .map(|drive| Ok(JoinDrive { uuid: uuid(&drive.uuid)?, capacity_bytes: drive.capacity_bytes }));
+        let labels = Labels { rack: request.rack, zone: request.zone };
         let command = SystemCommand::JoinNode(JoinNode {
             token_hash: token_hash(&request.token),
             rpc: request.rpc,
             s3: request.s3,
-            labels: Labels { rack: request.rack, zone: request.zone },
+            labels: labels.clone(),
             drives: drives.collect::<Result<_, Status>>()?,
         });
         let unavailable = |error: ashlar_catalog::MetadataError| Status::unavailable(error.to_string());
@@ -100,6 +101,16 @@ impl JoinServiceTrait for JoinService {
                 "the join token is unknown, used or expired: create a new one with `ashlar cluster token` \
                  on a cluster member",
             )),
+            Err(Refusal::BadLabel(level)) if labels.of(level).is_some() => {
+                Err(Status::failed_precondition(format!(
+                    "this node's {level} label differs from an existing one only in letter case or spaces: spell it as \
+                 `ashlar node list` does, restart the node and join again"
+                )))
+            }
+            Err(Refusal::BadLabel(level)) => Err(Status::failed_precondition(format!(
+                "the cluster's failure domain is {level}: set `labels = {{ {level} = \"NAME\" }}` in this node's \
+                 configuration, restart it and join again. Spell an existing {level} as `ashlar node list` does"
+            ))),
             Err(Refusal::DriveKnownElsewhere { uuid }) => {
                 Err(Status::already_exists(format!("drive {uuid} belongs to another node of the cluster")))
             }

@@ -194,7 +194,7 @@ fn check_room(
 ) -> Result<(), RetireError> {
     let label_of = |id: &DriveId| map.classes.drive_labels.get(id);
     // If no profile uses the label, the drive's shards are already moving to other drives.
-    let is_named = |id: &&DriveId| map.profiles.keys().any(|profile| map.suits(**id, *profile));
+    let is_named = |id: &&DriveId| map.live_profiles().any(|(profile, _)| map.suits(**id, profile));
     for label in left.iter().filter(is_named).map(label_of).collect::<BTreeSet<_>>() {
         let bytes = left.iter().filter(|id| label_of(id) == label).map(|id| known(*id).used_bytes).sum();
         let free = map.placeable().filter(|(id, _)| label_of(id) == label).map(|(id, _)| {

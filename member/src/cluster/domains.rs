@@ -1,0 +1,167 @@
+//! The failure domain and node labels in operator syntax, and the choice of a domain at bootstrap.
+
+use crate::{cluster::error::ChangeError, member::Member, size::show_size};
+use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
+use ashlar_placement::{
+    ClusterMap, Domain, NodeState, domain_members, label_nodes, set_failure_domain, usable_bytes,
+};
+use ashlar_types::{FailureDomain, NodeId};
+use std::collections::BTreeMap;
+
+const LABEL_LEN_MAX: usize = 64;
+/// `bootstrap` only proposes a level that would leave less of the capacity usable.
+const USABLE_PERCENT_MIN: u128 = 90;
+
+pub fn parse(text: &str) -> Result<FailureDomain, ChangeError> {
+    FailureDomain::parse(text).ok_or_else(|| {
+        ChangeError::Invalid(format!("`{text}` is not a failure domain: use node, rack or zone"))
+    })
+}
+
+pub fn set(map: &mut ClusterMap, level: FailureDomain) -> Result<(), ChangeError> {
+    if map.default_profile.is_none() {
+        return Err(ChangeError::Invalid(
+            "the cluster is not bootstrapped: use `ashlar cluster bootstrap --failure-domain`".into(),
+        ));
+    }
+    match level {
+        _ if level == map.failure_domain() => Ok(()),
+        _ if map.feature_level < FEATURE_LEVEL_GUARDS => Err(ChangeError::OldLevel),
+        FailureDomain::Drive => Err(ChangeError::Invalid(
+            "drives are the failure domain only in a cluster of one node: use node, rack or zone".into(),
+        )),
+        FailureDomain::Node | FailureDomain::Rack | FailureDomain::Zone => {
+            Ok(set_failure_domain(map, level)?)
+        }
+    }
+}
+
+/// Sets the widest level that the labels allow and that costs little. Returns advice on a wider one that they allow.
+pub(crate) fn choose(map: &mut ClusterMap) -> Option<String> {
+    let mut advice = None;
+    for level in [FailureDomain::Zone, FailureDomain::Rack] {
+        let mut wider = map.clone();
+        if set_failure_domain(&mut wider, level).is_err() {
+            continue;
+        }
+        let but = if usable(&wider) * 100 < usable(map) * USABLE_PERCENT_MIN {
+            format!("only {} of the drives would be usable", size(usable(&wider)))
+        } else if domain_members(map, level).values().any(|nodes| nodes.len() == 1) {
+            format!("a node that is alone in its {level} would not be rebuilt automatically")
+        } else if map.feature_level < FEATURE_LEVEL_GUARDS {
+            "it needs `ashlar upgrade finalize`".to_owned()
+        } else {
+            *map = wider;
+            break;
+        };
+        advice.get_or_insert(format!(
+            "the labels allow `ashlar cluster set failure-domain {level}`, but {but}"
+        ));
+    }
+    advice
+}
+
+/// Raw bytes that STANDARD can fill.
+fn usable(map: &ClusterMap) -> u128 {
+    let Some((id, profile)) = map.default_profile.and_then(|id| map.profiles.get_key_value(&id)) else {
+        return 0;
+    };
+    let capacity = |drive| Some((drive, map.drives.get(&drive)?.capacity_bytes));
+    usable_bytes(map, profile, &map.drives_of(*id).filter_map(capacity).collect())
+}
+
+fn size(bytes: u128) -> String {
+    show_size(u64::try_from(bytes).unwrap_or(u64::MAX))
+}
+
+/// The drawbacks of the racks or zones as they are.
+pub fn warnings(map: &ClusterMap) -> Vec<String> {
+    let standard = map.default_profile.and_then(|id| map.profiles.get_key_value(&id));
+    let Some((id, profile)) = standard.filter(|(_, profile)| profile.domain.is_labelled()) else {
+        return Vec::new();
+    };
+    let (level, mut drives, mut capacity) = (profile.domain, BTreeMap::<Option<Domain>, usize>::new(), 0);
+    for drive in map.drives_of(*id) {
+        *drives.entry(map.domain_of(drive, level)).or_default() += 1;
+        capacity += map.drives.get(&drive).map_or(0, |drive| u128::from(drive.capacity_bytes));
+    }
+    let left = drives.values().sum::<usize>() - drives.values().max().unwrap_or(&0);
+    let mut warnings = Vec::new();
+    if left < usize::from(profile.ack_quorum()) {
+        warnings.push(format!(
+            "writes stop while the largest {level} is down: they need {} drives, and the other {level}s have {left}",
+            profile.ack_quorum()
+        ));
+    }
+    if usable(map) * 100 < capacity * USABLE_PERCENT_MIN {
+        warnings.push(format!(
+            "only {} of {} are usable for STANDARD, because the {level}s differ in size",
+            size(usable(map)),
+            size(capacity)
+        ));
+    }
+    warnings
+}
+
+/// `None` keeps a label, and an empty one removes it.
+#[derive(Clone, Debug, Default)]
+pub struct LabelChange {
+    pub rack: Option<String>,
+    pub zone: Option<String>,
+}
+
+impl LabelChange {
+    /// Returns whether a label has changed.
+    pub fn apply(&self, map: &mut ClusterMap, nodes: &[NodeId]) -> Result<bool, ChangeError> {
+        if map.feature_level < FEATURE_LEVEL_GUARDS {
+            return Err(ChangeError::Invalid(
+                "labels can be changed by command after `ashlar cluster bootstrap` and `ashlar upgrade finalize`; \
+                 until then, set `labels` in the node's configuration and restart it"
+                    .into(),
+            ));
+        }
+        let (mut labels, mut has_changed) = (BTreeMap::new(), false);
+        for id in nodes {
+            let node = map.nodes.get(id).filter(|node| node.state != NodeState::Out).ok_or_else(|| {
+                ChangeError::Invalid(format!(
+                    "the cluster has no node {id}; `ashlar node list` lists the nodes"
+                ))
+            })?;
+            let mut new = node.labels.clone();
+            for (label, wanted) in [(&mut new.rack, &self.rack), (&mut new.zone, &self.zone)] {
+                if let Some(wanted) = wanted {
+                    checked(wanted)?.clone_into(label);
+                }
+            }
+            has_changed |= new != node.labels;
+            labels.insert(*id, new);
+        }
+        label_nodes(map, &labels)?;
+        Ok(has_changed)
+    }
+}
+
+fn checked(label: &str) -> Result<&str, ChangeError> {
+    if label.chars().count() > LABEL_LEN_MAX || label.contains(|c: char| c.is_control() || c == '=') {
+        return Err(ChangeError::Invalid(format!(
+            "a label has at most {LABEL_LEN_MAX} characters, without `=` and control characters"
+        )));
+    }
+    Ok(label.trim())
+}
+
+impl Member {
+    /// Returns the resulting map, and whether a label has changed.
+    pub async fn label_nodes(
+        &self,
+        nodes: &[NodeId],
+        change: &LabelChange,
+    ) -> Result<(ClusterMap, bool), ChangeError> {
+        let has_changed = std::sync::atomic::AtomicBool::new(false);
+        let label = |map: &mut ClusterMap| {
+            change.apply(map, nodes).map(|is| has_changed.store(is, std::sync::atomic::Ordering::Relaxed))
+        };
+        let map = self.change_map(label).await?;
+        Ok((map, has_changed.into_inner()))
+    }
+}
