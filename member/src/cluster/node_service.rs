@@ -69,6 +69,7 @@ impl NodeServiceTrait for NodeService {
             GroupView {
                 work: self.health.work(group).filter(|_| leads).map(work::to_wire),
                 exposure: self.health.exposure(group).filter(|_| leads).as_ref().map(work::exposure_to_wire),
+                table_bytes: self.health.table_bytes(group).filter(|_| leads),
                 ..ReplicaReport::of(status).to_wire(group)
             }
         });

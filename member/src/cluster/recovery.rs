@@ -3,6 +3,7 @@
 use crate::{
     cluster::{error::ChangeError, hold},
     member::Member,
+    ranges::Note,
 };
 use ashlar_catalog::{
     command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, SystemCommand},
@@ -110,7 +111,11 @@ impl Member {
             if known.feature_level >= FEATURE_LEVEL_SETTINGS {
                 self.put_setting(hold::SETTING.into(), Some(incarnation.0.to_string())).await?;
             }
-            let id = self.metadata_node.begin_anew(group, incarnation, Restart::default()).await?;
+            let split = self.range_notes(Note::Split, group).into_keys().collect();
+            let id = self
+                .metadata_node
+                .begin_anew(group, incarnation, Restart { split, ..Restart::default() })
+                .await?;
             let listed = self.list_alone(group, id).await;
             // If the map was not updated, the next attempt resumes from here.
             self.reopen(group, id).await?;

@@ -8,8 +8,9 @@ pub mod duration;
 use crate::{
     cluster::{
         classes::{self, ClassError},
+        domains,
         error::ChangeError,
-        inline,
+        group_count, inline, split_limits,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
             EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, OWNED, Pace,
@@ -22,9 +23,11 @@ use crate::{
 };
 use ashlar_catalog::{command::FEATURE_LEVEL_GUARDS, notify::QUEUE_BYTES_DEFAULT};
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
-use ashlar_types::{BucketName, DriveId, StorageClass, limits::INLINE_MAX};
+use ashlar_types::{BucketName, DriveId, FailureDomain, StorageClass, limits::INLINE_MAX};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
+
+pub const FAILURE_DOMAIN: &str = "failure-domain";
 
 /// With less, deleting or replacing an object would break downloads in progress.
 const READ_GRACE_MIN: Duration = Duration::from_secs(1);
@@ -153,6 +156,45 @@ const SETTINGS: &[Spec] = &[
         meaning: "size of the event notifications that may wait in each metadata group; beyond it the oldest are lost",
         default: || exact_size(QUEUE_BYTES_DEFAULT),
         storage: Storage::AsText { check: check_event_queue },
+    },
+    Spec {
+        key: FAILURE_DOMAIN,
+        meaning: "what shards and metadata voters are spread over: node, rack or zone",
+        default: || FailureDomain::Node.to_string(),
+        storage: Storage::InMap {
+            show: |map| map.failure_domain().to_string(),
+            set: |map, value, _| Ok(domains::set(map, domains::parse(value)?)?),
+        },
+    },
+    Spec {
+        key: group_count::SETTING,
+        meaning: "number of metadata groups besides group 0, which can only rise; auto adds groups as the cluster grows",
+        default: || group_count::AUTO.to_owned(),
+        storage: Storage::AsText {
+            check: |value, _| group_count::parse(value).map_err(SettingError::Refused),
+        },
+    },
+    Spec {
+        key: split_limits::SIZE,
+        meaning: "metadata of one bucket in one group at which its keys are split automatically, or off",
+        default: || exact_size(split_limits::SIZE_DEFAULT),
+        storage: Storage::AsText {
+            check: |value, _| {
+                let size = split_limits::parse_size_limit(value).map_err(SettingError::Refused)?;
+                Ok(size.map_or(split_limits::OFF.to_owned(), exact_size))
+            },
+        },
+    },
+    Spec {
+        key: split_limits::RATE,
+        meaning: "writes a second to one bucket in one group at which its keys are split automatically, or off",
+        default: || split_limits::RATE_DEFAULT.to_string(),
+        storage: Storage::AsText {
+            check: |value, _| {
+                let rate = split_limits::parse_rate_limit(value).map_err(SettingError::Refused)?;
+                Ok(rate.map_or(split_limits::OFF.to_owned(), |rate| rate.to_string()))
+            },
+        },
     },
 ];
 
@@ -349,7 +391,7 @@ pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> R
         }
         Storage::AsText { check } => {
             let value = check(value, caution)?;
-            check_supported(member, spec, &value)?;
+            check_supported(member, spec, &value, caution)?;
             member.put_setting(spec.key.to_owned(), Some(value.clone())).await?;
             Setting { value, ..spec.of(&member.map.borrow(), &member.upkeep) }
         }
@@ -378,12 +420,15 @@ pub fn preview(member: &Member, key: &str, value: &str) -> Result<(Setting, Stri
     };
     let (present, wanted) = (spec.of(&before, &member.upkeep), shown(Caution::Forced)?);
     if wanted != present.value {
-        check_supported(member, spec, &shown(Caution::Careful)?)?;
+        check_supported(member, spec, &shown(Caution::Careful)?, Caution::Careful)?;
     }
     Ok((present, wanted))
 }
 
-fn check_supported(member: &Member, spec: &Spec, value: &str) -> Result<(), SettingError> {
+fn check_supported(member: &Member, spec: &Spec, value: &str, caution: Caution) -> Result<(), SettingError> {
+    if spec.key == group_count::SETTING {
+        return group_count::check(&member.map.borrow(), value, caution).map_err(SettingError::Refused);
+    }
     if [inline::SETTING, LIST_BUCKETS].contains(&spec.key)
         && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
     {
