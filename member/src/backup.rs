@@ -22,8 +22,11 @@ use crate::{
     },
     member::Member,
 };
+use ashlar_catalog::{Ask, MetadataApi, MetadataError, ask};
 use ashlar_metadata::node::copying::Copy;
 pub use ashlar_metadata::node::copying::Kept;
+use ashlar_metadata::ranges::{Router, Standstill};
+use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -31,8 +34,10 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
+const MAP_DEADLINE: Duration = Duration::from_secs(20);
 const MANIFEST: &str = "backup.json";
 const FORMAT_VERSION: u32 = 1;
 const LOCK: &str = "lock";
@@ -68,6 +73,18 @@ pub enum BackupError {
     NotEmpty { path: PathBuf },
     #[error("{} holds a backup of another cluster ({found}); choose another directory", path.display())]
     OtherCluster { path: PathBuf, found: String },
+    #[error(
+        "placement groups or metadata groups were added during the backup; run it again. Any earlier backup is unchanged"
+    )]
+    Overtaken,
+    #[error(
+        "a bucket was split, or a split bucket deleted, during the backup; run it again. Any earlier backup is unchanged"
+    )]
+    KeysMoved,
+    #[error("cannot copy all metadata groups")]
+    Groups(#[source] MetadataError),
+    #[error("cannot read the cluster map to check the backup")]
+    Map(#[source] MetadataError),
     #[error("another backup is being written to {}; wait until it has finished", path.display())]
     Busy { path: PathBuf },
     #[error("cannot store the backup in {}; any earlier backup there is unchanged", path.display())]
@@ -132,12 +149,15 @@ impl Member {
             return Err(BackupError::Held);
         }
         let at = self.env.clock.wall();
-        let groups: Vec<GroupId> = self.map.borrow().groups.keys().copied().collect();
+        let map = self.map.borrow().clone();
+        let groups: Vec<GroupId> = map.groups.keys().copied().collect();
+        let still = stand_still(&self.router, &map).await?;
         let mut copies: Vec<Copy> = Vec::with_capacity(groups.len());
         for group in groups {
             let copy = self.metadata_node.copy(group, dir.to_owned(), kept).await;
             copies.push(copy.map_err(|source| BackupError::Group { group, source })?);
         }
+        check_layout(&*self.metadata, &map, still).await?;
         for name in IDENTITY {
             copy_file(&*disk, &self.data_dir.join(name), dir, name)?;
         }
@@ -147,6 +167,32 @@ impl Member {
             Origin { cluster, node: self.identity.node.0, at, build: self.build.into() },
             copies,
         )
+    }
+}
+
+/// Keys that moved from a group that is copied late to one that is copied early would be in neither copy.
+async fn stand_still(router: &Arc<Router>, map: &ClusterMap) -> Result<Standstill, BackupError> {
+    router.stand_still(map.groups.keys().copied().collect(), MAP_DEADLINE).await.map_err(BackupError::Groups)
+}
+
+/// Group 0 is copied first. If placement groups were added since, later copies may name some that its map lacks.
+/// A metadata group that was opened since has no copy, although the copied map may list it.
+async fn check_layout(
+    metadata: &dyn MetadataApi,
+    before: &ClusterMap,
+    still: Standstill,
+) -> Result<(), BackupError> {
+    let now = metadata.ask(GroupId::SYSTEM, ask::Map, MAP_DEADLINE).await.map_err(BackupError::Map)?;
+    if now.is_some_and(|now| now.last_pg() == before.last_pg() && now.groups.keys().eq(before.groups.keys()))
+    {
+        still
+            .has_held(MAP_DEADLINE)
+            .await
+            .map_err(BackupError::Groups)?
+            .then_some(())
+            .ok_or(BackupError::KeysMoved)
+    } else {
+        Err(BackupError::Overtaken)
     }
 }
 

@@ -11,6 +11,7 @@ mod failures;
 pub mod http_client;
 pub mod key_state;
 pub mod member;
+pub mod ranges;
 mod readiness;
 pub mod shards;
 pub mod size;

@@ -21,7 +21,7 @@ use crate::{
 };
 use ashlar_catalog::{Ask, MetadataApi, ask, command::FEATURE_LEVEL};
 use ashlar_datapath::{ObjectStore, ShardError};
-use ashlar_metadata::MetadataNode;
+use ashlar_metadata::{MetadataNode, ranges::Router};
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_rpc::Peers;
 use ashlar_runtime::{Env, TaskSet};
@@ -53,6 +53,8 @@ pub struct Member {
     pub env: Env,
     /// Changes made through it are written to the audit log.
     pub metadata: Arc<dyn MetadataApi>,
+    /// The same client without the audit log, with the operations on split buckets.
+    pub router: Arc<Router>,
     pub metadata_node: Arc<MetadataNode>,
     pub map: watch::Receiver<Arc<ClusterMap>>,
     pub drives: Drives,

@@ -4,9 +4,10 @@
 //! which it has no replica. The task holds a snapshot of a group's tables, so it ends when the caller stops
 //! asking.
 
-use super::{BackupError, IDENTITY, read};
+use super::{BackupError, IDENTITY, check_layout, read, stand_still};
 use crate::{member::Member, text::with_causes};
-use ashlar_metadata::MetadataNode;
+use ashlar_metadata::{MetadataNode, ranges::Router};
+use ashlar_placement::ClusterMap;
 use ashlar_proto::admin::ReceiveBackupReply as Reply;
 use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle, sync::lock};
 use ashlar_types::GroupId;
@@ -61,8 +62,8 @@ impl Sessions {
             kept,
             queue,
         };
-        let groups = member.map.borrow().groups.keys().copied().collect();
-        let task = env.tasks.spawn("backup", sender.run(groups));
+        let map = member.map.borrow().clone();
+        let task = env.tasks.spawn("backup", sender.run(map, Arc::clone(&member.router)));
         let session = format!("{:032x}", env.rng.u128());
         let mut sessions = self.lock();
         if sessions.len() >= SESSIONS_MAX
@@ -107,11 +108,15 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(self, groups: Vec<GroupId>) {
-        for group in groups {
-            if self.group(group).await.is_none() {
+    async fn run(self, map: Arc<ClusterMap>, client: Arc<Router>) {
+        let Some(still) = self.or_report(stand_still(&client, &map).await).await else { return };
+        for group in map.groups.keys() {
+            if self.group(*group).await.is_none() {
                 return;
             }
+        }
+        if self.or_report(check_layout(&*client, &map, still).await).await.is_none() {
+            return;
         }
         for name in IDENTITY {
             if self.identity_file(name).await.is_none() {

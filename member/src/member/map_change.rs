@@ -21,14 +21,13 @@ impl Member {
         for _ in 0..TRIES_MAX {
             let known = self.metadata.ask(GroupId::SYSTEM, ask::Map, DEADLINE).await.map_err(query_error);
             let known = known.map_err(ChangeError::from)?.ok_or(ChangeError::Unformed)?;
-            let expected = known.epoch;
             let mut map = ClusterMap::clone(&known);
             change(&mut map)?;
             if map == *known {
                 return Ok(map);
             }
-            map.epoch = MapEpoch(expected.0 + 1);
-            match self.system(SystemCommand::UpdateMap { expected, map: Box::new(map.clone()) }).await {
+            map.epoch = MapEpoch(known.epoch.0 + 1);
+            match self.system(SystemCommand::replace_map(&known, &map)).await {
                 Ok(_) => return Ok(map),
                 Err(ChangeError::MapChanged) => {}
                 Err(error) => return Err(error.into()),

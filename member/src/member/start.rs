@@ -30,7 +30,7 @@ use crate::{
 };
 use ashlar_catalog::MetadataApi;
 use ashlar_datapath::{ObjectStore, Settings};
-use ashlar_metadata::{MetadataClient, MetadataConfig};
+use ashlar_metadata::{MetadataClient, MetadataConfig, ranges::Router};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::node::node_service_server::NodeServiceServer;
 use ashlar_rpc::{MapEpochs, Peers, Routes, RpcIdentity};
@@ -50,7 +50,7 @@ pub struct Secured {
 }
 
 /// Wraps the metadata client so that changes are written to the audit log.
-pub type Audit = Box<dyn FnOnce(Arc<MetadataClient>) -> Arc<dyn MetadataApi> + Send>;
+pub type Audit = Box<dyn FnOnce(Arc<Router>) -> Arc<dyn MetadataApi> + Send>;
 
 /// What a member is started from, besides its configuration.
 pub struct Parts {
@@ -111,7 +111,7 @@ impl Member {
             ..Settings::new(budgets.requests.clone())
         };
         // Objects change by the thousand, and none of that is audited.
-        let unaudited = MetadataClient::new(Arc::clone(&metadata_node));
+        let unaudited = Router::new(MetadataClient::new(Arc::clone(&metadata_node)), env.clone());
         let member = Arc::new(Self {
             identity,
             build,
@@ -121,6 +121,7 @@ impl Member {
             vault_trouble: watch::Sender::new(None),
             env: env.clone(),
             metadata: audit(Arc::clone(&unaudited)),
+            router: Arc::clone(&unaudited),
             metadata_node,
             map,
             drives,

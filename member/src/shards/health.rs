@@ -56,6 +56,7 @@ struct State {
     exposures: BTreeMap<GroupId, Exposure>,
     certificates: BTreeMap<NodeId, Outlook>,
     work: BTreeMap<GroupId, Work>,
+    table_bytes: BTreeMap<GroupId, u64>,
     feature_levels: BTreeMap<NodeId, u32>,
     policies_are_checked: bool,
     /// Nodes whose metadata has no room for new objects.
@@ -204,6 +205,7 @@ impl Health {
         for view in reply.groups.iter().filter(|view| view.leader == node.0) {
             let exposure = view.exposure.as_ref().map(work::exposure_from_wire);
             self.set_work(GroupId(view.group), view.work.as_ref().map(work::from_wire), exposure);
+            self.set_table_bytes(GroupId(view.group), view.table_bytes);
         }
         self.write(|state| {
             state.feature_levels.insert(node, reply.feature_level);
@@ -327,6 +329,16 @@ impl Health {
             state.exposures.remove(&group);
             state.exposures.extend(exposure.map(|exposure| (group, exposure)));
         });
+    }
+
+    /// The size of a group's metadata, as its leader last reported it.
+    pub fn table_bytes(&self, group: GroupId) -> Option<u64> {
+        self.read(|state| state.table_bytes.get(&group).copied())
+    }
+
+    /// `None` keeps the last known size.
+    pub fn set_table_bytes(&self, group: GroupId, bytes: Option<u64>) {
+        self.write(|state| state.table_bytes.extend(bytes.map(|bytes| (group, bytes))));
     }
 
     /// Drives that count as absent in every claim: they were removed, are down, or have not been reported.

@@ -75,6 +75,7 @@ impl ReplicaReport {
             changing: self.members.as_ref().is_some_and(|members| members.is_changing),
             work: None,
             exposure: None,
+            table_bytes: None,
         }
     }
 
