@@ -139,13 +139,12 @@ impl backend::Buckets for NodeBackend {
 
     async fn byte_quota(&self, bucket: &BucketInfo) -> Result<Option<(u64, u64)>, ObjectError> {
         let question = ask::BucketStats { bucket: bucket.id };
-        let stats = self
-            .gateway()?
-            .member
-            .metadata
-            .ask(bucket.group, question, KEY_DEADLINE)
-            .await
-            .map_err(query_error)?;
+        let stats =
+            match self.gateway()?.member.router.direct().ask(bucket.group, question, KEY_DEADLINE).await {
+                // The usage of a split bucket needs all its groups. The commit checks the quota in any case.
+                Err(ashlar_catalog::MetadataError::NotOwner) => return Ok(None),
+                stats => stats.map_err(query_error)?,
+            };
         Ok(stats.quota.bytes.map(|max| (max, stats.counters.bytes + stats.counters.upload_bytes)))
     }
 

@@ -6,6 +6,7 @@
 //! group that no longer knows the bucket. Group 0 is then queried, the request is refused as busy, and the
 //! retry sees a fresh copy. A negative answer always comes from group 0.
 
+mod lightest;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,11 @@ use ashlar_catalog::{
     query::{BucketPhase, BucketRow},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_runtime::{Env, RngExt};
+use ashlar_member::shards::health::Health;
+use ashlar_runtime::{
+    Env,
+    sync::{Mutex, lock},
+};
 use ashlar_s3api::backend::BucketPage;
 use ashlar_types::{
     BucketId, BucketName, ETagPolicy, GroupId, ObjectError, Versioning,
@@ -32,11 +37,13 @@ const PURGE_ROWS: u32 = 1000;
 pub struct Buckets {
     metadata: Arc<dyn MetadataApi>,
     env: Env,
+    health: Health,
+    counts: Arc<Mutex<lightest::Counts>>,
 }
 
 impl Buckets {
-    pub fn new(metadata: Arc<dyn MetadataApi>, env: Env) -> Self {
-        Self { metadata, env }
+    pub fn new(metadata: Arc<dyn MetadataApi>, env: Env, health: Health) -> Self {
+        Self { metadata, env, health, counts: Arc::default() }
     }
 
     /// An active bucket, perhaps from this node's copy of the directory.
@@ -112,7 +119,7 @@ impl Buckets {
         if name.is_directory() && self.metadata.map().feature_level < FEATURE_LEVEL_GUARDS {
             return Err(ObjectError::Unavailable("names that end in --x-s3 need `ashlar upgrade finalize`"));
         }
-        let group = self.choose_group()?;
+        let group = self.choose_group(&name).await?;
         let reserve = SystemCommand::ReserveBucket { name, owner, location, group, documents };
         let Done::Bucket(info) = self.propose(GroupId::SYSTEM, Command::System(reserve)).await? else {
             return Err(ObjectError::Internal("metadata group 0 returned an outcome of the wrong type"));
@@ -261,15 +268,20 @@ impl Buckets {
         Ok(())
     }
 
-    fn choose_group(&self) -> Result<GroupId, ObjectError> {
-        let map = self.metadata.map();
-        let groups: Vec<_> = map.groups.keys().filter(|group| **group != GroupId::SYSTEM).collect();
-        let count = u64::try_from(groups.len()).expect("a map has few groups");
-        let chosen = usize::try_from(self.env.rng.below(count)).expect("below the count");
-        groups
-            .get(chosen)
-            .map(|group| **group)
-            .ok_or(ObjectError::Unavailable("the cluster is not bootstrapped"))
+    async fn choose_group(&self, name: &BucketName) -> Result<GroupId, ObjectError> {
+        // Some clients create their bucket again before every upload.
+        let known = self.metadata.ask_local(ask::Bucket { name: name.clone() }, STEP_DEADLINE).await;
+        if let Some(row) = known.map_err(query_error)? {
+            return Ok(row.info.group);
+        }
+        let now = self.env.clock.monotonic();
+        if lock(&self.counts).claim_count(now) {
+            let rows = self.query(GroupId::SYSTEM, ask::BucketRows).await?;
+            lock(&self.counts).count(&rows, now);
+        }
+        let groups = lightest::candidates(&self.metadata.map(), &self.health);
+        let chosen = lock(&self.counts).choose(name, &groups, &*self.env.rng, now);
+        chosen.ok_or(ObjectError::Unavailable("the cluster is not bootstrapped"))
     }
 
     async fn query<Q: ask::Question>(&self, group: GroupId, question: Q) -> Result<Q::Answer, ObjectError> {

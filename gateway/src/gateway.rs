@@ -25,7 +25,7 @@ pub struct Gateway {
 
 impl Gateway {
     pub fn new(member: Arc<Member>, audit: Arc<AuditLog>) -> Self {
-        let buckets = Buckets::new(Arc::clone(&member.metadata), member.env.clone());
+        let buckets = Buckets::new(Arc::clone(&member.metadata), member.env.clone(), member.health.clone());
         let identities = Identities::new(Arc::clone(&member), Arc::clone(&audit));
         let targets = Targets::new(Arc::clone(&member));
         let remotes = Remotes::new(Arc::clone(&member));

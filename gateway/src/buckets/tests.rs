@@ -10,7 +10,7 @@ use ashlar_catalog::{
 };
 use ashlar_kv::{Direction, KeyRange, KvRead, MemKv, Table};
 use ashlar_placement::{ClusterMap, Group, Labels, Node, NodeState};
-use ashlar_types::{ClusterId, RequestId, SessionId, Timestamp, service::CreateBucket};
+use ashlar_types::{ClusterId, NodeId, RequestId, SessionId, Timestamp, service::CreateBucket};
 use async_trait::async_trait;
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Mutex};
 
@@ -55,7 +55,7 @@ impl Metadata {
     /// Another gateway; the first `proposals` of this one are applied, the rest fails.
     fn gateway(self: &Arc<Self>, proposals: Option<usize>) -> Buckets {
         self.inner.lock().unwrap().left = proposals;
-        Buckets::new(Arc::clone(self) as Arc<dyn MetadataApi>, Env::real())
+        Buckets::new(Arc::clone(self) as Arc<dyn MetadataApi>, Env::real(), Health::new(NodeId(1)))
     }
 
     fn pass(&self, millis: u64) {

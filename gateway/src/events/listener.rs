@@ -14,7 +14,7 @@ use ashlar_s3api::events::Subscription;
 use ashlar_types::{BucketId, GroupId, ObjectError, event::ObjectEvent, service::BucketInfo};
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// A group records events for so long after a listener has last asked.
 const LEASE_MS: u64 = 60_000;
@@ -22,6 +22,7 @@ const RENEW: Duration = Duration::from_secs(15);
 /// Leaves room for the difference between this node's clock and the group's.
 const LEASE_TRUSTED: Duration = Duration::from_secs(45);
 const POLL: Duration = Duration::from_millis(100);
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Of all groups together.
 const EVENTS_AT_ONCE: usize = 512;
 const MISSED: ObjectError = ObjectError::Unavailable("a listener has fallen behind and missed events");
@@ -29,6 +30,8 @@ const MISSED: ObjectError = ObjectError::Unavailable("a listener has fallen behi
 pub(super) struct Listener {
     gateway: Arc<Gateway>,
     bucket: Option<BucketId>,
+    /// The bucket's home group, and when its members were last read.
+    home: Option<(GroupId, Duration)>,
     /// Each with the last event that was read.
     groups: Vec<(GroupId, u64)>,
     /// By the monotonic clock.
@@ -36,19 +39,66 @@ pub(super) struct Listener {
     has_more: bool,
 }
 
+impl Gateway {
+    /// Has a group that is about to open record its events, so that listeners of all buckets miss none before they
+    /// notice the group.
+    pub async fn record_for_listeners(&self, group: GroupId) -> Result<(), ObjectError> {
+        self.notify(group, NotifyCommand::Listen { bucket: None, for_ms: LEASE_MS }).await.map(drop)
+    }
+}
+
 impl Listener {
     pub(super) async fn begin(
         gateway: Arc<Gateway>,
         bucket: Option<&BucketInfo>,
     ) -> Result<Self, ObjectError> {
-        let all: Vec<GroupId> = gateway.member.map.borrow().groups.keys().copied().collect();
-        let groups = all
-            .into_iter()
-            .filter(|group| bucket.map_or(*group != GroupId::SYSTEM, |bucket| bucket.group == *group));
-        let (groups, bucket) = (groups.map(|group| (group, 0)).collect(), bucket.map(|bucket| bucket.id));
-        let mut listener = Self { gateway, bucket, groups, renewed: Duration::ZERO, has_more: false };
+        let groups = bucket.map_or_else(|| gateway.bucket_groups(), |bucket| vec![bucket.group]);
+        let (groups, home) = (
+            groups.into_iter().map(|group| (group, 0)).collect(),
+            bucket.map(|is| (is.group, Duration::ZERO)),
+        );
+        let bucket = bucket.map(|bucket| bucket.id);
+        let mut listener = Self { gateway, bucket, home, groups, renewed: Duration::ZERO, has_more: false };
         listener.groups = listener.renew().await?;
+        // A group that becomes a member from here on gets the lease from the home.
+        if listener.follow_members().await? {
+            listener.groups = listener.renew().await?;
+        }
         Ok(listener)
+    }
+
+    /// Follows the groups that a split has added to the bucket. Returns whether there are any.
+    async fn follow_members(&mut self) -> Result<bool, ObjectError> {
+        let (member, known) = (&self.gateway.member, self.groups.len());
+        let (Some(bucket), Some((home, read))) = (self.bucket, &mut self.home) else { return Ok(false) };
+        *read = member.env.clock.monotonic();
+        let ranges = member.router.bucket(*home, bucket, DEADLINE);
+        for group in ranges.members().await.map_err(query_error)? {
+            if self.groups.iter().all(|(followed, _)| *followed != group) {
+                Box::pin(ranges.finish_changes())
+                    .await
+                    .map_err(|error| query_error(error.into_unavailable()))?;
+                let first = ask::Queued { queue: LISTENERS.to_owned(), after: 0, limit: 0 };
+                self.groups.push((
+                    group,
+                    member.metadata.ask(group, first, DEADLINE).await.map_err(query_error)?.removed,
+                ));
+            }
+        }
+        Ok(self.groups.len() > known)
+    }
+
+    /// Follows the groups that were opened since the last call, from their first event. Returns whether there are any.
+    fn follow_added_groups(&mut self) -> bool {
+        if self.bucket.is_some()
+            || self.gateway.member.map.borrow().group_count() as usize == self.groups.len()
+        {
+            return false;
+        }
+        let cursors: BTreeMap<GroupId, u64> = self.groups.iter().copied().collect();
+        let with_cursor = |group| (group, cursors.get(&group).copied().unwrap_or(0));
+        self.groups = self.gateway.bucket_groups().into_iter().map(with_cursor).collect();
+        true
     }
 
     /// Returns each group with its newest event.
@@ -77,7 +127,12 @@ impl Subscription for Listener {
         if !self.has_more {
             member.env.clock.sleep(POLL).await;
         }
-        if member.env.clock.monotonic() >= renewed + RENEW {
+        let is_due =
+            self.home.is_some_and(|(_, read)| member.env.clock.monotonic() >= read + MEMBERS_INTERVAL);
+        if is_due && self.follow_members().await?
+            || self.follow_added_groups()
+            || member.env.clock.monotonic() >= renewed + RENEW
+        {
             self.renew().await?;
             if member.env.clock.monotonic() >= renewed + LEASE_TRUSTED {
                 return Err(MISSED);
@@ -104,6 +159,8 @@ impl Subscription for Listener {
                 page.events.into_iter().filter(|event| self.bucket.is_none_or(|id| id == event.bucket_id)),
             );
         }
+        // A key's events in its new group have later times than those in its old one.
+        events.sort_by_key(|event| event.time);
         Ok(events)
     }
 }

@@ -7,11 +7,11 @@ use crate::{
 };
 use ashlar_catalog::{
     command::Done,
-    replication::{Pending, PendingKind, ReplicationCommand, Report},
+    replication::{Pending, PendingKind, ReplicationAnswer, ReplicationCommand, ReplicationQuery, Report},
 };
 use ashlar_datapath::Outgoing;
 use ashlar_types::{
-    ListEntry, ObjectKey, Sealer, VersionId, VersionInfo, VersionQuery,
+    GroupId, ListEntry, ObjectKey, Sealer, VersionId, VersionInfo, VersionQuery,
     lineage::{Delivery, LaneId, Source},
     replication::Destination,
     service::BucketInfo,
@@ -31,6 +31,8 @@ const FAILURE_LEN_MAX: usize = 400;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Batch {
     pub bucket: BucketInfo,
+    /// The group whose queue has the rows.
+    pub group: GroupId,
     pub lane: LaneId,
     pub destination: Destination,
     /// In the order of their queue.
@@ -55,8 +57,11 @@ impl Batch {
         let removed = async {
             loop {
                 gateway.member.env.clock.sleep(RECHECK).await;
-                let lanes = gateway.lanes(&self.bucket).await;
-                if lanes.is_ok_and(|lanes| lanes.iter().all(|state| state.id != self.lane)) {
+                let lanes =
+                    gateway.ask_replication(self.group, ReplicationQuery::Lanes(Some(self.bucket.id))).await;
+                if let Ok(ReplicationAnswer::Lanes(lanes)) = lanes
+                    && lanes.iter().all(|state| state.id != self.lane || state.lane.is_removed)
+                {
                     break;
                 }
             }
@@ -102,7 +107,12 @@ impl Batch {
                 Err(Failure { mut why, .. }) => {
                     why.truncate(why.floor_char_boundary(FAILURE_LEN_MAX));
                     sent.failure = Some(format!("{}: {why}", row.key));
-                    reports.push(Report { number: row.number, revision: 0, result: Err(why) });
+                    reports.push(Report {
+                        number: row.number,
+                        version: (row.key.clone(), row.version_id),
+                        revision: 0,
+                        result: Err(why),
+                    });
                 }
             }
         }
@@ -115,8 +125,9 @@ impl Batch {
         if reports.is_empty() {
             return Ok(false);
         }
-        let done =
-            gateway.replicate(&self.bucket, ReplicationCommand::Acknowledge(self.lane, reports)).await?;
+        let done = gateway
+            .replicate_in(self.group, &self.bucket, ReplicationCommand::Acknowledge(self.lane, reports))
+            .await?;
         Ok(done == Done::Purged { more: true })
     }
 
@@ -212,6 +223,6 @@ impl Batch {
             // A replica that never went there.
             (Some(_), true, None) => None,
         };
-        Ok(Some(Report { number, revision, result: Ok(id) }))
+        Ok(Some(Report { number, version: (info.key.clone(), info.version_id), revision, result: Ok(id) }))
     }
 }

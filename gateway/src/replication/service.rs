@@ -31,14 +31,20 @@ impl Gateway {
         bucket: &BucketInfo,
         command: ReplicationCommand,
     ) -> Result<Done, ObjectError> {
+        self.replicate_in(bucket.group, bucket, command).await
+    }
+
+    /// For commands about the queue of one group of a split bucket.
+    pub async fn replicate_in(
+        &self,
+        group: GroupId,
+        bucket: &BucketInfo,
+        command: ReplicationCommand,
+    ) -> Result<Done, ObjectError> {
         // A late repetition of the others changes nothing.
         let is_once = matches!(command, ReplicationCommand::Configure(_) | ReplicationCommand::Resend(..));
-        self.propose_guarded(
-            bucket.group,
-            PartitionCommand::Replication { bucket: bucket.id, command },
-            is_once,
-        )
-        .await
+        self.propose_guarded(group, PartitionCommand::Replication { bucket: bucket.id, command }, is_once)
+            .await
     }
 
     /// Commits an empty entry, so that recovery points are current. They never use a node's own clock, which may be fast.
@@ -69,12 +75,11 @@ impl Gateway {
         Ok(if let ReplicationAnswer::Document(document) = answer { document } else { None })
     }
 
-    /// Those that are not removed.
+    /// Those that are not removed, summed over all groups of the bucket.
     pub async fn lanes(&self, bucket: &BucketInfo) -> Result<Vec<LaneState>, ObjectError> {
-        let answer = self.ask_replication(bucket.group, ReplicationQuery::Lanes(Some(bucket.id))).await?;
-        let ReplicationAnswer::Lanes(lanes) = answer else {
-            return Err(ObjectError::Internal("metadata returned an answer of the wrong type"));
-        };
+        let lanes = Box::pin(self.member.router.bucket(bucket.group, bucket.id, DEADLINE).lanes())
+            .await
+            .map_err(query_error)?;
         Ok(lanes.into_iter().filter(|state| !state.lane.is_removed).collect())
     }
 
