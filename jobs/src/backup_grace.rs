@@ -10,6 +10,7 @@ use ashlar_member::{
         upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, Upkeep},
     },
     member::Member,
+    tls::Outlook,
     warning::Warning,
 };
 use ashlar_types::Timestamp;
@@ -54,11 +55,24 @@ impl BackupGrace {
         self.newest.filter(|newest| now < newest.plus(read_grace))
     }
 
+    pub fn grace(&self) -> Duration {
+        self.grace
+    }
+
+    /// The event that must occur before a blob that was replaced at that time is deleted.
+    pub(crate) fn awaited(&self, replaced: Timestamp, now: Timestamp) -> Option<String> {
+        let time = Outlook::minute(replaced.plus(self.grace + Duration::from_secs(60)).0);
+        (!self.is_over(replaced, now) && !self.grace.is_zero()).then(|| match self.newest {
+            Some(_) => format!("a metadata backup that begins after {time}"),
+            None => format!("the end of the `backup-grace` at {time}"),
+        })
+    }
+
     pub fn warning(&self, now: Timestamp) -> Option<Warning> {
         let days = now.0.saturating_sub(self.newest?.0) / DAY_MS;
         (days >= FORGOTTEN_DAYS).then(|| Warning { code: "backup-old", fields: [].into(),
             what: format!(
-                "the newest backup of the metadata is {days} days old, so transitions since then free no space"
+                "the newest backup of the metadata is {days} days old, so transitions and re-striping since then free no space"
             ),
             to_do: "run `ashlar backup metadata DIR`, ideally every night".into(),
         })

@@ -17,6 +17,7 @@ pub(crate) fn label(kind: TransferKind) -> &'static str {
         TransferKind::Transition => "transition",
         TransferKind::Restore => "restore",
         TransferKind::Release => "release",
+        TransferKind::Restripe => "restripe",
     }
 }
 
@@ -26,7 +27,11 @@ pub(crate) async fn work(context: &Context, group: GroupId, rows: Vec<Transfer>)
     let Some(kind) = rows.first().map(|row| row.kind) else { return reply };
     let (member, end, own) = (&context.member, context.now() + PAGE_TIME, Semaphore::new(TRANSFER_PERMITS));
     // The transitions of all groups share this node's limit. Clients wait for restores, so those do not queue there.
-    let turns = if kind == TransferKind::Transition { &context.transitions } else { &own };
+    let turns = if matches!(kind, TransferKind::Transition | TransferKind::Restripe) {
+        &context.transitions
+    } else {
+        &own
+    };
     let permits = u32::try_from(TRANSFER_PERMITS / context.at_once()).unwrap_or(1).max(1);
     let labels = [("node", member.identity.node.to_string()), ("kind", label(kind).to_owned())];
     let begun = stream::unfold(rows.into_iter().enumerate(), |mut rows| async move {

@@ -10,8 +10,8 @@ use crate::{
 };
 use ashlar_catalog::command::{Transfer, TransferKind};
 use ashlar_member::member::Member;
+use ashlar_placement::planted::{Plant, planted};
 use ashlar_types::{GroupId, ObjectError};
-use async_trait::async_trait;
 use std::time::Duration;
 
 /// Between two checks of an empty queue: a restore begins within this time.
@@ -30,8 +30,9 @@ pub(crate) fn spec(kind: TransferKind) -> Spec<Context> {
         TransferKind::Restore => ("restores", "makes archived objects readable for RestoreObject"),
         TransferKind::Release => (
             "releases",
-            "hands the old copies of transitioned objects to garbage collection after the backup grace",
+            "hands the old copies of transitioned and re-striped objects to garbage collection after the backup grace",
         ),
+        TransferKind::Restripe => return crate::restripe::spec(),
     };
     let make = move |_: &Context, group, _: &Record| Transfers {
         group: GroupId(group),
@@ -66,14 +67,16 @@ struct Pass {
 
 impl Transfers {
     async fn due(&self, member: &Member, limit: u32) -> Result<Vec<Transfer>, ObjectError> {
-        // No row is written before a class has had a profile, and nodes of older builds would not know the query.
-        if member.map.borrow().classes.profiles.is_empty() {
+        // No row is written before there is a second class or profile, and nodes of older builds would not know the query.
+        let map = member.map.borrow().clone();
+        if map.classes.profiles.is_empty() && map.profiles.len() < 2 {
             return Ok(Vec::new());
         }
         let mut rows = member.store.transfers(self.group, self.kind, self.pass.after.clone(), limit).await?;
         if self.kind == TransferKind::Release {
             let (grace, now) = (BackupGrace::of(&member.upkeep), member.env.clock.wall());
-            rows.retain(|row| grace.as_ref().is_some_and(|grace| grace.is_over(row.due, now)));
+            let is_over = |row: &Transfer| grace.as_ref().is_some_and(|grace| grace.is_over(row.due, now));
+            rows.retain(|row| is_over(row) || planted(Plant::OldCopiesNotKept));
         }
         Ok(rows)
     }
@@ -94,7 +97,6 @@ impl Transfers {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Transfers {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let mut nodes = workers(&context.member);
