@@ -11,7 +11,8 @@ use ashlar_placement::NodeState;
 use ashlar_proto::{
     admin as wire,
     node::{
-        HistoryReply, HistoryRequest, JobReport, JobReportRequest, WorkReply, WorkRequest,
+        HistoryReply, HistoryRequest, JobReport, JobReportRequest, SizesReply, SizesRequest, WorkReply,
+        WorkRequest,
         job_service_client::JobServiceClient,
         job_service_server::{JobService as JobServiceTrait, JobServiceServer},
     },
@@ -62,6 +63,10 @@ impl JobServiceTrait for JobService {
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
         crate::history::serve(self.runner()?.host(), request.into_inner()).map(Response::new)
+    }
+
+    async fn sizes(&self, _: Request<SizesRequest>) -> Result<Response<SizesReply>, Status> {
+        Ok(Response::new(crate::sizes::serve(self.runner()?.host())))
     }
 
     async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkReply>, Status> {

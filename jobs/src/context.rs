@@ -1,14 +1,18 @@
 //! What background jobs work on, and the state that they share with each other and with `ashlar status`.
 
 use crate::{
-    copies::DriveCopies, progress::Progress, samples::Samples, scrub_file::ScrubFile,
+    copies::DriveCopies, progress::Progress, samples::Samples, scrub_file::ScrubFile, totals::Sizes,
     waiting_rules::WaitingRules,
+};
+use ashlar_catalog::{
+    query::{Answer, Query},
+    ranges::{RangeAnswer, RangeQuery},
 };
 use ashlar_gateway::gateway::Gateway;
 use ashlar_member::member::Member;
 use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_s3api::S3Service;
-use ashlar_types::GroupId;
+use ashlar_types::{GroupId, ObjectError, service::BucketInfo};
 use std::{
     sync::{Arc, OnceLock, Weak},
     time::Duration,
@@ -29,6 +33,7 @@ pub struct Context {
     pub(crate) conditions: Mutex<Conditions>,
     pub(crate) samples: Mutex<Samples>,
     pub(crate) scrub_file: ScrubFile,
+    pub(crate) sizes: Mutex<Option<Arc<Sizes>>>,
     /// Shared by the transitions of all groups that run on this node.
     pub(crate) transitions: Semaphore,
 }
@@ -59,12 +64,18 @@ impl Context {
             progress: Progress::default(),
             conditions: Mutex::default(),
             samples: Mutex::default(),
+            sizes: Mutex::default(),
             transitions: Semaphore::new(TRANSFER_PERMITS),
         }
     }
 
     pub(crate) fn conditions(&self) -> Conditions {
         *lock(&self.conditions)
+    }
+
+    /// As last collected; `None`: not known yet.
+    pub fn sizes(&self) -> Option<Arc<Sizes>> {
+        lock(&self.sizes).clone()
     }
 
     pub(crate) fn level(&self) -> u32 {
@@ -83,6 +94,15 @@ impl Context {
     /// Group 0 included.
     pub(crate) fn led_groups(&self) -> Vec<GroupId> {
         self.groups().into_iter().filter(|group| self.member.leads(*group)).collect()
+    }
+
+    /// The split buckets that have a share in a group, from this node's replica.
+    pub(crate) fn split_buckets(&self, group: GroupId) -> Result<Vec<BucketInfo>, ObjectError> {
+        let tables = self.member.metadata_node.tables(group);
+        match tables.map(|tables| tables.query(&Query::Ranges { query: RangeQuery::Shares })) {
+            Some(Ok(Answer::Ranges(RangeAnswer::Shares(buckets)))) => Ok(buckets),
+            Some(_) | None => Err(ObjectError::Unavailable("this node cannot read its replica of the group")),
+        }
     }
 
     /// Large shards or objects that a node rewrites at a time.

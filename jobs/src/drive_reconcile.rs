@@ -5,18 +5,19 @@
 use crate::{
     context::Context,
     packed::{pack, unpack},
+    records,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Schedule, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::command::Walk;
 use ashlar_member::{cluster::error::ChangeError, member::Member};
 use ashlar_runtime::RngExt;
 use ashlar_types::{DriveId, GroupId};
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Followed by the drive.
 const REQUEST: &str = "job/drive-reconcile/request/";
+const NAME: &str = "drive-reconcile";
 const AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn spec() -> Spec<Context> {
@@ -29,7 +30,7 @@ pub(crate) fn spec() -> Spec<Context> {
         schedule: Schedule::OnRequest,
         pacing: Pacing::Share,
         retry_max: AGAIN * 5,
-        ..Spec::new("drive-reconcile", purpose, "chunks", Scope::LedGroup, make)
+        ..Spec::new(NAME, purpose, "chunks", Scope::LedGroup, make)
     }
 }
 
@@ -53,6 +54,12 @@ struct DriveReconcile {
     position: Position,
 }
 
+/// Whether the group has a request left, according to its stored position.
+pub(crate) fn is_pending(context: &Context, group: GroupId) -> bool {
+    let record = records::cached_setting(&context.member, NAME, group.0).unwrap_or_default();
+    !DriveReconcile { group, position: unpack(&record.position) }.open_requests(context).is_empty()
+}
+
 impl DriveReconcile {
     /// The requests that this group has not dealt with, of drives that respond.
     fn open_requests(&self, context: &Context) -> Requests {
@@ -66,7 +73,6 @@ impl DriveReconcile {
     }
 }
 
-#[async_trait]
 impl Job<Context> for DriveReconcile {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let open = self.open_requests(context);

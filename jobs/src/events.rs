@@ -10,6 +10,7 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Record, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::{
+    Ask,
     ask::{self, Question},
     command::{Done, FEATURE_LEVEL_GUARDS},
     notify::{LISTENERS, NotifyCommand, Queue, Queues},
@@ -17,11 +18,10 @@ use ashlar_catalog::{
 };
 use ashlar_member::member::Member;
 use ashlar_types::{GroupId, ObjectError};
-use async_trait::async_trait;
 use delivery::Delivery;
 use metrics::counter;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -84,7 +84,6 @@ fn limit(configured: u64, (present, held): (u64, u64), is_filling: bool, is_full
     }
 }
 
-#[async_trait]
 impl Job<Context> for Events {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let queues = if context.level() >= FEATURE_LEVEL_GUARDS {
@@ -104,6 +103,7 @@ impl Job<Context> for Events {
         }
         self.deliveries.retain(|name, _| queues.by_name.contains_key(name));
         self.counted.retain(|name, _| queues.by_name.contains_key(name));
+        self.release_barriers(context, &queues).await?;
         if queues.by_name.is_empty() {
             return Ok(Step::Passed { again: INTERVAL });
         }
@@ -149,6 +149,24 @@ impl Events {
                     }
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Lets the events of moved keys go once their old groups have delivered the earlier ones.
+    async fn release_barriers(&self, context: &Context, queues: &Queues) -> Result<(), ObjectError> {
+        let mut passed = Vec::new();
+        for group in BTreeSet::from_iter(queues.barriers.iter().map(|barrier| barrier.group)) {
+            // A group that does not respond delays only its own barriers.
+            let Ok(there) = context.member.metadata.ask(group, ask::Queues, INTERVAL * 4).await else {
+                continue;
+            };
+            passed.extend(
+                queues.barriers.iter().filter(|is| is.group == group && is.is_passed(&there)).cloned(),
+            );
+        }
+        if !passed.is_empty() {
+            context.gateway.notify(self.group, NotifyCommand::Release(passed)).await?;
         }
         Ok(())
     }
@@ -206,7 +224,7 @@ impl Events {
     /// Apply never reads free space, so the leader does and proposes the limit.
     async fn set_limit(&self, context: &Context, queues: &Queues) -> Result<(), ObjectError> {
         let member = &context.member;
-        let has_replica_on = |nodes: std::collections::BTreeSet<_>| {
+        let has_replica_on = |nodes: BTreeSet<_>| {
             let map = member.map.borrow();
             map.groups
                 .get(&self.group)

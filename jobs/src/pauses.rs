@@ -14,8 +14,13 @@ use std::time::Duration;
 
 /// Followed by the job's name. The value is the end in milliseconds since 1970, or 0 for none.
 const SETTING: &str = "job-pause/";
-/// The jobs that delete or replace what a newer backup may need. They wait for `ashlar restore confirm`.
-const HELD: [&str; 8] = [
+/// The jobs that delete or replace what a newer backup may need, or add what it lacks. They wait for
+/// `ashlar restore confirm`.
+const HELD: [&str; 12] = [
+    "bucket-split",
+    "metadata-groups",
+    "restripe",
+    "profile-retirement",
     "garbage-collection",
     "orphans",
     "lifecycle",

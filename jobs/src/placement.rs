@@ -25,12 +25,13 @@ use ashlar_catalog::command::{
 use ashlar_member::{
     cluster::{error::ChangeError, hold::Hold},
     member::Member,
+    ranges::Standstill,
 };
 use ashlar_placement::{
-    ClusterMap, DriveState, Moves, Phase, Space, begin_moves_within, end_moves, is_placed_on, widen_domains,
+    ClusterMap, DriveState, Moves, Phase, Space, add_placement_groups, begin_moves_within, end_moves,
+    is_placed_on, widen_domains,
 };
 use ashlar_types::{DriveId, FailureDomain, GroupId, Interval, MapEpoch, PgId, SlotIndex};
-use async_trait::async_trait;
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,6 +44,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// After a scan the job waits as long as the scan took, up to this.
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(300);
 const DEADLINE: Duration = Duration::from_secs(10);
+/// A scan queues shards for repair, so it does not wait long for a group or a slice.
+const STANDSTILL_WITHIN: Duration = Duration::from_secs(3);
 /// Between two writes of a scan's position. A shorter scan stores none.
 const STORE_INTERVAL: Duration = Duration::from_secs(30);
 /// Fences that are proposed to a group at a time.
@@ -101,7 +104,7 @@ impl Inputs {
             health.exposure(*group).is_some()
                 && health.work(*group).is_some_and(|work| work.walked && work.crowded_slots == 0)
         };
-        let is_narrow = map.profiles.values().any(|profile| profile.domain == FailureDomain::Drive);
+        let is_narrow = map.live_profiles().any(|(_, profile)| profile.domain == FailureDomain::Drive);
         Self {
             abandoned,
             space: space::of(member, &map),
@@ -117,6 +120,9 @@ impl Inputs {
             && map.feature_level >= FEATURE_LEVEL_UPKEEP
             && abandoned::due(map).is_subset(&self.abandoned)
         {
+            if map.feature_level >= FEATURE_LEVEL_GUARDS && self.moves == Moves::All {
+                add_placement_groups(map);
+            }
             begin_moves_within(map, &self.space, self.moves);
             if self.is_placed && map.margin_domain() != FailureDomain::Drive {
                 widen_domains(map);
@@ -146,12 +152,13 @@ struct Scan {
     /// It began at the position of another leader's, so it proves nothing.
     is_resumed: bool,
     parts: MoveScan,
+    /// `None`: keys may move between groups during the scan, so it proves nothing.
+    still: Option<Standstill>,
 }
 
 /// The map that a scan began with, and how far each group is.
 type Position = Option<(MapEpoch, BTreeMap<GroupId, Walk>)>;
 
-#[async_trait]
 impl Job<Context> for Placement {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         if self.scan.is_none() || context.now() >= self.checked + INTERVAL {
@@ -192,7 +199,11 @@ impl Job<Context> for Placement {
         let shards = scan.parts.found.shards;
         batch.done = std::mem::replace(&mut self.left, shards).saturating_sub(shards);
         tracing::info!(shards, placement_groups = scan.wanted.moving.len(), "shards left to rebuild or move");
-        self.end(&context.member, &scan).await?;
+        if let Some(still) = &scan.still
+            && still.has_held(DEADLINE).await?
+        {
+            self.end(&context.member, &scan).await?;
+        }
         let pause = context.now().saturating_sub(scan.began).clamp(INTERVAL, SCAN_PAUSE_MAX);
         self.rest = Some((scan.wanted.map.epoch, context.now() + pause));
         scan.wanted.fence_failure.map_or(Ok(Step::Passed { again: INTERVAL }), |failure| Err(failure.into()))
@@ -246,10 +257,20 @@ impl Placement {
         let fenced = moving.iter().map(|(pg, interval)| (*pg, *interval)).filter(is_fenced).collect();
         let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(&context.member).await;
         let to_empty = to_empty.iter().map(|drive| (*drive, !is_placed_on(map, *drive))).collect();
+        let still = context.member.router.stand_still(groups.clone(), STANDSTILL_WITHIN).await.ok();
         let mut parts = MoveScan::new(context, groups, (moving, &wanted.abandoned), &to_empty).await;
         let resumed = stored_position(context).filter(|(epoch, _)| *epoch == map.epoch);
         resumed.iter().for_each(|(_, positions)| parts.resume(positions));
-        Scan { fenced, no_older_maps, began, stored: began, is_resumed: resumed.is_some(), parts, wanted }
+        Scan {
+            fenced,
+            no_older_maps,
+            began,
+            stored: began,
+            is_resumed: resumed.is_some(),
+            parts,
+            still,
+            wanted,
+        }
     }
 
     /// Begins and fences the moves that the map calls for. `None`: there is nothing to scan for.
@@ -354,10 +375,13 @@ impl Placement {
             context.member.upkeep.out_after(context.member.times.lost_after),
         );
         let answers = |drive: DriveId| context.member.health.answers(&map, drive);
-        // A drive in maintenance gets its full time again afterwards.
+        // A drive in maintenance or in a silent rack gets its full time again afterwards.
+        let silent = ashlar_placement::unrebuilt_drives(&map, answers);
         let is_missed = |drive: DriveId| {
             let node = map.drives.get(&drive).map(|drive| drive.node);
-            !answers(drive) && !node.is_some_and(|node| context.member.upkeep.is_expected(node, wall))
+            !answers(drive)
+                && !silent.contains(&drive)
+                && !node.is_some_and(|node| context.member.upkeep.is_expected(node, wall))
         };
         self.down.retain(|drive, _| is_missed(*drive));
         for drive in map.drives.keys().filter(|drive| is_missed(**drive)) {

@@ -13,7 +13,6 @@ use ashlar_catalog::query::GroupState;
 use ashlar_datapath::EPOCHS_OF_ONE_HISTORY;
 use ashlar_member::config::Times;
 use ashlar_types::GroupId;
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -73,7 +72,6 @@ struct Reconcile {
     skipped: u64,
 }
 
-#[async_trait]
 impl Job<Context> for Reconcile {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (group, position) = (self.group, &mut self.position);
@@ -127,7 +125,10 @@ impl Job<Context> for Reconcile {
         if context.level() >= FEATURE_LEVEL_GUARDS {
             self.returns = context.conditions().returns;
         }
-        context.conditions().returns != self.returns
+        // After a restore, keys do not leave the group until it is reconciled.
+        let blocks_splits = self.position.checked_history.0 != context.member.history()
+            && context.split_buckets(self.group).is_ok_and(|buckets| !buckets.is_empty());
+        context.conditions().returns != self.returns || blocks_splits
     }
 
     fn position(&self) -> serde_json::Value {

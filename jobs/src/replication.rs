@@ -15,8 +15,7 @@ use ashlar_catalog::{
     replication::{LaneState, ReplicationAnswer, ReplicationQuery},
 };
 use ashlar_member::member::Member;
-use ashlar_types::{GroupId, lineage::LaneId};
-use async_trait::async_trait;
+use ashlar_types::{BucketId, GroupId, lineage::LaneId};
 use lane::LaneTask;
 use metrics::{Gauge, gauge};
 use std::{collections::BTreeMap, time::Duration};
@@ -44,7 +43,7 @@ pub(crate) fn spec() -> Spec<Context> {
 #[derive(Default)]
 struct Replication {
     group: GroupId,
-    lanes: BTreeMap<LaneId, (LaneTask, Option<Gauges>)>,
+    lanes: BTreeMap<(BucketId, LaneId), (LaneTask, Option<Gauges>)>,
     backlog: Backlog,
     /// By the monotonic clock.
     next_tick: Duration,
@@ -67,9 +66,10 @@ pub(crate) fn read(
 struct Gauges([Gauge; 3]);
 
 impl Gauges {
-    fn new(member: &Member, state: &LaneState) -> Self {
+    fn new(member: &Member, group: GroupId, state: &LaneState) -> Self {
         let labels = [
             ("node", member.identity.node.to_string()),
+            ("group", group.to_string()),
             ("bucket", state.bucket.name.to_string()),
             ("destination", state.lane.destination.to_string()),
         ];
@@ -87,7 +87,6 @@ impl Drop for Gauges {
     }
 }
 
-#[async_trait]
 impl Job<Context> for Replication {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (member, all) = (&context.member, ReplicationQuery::Lanes(None));
@@ -107,12 +106,13 @@ impl Job<Context> for Replication {
         let (mut before, mut problems) = (std::mem::take(&mut self.lanes), Vec::new());
         self.backlog = Backlog::default();
         for state in states {
-            let known = before.remove(&state.id).filter(|(task, _)| task.runs());
-            let (task, gauges) = known.unwrap_or_else(|| (LaneTask::start(context, &state), None));
+            let known = before.remove(&(state.bucket.id, state.id)).filter(|(task, _)| task.runs());
+            let (task, gauges) =
+                known.unwrap_or_else(|| (LaneTask::start(context, self.group, &state), None));
             let (done, error) = task.renew(context.now(), &state.lane);
             batch.done += done;
-            let gauges =
-                (!state.lane.is_removed).then(|| gauges.unwrap_or_else(|| Gauges::new(member, &state)));
+            let gauges = (!state.lane.is_removed)
+                .then(|| gauges.unwrap_or_else(|| Gauges::new(member, self.group, &state)));
             if let Some(Gauges(gauges)) = &gauges {
                 let point = state.recovery_point().map_or(0, |point| point.seconds());
                 gauges
@@ -127,7 +127,7 @@ impl Job<Context> for Replication {
                 self.backlog.is_partial |= state.lane.walk.is_some();
                 self.backlog.oldest = self.backlog.oldest.into_iter().chain(state.oldest).min();
             }
-            self.lanes.insert(state.id, (task, gauges));
+            self.lanes.insert((state.bucket.id, state.id), (task, gauges));
         }
         match problems.as_slice() {
             [] => Ok(Step::Passed { again: INTERVAL }),

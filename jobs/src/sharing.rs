@@ -136,7 +136,7 @@ pub(crate) async fn replicate(gateway: &Gateway, node: NodeId, batch: &Batch) ->
         return send_batch(gateway, batch).await;
     }
     let rows = work_request::Rows::Replication(encode(batch).into());
-    let reply = call(&gateway.member, node, batch.bucket.group, rows, TRANSFER_LIMIT).await;
+    let reply = call(&gateway.member, node, batch.group, rows, TRANSFER_LIMIT).await;
     reply.unwrap_or_else(|failure| WorkReply { failed: 1, failure, left: 1, ..WorkReply::default() })
 }
 

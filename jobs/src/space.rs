@@ -25,5 +25,9 @@ pub(crate) fn of(member: &Member, map: &ClusterMap) -> Space {
         .copied()
         .filter_map(reported)
         .filter(|(_, is)| is.condition == DriveCondition::Full);
-    Space { used_percent: used_percent.collect(), full: full.map(|(id, _)| id).collect() }
+    Space {
+        used_percent: used_percent.collect(),
+        full: full.map(|(id, _)| id).collect(),
+        sizes: member.store.pg_sizes(),
+    }
 }

@@ -1,5 +1,9 @@
 //! Counts the rows that wait in the groups that this node leads. The counts reach the other nodes with pings.
 
+mod recent;
+
+pub use recent::include_earlier;
+
 use crate::{
     context::Context,
     runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step, Urgency},
@@ -15,9 +19,9 @@ use ashlar_member::{
 };
 use ashlar_placement::Exposure;
 use ashlar_types::{GroupId, NodeId};
-use async_trait::async_trait;
 use metrics::gauge;
-use std::time::Duration;
+use recent::RecentCounts;
+use std::{collections::BTreeMap, time::Duration};
 
 /// An operator sees changes soon, and the groups hardly notice.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -28,13 +32,15 @@ pub(crate) fn spec() -> Spec<Context> {
     Spec {
         pausing: Pausing::Never,
         retry_max: INTERVAL,
-        ..Spec::new("counts", purpose, "groups", Scope::Node, |_, _, _| Counts)
+        ..Spec::new("counts", purpose, "groups", Scope::Node, |_, _, _| Counts::default())
     }
 }
 
-struct Counts;
+#[derive(Default)]
+struct Counts {
+    recent: BTreeMap<GroupId, RecentCounts>,
+}
 
-#[async_trait]
 impl Job<Context> for Counts {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let member = &context.member;
@@ -44,12 +50,22 @@ impl Job<Context> for Counts {
             return Ok(Step::Idle { again: INTERVAL });
         }
         let (mut led, mut result) = (none(), Ok(Step::Passed { again: INTERVAL }));
-        for group in context.led_groups().into_iter().filter(|group| *group != GroupId::SYSTEM) {
+        // New groups too, so that `status` has their counts when they open.
+        let groups: Vec<GroupId> = member.map.borrow().hosted_groups().map(|(id, _)| *id).collect();
+        for group in groups.into_iter().filter(|group| *group != GroupId::SYSTEM && member.leads(*group)) {
+            member.health.set_table_bytes(group, member.metadata_node.table_bytes(group).await);
             match member.metadata.ask(group, ask::Work, DEADLINE).await {
                 Ok(work) => {
-                    let work = Work { garbage_bytes: garbage_bytes(member, group).await, ..work };
-                    member.health.set_work(group, Some(work), exposure(member, group).await);
+                    let mut work = Work { garbage_bytes: garbage_bytes(member, group).await, ..work };
+                    let mut exposure = exposure(member, group).await;
                     led = sum(led, work);
+                    // Every count is recorded, because a bucket's first slice may leave before the next.
+                    let recent = self.recent.entry(group).or_default();
+                    recent.add(context.now(), work, exposure.clone());
+                    if context.split_buckets(group).is_ok_and(|buckets| !buckets.is_empty()) {
+                        recent.include_in(&mut work, &mut exposure);
+                    }
+                    member.health.set_work(group, Some(work), exposure);
                     batch.done += 1;
                 }
                 Err(error) => {

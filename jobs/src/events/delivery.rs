@@ -164,11 +164,20 @@ impl Worker {
             if queues.by_name.get(&name).is_none_or(|queue| queue.events == 0 || queue.last <= self.read) {
                 return Ok(0);
             }
-            let page = ask::Queued::unpack(tables.query(&Query::Queued {
+            let deliverable = queues.deliverable(&name);
+            if deliverable <= self.read {
+                return Ok(0);
+            }
+            let mut page = ask::Queued::unpack(tables.query(&Query::Queued {
                 queue: name,
                 after: self.read,
                 limit: PAGE,
             })?)?;
+            page.events.retain(|event| event.number <= deliverable);
+            if page.events.is_empty() {
+                self.read = deliverable;
+                return Ok(0);
+            }
             self.unsent = page.events.iter().map(|event| self.message(event)).collect();
             self.read = page.events.last().map_or(self.read, |event| event.number);
         }
@@ -195,7 +204,8 @@ impl Worker {
     fn message(&self, event: &ObjectEvent) -> Message {
         let body = message(event, self.target.info.dialect, &self.gateway.member.region);
         Message {
-            id: event_id(event),
+            // The groups of a split bucket number their events independently.
+            id: format!("{}-{:X}", event_id(event), self.group.0),
             key: format!("{}/{}", event.bucket, event.key),
             time: event.time,
             body,

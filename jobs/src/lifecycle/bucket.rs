@@ -18,7 +18,7 @@ use ashlar_catalog::{
 use ashlar_datapath::{object_error, propose_error};
 use ashlar_runtime::RngExt;
 use ashlar_s3api::expiry::ExpiryRules;
-use ashlar_types::{ObjectError, ObjectKey, Timestamp, UploadQuery, service::BucketInfo};
+use ashlar_types::{GroupId, ObjectError, ObjectKey, Timestamp, UploadQuery, service::BucketInfo};
 use futures_util::{StreamExt, stream};
 use metrics::counter;
 use std::{
@@ -55,7 +55,10 @@ enum Stage {
 }
 
 pub(super) struct BucketPass {
+    /// Its `group` is the one whose keys this pass covers.
     pub(super) info: BucketInfo,
+    /// The home aborts the uploads of all ranges.
+    is_home: bool,
     /// Set while more versions are known to be due.
     pub(super) due_since: Option<Timestamp>,
     rules: Option<Arc<ExpiryRules>>,
@@ -74,7 +77,12 @@ pub(super) struct BucketPass {
 
 impl BucketPass {
     /// `None`: there is nothing to do.
-    pub(super) fn new(info: BucketInfo, rules: Option<Arc<ExpiryRules>>, settled: &Settled) -> Option<Self> {
+    pub(super) fn new(
+        info: &BucketInfo,
+        group: GroupId,
+        rules: Option<Arc<ExpiryRules>>,
+        settled: &Settled,
+    ) -> Option<Self> {
         let stage = match &rules {
             Some(rules) if rules.expire_versions() => Stage::Begin,
             _ if !settled.has_no_index => Stage::DropIndex,
@@ -83,7 +91,8 @@ impl BucketPass {
         };
         let (clock, spans) = (Timestamp(0), VecDeque::new());
         Some(Self {
-            info,
+            info: BucketInfo { group, ..info.clone() },
+            is_home: group == info.group,
             due_since: None,
             rules,
             stage,
@@ -219,7 +228,7 @@ impl BucketPass {
     }
 
     fn uploads(&self, rules: &ExpiryRules, settled: &Settled) -> Option<Stage> {
-        let is_due = rules.abort_uploads() && settled.uploads != Some(self.looked(rules));
+        let is_due = self.is_home && rules.abort_uploads() && settled.uploads != Some(self.looked(rules));
         is_due.then(|| Stage::Uploads(UploadQuery { max_entries: AT_ONCE, ..UploadQuery::default() }))
     }
 

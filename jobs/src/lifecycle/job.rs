@@ -11,11 +11,10 @@ use crate::{
     waiting_rules::{NAMED_MAX, Waiting},
 };
 use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_SETTINGS, query::BucketPhase};
-use ashlar_datapath::query_error;
+use ashlar_datapath::{NOT_OWNER, query_error};
 use ashlar_member::config::Times;
 use ashlar_s3api::expiry::ExpiryRules;
-use ashlar_types::{BucketId, ObjectError, Revision, Timestamp, service::BucketInfo};
-use async_trait::async_trait;
+use ashlar_types::{BucketId, GroupId, ObjectError, Revision, Timestamp, service::BucketInfo};
 use metrics::histogram;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -43,7 +42,7 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
 struct Lifecycle {
     rules: BTreeMap<BucketId, (Revision, Option<Arc<ExpiryRules>>)>,
     /// What was done for buckets since this node leads their groups.
-    settled: BTreeMap<BucketId, Settled>,
+    settled: BTreeMap<BucketId, BTreeMap<GroupId, Settled>>,
     /// Counts of what waiting rules would delete, with the day on which each was begun.
     counts: BTreeMap<BucketId, (Timestamp, Waiting)>,
     pass: Option<Pass>,
@@ -56,7 +55,6 @@ struct Pass {
     failure: Option<String>,
 }
 
-#[async_trait]
 impl Job<Context> for Lifecycle {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let again = interval(&context.member.times);
@@ -68,11 +66,13 @@ impl Job<Context> for Lifecycle {
             None => self.begin(context).await?,
         };
         if let Some(mut bucket) = pass.buckets.pop_front() {
-            match bucket.step(context, self.settled.entry(bucket.info.id).or_default(), batch).await {
+            let settled =
+                self.settled.entry(bucket.info.id).or_default().entry(bucket.info.group).or_default();
+            match bucket.step(context, settled, batch).await {
                 Ok(true) => pass.buckets.push_back(bucket),
                 Ok(false) => bucket.log(),
                 // The next pass follows the new rules, or the new leader does.
-                Err(OUTDATED | ObjectError::NoSuchBucket) => bucket.log(),
+                Err(OUTDATED | NOT_OWNER | ObjectError::NoSuchBucket) => bucket.log(),
                 Err(error) => pass.failure = Some(format!("bucket {}: {error}", bucket.info.name)),
             }
         }
@@ -106,19 +106,35 @@ impl Lifecycle {
         self.rules.retain(|bucket, _| ids.contains(bucket));
         self.counts.retain(|bucket, _| ids.contains(bucket));
         self.settled.retain(|bucket, _| ids.contains(bucket));
-        let mut waiting = Vec::new();
+        let (mut waiting, mut shares) = (Vec::new(), BTreeMap::<BucketId, BTreeSet<GroupId>>::new());
+        for group in context.led_groups() {
+            for bucket in context.split_buckets(group)? {
+                shares.entry(bucket.id).or_default().insert(group);
+            }
+        }
         for info in buckets {
             let rules = self.rules(context, &info).await?;
             if rules.as_ref().is_some_and(|rules| !rules.are_in_force()) {
                 let is_named = waiting.len() < NAMED_MAX;
                 waiting.push(if is_named { self.count(context, &info).await } else { Waiting::default() });
             }
-            if !context.member.leads(info.group) {
+            let mut led = shares.remove(&info.id).unwrap_or_default();
+            led.extend(context.member.leads(info.group).then_some(info.group));
+            if led.is_empty() {
                 self.settled.remove(&info.id);
                 continue;
             }
             let settled = self.settled.entry(info.id).or_default();
-            pass.buckets.extend(BucketPass::new(info, rules.filter(|rules| rules.are_in_force()), settled));
+            settled.retain(|group, _| led.contains(group));
+            let rules = rules.filter(|rules| rules.are_in_force());
+            for group in led {
+                pass.buckets.extend(BucketPass::new(
+                    &info,
+                    group,
+                    rules.clone(),
+                    settled.entry(group).or_default(),
+                ));
+            }
         }
         context.waiting_rules.set(waiting);
         Ok(pass)

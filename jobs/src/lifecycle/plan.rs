@@ -64,8 +64,18 @@ pub async fn plan(
             })
             .collect();
         let last = keys.last().map(ToString::to_string);
-        let concerned = keys.into_iter().filter(|key| rules.concern(key)).collect();
-        for found in over(context, &info, &rules, now, concerned).await? {
+        let concerned: Vec<_> = keys.into_iter().filter(|key| rules.concern(key)).collect();
+        let directory =
+            context.member.ranges_of(&info).directory().await.map_err(ashlar_datapath::query_error)?;
+        let owner = |key: &ObjectKey| {
+            directory.as_ref().and_then(|is| is.owners.get(key.as_str())).unwrap_or(info.group)
+        };
+        let mut due = Vec::new();
+        for keys in Vec::from_iter(concerned.chunk_by(|a, b| owner(a) == owner(b))) {
+            let share = ashlar_types::service::BucketInfo { group: owner(&keys[0]), ..info.clone() };
+            due.extend(over(context, &share, &rules, now, keys.to_vec()).await?);
+        }
+        for found in due {
             if !found.is_deleted() {
                 reply.colder += 1;
                 continue;

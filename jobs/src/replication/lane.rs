@@ -11,7 +11,7 @@ use ashlar_catalog::{
 use ashlar_gateway::{gateway::Gateway, remotes::Kind, replication::Batch};
 use ashlar_proto::node::WorkReply;
 use ashlar_runtime::{TaskHandle, sync::lock};
-use ashlar_types::ObjectKey;
+use ashlar_types::{GroupId, ObjectKey};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -52,10 +52,11 @@ struct Status {
 }
 
 impl LaneTask {
-    pub(super) fn start(context: &Context, state: &LaneState) -> Self {
+    pub(super) fn start(context: &Context, group: GroupId, state: &LaneState) -> Self {
         let lane = state.lane.clone();
         let empty = Batch {
             bucket: state.bucket.clone(),
+            group,
             lane: state.id,
             destination: lane.destination.clone(),
             rows: Vec::new(),
@@ -126,7 +127,7 @@ impl Sender {
         let (clock, mut pause) = (Arc::clone(&self.gateway.member.env.clock), POLL);
         loop {
             let may_work = clock.monotonic() < lock(&self.status).lease_end
-                && self.gateway.member.leads(self.empty.bucket.group);
+                && self.gateway.member.leads(self.empty.group);
             let result = if may_work { Box::pin(self.step()).await } else { Ok(false) };
             let (has_more, error) = (matches!(result, Ok(true)), result.err().map(|error| error.to_string()));
             pause = if error.is_some() { PROBE_PAUSE_MAX.min(2 * pause) } else { POLL };
@@ -169,7 +170,9 @@ impl Sender {
         let (bucket, now) = (&self.empty.bucket.clone(), gateway.member.env.clock.monotonic());
         if lane.is_removed {
             self.flights.clear();
-            return Ok(gateway.replicate(bucket, ReplicationCommand::Advance(self.empty.lane)).await?
+            return Ok(gateway
+                .replicate_in(self.empty.group, bucket, ReplicationCommand::Advance(self.empty.lane))
+                .await?
                 == Done::Purged { more: true });
         }
         if self.orders_by_arrival.is_none() {
@@ -179,7 +182,7 @@ impl Sender {
             self.orders_by_arrival = Some(remote.is_some_and(|remote| remote.kind == Kind::S3));
         }
         let ReplicationAnswer::Lanes(lanes) =
-            super::read(&gateway.member, bucket.group, ReplicationQuery::Lanes(Some(bucket.id)))?
+            super::read(&gateway.member, self.empty.group, ReplicationQuery::Lanes(Some(bucket.id)))?
         else {
             return Ok(false);
         };
@@ -202,7 +205,9 @@ impl Sender {
         };
         let is_idle = self.flights.is_empty() && !has_more;
         if lane.walk.is_some() && (is_idle || lane.existing.saturating_sub(lane.failed) < EXISTING_MAX) {
-            gateway.replicate(bucket, ReplicationCommand::Advance(self.empty.lane)).await?;
+            gateway
+                .replicate_in(self.empty.group, bucket, ReplicationCommand::Advance(self.empty.lane))
+                .await?;
             self.cursor = self.skipped.take().map_or(self.cursor, |skipped| skipped.min(self.cursor));
             has_more = true;
         }
@@ -222,8 +227,7 @@ impl Sender {
             from,
             limit: PAGE,
         };
-        let ReplicationAnswer::Pending(page) =
-            super::read(&self.gateway.member, self.empty.bucket.group, query)?
+        let ReplicationAnswer::Pending(page) = super::read(&self.gateway.member, self.empty.group, query)?
         else {
             return Ok((from, None));
         };
