@@ -27,7 +27,15 @@ pub(super) async fn damaged(
     let wanted = if request.degraded { Wanted::Degraded } else { Wanted::Unreadable };
     let census =
         Census { member: running, absent: running.health.absent_drives(&running.map.borrow()), wanted };
-    let first = only.as_ref().map(|only| Position::first(only.group));
+    let groups = match &only {
+        Some(only) => running
+            .ranges_of(only)
+            .members()
+            .await
+            .map_err(|error| refused(&only.name, &query_error(error)))?,
+        None => Vec::new(),
+    };
+    let first = groups.first().copied().map(Position::first);
     let Some((from, mut page)) = page(running, &census, &request.after, first).await? else {
         return Ok(Default::default());
     };
@@ -48,7 +56,8 @@ pub(super) async fn damaged(
             total_shards: number(chunk.slots),
         });
     }
-    let next = page.next.filter(|next| only.is_none() || next.group == from.group);
+    let later = groups.into_iter().find(|group| *group > from.group).map(Position::first);
+    let next = page.next.filter(|next| only.is_none() || next.group == from.group).or(later);
     Ok(wire::DamagedObjectsReply { objects, next: next.map(Position::to_text).unwrap_or_default() })
 }
 

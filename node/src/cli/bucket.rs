@@ -4,7 +4,7 @@ use super::{
     Admin,
     connection::{is_denied, is_older},
     lifecycle::Lifecycle,
-    print_json, print_removed, print_updated, replication, s3_uri, service_account,
+    print_json, print_removed, print_updated, ranges, replication, s3_uri, service_account,
     status::size,
 };
 use anyhow::anyhow;
@@ -21,7 +21,7 @@ pub(super) enum Bucket {
     /// Create a bucket for a user.
     #[command(visible_alias = "add")]
     Create(Create),
-    /// Show the owner, creation time, usage and quotas of a bucket.
+    /// Show the owner, creation time, usage, quotas and key ranges of a bucket.
     #[command(visible_alias = "show")]
     Info(Info),
     /// Delete an empty bucket.
@@ -36,6 +36,12 @@ pub(super) enum Bucket {
     Quota(Quota),
     /// Show or set how the ETags of new objects are computed.
     Etags(Etags),
+    /// Spread the keys of a bucket over several metadata groups, while it stays in use.
+    ///
+    /// Large and busy buckets are split automatically. Use this command before a known load.
+    Split(ranges::Split),
+    /// Move all keys of a split bucket back to its first metadata group.
+    Merge(ranges::Merge),
     /// Give a user access to one bucket, and print a key that works only there.
     ///
     /// Creates the user if needed, and attaches a policy named bucket-BUCKET-read, -write or -readwrite.
@@ -91,6 +97,8 @@ struct Details<'a> {
     /// This and `created_ms` are `None` for a user who may not list buckets.
     owner: Option<&'a str>,
     created_ms: Option<u64>,
+    /// `None` for a user who may not see it, and from an older node.
+    layout: Option<wire::BucketRangesReply>,
 }
 
 #[derive(Args)]
@@ -199,6 +207,8 @@ impl Bucket {
                 let updated = admin.change(wire::SetBucketOwnerRequest { bucket, owner }).await?;
                 print_updated(&admin, &updated, "the user already owns the bucket")
             }
+            Self::Split(split) => split.run().await,
+            Self::Merge(merge) => merge.run().await,
             Self::Stats(stats) => stats.run().await,
             Self::Quota(quota) => quota.run().await,
             Self::Etags(etags) => etags.run().await,
@@ -235,7 +245,15 @@ impl Create {
 impl Info {
     async fn run(self) -> anyhow::Result<()> {
         let Self { bucket, admin } = self;
-        let stats = admin.ask(wire::BucketStatsRequest { bucket }).await?;
+        let layout = match admin.ask(wire::BucketRangesRequest { bucket: bucket.clone() }).await {
+            Err(error) if is_older(&error) || is_denied(&error) => None,
+            reply => Some(reply?),
+        };
+        let split =
+            layout.clone().filter(|layout| !admin.json && (layout.ranges.len() > 1 || layout.moves_left > 0));
+        let stats = admin.ask(wire::BucketStatsRequest { bucket }).await;
+        // The ranges show which group is missing.
+        let stats = stats.inspect_err(|_| split.iter().for_each(ranges::print))?;
         let buckets = match admin.ask(wire::ListBucketsRequest {}).await {
             Err(error) if is_denied(&error) => Vec::new(),
             reply => reply?.buckets,
@@ -246,6 +264,7 @@ impl Info {
                 stats: &stats,
                 owner: listed.map(|bucket| bucket.owner.as_str()),
                 created_ms: listed.map(|bucket| bucket.created_ms),
+                layout,
             });
         }
         print(&stats);
@@ -253,6 +272,7 @@ impl Info {
             println!("owner                {}", bucket.owner);
             println!("created              {}", Outlook::minute(bucket.created_ms));
         }
+        split.iter().for_each(ranges::print);
         Ok(())
     }
 }

@@ -45,8 +45,12 @@ impl Explain {
                 chunk.margin_at_ack
             );
             for slot in &chunk.slots {
+                let domain = match slot.domain.as_str() {
+                    "" => String::new(),
+                    name => format!("{} {name:<6} ", reply.domain),
+                };
                 println!(
-                    "  slot {:<3} drive {:<4} node {:<4} {:<12} {} @{} +{}{}",
+                    "  slot {:<3} drive {:<4} node {:<4} {domain}{:<12} {} @{} +{}{}",
                     slot.slot,
                     slot.drive,
                     slot.node,

@@ -8,6 +8,7 @@ use ashlar_catalog::{
     command::Done,
     replication::{LaneState, ReplicationAnswer, ReplicationCommand, ReplicationQuery},
 };
+use ashlar_datapath::query_error;
 use ashlar_gateway::{remotes::Kind, replication::Failure};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::{error::S3Error, replication::document};
@@ -45,7 +46,7 @@ fn state(state: &LaneState) -> wire::ReplicationState {
 impl IdentityService {
     /// With a warning for each group that does not answer.
     pub(super) async fn all_lanes(&self) -> Result<(Vec<LaneState>, Vec<String>), Status> {
-        let (gateway, mut lanes, mut warnings) = (self.gateway()?, Vec::new(), Vec::new());
+        let (gateway, mut lanes, mut warnings) = (self.gateway()?, Vec::<LaneState>::new(), Vec::new());
         let groups = gateway.bucket_groups();
         let reading: Vec<_> = groups
             .iter()
@@ -53,13 +54,24 @@ impl IdentityService {
             .collect();
         for (group, answer) in groups.iter().zip(join_all(reading).await) {
             match answer {
-                Ok(ReplicationAnswer::Lanes(found)) => {
-                    lanes.extend(found.into_iter().filter(|state| !state.lane.is_removed))
-                }
+                Ok(ReplicationAnswer::Lanes(found)) => lanes.extend(
+                    found.into_iter().filter(|state| !state.lane.is_removed && state.bucket.group == *group),
+                ),
                 Ok(_) | Err(_) => warnings.push(format!(
                     "metadata group {} does not answer, so the state of its buckets is unknown",
                     group.0
                 )),
+            }
+        }
+        for state in &mut lanes {
+            match gateway.lanes(&state.bucket).await {
+                Ok(sums) => *state = sums.into_iter().find(|sum| sum.id == state.id).unwrap_or(state.clone()),
+                Err(error) => {
+                    warnings
+                        .push(format!("the state of bucket {} is incomplete: {error}", state.bucket.name));
+                    // The home's keys alone give no recovery point.
+                    state.lane.walk.get_or_insert_default();
+                }
             }
         }
         Ok((lanes, warnings))
@@ -178,7 +190,11 @@ impl IdentityService {
         if before.iter().any(|state| state.lane.pending > 0) {
             clock.sleep(Duration::from_secs(1)).await;
         }
-        gateway.advance_clock(bucket.group).await.map_err(unknown)?;
+        for group in
+            gateway.member.ranges_of(&bucket).members().await.map_err(query_error).map_err(unknown)?
+        {
+            gateway.advance_clock(group).await.map_err(unknown)?;
+        }
         let (lanes, mut destinations) = (gateway.lanes(&bucket).await.map_err(unknown)?, Vec::new());
         let millis = u64::try_from((clock.monotonic() - began).as_millis()).unwrap_or(u64::MAX).max(1000);
         for (before, probe) in before.iter().zip(probes) {
@@ -207,11 +223,16 @@ impl IdentityService {
     async fn failures(&self, state: &LaneState) -> Result<Vec<wire::Difference>, Status> {
         let limit = if state.lane.failed > 0 { ROWS_MAX } else { 0 };
         let query = ReplicationQuery::Pending { bucket: state.bucket.id, lane: state.id, from: 0, limit };
-        let ReplicationAnswer::Pending(rows) =
-            self.gateway()?.ask_replication(state.bucket.group, query).await.map_err(failed)?
-        else {
-            return Ok(Vec::new());
-        };
+        let (gateway, mut rows) = (self.gateway()?, Vec::new());
+        for group in
+            gateway.member.ranges_of(&state.bucket).members().await.map_err(query_error).map_err(failed)?
+        {
+            if let ReplicationAnswer::Pending(page) =
+                gateway.ask_replication(group, query.clone()).await.map_err(failed)?
+            {
+                rows.extend(page.into_iter().filter(|row| row.failure.is_some()).take(FAILURES_SHOWN));
+            }
+        }
         let failures = rows.into_iter().filter_map(|row| {
             Some(wire::Difference {
                 kind: "failed".into(),
