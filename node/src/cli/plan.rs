@@ -1,17 +1,20 @@
 //! `ashlar plan`: estimates capacity, hardware and rebuild times of a cluster that need not exist yet.
 
-use super::print_json;
+mod changes;
+
+use super::{Admin, print_json};
 use anyhow::{Context, ensure};
 use ashlar_member::{
-    cluster::forming::GROUPS_DEFAULT,
+    cluster::split_limits,
     size::{parse_size, show_size},
 };
 use ashlar_placement::{
-    ClusterMap, Drive, DriveState, Labels, Node, NodeState, default_profile, voter_count,
+    ClusterMap, Drive, DriveState, Labels, Node, NodeState, default_profile,
+    more_groups::default_group_count, voter_count,
 };
 use ashlar_preflight::plan::{Cluster, Plan as Estimate, Rebuild};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, FailureDomain, NodeId, Profile};
-use clap::{Args, value_parser};
+use clap::{ArgGroup, Args, value_parser};
 use serde::Serialize;
 
 /// No default profile has more slots, so further nodes or drives do not change it.
@@ -20,37 +23,45 @@ const SLOTS_MAX: u32 = 12;
 const BYTES_MAX: u128 = 1 << 63;
 
 #[derive(Args)]
+#[command(
+    group = ArgGroup::new("subject").required(true).multiple(true),
+    group = ArgGroup::new("new_nodes").multiple(true),
+    group = ArgGroup::new("new_drives").multiple(true),
+    group = ArgGroup::new("contents").args(["object_size", "buckets", "groups", "network"]).multiple(true).requires("nodes").conflicts_with("Changes"),
+)]
 pub(super) struct Plan {
-    /// The number of nodes.
+    /// The number of nodes of a new cluster.
     #[arg(long, value_parser = value_parser!(u32).range(1..=10_000))]
-    nodes: u32,
-    /// The number of drives in each node.
-    #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
-    drives: u32,
-    /// The size of each drive, for example 30TB.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    drive_size: u64,
-    /// The erasure coding profile, for example 8+4. Default: what `cluster bootstrap` chooses.
-    #[arg(long, value_name = "K+M", value_parser = profile)]
+    #[arg(groups = ["subject", "new_nodes", "new_drives"], requires_all = ["drives", "drive_size"])]
+    nodes: Option<u32>,
+    /// The number of drives in each new node. Default with --add-nodes: as in the newest node.
+    #[arg(long, requires = "new_nodes", value_parser = value_parser!(u32).range(1..=1000))]
+    drives: Option<u32>,
+    /// The size of each new drive, for example 30TB. Default in a running cluster: that of the newest drive.
+    #[arg(long, requires = "new_drives", value_name = "SIZE", value_parser = parse_size)]
+    drive_size: Option<u64>,
+    /// The erasure coding profile, for example 8+4. Default: the present one, or what `cluster bootstrap` chooses.
+    #[arg(long, group = "subject", value_name = "K+M", value_parser = profile)]
     profile: Option<Profile>,
     /// The number of objects, for example 1000000, 1e9 or 250M. Default: as many as fill the drives.
-    #[arg(long, value_name = "COUNT", value_parser = count)]
+    #[arg(long, group = "subject", conflicts_with = "Changes", value_name = "COUNT", value_parser = count)]
     objects: Option<u64>,
     /// Their average size.
     #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "1MiB")]
     object_size: u64,
-    /// The number of buckets that hold most of them. Each bucket is in one metadata group.
+    /// The number of buckets that hold most of them. A bucket with more than 10 GiB of metadata is split.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     buckets: u32,
-    /// The number of metadata groups, as given to `cluster bootstrap`.
-    #[arg(long, default_value_t = GROUPS_DEFAULT, value_parser = value_parser!(u32).range(1..=1024))]
-    groups: u32,
+    /// The number of metadata groups. Default: what `cluster bootstrap` chooses.
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1024))]
+    groups: Option<u32>,
     /// The network bandwidth of each node, in Gbit/s.
     #[arg(long, value_name = "GBIT", default_value = "25", value_parser = bits_per_second)]
     network: u64,
-    /// Print one JSON document.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    changes: changes::Changes,
+    #[command(flatten)]
+    admin: Admin,
 }
 
 #[derive(Serialize)]
@@ -90,10 +101,17 @@ fn bits_per_second(text: &str) -> Result<u64, String> {
 }
 
 impl Plan {
-    pub(super) fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        if self.nodes.is_none() {
+            ensure!(
+                self.objects.is_none(),
+                "--objects describes a new cluster: add --nodes, --drives and --drive-size"
+            );
+            return changes::run(self).await;
+        }
         let cluster = self.cluster()?;
         let (estimate, profile) = (cluster.plan(), format!("{}+{}", cluster.k, cluster.m));
-        if self.json {
+        if self.admin.json {
             print_json(&Document { profile, metadata_voters: cluster.voters, estimate })?;
         } else {
             print(&cluster, &profile, &estimate);
@@ -107,19 +125,23 @@ impl Plan {
     }
 
     fn cluster(&self) -> anyhow::Result<Cluster> {
-        let drives = self.nodes * self.drives;
+        let ((nodes, drives_per_node), drive_bytes) = self
+            .nodes
+            .zip(self.drives)
+            .zip(self.drive_size)
+            .context("give --nodes, --drives and --drive-size")?;
+        let drives = nodes * drives_per_node;
         ensure!(
-            self.drive_size >= 1 << 20,
+            drive_bytes >= 1 << 20,
             "--drive-size is only {}; give a unit, such as 30TB",
-            show_size(self.drive_size)
+            show_size(drive_bytes)
         );
         ensure!(self.object_size > 0, "--object-size must be at least 1 byte");
-        ensure!(
-            u128::from(drives) * u128::from(self.drive_size) < BYTES_MAX,
-            "the drives together exceed 8 EiB"
-        );
-        let profile =
-            self.profile.or_else(|| self.default_profile()).context("no profile fits these drives")?;
+        ensure!(u128::from(drives) * u128::from(drive_bytes) < BYTES_MAX, "the drives together exceed 8 EiB");
+        let profile = self
+            .profile
+            .or_else(|| Self::default_profile(nodes, drives_per_node, drive_bytes))
+            .context("no profile fits these drives")?;
         let (k, m) = (profile.k(), profile.m());
         ensure!(
             drives >= profile.slots().into(),
@@ -127,13 +149,13 @@ impl Plan {
             profile.slots()
         );
         let cluster = Cluster {
-            nodes: self.nodes,
-            drives_per_node: self.drives,
-            drive_bytes: self.drive_size,
+            nodes,
+            drives_per_node,
+            drive_bytes,
             k,
             m,
-            voters: voter_count(m, self.nodes.try_into()?).try_into()?,
-            groups: self.groups.min(self.buckets),
+            voters: voter_count(m, nodes.try_into()?).try_into()?,
+            groups: self.groups.unwrap_or_else(|| default_group_count(nodes)),
             objects: self.objects,
             object_bytes: self.object_size,
             network_bits_per_second: self.network,
@@ -143,10 +165,12 @@ impl Plan {
             "objects of {} are stored in the metadata and never fill the drives; give their number with --objects",
             show_size(self.object_size)
         );
-        Ok(cluster)
+        let ranges =
+            u32::try_from(cluster.metadata_bytes().div_ceil(split_limits::SIZE_DEFAULT)).unwrap_or(u32::MAX);
+        Ok(Cluster { groups: cluster.groups.min(self.buckets.max(ranges)), ..cluster })
     }
 
-    fn default_profile(&self) -> Option<Profile> {
+    fn default_profile(nodes: u32, drives_per_node: u32, drive_bytes: u64) -> Option<Profile> {
         let node = Node {
             rpc: String::new(),
             s3: String::new(),
@@ -154,10 +178,10 @@ impl Plan {
             state: NodeState::Member,
         };
         let mut map = ClusterMap::forming(ClusterId(0), node.clone());
-        for id in 1..=self.nodes.min(SLOTS_MAX) {
+        for id in 1..=nodes.min(SLOTS_MAX) {
             map.nodes.insert(NodeId(id), node.clone());
-            for number in (id * SLOTS_MAX..).take(self.drives.min(SLOTS_MAX).try_into().ok()?) {
-                let (uuid, capacity_bytes) = (DriveUuid(number.into()), self.drive_size);
+            for number in (id * SLOTS_MAX..).take(drives_per_node.min(SLOTS_MAX).try_into().ok()?) {
+                let (uuid, capacity_bytes) = (DriveUuid(number.into()), drive_bytes);
                 map.drives.insert(
                     DriveId(number),
                     Drive { uuid, node: NodeId(id), capacity_bytes, state: DriveState::In },
@@ -235,6 +259,35 @@ mod tests {
         {
             let cluster = cluster(&format!("--nodes {words}")).unwrap();
             assert_eq!((cluster.k, cluster.m, cluster.voters), expected);
+        }
+    }
+
+    #[test]
+    fn a_large_bucket_is_split() {
+        let groups = |objects| {
+            cluster(&format!("--nodes 100 --drives 24 --groups 100 --objects {objects}")).unwrap().groups
+        };
+        assert_eq!(["1e6", "1e9", "1e10"].map(groups), [1, 49, 100]);
+    }
+
+    #[test]
+    fn flags_that_would_be_ignored_are_refused() {
+        let parses = |words: &str| Line::try_parse_from(format!("plan {words}").split_whitespace()).is_ok();
+        for words in
+            ["--profile 8+4", "--add-nodes 4 --drives 2 --remove-node 2,3", "--add-drives 1 --drive-size 1TB"]
+        {
+            assert!(parses(words), "{words}");
+        }
+        for words in [
+            "",
+            "--nodes 3",
+            "--drives 2 --drive-size 1TB --profile 8+4",
+            "--nodes 3 --drives 2 --drive-size 1TB --remove-node 2",
+            "--add-nodes 1 --objects 5",
+            "--profile 8+4 --network 10",
+            "--remove-node 2 --rack r1",
+        ] {
+            assert!(!parses(words), "{words}");
         }
     }
 
