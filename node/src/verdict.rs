@@ -149,7 +149,7 @@ fn line(verdict: &Verdict, availability: &Availability) -> String {
     if let Some(outage) = verdict.outage {
         return outage.line();
     }
-    let (margin, domain) = (verdict.margin, domain_name(verdict.domain));
+    let (margin, domain) = (verdict.margin, verdict.domain.name());
     let work = "reads and writes work";
     match verdict.level {
         Level::Safe => {
@@ -174,15 +174,5 @@ fn line(verdict: &Verdict, availability: &Availability) -> String {
             )
         }
         Level::Danger => format!("DANGER: the loss of one more {domain} makes data unreadable; {work}"),
-    }
-}
-
-/// The name of a failure domain in messages.
-pub fn domain_name(domain: FailureDomain) -> &'static str {
-    match domain {
-        FailureDomain::Drive => "drive",
-        FailureDomain::Node => "node",
-        FailureDomain::Rack => "rack",
-        FailureDomain::Zone => "zone",
     }
 }

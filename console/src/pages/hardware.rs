@@ -53,7 +53,18 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
     let status = visit.client.admin(wire::StatusRequest {}).await?;
     let mut nodes: Vec<_> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| (state(node) == "out", state(node) == "up"));
-    let pictures = html! { div.columns { @for node in nodes { (picture(&status, node)) } } };
+    let is_in = |domain: &wire::Domain, node: &wire::Node| domain.nodes.contains(&node.id);
+    let pictures = html! {
+        @for domain in &status.domains {
+            h2 { (sentence(&domain.level)) " " (name(&domain.name)) }
+            div.columns { @for node in nodes.iter().filter(|node| is_in(domain, node)) { (picture(&status, node)) } }
+        }
+        div.columns {
+            @for node in nodes.iter().filter(|node| !status.domains.iter().any(|domain| is_in(domain, node))) {
+                (picture(&status, node))
+            }
+        }
+    };
     view::page(visit, SECTION, SECTION, view::live("nodes", pictures))
 }
 
@@ -116,7 +127,8 @@ pub(super) async fn maintenance(visit: &Visit, step: &str) -> Result<Reply> {
 }
 
 pub(super) async fn may_stop(visit: &Visit) -> Result<Reply> {
-    let answer = visit.client.admin(wire::MayStopRequest { node: visit.number("node")? }).await?;
+    let answer =
+        visit.client.admin(wire::MayStopRequest { node: visit.number("node")?, domain: None }).await?;
     let (tone, word) = match (answer.may_stop, answer.unknown) {
         (true, _) => ("good", "Yes."),
         (false, true) => ("warn", "Not known yet."),

@@ -4,7 +4,7 @@
 use crate::{
     admin::AdminService,
     compose::running::Running,
-    verdict::{Seen, domain_name, group_margin},
+    verdict::{Seen, group_margin},
 };
 use ashlar_datapath::{ExplainedChunk, ExplainedSlot, ExplainedSource, ShardError, ShardIo, SlotState};
 use ashlar_proto::admin as wire;
@@ -35,11 +35,13 @@ pub async fn explain(
 ) -> Result<wire::ExplainReply, ObjectError> {
     let bucket = running.gateway.buckets.get(bucket).await?;
     let explained = running.store.explain(&bucket, key.clone(), version).await?;
+    let directory = running.ranges_of(&bucket).directory().await.map_err(ashlar_datapath::query_error)?;
+    let group = directory.and_then(|directory| directory.owners.get(key.as_str())).unwrap_or(bucket.group);
     let mut reply = wire::ExplainReply {
         version_id: explained.version.version_id.to_string(),
         size: explained.version.size,
         etag: explained.version.etag.to_string(),
-        group: bucket.group.0,
+        group: group.0,
         inline: true,
         ..Default::default()
     };
@@ -57,14 +59,13 @@ pub async fn explain(
     }
     let weakest = reply.chunks.iter().map(|chunk| chunk.margin).min();
     (reply.margin, reply.domain) = match weakest.zip(domain) {
-        Some((margin, domain)) => (margin, domain_name(domain).into()),
+        Some((margin, domain)) => (margin, domain.to_string()),
         // An inline object is stored in the metadata, which every voter has.
         None => {
             let seen = Seen::by(running);
-            let margin = group_margin(&seen, bucket.group, FailureDomain::Node, |voter| {
-                seen.votes(bucket.group, voter)
-            });
-            (i32::try_from(margin).unwrap_or(i32::MAX), domain_name(FailureDomain::Node).into())
+            let domain = seen.map.margin_domain().max(FailureDomain::Node);
+            let margin = group_margin(&seen, group, domain, |voter| seen.votes(group, voter));
+            (i32::try_from(margin).unwrap_or(i32::MAX), domain.to_string())
         }
     };
     Ok(reply)
@@ -105,7 +106,11 @@ async fn explain_slot(running: &Running, explained: &ExplainedSlot) -> wire::Slo
         return slot;
     };
     slot.drive = drive.0;
-    slot.node = running.map.borrow().drive_node(drive).map_or(0, |(node, _)| node.0);
+    let map = running.map.borrow().clone();
+    if let Some((id, node)) = map.drive_node(drive) {
+        (slot.node, slot.domain) =
+            (id.0, node.labels.of(map.failure_domain()).unwrap_or_default().to_owned());
+    }
     let bytes = match running.shards.locate(drive, shard).await {
         Ok(Some((stat, location))) => {
             slot.file = location.file;

@@ -4,13 +4,13 @@ mod free_space;
 
 use crate::{
     compose::{running::Running, shared::Shared},
-    verdict::{Level, Verdict, domain_name, verdict},
+    verdict::{Level, Verdict, verdict},
 };
 use ashlar_catalog::query::Work;
 use ashlar_member::{shards::device::Location, warning::Warning};
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
-use ashlar_types::{DriveId, GroupId, StorageClass};
+use ashlar_types::{DriveId, GroupId};
 use std::collections::BTreeMap;
 
 pub(crate) fn status(shared: &Shared) -> wire::StatusReply {
@@ -77,20 +77,15 @@ fn of(running: &Running) -> wire::StatusReply {
         drives,
         groups,
         profiles: map
-            .profiles
-            .iter()
+            .live_profiles()
             .map(|(id, profile)| wire::Profile {
                 id: u32::from(id.0),
                 name: profile.to_string(),
-                domain: format!("{:?}", profile.domain).to_lowercase(),
+                domain: profile.domain.to_string(),
                 stripe_unit: profile.stripe_unit(),
-                standard: map.default_profile == Some(*id),
-                label: map.classes.profile_labels.get(id).cloned().unwrap_or_default(),
-                classes: StorageClass::ALL
-                    .into_iter()
-                    .filter(|class| map.class_profile(*class) == Some(*id))
-                    .map(|class| class.name().to_owned())
-                    .collect(),
+                standard: map.default_profile == Some(id),
+                label: map.classes.profile_labels.get(&id).cloned().unwrap_or_default(),
+                classes: map.classes_of(id).map(|class| class.name().to_owned()).collect(),
             })
             .collect(),
         placement_groups: u32::try_from(map.pgs.len()).unwrap_or(u32::MAX),
@@ -99,6 +94,8 @@ fn of(running: &Running) -> wire::StatusReply {
         metadata: running.jobs.copies.told(running.env.clock.monotonic()),
         verdict: Some(verdict_to_wire(running, verdict)),
         free_bytes: free_space::estimate(running, &map),
+        restripe: super::restripe::progress(running, &map),
+        domains: super::domains::list(&map, map.failure_domain()),
     }
 }
 
@@ -113,7 +110,7 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
         reads: verdict.reads,
         writes: verdict.writes,
         margin: u32::try_from(verdict.margin).unwrap_or(u32::MAX),
-        domain: domain_name(verdict.domain).into(),
+        domain: verdict.domain.to_string(),
         drive_margin: u32::try_from(verdict.drive_margin).unwrap_or(u32::MAX),
         lost_chunks: verdict.lost_chunks,
         restore: verdict.restore,

@@ -1,7 +1,7 @@
 //! `ashlar upgrade`: feature levels, and whether a node may stop.
 
 use crate::{
-    admin::{AdminService, member},
+    admin::{AdminService, domains, member},
     compose::running::Running,
     stopping::MayStop,
 };
@@ -32,11 +32,20 @@ pub(super) async fn may_stop(
     request: wire::MayStopRequest,
 ) -> Result<wire::MayStopReply, Status> {
     let running = admin.running()?;
-    let node = member(running, request.node)?;
-    let answer = running.ask_may_stop(node).await;
+    let (node, nodes, answer) = match &request.domain {
+        None => {
+            let node = member(running, request.node)?;
+            (node.0, Vec::new(), running.ask_may_stop(node).await)
+        }
+        Some(domain) => {
+            let nodes = domains::nodes_of(&running.map.borrow(), domain)?;
+            let answer = running.ask_may_stop_all(&nodes, &format!("{} {}", domain.level, domain.name)).await;
+            (0, nodes.into_iter().map(|node| node.0).collect(), answer)
+        }
+    };
     let (may_stop, unknown) = (matches!(answer, MayStop::Yes(_)), matches!(answer, MayStop::Perhaps(_)));
     let (MayStop::Yes(reason) | MayStop::Perhaps(reason) | MayStop::No(reason)) = answer;
-    Ok(wire::MayStopReply { node: node.0, may_stop, reason, unknown })
+    Ok(wire::MayStopReply { node, may_stop, reason, unknown, nodes })
 }
 
 fn upgrade(running: &Running, levels: &Levels) -> wire::UpgradeReply {

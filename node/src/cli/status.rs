@@ -192,6 +192,25 @@ pub(super) fn repairing(status: &wire::StatusReply) -> Option<String> {
     (left > 0).then(|| format!("repair: {about}{left} shards to rebuild or move; {end}"))
 }
 
+pub(super) fn restriping(progress: &wire::RestripeProgress) -> String {
+    let wire::RestripeProgress {
+        old_profiles,
+        new_profiles,
+        left_bytes,
+        old_copy_bytes,
+        budget_bytes,
+        waiting,
+    } = progress;
+    let from = old_profiles.join(", ");
+    let to = if new_profiles.is_empty() { String::new() } else { format!(" to {}", new_profiles.join(", ")) };
+    let Some(left) = left_bytes else { return format!("restripe from {from}{to}: counting the data") };
+    let waiting = if waiting.is_empty() { String::new() } else { format!("\n  {waiting}") };
+    let (left, old, budget) = (size(*left), size(*old_copy_bytes), size(*budget_bytes));
+    format!(
+        "restripe from {from}{to}: {left} left to re-encode; old copies take {old}, the budget is {budget}{waiting}"
+    )
+}
+
 /// Rounds up to a unit that suits the length.
 pub(super) fn rounded(seconds: u64) -> Duration {
     let unit = match seconds {
@@ -207,6 +226,9 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if let Some(repairing) = repairing(status) {
         writeln!(out, "{repairing}")?;
     }
+    if let Some(progress) = &status.restripe {
+        writeln!(out, "{}", restriping(progress))?;
+    }
     writeln!(
         out,
         "\ncluster {} ({}), map epoch {}, feature level {}",
@@ -215,6 +237,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if !status.metadata.is_empty() {
         writeln!(out, "{}", status.metadata)?;
     }
+    write_domains(out, status)?;
     writeln!(out, "\nNODE  STATE     CERTIFICATE EXPIRY  RACK/ZONE       S3")?;
     for node in &status.nodes {
         let state = if node.up || node.state == "out" { node.state.as_str() } else { "DOWN" };
@@ -279,6 +302,26 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     }
     if let Some(garbage) = garbage(status) {
         writeln!(out, "{garbage}")?;
+    }
+    Ok(())
+}
+
+fn write_domains(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()> {
+    let Some(first) = status.domains.first() else { return Ok(()) };
+    writeln!(out, "\n{:<15} UP      USED        CAPACITY    NODES", first.level.to_uppercase())?;
+    for wire::Domain { name, nodes, .. } in &status.domains {
+        let up = status.nodes.iter().filter(|node| node.up && nodes.contains(&node.id)).count();
+        let drives =
+            || status.drives.iter().filter(|drive| drive.condition != "out" && nodes.contains(&drive.node));
+        writeln!(
+            out,
+            "{:<15} {:<7} {:<11} {:<11} {}",
+            escape::line(name),
+            format!("{up}/{}", nodes.len()),
+            size(drives().map(|drive| drive.used_bytes).sum()),
+            size(drives().map(|drive| drive.capacity_bytes).sum()),
+            list(nodes)
+        )?;
     }
     Ok(())
 }

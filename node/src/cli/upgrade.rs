@@ -14,7 +14,7 @@ pub(super) enum Upgrade {
     ///
     /// Run this against a node that is already upgraded.
     Next(Next),
-    /// Check whether a node can stop safely now.
+    /// Check whether a node, rack or zone can stop safely now.
     ///
     /// Exit code 0: it can. 1: it cannot, and the output says why.
     Check(Check),
@@ -38,6 +38,12 @@ pub(super) struct Check {
     /// Check the node with this number. Default: the node that the command connects to.
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     node: u32,
+    /// Check all nodes of this rack together.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["node", "zone"])]
+    rack: Option<String>,
+    /// Check all nodes of this zone together.
+    #[arg(long, value_name = "NAME", conflicts_with = "node")]
+    zone: Option<String>,
     /// Wait up to this long until the node can stop.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration)]
     wait: Duration,
@@ -61,7 +67,12 @@ impl Upgrade {
     pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
         let (json, is_final, reply) = match self {
             Self::Next(Next { wait, admin }) => return stopping::next(&admin, wait).await,
-            Self::Check(Check { node, wait, admin }) => return stopping::check(&admin, node, wait).await,
+            Self::Check(Check { node, rack, zone, wait, admin }) => {
+                let named = rack.map(|name| ("rack", name)).or(zone.map(|name| ("zone", name)));
+                let domain =
+                    named.map(|(level, name)| wire::Domain { level: level.into(), name, nodes: Vec::new() });
+                return stopping::check(&admin, wire::MayStopRequest { node, domain }, wait).await;
+            }
             Self::Status(Status { admin }) => {
                 (admin.json, false, admin.ask(wire::UpgradeStatusRequest {}).await?)
             }

@@ -5,8 +5,11 @@
 
 use super::{Outage, Seen};
 use ashlar_catalog::query::Work;
-use ashlar_placement::{ClusterMap, Domain, Margin, PlacementGroup};
-use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, Profile, ReplicaId};
+use ashlar_placement::{
+    ClusterMap, Domain, Margin, PlacementGroup,
+    planted::{Plant, planted},
+};
+use ashlar_types::{DriveId, FailureDomain, GroupId, Profile, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NONE: Margin = Margin { domains: 0, drives: 0 };
@@ -33,6 +36,7 @@ pub(super) struct Availability {
 impl Availability {
     pub(super) fn of(seen: &Seen, standard: &Profile) -> Self {
         let (map, domain) = (&*seen.map, seen.map.margin_domain());
+        let domain = if planted(Plant::LevelClaimedEarly) { domain.min(FailureDomain::Node) } else { domain };
         let placeable = || map.default_profile.into_iter().flat_map(|id| map.drives_of(id));
         let in_use = map.drives.iter().filter(|(_, drive)| !drive.is_emptied()).map(|(id, _)| *id);
         let absent: BTreeSet<DriveId> =
@@ -85,7 +89,7 @@ impl Availability {
             *domains.entry(map.domain_of(*id, level)).or_default() += 1;
         }
         let most = domains.into_values().max().unwrap_or(1);
-        let parity = map.profiles.values().map(Profile::m).min()?;
+        let parity = map.live_profiles().map(|(_, profile)| profile.m()).min()?;
         let spare = usize::from(parity).checked_sub(missing + self.absent.len())?;
         Some(in_place.min(Margin { domains: spare / most, drives: spare }))
     }
@@ -170,19 +174,10 @@ pub(crate) fn group_margin(
     let margin = |voters: &[ReplicaId]| {
         let mut domains: BTreeMap<Domain, usize> = BTreeMap::new();
         for voter in voters.iter().filter(|voter| votes(**voter)) {
-            *domains.entry(node_domain(&seen.map, voter.node, level)).or_default() += 1;
+            *domains.entry(seen.map.node_domain(voter.node, level)).or_default() += 1;
         }
         let spare = domains.values().sum::<usize>().saturating_sub(voters.len() / 2 + 1);
         survived(domains.into_values().collect(), spare)
     };
     seen.voter_sets(group).map(margin).min().unwrap_or(0)
-}
-
-fn node_domain(map: &ClusterMap, id: NodeId, level: FailureDomain) -> Domain {
-    let label = map.nodes.get(&id).map_or("", |node| match level {
-        FailureDomain::Drive | FailureDomain::Node => "",
-        FailureDomain::Rack => &node.labels.rack,
-        FailureDomain::Zone => &node.labels.zone,
-    });
-    if label.is_empty() { Domain::Node(id) } else { Domain::Label(label.to_owned()) }
 }

@@ -1,7 +1,6 @@
 //! Reasons why a cluster cannot read or write, worded for `ashlar status` and for stop checks.
 
 use ashlar_member::text::counted;
-use ashlar_types::NodeId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
@@ -48,8 +47,8 @@ impl Outage {
         }
     }
 
-    /// The reason why `node` may not stop, if this outage is what the cluster would have without it.
-    pub(crate) fn without(self, node: NodeId) -> String {
+    /// The reason why a node or rack may not stop, if this outage is what the cluster would have without it.
+    pub(crate) fn without(self, name: &str) -> String {
         let effect = match self {
             Self::NotBootstrapped => return "the cluster is not bootstrapped yet".into(),
             Self::Leaderless { groups } => format!(
@@ -66,6 +65,6 @@ impl Outage {
                 format!("writes would fail: they need {needed} drives, and {available} would be available")
             }
         };
-        format!("without node {node}, {effect}")
+        format!("without {name}, {effect}")
     }
 }

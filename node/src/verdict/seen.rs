@@ -155,7 +155,7 @@ impl Seen {
     pub(super) fn is_counted(&self) -> bool {
         // Below feature level 5, a profile that began on one node has no rows for shards that share a node.
         let is_narrow = self.map.margin_domain() != FailureDomain::Drive
-            && self.map.profiles.values().any(|profile| profile.domain == FailureDomain::Drive);
+            && self.map.live_profiles().any(|(_, profile)| profile.domain == FailureDomain::Drive);
         let with_data = || self.groups.iter().filter(|(id, _)| **id != GroupId::SYSTEM);
         self.work().is_some_and(|work| work.walked)
             && (!is_narrow || with_data().all(|(_, group)| group.exposure.is_some()))
@@ -244,11 +244,13 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         what: format!("cannot store a new copy of the metadata on any drive: {problem}"),
         to_do: "free space on the drives, or run `ashlar backup metadata DIR`".into(),
     });
-    let backup = BackupGrace::of(&running.upkeep).filter(|_| !map.classes.profiles.is_empty());
+    let backup = BackupGrace::of(&running.upkeep)
+        .filter(|_| !map.classes.profiles.is_empty() || map.closed_profiles().next().is_some());
     let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| id);
     members
         .filter_map(overdue)
         .chain(running.clock_warnings())
+        .chain(running.range_warnings())
         .chain(of_drives)
         .chain(running.earlier_policies.warning())
         .chain(running.jobs.waiting_rules.warning())

@@ -468,7 +468,7 @@ fn a_refused_stop_says_what_would_happen() {
     assert_eq!(judge(&seen).outage, None);
     let outage = judge(&seen.without(NodeId(1))).outage.unwrap();
     assert_eq!(
-        outage.without(NodeId(1)),
+        outage.without("node 1"),
         "without node 1, 3 metadata groups would have no leader, making buckets unavailable"
     );
 }

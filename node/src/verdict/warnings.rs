@@ -4,7 +4,7 @@ use super::{Availability, Seen, Warning};
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT};
 use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::counted};
-use ashlar_placement::{DriveState, NodeState};
+use ashlar_placement::{DriveState, NodeState, domain_members};
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId};
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
     space(seen, &mut warnings);
     writes(seen, availability, &mut warnings);
     classes(seen, &mut warnings);
+    domains(seen, availability, &mut warnings);
     nodes(seen, &mut warnings);
     drives(seen, availability, &mut warnings);
     moves(seen, &mut warnings);
@@ -258,6 +259,30 @@ fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
             "too-few-drives",
             format!("too few drives to write: {taking} are available, a write needs {needed}"),
             "bring back the nodes and drives listed below",
+        ));
+    }
+}
+
+fn domains(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
+    let widest = seen.map.failure_domain();
+    for level in [FailureDomain::Zone, FailureDomain::Rack].into_iter().filter(|level| *level <= widest) {
+        let members = domain_members(&seen.map, level);
+        for (name, nodes) in members.iter().filter(|(_, nodes)| nodes.iter().all(|node| !seen.is_up(*node))) {
+            let what = format!("{level} {name} does not answer (nodes {})", listed(nodes));
+            let to_do = "check its power and network. Its data is not rebuilt automatically; if it is lost for \
+                         good, add nodes to replace it, then `ashlar node remove` its nodes";
+            warnings.push(Warning::new("domain-down", what, to_do).with(level.name(), name));
+        }
+    }
+    if widest.is_labelled() && availability.designed == 0 {
+        warnings.push(Warning::new(
+            "domain-crowded",
+            format!(
+                "one {widest} holds too many shards of some objects, or too many voters of a metadata group"
+            ),
+            format!(
+                "they move automatically; if nothing is moving, add drives or nodes to the other {widest}s"
+            ),
         ));
     }
 }

@@ -5,12 +5,9 @@
 
 use crate::compose::running::Running;
 use ashlar_member::cluster::capacity;
-use ashlar_placement::ClusterMap;
+use ashlar_placement::{ClusterMap, forecast::USABLE_PERCENT, usable_bytes};
 use ashlar_types::DriveId;
 use std::collections::BTreeMap;
-
-/// A drive takes no new shards beyond this part of its capacity.
-const USABLE_PERCENT: u64 = 95;
 
 /// `None` until the cluster has a profile and its drives were reported.
 pub(super) fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
@@ -26,23 +23,11 @@ pub(super) fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
         return Some(0);
     }
     let all: u128 = unused.values().copied().map(u128::from).sum();
-    let mut of_nodes: BTreeMap<_, u128> = BTreeMap::new();
-    for (drive, bytes) in &unused {
-        *of_nodes.entry(map.drives.get(drive)?.node).or_default() += u128::from(*bytes);
-    }
-    let spread =
-        spreadable(&Vec::from_iter(of_nodes.into_values()), profile.k().into(), profile.slots().into());
+    let spread = usable_bytes(map, profile, &unused);
     unused.retain(|drive, _| running.drives.get(*drive).is_ok());
     let own: u128 = unused.values().copied().map(u128::from).sum();
     let on_drives = (all * own_free(running, map, unused.into_keys())).checked_div(own).unwrap_or(all);
     u64::try_from(on_drives.min(spread) * u128::from(profile.k()) / u128::from(profile.slots())).ok()
-}
-
-/// The part of the nodes' free bytes that stripes can use: the largest node cannot hold more than its share of each.
-fn spreadable(nodes: &[u128], k: u128, slots: u128) -> u128 {
-    let (all, largest) = (nodes.iter().sum::<u128>(), nodes.iter().copied().max().unwrap_or(0));
-    let share = (slots - k).max(slots.div_ceil(nodes.len().max(1) as u128));
-    ((all - largest) * slots).checked_div(slots - share).map_or(all, |limit| limit.min(all))
 }
 
 /// The bytes that these local drives can actually take. Drives share a device, and so may the nodes of one
@@ -63,16 +48,4 @@ fn own_free(running: &Running, map: &ClusterMap, drives: impl Iterator<Item = Dr
         *sum = sum.saturating_add(free).min(left / sharing);
     }
     devices.into_values().map(u128::from).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_large_node_adds_only_its_share() {
-        assert_eq!(spreadable(&[1000, 10, 10], 2, 4), 40);
-        assert_eq!(spreadable(&[10, 10, 10], 4, 6), 30);
-        assert_eq!(spreadable(&[10], 4, 6), 10);
-    }
 }

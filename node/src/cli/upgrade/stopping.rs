@@ -6,7 +6,7 @@ use crate::cli::{
     connection::{is_older, is_refusal},
     print_json,
 };
-use ashlar_proto::admin::{self as wire, MayStopReply, NodeLevel, ObjectName};
+use ashlar_proto::admin::{self as wire, MayStopReply, MayStopRequest, NodeLevel, ObjectName};
 use ashlar_runtime::{Clock, RealClock};
 use serde::Serialize;
 use std::{process::ExitCode, time::Duration};
@@ -19,6 +19,9 @@ const NAMED_MAX: usize = 10;
 struct Answer {
     /// Absent: no node is left to stop.
     node: Option<u32>,
+    /// Instead of `node`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    domain: Option<wire::Domain>,
     may_stop: bool,
     reason: String,
     /// The first objects that cannot be read without the node.
@@ -27,8 +30,12 @@ struct Answer {
     more_objects: bool,
 }
 
-pub(super) async fn check(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<ExitCode> {
-    let answer = ask(admin, node, wait).await?;
+pub(super) async fn check(
+    admin: &Admin,
+    request: MayStopRequest,
+    wait: Duration,
+) -> anyhow::Result<ExitCode> {
+    let answer = ask(admin, request, wait).await?;
     if admin.json {
         print_json(&answer)?;
     } else {
@@ -56,7 +63,7 @@ pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCo
         }
         return Ok(ExitCode::SUCCESS);
     };
-    let answer = ask(admin, next.node, wait).await?;
+    let answer = ask(admin, MayStopRequest { node: next.node, domain: None }, wait).await?;
     if admin.json {
         print_json(&answer)?;
         return Ok(exit(&answer));
@@ -100,7 +107,11 @@ fn exit(answer: &Answer) -> ExitCode {
 }
 
 fn print(answer: &Answer) {
-    let node = answer.node.map_or_else(|| "The node".to_owned(), |node| format!("Node {node}"));
+    let node = match (&answer.domain, answer.node) {
+        (Some(domain), _) => format!("The {} {}", domain.level, domain.name),
+        (None, Some(node)) => format!("Node {node}"),
+        (None, None) => "The node".to_owned(),
+    };
     let verdict = if answer.may_stop { "can stop safely" } else { "cannot stop safely" };
     println!("{node} {verdict}: {}", answer.reason);
     for ObjectName { bucket, key } in &answer.objects {
@@ -112,19 +123,19 @@ fn print(answer: &Answer) {
 }
 
 /// Polls until the node can stop or the time is up. In the second case, scans for objects that need the node.
-async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer> {
-    let clock = RealClock::new();
+async fn ask(admin: &Admin, request: MayStopRequest, wait: Duration) -> anyhow::Result<Answer> {
+    let (clock, node) = (RealClock::new(), request.node);
     let end = clock.monotonic() + wait;
     let mut reported = String::new();
     let reply = loop {
-        let reply = match may_stop(admin, node).await {
+        let reply = match may_stop(admin, &request).await {
             // A node that has just restarted will respond soon.
             Err(error) if !is_refusal(&error) && clock.monotonic() < end => {
                 MayStopReply { node, reason: format!("{error:#}"), ..MayStopReply::default() }
             }
             answer => answer?,
         };
-        if reply.may_stop || reply.unknown || clock.monotonic() >= end {
+        if reply.may_stop || (reply.unknown && request.domain.is_none()) || clock.monotonic() >= end {
             break reply;
         }
         if reply.reason != reported {
@@ -133,7 +144,15 @@ async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer>
         }
         clock.sleep(INTERVAL).await;
     };
-    let MayStopReply { node, may_stop, reason, unknown } = reply;
+    let MayStopReply { node, may_stop, reason, unknown, nodes } = reply;
+    if let Some(domain) = request.domain {
+        return Ok(Answer {
+            domain: Some(wire::Domain { nodes, ..domain }),
+            may_stop,
+            reason,
+            ..Answer::default()
+        });
+    }
     let answer = Answer { node: Some(node), may_stop, reason, ..Answer::default() };
     if may_stop {
         return Ok(answer);
@@ -157,11 +176,16 @@ async fn ask(admin: &Admin, node: u32, wait: Duration) -> anyhow::Result<Answer>
     })
 }
 
-async fn may_stop(admin: &Admin, node: u32) -> anyhow::Result<MayStopReply> {
-    match admin.ask(wire::MayStopRequest { node }).await {
-        Err(error) if is_older(&error) => Ok(of_older(admin.ask(wire::StatusRequest {}).await?)),
-        answer => answer,
+async fn may_stop(admin: &Admin, request: &MayStopRequest) -> anyhow::Result<MayStopReply> {
+    let reply = match admin.ask(request.clone()).await {
+        Err(error) if is_older(&error) => of_older(admin.ask(wire::StatusRequest {}).await?),
+        answer => answer?,
+    };
+    if request.domain.is_some() && reply.nodes.is_empty() {
+        let reason = "the node that was asked runs an older build, which cannot check racks and zones".into();
+        return Ok(MayStopReply { reason, ..MayStopReply::default() });
     }
+    Ok(reply)
 }
 
 /// Decides from the status of an older node. It is the first to stop, so nothing was written while another
@@ -190,7 +214,7 @@ fn of_older(status: wire::StatusReply) -> MayStopReply {
         reason: trouble.unwrap_or_else(|| {
             "all nodes, drives and metadata groups are up; its older build cannot check more".into()
         }),
-        unknown: false,
+        ..MayStopReply::default()
     }
 }
 
