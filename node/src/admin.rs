@@ -6,6 +6,7 @@
 mod apply;
 pub(crate) mod buckets;
 mod cluster;
+mod domains;
 mod drives;
 pub mod explain;
 pub(crate) mod groups;
@@ -14,6 +15,9 @@ pub(crate) mod json;
 mod key_use;
 mod limits;
 mod objects;
+mod plan;
+mod ranges;
+pub mod restripe;
 mod settings;
 pub mod status;
 mod upgrade;
@@ -134,6 +138,20 @@ impl AdminServiceTrait for AdminService {
         request: Request<wire::LabelDrivesRequest>,
     ) -> Result<Response<wire::Changed>, Status> {
         settings::label_drives(self, checked(request)?).await.map(Response::new)
+    }
+
+    async fn label_nodes(
+        &self,
+        request: Request<wire::LabelNodesRequest>,
+    ) -> Result<Response<wire::LabelNodesReply>, Status> {
+        domains::label_nodes(self.running()?, checked(request)?).await.map(Response::new)
+    }
+
+    async fn restripe(
+        &self,
+        request: Request<wire::RestripeRequest>,
+    ) -> Result<Response<wire::RestripeReply>, Status> {
+        restripe::restripe(self.running()?, checked(request)?).await.map(Response::new)
     }
 
     async fn upgrade_status(
@@ -468,6 +486,27 @@ impl AdminServiceTrait for AdminService {
         let started = lifecycle::start(&self.running()?.jobs, &name).await;
         started.map_err(|error| unplanned(&name, &error))?;
         Ok(Response::new(wire::Changed {}))
+    }
+
+    async fn plan_changes(
+        &self,
+        request: Request<wire::PlanChangesRequest>,
+    ) -> Result<Response<wire::PlanChangesReply>, Status> {
+        plan::plan(self.running()?, checked(request)?).await.map(Response::new)
+    }
+
+    async fn bucket_ranges(
+        &self,
+        request: Request<wire::BucketRangesRequest>,
+    ) -> Result<Response<wire::BucketRangesReply>, Status> {
+        ranges::show(self.running()?, &checked(request)?.bucket).await.map(Response::new)
+    }
+
+    async fn split_bucket(
+        &self,
+        request: Request<wire::SplitBucketRequest>,
+    ) -> Result<Response<wire::BucketRangesReply>, Status> {
+        ranges::split(self.running()?, checked(request)?).await.map(Response::new)
     }
 
     async fn set_bucket_e_tags(

@@ -48,15 +48,18 @@ mod key;
 mod lifecycle;
 mod logging;
 mod maintenance;
+mod node_label;
 mod object;
 mod objects;
 mod passphrase;
 mod plan;
 mod policy;
 mod preflight;
+mod ranges;
 mod remote;
 mod replication;
 mod restore;
+mod restripe;
 mod retire;
 mod s3_uri;
 mod server;
@@ -104,10 +107,11 @@ enum Command {
     ///
     /// Exit code 0: it is suitable. 1: a check failed. 2: usage error.
     Preflight(preflight::Preflight),
-    /// Estimate usable capacity, memory, metadata disk and rebuild times of a cluster.
+    /// Estimate the size of a new cluster, or the effect of changes to the running one.
     ///
-    /// Needs no cluster. It assumes objects of one size without old versions, and drives that are faster than the
-    /// network. Exit code 1 if the objects do not fit.
+    /// With --nodes: usable capacity, memory, metadata disk and rebuild times, for objects of one size without old
+    /// versions, and drives that are faster than the network. Without --nodes: margin, capacity, bytes moved and time
+    /// for all given changes together. It changes nothing. Exit code 1 if the objects do not fit.
     Plan(plan::Plan),
     /// Create a cluster, join nodes to it and change its settings.
     #[command(subcommand)]
@@ -180,7 +184,7 @@ enum Command {
     /// Attached policies replace that default.
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// List, drain and remove nodes.
+    /// List, label, drain and remove nodes.
     #[command(subcommand)]
     Node(retire::Node),
     /// List, add, replace, drain, remove, scrub and inspect drives.
@@ -231,7 +235,7 @@ fn run(command: Command) -> Running {
         }
         Command::Container(container) => container.run(),
         Command::Preflight(preflight) => Box::pin(preflight.run()),
-        Command::Plan(plan) => succeeding(ready(plan.run())),
+        Command::Plan(plan) => succeeding(plan.run()),
         Command::Cluster(cluster) => succeeding(cluster.run()),
         Command::Apply(apply) => succeeding(apply.run()),
         Command::Status(status) => Box::pin(status.run()),

@@ -2,10 +2,7 @@
 
 use crate::admin::{AdminService, member};
 use ashlar_member::{
-    cluster::{
-        forming::{Choices, GROUPS_DEFAULT},
-        upkeep::Maintenance,
-    },
+    cluster::{domains, forming::Choices, upkeep::Maintenance},
     key_state,
 };
 use ashlar_proto::admin as wire;
@@ -39,18 +36,33 @@ pub(super) async fn bootstrap(
     admin: &AdminService,
     request: wire::BootstrapRequest,
 ) -> Result<wire::BootstrapReply, Status> {
+    let running = admin.running()?;
+    let domain = Some(&request.failure_domain).filter(|text| !text.is_empty());
     let choices = Choices {
+        domain: domain.map(|text| domains::parse(text)).transpose()?,
+        finalized_level: running.feature_levels().await.target().ok().filter(|_| !request.no_finalize),
         profile: (!request.profile.is_empty()).then_some(request.profile),
-        groups: Some(if request.groups == 0 { GROUPS_DEFAULT } else { request.groups }),
+        groups: (request.groups > 0).then_some(request.groups),
         read_grace: request.read_grace_ms.map(Duration::from_millis),
     };
-    let running = admin.running()?;
     let mut settled = running.bootstrap(&choices).await.map_err(Status::from)?;
     let mut feature_level = running.map.borrow().feature_level;
     if !request.no_finalize {
         match running.raise_feature_level().await {
             Ok(level) => feature_level = level,
             Err(error) => settled.warnings.push(format!("`ashlar upgrade finalize` failed: {error}")),
+        }
+    }
+    if let Some(groups) = choices.groups {
+        match running.keep_group_count().await {
+            Ok(false) => {}
+            Ok(true) => settled.warnings.push(format!(
+                "{groups} metadata groups are fewer than the nodes; `ashlar cluster set metadata-groups auto` adds more"
+            )),
+            Err(error) => settled.warnings.push(format!(
+                "more metadata groups may be added automatically, because `ashlar cluster set metadata-groups \
+                 {groups}` failed: {error}"
+            )),
         }
     }
     if running.store.keyring().mark().is_some() && !key_state::keys(running).copied {
@@ -62,7 +74,7 @@ pub(super) async fn bootstrap(
     }
     Ok(wire::BootstrapReply {
         profile: settled.profile.to_string(),
-        domain: format!("{:?}", settled.profile.domain).to_lowercase(),
+        domain: settled.profile.domain.to_string(),
         groups: settled.groups,
         voters: u32::try_from(settled.voters).unwrap_or(u32::MAX),
         placement_groups: u32::try_from(settled.placement_groups).unwrap_or(u32::MAX),

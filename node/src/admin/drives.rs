@@ -2,7 +2,7 @@
 
 use crate::{
     admin::{AdminService, check_lasting},
-    verdict::{domain_name, verdict},
+    verdict::verdict,
 };
 use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::{
@@ -64,7 +64,7 @@ pub(super) async fn retire(
         objects_at_risk: cost.risk.objects,
         risk_unknown: cost.risk.unknown.unwrap_or_default(),
         margin: u32::try_from(now.margin).unwrap_or(u32::MAX),
-        domain: domain_name(now.domain).into(),
+        domain: now.domain.to_string(),
         seconds: cost.bytes.div_ceil(BYTES_PER_SECOND),
         drives: cost.drives.iter().map(|drive| drive.0).collect(),
         bytes: cost.bytes,
@@ -101,9 +101,9 @@ pub(super) async fn add(
         ));
     }
     let usage = path.ancestors().find_map(|existing| running.env.disk.usage(existing).ok());
-    if usage.is_some_and(|usage| capacity_bytes > Some(usage.total_bytes)) {
-        return Err(Status::invalid_argument("the capacity exceeds the size of the directory's file system"));
-    }
+    // The nominal size of a disk is a little more than its file system has.
+    let capacity_bytes =
+        capacity_bytes.map(|bytes| usage.map_or(bytes, |usage| bytes.min(usage.total_bytes)));
     let drive = DriveConfig { capacity: capacity_bytes.or(configured), path };
     let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
     let label = Some(label).filter(|label| !label.is_empty()).or(inherited);

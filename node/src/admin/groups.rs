@@ -1,11 +1,16 @@
 //! `ashlar group`: the replicas of the metadata groups, for operators.
 
 use crate::{admin::AdminService, compose::running::Running};
+use ashlar_catalog::{Ask, ask};
 use ashlar_member::{cluster::removed::is_removed, text::with_causes};
 use ashlar_metadata::node::{Condition, GroupStatus, LastEntry, Role};
 use ashlar_proto::admin as wire;
 use ashlar_types::{GroupId, NodeId, ReplicaId};
+use std::{collections::BTreeMap, time::Duration};
 use tonic::Status;
+
+/// Short, because the list is needed most when group 0 has no leader.
+const BUCKETS_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn survivors(
     admin: &AdminService,
@@ -61,7 +66,23 @@ pub(crate) async fn groups(running: &Running) -> wire::GroupsReply {
         reply.unsettled_groups.extend(leader.is_some_and(differs).then_some(id.0));
     }
     reply.replicas.sort_by_key(|replica| (replica.group, replica.node));
+    reply.new_groups = running.map.borrow().growth.new_groups.keys().map(|id| id.0).collect();
+    reply.loads = loads(running).await;
     reply
+}
+
+async fn loads(running: &Running) -> Vec<wire::GroupLoad> {
+    let rows = running.metadata.ask(GroupId::SYSTEM, ask::BucketRows, BUCKETS_WITHIN).await;
+    let mut buckets: BTreeMap<GroupId, u64> = BTreeMap::new();
+    for row in rows.iter().flatten() {
+        *buckets.entry(row.info.group).or_default() += 1;
+    }
+    let load = |group: GroupId| wire::GroupLoad {
+        group: group.0,
+        buckets: rows.is_ok().then(|| buckets.get(&group).copied().unwrap_or(0)),
+        table_bytes: running.health.table_bytes(group),
+    };
+    running.gateway.bucket_groups().into_iter().map(load).collect()
 }
 
 fn replica(node: NodeId, status: GroupStatus) -> wire::Replica {

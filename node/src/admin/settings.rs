@@ -1,7 +1,11 @@
 //! Cluster settings, storage classes and drive labels.
 
 use crate::admin::AdminService;
-use ashlar_member::cluster::settings::{self, Caution, Setting, SettingError};
+use ashlar_catalog::ask;
+use ashlar_member::cluster::{
+    domains, group_count,
+    settings::{self, Caution, FAILURE_DOMAIN, Setting, SettingError},
+};
 use ashlar_proto::admin as wire;
 use ashlar_types::DriveId;
 use tonic::Status;
@@ -17,8 +21,18 @@ pub(super) async fn set(
 ) -> Result<wire::Setting, Status> {
     let wire::SetSettingRequest { key, value, force } = request;
     let caution = if force { Caution::Forced } else { Caution::Careful };
-    let set = settings::set(admin.running()?, &key, &value, caution).await;
-    set.map(setting).map_err(not_set)
+    let running = admin.running()?;
+    let mut set = settings::set(running, &key, &value, caution).await.map(setting).map_err(not_set)?;
+    // This node's copy of the map may not have the change yet.
+    if set.key == FAILURE_DOMAIN
+        && let Ok(Some(map)) = running.system_query(ask::Map).await
+    {
+        set.warnings = domains::warnings(&map);
+    }
+    if set.key == group_count::SETTING {
+        set.warnings.extend(running.group_count_warning());
+    }
+    Ok(set)
 }
 
 pub(super) async fn label_drives(
@@ -34,10 +48,10 @@ pub(super) async fn label_drives(
 
 fn setting(setting: Setting) -> wire::Setting {
     let Setting { key, value, default, meaning } = setting;
-    wire::Setting { key, value, default, meaning: meaning.into() }
+    wire::Setting { key, value, default, meaning: meaning.into(), warnings: Vec::new() }
 }
 
-fn not_set(error: SettingError) -> Status {
+pub(super) fn not_set(error: SettingError) -> Status {
     match error {
         SettingError::Map(error) => error.into(),
         SettingError::Unknown { .. }

@@ -1,7 +1,7 @@
-//! `ashlar cluster`: init, join, bootstrap, token, settings, set.
+//! `ashlar cluster`: init, join, bootstrap, token, settings, set, restripe.
 
-use super::{Admin, parse_duration, print_json, s3_uri};
-use ashlar_member::cluster::upkeep::AUDIT_BUCKET;
+use super::{Admin, parse_duration, print_json, print_warnings, restripe::Restripe, s3_uri};
+use ashlar_member::cluster::{group_count, settings::FAILURE_DOMAIN, upkeep::AUDIT_BUCKET};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -20,6 +20,8 @@ pub(super) enum Cluster {
     Settings(Settings),
     /// Change a setting for the whole cluster.
     Set(Set),
+    /// Re-encode existing objects with another erasure coding profile, or show the progress of that.
+    Restripe(Restripe),
 }
 
 #[derive(Args)]
@@ -55,7 +57,10 @@ pub(super) struct Bootstrap {
     /// failure domain.
     #[arg(long, value_name = "K+M", default_value = "", hide_default_value = true)]
     profile: String,
-    /// Create this many metadata groups in addition to the system group. Default: 8.
+    /// Spread shards and voters over nodes, racks or zones. Default: the widest that the nodes' labels allow.
+    #[arg(long, value_name = "node|rack|zone", default_value = "", hide_default_value = true)]
+    failure_domain: String,
+    /// Create this many metadata groups in addition to the system group. Default: 8, or two per node from nine nodes on.
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     groups: u32,
     /// Keep deleted data this long for reads in progress. Default: 1h.
@@ -102,6 +107,7 @@ impl Cluster {
             Self::Token(command) => command.run().await,
             Self::Settings(command) => command.run().await,
             Self::Set(command) => command.run().await,
+            Self::Restripe(command) => command.run().await,
         }
     }
 }
@@ -136,8 +142,25 @@ impl Join {
             return print_json(&reply);
         }
         println!("joined cluster {} as node {}", reply.cluster, reply.node);
+        if let Ok(status) = self.admin.ask(wire::StatusRequest {}).await {
+            print_warnings(new_domain(&status, reply.node).as_slice());
+        }
         Ok(())
     }
+}
+
+/// The warning for a node that is the first in its rack or zone: a mistyped label makes one count as two.
+fn new_domain(status: &wire::StatusReply, joined: u32) -> Option<String> {
+    let level = status.verdict.as_ref()?.domain.as_str();
+    let label = |node: &wire::Node| match level {
+        "rack" => Some(node.rack.clone()),
+        "zone" => Some(node.zone.clone()),
+        _ => None,
+    };
+    let own = label(status.nodes.iter().find(|node| node.id == joined)?)?;
+    status.nodes.iter().all(|node| node.id == joined || label(node).as_ref() != Some(&own)).then(|| {
+        format!("this node is the first in {level} {own:?}; if that is mistyped, run `ashlar node label {joined} {level}=NAME`")
+    })
 }
 
 impl Bootstrap {
@@ -148,6 +171,7 @@ impl Bootstrap {
             groups: self.groups,
             read_grace_ms,
             no_finalize: self.no_finalize,
+            failure_domain: self.failure_domain,
         };
         let reply = self.admin.change(request).await?;
         if self.admin.json {
@@ -175,7 +199,7 @@ impl Settings {
         let width = reply.settings.iter().map(|setting| setting.key.len()).max().unwrap_or_default();
         println!("{:<width$} VALUE      DEFAULT    MEANING", "SETTING");
         for setting in &reply.settings {
-            let wire::Setting { key, value, default, meaning } = setting;
+            let wire::Setting { key, value, default, meaning, .. } = setting;
             println!("{key:<width$} {value:<10} {default:<10} {meaning}");
         }
         Ok(())
@@ -195,7 +219,32 @@ impl Set {
             return print_json(&reply);
         }
         println!("{} is now {}", reply.key, reply.value);
+        if reply.key == FAILURE_DOMAIN {
+            println!("Shards and voters move as needed; `ashlar status` shows the progress and the margin.");
+        }
+        if reply.key == group_count::SETTING
+            && let Ok(count) = reply.value.parse()
+            && let Ok(groups) = self.admin.ask(wire::GroupsRequest {}).await
+        {
+            println!("{}", group_change(count, &groups));
+        }
+        print_warnings(&reply.warnings);
         Ok(())
+    }
+}
+
+/// The message that describes the effect of a new number of metadata groups.
+fn group_change(count: usize, groups: &wire::GroupsReply) -> String {
+    let present = groups.loads.len();
+    if count > present {
+        format!(
+            "The cluster has {present}. The job `metadata-groups` adds the rest, which cannot be removed again; see \
+             `ashlar group list` and `ashlar jobs`."
+        )
+    } else if groups.new_groups.is_empty() {
+        format!("The cluster has {present}; no more will be added.")
+    } else {
+        format!("The cluster has {present}; the groups that were starting are cancelled.")
     }
 }
 

@@ -27,7 +27,7 @@ use ashlar_member::{
 };
 use ashlar_placement::{Labels, Phase};
 use ashlar_runtime::{ClockExt, Disk, Env};
-use ashlar_types::{BucketName, service::CreateBucket};
+use ashlar_types::{BucketName, ObjectError, service::CreateBucket};
 use clap::{Args, ValueEnum};
 use folder::{Made, MadeNode};
 use greeting::greet;
@@ -209,12 +209,11 @@ impl Dev {
                 location: String::new(),
                 documents: BTreeMap::new(),
             };
-            running
-                .gateway
-                .buckets
-                .create(create)
-                .await
-                .with_context(|| format!("cannot create the bucket {name}"))?;
+            match running.gateway.buckets.create(create).await {
+                // It may have been given to another user since the last start.
+                Ok(_) | Err(ObjectError::BucketAlreadyExists) => {}
+                Err(error) => return Err(error).with_context(|| format!("cannot create the bucket {name}")),
+            }
         }
         if let Some(path) = &self.ready_file {
             let shown = (!self.in_container).then_some((keys.access_key.as_str(), keys.secret_key.as_str()));
@@ -422,8 +421,12 @@ impl Dev {
             }
         }
         if running.map.borrow().phase == Phase::Forming {
-            let choices =
-                Choices { profile: self.profile.clone(), groups: Some(GROUPS), read_grace: self.read_grace };
+            let choices = Choices {
+                profile: self.profile.clone(),
+                groups: Some(GROUPS),
+                read_grace: self.read_grace,
+                ..Choices::default()
+            };
             let settled = running.bootstrap(&choices).await?;
             made.profile = Some(settled.profile.to_string());
             for warning in &settled.warnings {

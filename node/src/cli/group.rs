@@ -9,7 +9,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Subcommand)]
 pub(super) enum Group {
-    /// List the metadata groups with their leader, members, lag and latency.
+    /// List the metadata groups with their leader, members, lag, latency and size.
+    ///
+    /// `ashlar cluster set metadata-groups N` adds groups.
     #[command(visible_alias = "ls")]
     List(List),
     /// Show all replicas of a metadata group.
@@ -63,15 +65,24 @@ impl List {
             return print_json(&reply);
         }
         println!(
-            "{:>5} {:>6} {:>5} {:<10} {:<8} {:>10} {:>6} {:>11}  state",
-            "group", "leader", "term", "voters", "learners", "commit", "lag", "propose p99"
+            "{:>6} {:>6} {:>5} {:<13} {:<8} {:>10} {:>6} {:>11} {:>7} {:>10}  state",
+            "group",
+            "leader",
+            "term",
+            "voters",
+            "learners",
+            "commit",
+            "lag",
+            "propose p99",
+            "buckets",
+            "size"
         );
         let mut groups: BTreeMap<u32, Vec<&wire::Replica>> = BTreeMap::new();
         for replica in &reply.replicas {
             groups.entry(replica.group).or_default().push(replica);
         }
         for (group, replicas) in groups {
-            println!("{}", line(group, &replicas, reply.unsettled_groups.contains(&group)));
+            println!("{}", line(group, &replicas, &reply));
         }
         silent(&reply);
         Ok(())
@@ -79,7 +90,7 @@ impl List {
 }
 
 /// Uses the leader's view or, without a leader, that of the replica with the newest term.
-fn line(group: u32, replicas: &[&wire::Replica], is_unsettled: bool) -> String {
+fn line(group: u32, replicas: &[&wire::Replica], reply: &wire::GroupsReply) -> String {
     let newest = replicas.iter().max_by_key(|replica| (replica.role == "leader", replica.term));
     let Some(newest) = newest else { return String::new() };
     // A leader without a quorum reports no leader.
@@ -89,14 +100,17 @@ fn line(group: u32, replicas: &[&wire::Replica], is_unsettled: bool) -> String {
         .filter(|replica| replica.condition != "sound")
         .map(|replica| format!("node {} {}", replica.node, replica.condition))
         .collect();
-    if newest.changing || is_unsettled {
+    if newest.changing || reply.unsettled_groups.contains(&group) {
         unsound.push("membership change in progress".to_owned());
     }
-    if !leads {
+    let load = reply.loads.iter().find(|load| load.group == group);
+    if reply.new_groups.contains(&group) {
+        unsound.push("starting".to_owned());
+    } else if !leads {
         unsound.push("no leader".to_owned());
     }
     format!(
-        "{group:>5} {:>6} {:>5} {:<10} {:<8} {:>10} {:>6} {:>11}  {}",
+        "{group:>6} {:>6} {:>5} {:<13} {:<8} {:>10} {:>6} {:>11} {:>7} {:>10}  {}",
         if leads { newest.node.to_string() } else { "-".to_owned() },
         newest.term,
         nodes(&newest.voters),
@@ -104,6 +118,8 @@ fn line(group: u32, replicas: &[&wire::Replica], is_unsettled: bool) -> String {
         index(newest.commit_index),
         newest.lag_entries,
         time(newest.proposal_p99_us),
+        index(load.and_then(|load| load.buckets)),
+        load.and_then(|load| load.table_bytes).map_or("-".to_owned(), size),
         if unsound.is_empty() { "ok".to_owned() } else { unsound.join(", ") },
     )
 }
@@ -267,9 +283,9 @@ mod tests {
             ..Default::default()
         };
         let (leader, other) = (replica(1, "leader", "sound", 4), replica(2, "stopped", "damaged", 0));
-        let text = line(3, &[&leader, &other], false);
+        let text = line(3, &[&leader, &other], &Default::default());
         assert!(text.contains("1 2") && text.contains("77") && text.ends_with("node 2 damaged"), "{text}");
-        let text = line(3, &[&replica(2, "candidate", "sound", 5)], false);
+        let text = line(3, &[&replica(2, "candidate", "sound", 5)], &Default::default());
         assert!(text.ends_with("no leader"), "{text}");
     }
 }

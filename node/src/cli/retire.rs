@@ -3,7 +3,7 @@
 use super::{
     Admin,
     connection::is_refusal,
-    inventory, print_json, print_text,
+    inventory, node_label, print_json, print_text,
     status::{self, size},
 };
 use anyhow::bail;
@@ -27,6 +27,8 @@ pub(super) enum Node {
     /// List the nodes with their state, capacity and addresses.
     #[command(visible_alias = "ls")]
     List(inventory::List),
+    /// Set the rack or zone of nodes, for example `ashlar node label 3 rack=r1`.
+    Label(node_label::Label),
     /// Move all data off a node's drives, so that it can be removed.
     Drain(Retire),
     /// Permanently remove a dead or drained node.
@@ -71,6 +73,7 @@ impl Node {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::List(list) => list.nodes().await,
+            Self::Label(label) => label.run().await,
             Self::Drain(retire) => retire.run(Kind::Node, "drain").await,
             Self::Remove(retire) => retire.run(Kind::Node, "remove").await,
             Self::Keep(retire) => retire.run(Kind::Node, "keep").await,
