@@ -6,13 +6,16 @@
 
 mod commands;
 mod disasters;
+mod groups;
 mod objects;
 mod plan;
+mod profiles;
+mod racks;
 mod rest;
 mod truth;
 mod world;
 
-pub use plan::{CASES, Plan};
+pub use plan::{CASES, GROWTH_CASES, Plan};
 
 use crate::{Report, cluster::Cluster, machine::shared::Shared};
 use ashlar_sim::world::{Seed, trace::Echo};
@@ -63,6 +66,17 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::Backup => world.back_up()?,
             Step::Restore(backup) => world.restore(backup)?,
             Step::Recover => world.recover()?,
+            Step::Level(level) => world.set_level(level)?,
+            Step::VotersSpread => world.until_voters_spread().map(|()| true)?,
+            Step::Relabel(rack) => world.relabel(rack)?,
+            Step::RackOutage(seconds) => world.rack_outage(seconds)?,
+            Step::Restripe(profile) => world.restripe(profile)?,
+            Step::RestripePastUpload(profile) => world.restripe_past_an_upload(profile)?,
+            Step::AddGroups => world.add_groups()?,
+            Step::GroupsOpen => world.until_groups_open().map(|()| true)?,
+            Step::LoseNewVoter => world.lose_new_voter()?,
+            Step::NewBucket => world.new_bucket()?,
+            Step::SlowDrive => world.write_past_slow_drive()?,
         };
         if was_possible {
             let name = format!("{step:?}");

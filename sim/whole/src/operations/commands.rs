@@ -167,7 +167,7 @@ impl World {
         self.boot(self.focus).map(|()| true)
     }
 
-    fn while_down(&mut self, seconds: u64) -> Result<(), Failed> {
+    pub(super) fn while_down(&mut self, seconds: u64) -> Result<(), Failed> {
         let end = self.cluster.millis() + seconds * 1000;
         while self.cluster.millis() < end {
             self.wait(3)?;

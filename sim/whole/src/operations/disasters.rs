@@ -2,6 +2,7 @@
 
 use super::world::{Failed, World};
 use crate::machine::shared::BACKUPS;
+use ashlar_jobs::backup_grace::note_backup;
 use ashlar_member::{backup::Kept, cluster::recovery::RecoveryError, text::with_causes};
 use ashlar_metadata::node::Condition;
 use ashlar_placement::{DriveState, NodeState};
@@ -18,17 +19,28 @@ fn directory(backup: usize) -> PathBuf {
 impl World {
     pub(super) fn back_up(&mut self) -> Result<bool, Failed> {
         let (machine, dir, objects) = (self.any()?, directory(self.backups.len()), self.objects.expected());
+        let is_growing = self.cluster.shared.settings.racks > 0;
         let made = self.on(machine, move |running| async move {
-            running.back_up(&dir, Kept::Verified).await.map(drop).map_err(|error| with_causes(&error))
+            let made = running.back_up(&dir, Kept::Verified).await.map_err(|error| with_causes(&error))?;
+            if is_growing {
+                note_backup(&running, made.at).await;
+            }
+            Ok::<_, String>(())
         })?;
+        // It releases old copies, so the earlier backups are no longer complete.
+        if made.is_ok() && self.has_restriped {
+            self.first_complete_backup = self.backups.len();
+        }
         self.note(format_args!("backup {} on machine {machine}: {made:?}", self.backups.len()));
         self.backups.extend(made.is_ok().then_some(objects));
+        self.added.backups.extend(made.is_ok().then(|| self.added.buckets.clone()));
         Ok(made.is_ok())
     }
 
     /// Every object of the backup whose shards still exist must be readable afterwards, wherever they are.
     pub(super) fn restore(&mut self, backup: usize) -> Result<bool, Failed> {
         let Some(backup) = backup.checked_rem(self.backups.len()) else { return Ok(false) };
+        let backup = backup.max(self.first_complete_backup);
         let sample = self.sample()?;
         let Some(map) = sample.map else { return Ok(false) };
         let k = map.default_profile.map_or(0, |profile| usize::from(map.profiles[&profile].k()));
@@ -47,6 +59,7 @@ impl World {
         let machines = self.up();
         machines.iter().for_each(|machine| self.cluster.kill(*machine));
         self.objects.expect_only(&kept);
+        self.added.buckets.retain(|bucket| self.added.backups[backup].contains(bucket));
         self.oracle.frozen.clear();
         self.cluster.machines[self.focus].restore_at_boot(directory(backup));
         self.boot(self.focus)?;

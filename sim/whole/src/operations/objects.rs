@@ -1,7 +1,7 @@
 //! The objects of a run with an operator. Each key is written once, so that what it holds is known without a history.
 
 use super::world::{Failed, World};
-use crate::{buckets::OWNER, content::bytes_of};
+use crate::{buckets::OWNER, content::bytes_of, objects};
 use ashlar_catalog::{
     Ask, ask,
     query::{ContentWanted, VersionAnswer},
@@ -10,10 +10,10 @@ use ashlar_node::compose::running::Running;
 use ashlar_runtime::ClockExt;
 use ashlar_sim::check::history::Value;
 use ashlar_types::{
-    BodyFrame, Bypass, ChunkId, ObjectError, ObjectKey, ObjectMetadata, ReadCondition, WriteCondition,
-    service::{BucketInfo, DeleteKey, GetObject, Payload, PutObject, Selection},
+    Bypass, Chunk, ChunkId, ObjectError, ObjectKey, WriteCondition,
+    service::{BucketInfo, DeleteKey},
 };
-use futures_util::{StreamExt, future::join_all, stream};
+use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Too long to be stored with the metadata.
-const LEN: usize = 20_000;
+pub(super) const LEN: usize = 20_000;
 const AT_ONCE: usize = 3;
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -33,11 +33,25 @@ pub(super) struct Objects {
     chunks: BTreeMap<u64, ChunkId>,
     /// Objects that may or may not exist: their write failed, or their loss was announced.
     pub(super) doubtful: BTreeSet<u64>,
+    /// The lengths that differ from `LEN`.
+    pub(super) lens: BTreeMap<u64, usize>,
 }
 
 impl Objects {
     pub(super) fn chunks(&self) -> BTreeMap<u64, ChunkId> {
         self.chunks.clone()
+    }
+
+    pub(super) fn acknowledged(&mut self, object: u64, chunk: ChunkId) {
+        self.chunks.insert(object, chunk);
+    }
+
+    /// Returns whether an object has another chunk than before.
+    pub(super) fn follow(&mut self, chunks: impl Iterator<Item = (u64, ChunkId)>) -> bool {
+        let changed: Vec<_> =
+            chunks.filter(|(object, id)| self.chunks.get(object).is_some_and(|known| known != id)).collect();
+        self.chunks.extend(changed.iter().copied());
+        !changed.is_empty()
     }
 
     /// The objects that must be readable.
@@ -56,7 +70,7 @@ pub(super) fn key(object: u64) -> ObjectKey {
 }
 
 impl World {
-    fn bucket(&self) -> Result<Arc<BucketInfo>, Failed> {
+    pub(super) fn bucket(&self) -> Result<Arc<BucketInfo>, Failed> {
         self.cluster.shared.clients.plain().ok_or_else(|| Failed("there is no bucket".into()))
     }
 
@@ -66,11 +80,12 @@ impl World {
         let new: Vec<u64> = (self.objects.written as u64..).take(AT_ONCE).collect();
         self.objects.written += AT_ONCE;
         let written = self.on(machine, move |running| async move {
-            join_all(new.into_iter().map(async |object| (object, put(&running, &bucket, object).await))).await
+            join_all(new.into_iter().map(async |object| (object, put(&running, &bucket, object, LEN).await)))
+                .await
         })?;
         for (object, chunk) in written {
             match chunk {
-                Some(chunk) => drop(self.objects.chunks.insert(object, chunk)),
+                Some((chunk, _)) => self.objects.acknowledged(object, chunk),
                 None => drop(self.objects.doubtful.insert(object)),
             }
         }
@@ -113,8 +128,9 @@ impl World {
         })?;
         let mut unreadable = BTreeMap::new();
         for (object, read) in read {
+            let len = self.objects.lens.get(&object).copied().unwrap_or(LEN);
             match read {
-                Ok(bytes) if bytes == bytes_of(Value(object), LEN) => {}
+                Ok(bytes) if bytes == bytes_of(Value(object), len) => {}
                 Ok(_) => return Err(Failed(format!("object {object} has wrong bytes"))),
                 Err(error) => drop(unreadable.insert(object, error)),
             }
@@ -133,39 +149,26 @@ impl World {
     }
 }
 
-async fn put(running: &Running, bucket: &Arc<BucketInfo>, object: u64) -> Option<ChunkId> {
-    let body = Box::pin(stream::iter([Ok(BodyFrame::Data(bytes_of(Value(object), LEN)))]));
-    let put = PutObject {
-        bucket: Arc::clone(bucket),
-        key: key(object),
-        metadata: ObjectMetadata { owner: OWNER.to_owned(), ..ObjectMetadata::default() },
-        condition: WriteCondition::default(),
-        append_at: None,
-        payload: Payload { body, len: Some(LEN as u64), content_md5: None, checksum: None },
-        seal: Default::default(),
-    };
-    running.env.clock.timeout(LIMIT, Box::pin(running.store.put_object(put))).await.ok()?.ok()?;
+pub(super) async fn put(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    object: u64,
+    len: usize,
+) -> Option<(ChunkId, Chunk)> {
+    let putting = objects::put(running, bucket, key(object), bytes_of(Value(object), len));
+    running.env.clock.timeout(LIMIT, putting).await.ok()?.ok()?;
     let question =
         ask::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
     let answer = running.metadata.ask(bucket.group, question, LIMIT).await.ok()?;
     let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
-    content.manifest.blobs().next().map(|blob| ChunkId { blob: blob.id, index: 0 })
+    let blob = content.manifest.blobs().next()?;
+    Some((ChunkId { blob: blob.id, index: 0 }, blob.chunks.first()?.clone()))
 }
 
-async fn get(running: &Running, bucket: &Arc<BucketInfo>, object: u64) -> Result<Vec<u8>, ObjectError> {
-    let get = GetObject {
-        bucket: Arc::clone(bucket),
-        key: key(object),
-        version: None,
-        selection: Selection::Whole,
-        condition: ReadCondition::default(),
-        head: false,
-        key_of_bytes: Default::default(),
-    };
-    let mut body = Box::pin(running.store.get_object(get)).await?.body.expect("no head was asked for");
-    let mut bytes = Vec::new();
-    while let Some(piece) = body.next().await {
-        bytes.extend_from_slice(&piece?);
-    }
-    Ok(bytes)
+pub(super) async fn get(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    object: u64,
+) -> Result<Vec<u8>, ObjectError> {
+    objects::get(running, bucket, key(object)).await
 }

@@ -2,6 +2,7 @@
 
 use crate::machine::shared::Settings;
 use ashlar_sim::world::Seed;
+use ashlar_types::FailureDomain::{self, Node, Rack};
 use std::time::Duration;
 
 /// A step that would lose data, or has nothing to work on, is skipped.
@@ -39,11 +40,33 @@ pub(super) enum Step {
     Restore(usize),
     /// All other machines are down, and the groups are recovered on this one. Then the others return.
     Recover,
+    Level(FailureDomain),
+    /// Waits until no rack has the majority of a group's voters.
+    VotersSpread,
+    /// The machine gets the label of this rack.
+    Relabel(usize),
+    /// The machine's rack is down for so many seconds, while clients write.
+    RackOutage(u64),
+    /// Clients write while a drive of the machine is slow.
+    SlowDrive,
+    Restripe(&'static str),
+    /// The same, while an upload outlasts it.
+    RestripePastUpload(&'static str),
+    /// Asks for two more metadata groups.
+    AddGroups,
+    /// Waits until they are open.
+    GroupsOpen,
+    /// The same while one of their voters is down.
+    LoseNewVoter,
+    /// Buckets with one object. In a case, one has to get an added group.
+    NewBucket,
 }
 
 use Step::{
-    AddDrive, Backup, CheckedRestart, DrainDrive, DrainNode, Focus, Join, Keep, LoseDataDir, LoseNode,
-    Outage, PullDrive, Recover, RemoveDrive, ReplaceDrive, Rest, Restore, Wait, WrongClock,
+    AddDrive, AddGroups, Backup, CheckedRestart, DrainDrive, DrainNode, Focus, GroupsOpen, Join, Keep, Level,
+    LoseDataDir, LoseNewVoter, LoseNode, NewBucket, Outage, PullDrive, RackOutage, Recover, Relabel,
+    RemoveDrive, ReplaceDrive, Rest, Restore, Restripe, RestripePastUpload, SlowDrive, VotersSpread, Wait,
+    WrongClock,
 };
 
 /// Founding machines, drives of each, profile.
@@ -56,7 +79,7 @@ const LONG_GRACE: Duration = Duration::from_secs(3600);
 const SHORT_GRACE: Duration = Duration::from_secs(5);
 
 /// Sequences that once made `status` lie or a restore fail.
-pub const CASES: [&str; 12] = [
+pub const CASES: [&str; 13] = [
     "replace-drive",
     "wrong-clock",
     "outage-after-growth",
@@ -65,11 +88,31 @@ pub const CASES: [&str; 12] = [
     "remove-one-of-three",
     "restart-after-drive-left",
     "cancelled-drain",
+    "cancelled-drain-collected",
     "two-restores",
     "restore-after-recover",
     "restore-after-replacements",
     "restore-before-join",
 ];
+
+/// Sequences in labelled racks that change what `bootstrap` chose.
+pub const GROWTH_CASES: [&str; 11] = [
+    "racks",
+    "rack-outage",
+    "slow-drive-in-rack",
+    "more-pgs",
+    "restripe-undone",
+    "restripe-past-upload",
+    "restripe-restored",
+    "less-parity",
+    "more-groups",
+    "new-voter-lost",
+    "groups-restored",
+];
+/// Racks of three, two and two machines.
+const SEVEN: Shape = (7, 2, "2+2");
+/// Three racks that are full with two shards each.
+const TIGHT: Shape = (3, 4, "4+2");
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -118,7 +161,46 @@ impl Plan {
         Self { settings: settings(shape, grace), steps, is_case: false }
     }
 
-    /// One of [`CASES`].
+    /// Changes of the layout, between the other commands and accidents.
+    pub fn growing(seed: u64) -> Self {
+        let mut random = Seed::new(seed ^ 0x9e07_71a6);
+        let shape = [SEVEN, (6, 2, "2+2"), (3, 3, "2+2")][random.index(3)];
+        let mut steps = vec![Level(Rack)];
+        for _ in 0..6 + random.index(6) {
+            steps.push(Focus(random.index(7)));
+            match random.index(20) {
+                0 => steps.extend([Level(Node), Wait(random.between(0, 20)), Level(Rack)]),
+                1 => steps.push(Relabel(random.index(3))),
+                2 => steps.extend([Rest, RackOutage(random.between(3, 45))]),
+                3 => steps.extend([Rest, SlowDrive]),
+                4 => steps.push(Join),
+                5 => steps.push(AddDrive),
+                6 => steps.extend([PullDrive, ReplaceDrive]),
+                7 => steps.push(Outage(random.between(3, 45))),
+                8 => steps.push(CheckedRestart),
+                9 => steps.push(LoseDataDir),
+                10 => steps.push(Backup),
+                11 => steps.push(Restore(random.index(4))),
+                12..=15 => steps.push(Restripe(["2+2", "4+2", "3+3"][random.index(3)])),
+                16 => steps.push(AddGroups),
+                17 | 18 => steps.extend([AddGroups, Wait(random.between(5, 15)), NewBucket]),
+                _ => steps.extend([DrainDrive, Wait(random.between(2, 15)), Keep]),
+            }
+            steps.push(Wait(random.between(0, 15)));
+        }
+        Self { settings: Settings { racks: 3, ..settings(shape, SHORT_GRACE) }, steps, is_case: false }
+    }
+
+    #[must_use]
+    pub fn moving_ranges(self, moves_ranges: bool) -> Self {
+        Self { settings: self.settings.moving_ranges(moves_ranges), ..self }
+    }
+
+    pub fn founders(&self) -> usize {
+        self.settings.founders
+    }
+
+    /// One of [`CASES`] or [`GROWTH_CASES`].
     pub fn case(name: &str) -> Option<Self> {
         let replace = |machine| [Focus(machine), PullDrive, ReplaceDrive, Rest];
         let (shape, steps) = match name {
@@ -135,16 +217,43 @@ impl Plan {
             "remove-one-of-three" => (THREE, vec![Focus(2), LoseNode, Rest, Focus(1), Recover]),
             "restart-after-drive-left" => (THREE, vec![AddDrive, DrainDrive, Rest, Outage(3)]),
             "cancelled-drain" => (THREE, vec![DrainDrive, Wait(12), Keep]),
+            "cancelled-drain-collected" => (THREE, vec![DrainDrive, Wait(12), Keep, Wait(80)]),
             "two-restores" => (THREE, vec![Backup, Backup, Restore(0), Wait(10), Restore(1), AddDrive]),
             "restore-after-recover" => (THREE, vec![Backup, Recover, Rest, Restore(0)]),
             "restore-after-replacements" => {
                 (THREE, [&[Backup][..], &replace(0), &replace(1), &replace(2), &[Restore(0)]].concat())
             }
             "restore-before-join" => (THREE, vec![Backup, Join, Rest, Restore(0)]),
+            "racks" => (SEVEN, vec![Rest, Level(Rack), VotersSpread, Rest, Relabel(1)]),
+            "rack-outage" => (TIGHT, vec![Level(Rack), Rest, Focus(1), RackOutage(40)]),
+            "slow-drive-in-rack" => (TIGHT, vec![Level(Rack), Rest, SlowDrive]),
+            "more-pgs" => (SHAPES[0], vec![Backup, Join, Join, Rest, Backup, Restore(0), Rest, Restore(1)]),
+            "restripe-undone" => {
+                (SHAPES[3], vec![Restripe("2+2"), Wait(4), Restripe("4+2"), Rest, Restripe("2+2")])
+            }
+            "restripe-past-upload" => (SHAPES[3], vec![Rest, RestripePastUpload("2+2")]),
+            "restripe-restored" => {
+                (SHAPES[3], vec![Backup, Restripe("2+2"), Wait(90), Restore(0), Rest, Restripe("2+2")])
+            }
+            "less-parity" => ((7, 1, "2+3"), vec![Rest, Restripe("4+2")]),
+            "more-groups" => {
+                (SHAPES[3], vec![DrainDrive, AddGroups, GroupsOpen, NewBucket, NewBucket, LoseDataDir])
+            }
+            "new-voter-lost" => (SHAPES[4], vec![AddGroups, LoseNewVoter, Rest, NewBucket]),
+            "groups-restored" => {
+                let grow = [AddGroups, GroupsOpen, NewBucket, Backup];
+                (THREE, [&[Backup][..], &grow, &[Restore(0), Rest], &grow, &[Restore(2)]].concat())
+            }
             _ => return None,
         };
-        let grace = if name == "cancelled-drain" { LONG_GRACE } else { SHORT_GRACE };
-        Some(Self { settings: settings(shape, grace), steps, is_case: true })
+        let grace = match name {
+            "cancelled-drain" => LONG_GRACE,
+            // The old copies become due after the shards have moved back.
+            "cancelled-drain-collected" => Duration::from_secs(40),
+            _ => SHORT_GRACE,
+        };
+        let racks = if GROWTH_CASES.contains(&name) { 3 } else { 0 };
+        Some(Self { settings: Settings { racks, ..settings(shape, grace) }, steps, is_case: true })
     }
 }
 

@@ -1,24 +1,29 @@
 //! The operator rests: finishes what was begun, follows the advice of `status`, and waits until the cluster is whole.
 
 use super::{
+    groups::has_unopened_replica,
     truth::Sample,
     world::{Failed, World},
 };
+use ashlar_catalog::{Ask, ask, query::RepairRow};
 use ashlar_member::cluster::retiring::{Retired, Step};
 use ashlar_node::verdict::{Level, Verdict};
 use ashlar_placement::{ClusterMap, DriveState, NodeState};
 use ashlar_types::DriveId;
+use std::time::Duration;
 
 /// Longer than all rules together take.
 const WHOLE_WITHIN_MS: u64 = 400_000;
 /// A cluster counts as whole after so many looks in a row, because moves come in batches.
 const LOOKS: u32 = 3;
+const BACKUP_EVERY_MS: u64 = 25_000;
 const BETWEEN_LOOKS_SECONDS: u64 = 2;
 
 impl World {
     /// Returns the simulated seconds that it took.
     pub(super) fn rest(&mut self) -> Result<f64, Failed> {
         let (began, mut looks, mut last) = (self.cluster.millis(), 0, String::new());
+        let mut backed_up = began;
         while looks < LOOKS {
             self.wait(BETWEEN_LOOKS_SECONDS)?;
             let sample = self.sample()?;
@@ -28,6 +33,7 @@ impl World {
                 continue;
             };
             if self.cluster.millis() > began + WHOLE_WITHIN_MS {
+                self.note_repairs()?;
                 return Err(Failed(format!("the cluster does not get whole: {problem}")));
             }
             if problem != last {
@@ -37,15 +43,45 @@ impl World {
             self.finish_drains(&map)?;
             self.remove_what_is_gone(&map)?;
             self.follow_advice(&sample)?;
+            // Once there are backups, old copies wait for the next one.
+            if map.closed_profiles().next().is_some()
+                && !self.backups.is_empty()
+                && self.cluster.millis() > backed_up + BACKUP_EVERY_MS
+            {
+                self.back_up()?;
+                backed_up = self.cluster.millis();
+            }
         }
         self.check_readable("when the cluster is whole")?;
+        self.check_new_buckets()?;
         Ok((self.cluster.millis() - began) as f64 / 1000.0)
+    }
+
+    /// Adds the first repair rows of each group to the trace, with their chunks and placement groups.
+    fn note_repairs(&mut self) -> Result<(), Failed> {
+        let Some(machine) = self.members.keys().next().copied() else { return Ok(()) };
+        let trace = self.cluster.shared.trace.clone();
+        self.on(machine, async move |node| {
+            let deadline = Duration::from_secs(5);
+            for group in node.gateway.bucket_groups() {
+                let rows =
+                    node.metadata.ask(group, ask::RepairsByReason { after: None, limit: 10 }, deadline).await;
+                for (reason, RepairRow { slot, bucket, key, owner }) in rows.unwrap_or_default() {
+                    let question = ask::Chunk { bucket, key, owner, chunk: slot.chunk };
+                    let chunk = node.metadata.ask(group, question, deadline).await;
+                    let pg = node.map.borrow().pgs.get(&slot.pg).cloned();
+                    trace.event(format_args!(
+                        "repair in group {group}: {reason:?} {slot:?} of {chunk:?} in {pg:?}"
+                    ));
+                }
+            }
+        })
     }
 
     fn problem(&self, sample: &Sample, map: &ClusterMap) -> Option<String> {
         let is_alone = self.members.len() == 1;
         // Data cannot survive the loss of a node unless there are three, each with a third of the shards.
-        let share = map.profiles.values().map(|profile| usize::from(profile.slots()).div_ceil(3)).max()?;
+        let share = map.live_profiles().map(|(_, profile)| usize::from(profile.slots()).div_ceil(3)).max()?;
         let drives = |machine: &usize| self.drives.values().filter(|(holder, _)| holder == machine).count();
         let can_be_safe =
             is_alone || self.members.keys().filter(|machine| drives(machine) >= share).count() >= 3;
@@ -70,6 +106,9 @@ impl World {
         let problems = [
             (!sample.truth.is_whole, "shards are missing"),
             (is_moving, "slots are moving"),
+            (map.closed_profiles().next().is_some(), "a profile is not retired"),
+            (has_unopened_replica(sample, map), "a replica belongs to no open group"),
+            (has_few_slots(map), "drives have too few slots"),
             (
                 !self.draining.is_empty() || !self.pulled.is_empty() || !self.lost_nodes.is_empty(),
                 "work is left",
@@ -147,7 +186,7 @@ impl World {
                 is_refused = true;
             }
         }
-        let slots = map.profiles.values().map(|profile| usize::from(profile.slots())).max().unwrap_or(0);
+        let slots = map.live_profiles().map(|(_, profile)| usize::from(profile.slots())).max().unwrap_or(0);
         let usable = self.drives.keys().filter(|drive| !map.is_leaving(**drive)).count();
         if usable < slots && (is_refused || !self.draining.is_empty()) {
             let machine = self.any()?;
@@ -189,4 +228,9 @@ impl World {
         }
         Ok(())
     }
+}
+
+fn has_few_slots(map: &ClusterMap) -> bool {
+    let standard = map.pgs.values().filter(|pg| Some(pg.profile) == map.default_profile);
+    standard.map(|pg| pg.slots.len()).sum::<usize>() < 49 * map.placeable().count()
 }

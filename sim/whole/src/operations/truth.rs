@@ -4,7 +4,10 @@
 //! few seconds to learn of a failure, so a claim may be as high as the best truth of the last `LAG_MS`.
 
 use super::objects::key;
-use ashlar_catalog::query::{Answer, ContentWanted, Query, VersionAnswer};
+use ashlar_catalog::{
+    query::{Answer, ContentWanted, Query, VersionAnswer},
+    ranges::{RangeAnswer, RangeQuery},
+};
 use ashlar_metadata::node::{Condition, GroupStatus, Role};
 use ashlar_node::{
     compose::running::Running,
@@ -34,8 +37,9 @@ pub(super) struct Sample {
     /// The shards of the objects on devices that work.
     pub(super) held: BTreeSet<(ShardId, DriveId)>,
     nodes: BTreeMap<DriveId, NodeId>,
-    /// From the newest leader of the bucket's group, with its incarnation and term.
-    manifests: Option<(Tenure, BTreeMap<u64, Manifest>)>,
+    /// From the newest leader of each group of the bucket, with its incarnation and term.
+    manifests: BTreeMap<GroupId, (Tenure, BTreeMap<u64, Manifest>)>,
+    is_split: bool,
     pub(super) truth: Truth,
     /// A node that starts answers its peers shortly before it can be sampled.
     pub(super) is_any_starting: bool,
@@ -58,6 +62,9 @@ pub(super) struct Truth {
     pub(super) nodes: i32,
     /// Of metadata groups, in nodes.
     pub(super) groups: i32,
+    /// The same two in racks.
+    pub(super) racks: i32,
+    pub(super) group_racks: i32,
     /// Every object has all its shards.
     pub(super) is_whole: bool,
 }
@@ -85,19 +92,31 @@ impl Sample {
             self.nodes.insert(drive, node);
         }
         let replicas = running.metadata_node.status();
-        if let Some(bucket) = bucket
-            && let Some(leader) =
-                replicas.iter().find(|is| is.group == bucket.group && is.role == Role::Leader)
-            && let tenure = (newest_incarnation(leader), leader.term)
-            && self.manifests.as_ref().is_none_or(|(known, _)| *known < tenure)
-        {
-            let manifest = |object: &u64| Some((*object, manifest(running, &map, bucket, *object)?));
-            self.manifests = Some((tenure, objects.keys().filter_map(manifest).collect()));
+        let leaders = replicas.iter().filter(|is| is.role == Role::Leader);
+        for (leader, bucket) in leaders.filter_map(|leader| Some((leader, bucket?))) {
+            let (group, tenure) = (leader.group, (newest_incarnation(leader), leader.term));
+            let has_share = has_share(running, group, bucket);
+            self.is_split |= has_share;
+            if (has_share || group == bucket.group)
+                && self.manifests.get(&group).is_none_or(|(known, _)| *known < tenure)
+            {
+                let manifest =
+                    |object: &u64| Some((*object, manifest(running, &map, (group, bucket), *object)?));
+                self.manifests.insert(group, (tenure, objects.keys().filter_map(manifest).collect()));
+            }
         }
         self.replicas.extend(replicas);
         if self.map.as_ref().is_none_or(|known| known.epoch < map.epoch) {
             self.map = Some(map);
         }
+    }
+
+    /// The chunk that each object has now; re-striping and restores change it.
+    pub(super) fn chunks(&self) -> impl Iterator<Item = (u64, ChunkId)> {
+        self.manifests
+            .values()
+            .flat_map(|(_, manifests)| manifests)
+            .map(|(object, manifest)| (*object, manifest.id))
     }
 
     /// The nodes that have a working replica of the group.
@@ -115,13 +134,18 @@ impl Sample {
         slots.filter_map(|(drive, slot)| drive.filter(|drive| has(slot, drive))).collect()
     }
 
-    fn group_margin(&self, group: GroupId) -> i32 {
+    fn rack(&self, node: NodeId) -> Option<&str> {
+        Some(&self.map.as_ref()?.nodes.get(&node)?.labels.rack)
+    }
+
+    /// In the places that the nodes are mapped to.
+    fn group_margin<T: Ord>(&self, group: GroupId, place: impl Fn(NodeId) -> T) -> i32 {
         let replicas = || self.replicas.iter().filter(move |is| is.group == group && has_data(is));
         let newest = replicas().max_by_key(|is| (newest_incarnation(is), is.term, is.last_log));
         let Some(voters) = newest.map(|is| &is.voters) else { return -1 };
         let works = |voter: &&ReplicaId| replicas().any(|is| is.replica == **voter);
-        let nodes: Vec<NodeId> = voters.iter().filter(works).map(|voter| voter.node).collect();
-        survived(&nodes, voters.len() / 2 + 1)
+        let places: Vec<T> = voters.iter().filter(works).map(|voter| place(voter.node)).collect();
+        survived(&places, voters.len() / 2 + 1)
     }
 }
 
@@ -134,10 +158,21 @@ fn newest_incarnation(replica: &GroupStatus) -> u32 {
     replica.voters.iter().map(|voter| voter.incarnation.0).max().unwrap_or_default()
 }
 
-fn manifest(running: &Running, map: &ClusterMap, bucket: &BucketInfo, object: u64) -> Option<Manifest> {
+fn has_share(running: &Running, group: GroupId, bucket: &BucketInfo) -> bool {
+    let query = Query::Ranges { query: RangeQuery::Share(bucket.id) };
+    let answer = running.metadata_node.tables(group).and_then(|tables| tables.query(&query).ok());
+    matches!(answer, Some(Answer::Ranges(RangeAnswer::Share(state))) if state.share.is_some())
+}
+
+fn manifest(
+    running: &Running,
+    map: &ClusterMap,
+    (group, bucket): (GroupId, &BucketInfo),
+    object: u64,
+) -> Option<Manifest> {
     let query =
         Query::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
-    let Answer::Version(answer) = running.metadata_node.tables(bucket.group)?.query(&query).ok()? else {
+    let Answer::Version(answer) = running.metadata_node.tables(group)?.query(&query).ok()? else {
         return None;
     };
     let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
@@ -163,6 +198,7 @@ pub(super) struct Oracle {
     /// Kept while the group has no leader.
     manifests: BTreeMap<u64, Manifest>,
     recent: VecDeque<(u64, Truth)>,
+    pub(super) maps: super::profiles::Seen,
     /// Claims that were made while a node started. They are judged with the next sample.
     deferred: Vec<(NodeId, Verdict)>,
     /// Shards that must stay, because a restore is not confirmed yet.
@@ -177,17 +213,28 @@ impl Oracle {
         sample: &mut Sample,
         expected: &BTreeSet<u64>,
     ) -> Result<(), String> {
-        if let Some((_, manifests)) = sample.manifests.take() {
-            self.manifests = manifests;
+        if !sample.manifests.is_empty() {
+            let manifests: BTreeMap<_, _> =
+                std::mem::take(&mut sample.manifests).into_values().flat_map(|(_, found)| found).collect();
+            let used = expected.iter().filter_map(|object| Some(manifests.get(object)?.chunk.pg)).collect();
+            sample.map.iter().try_for_each(|map| self.maps.check(map, &used))?;
+            // Keys that are moving, or whose group has no leader, keep their last manifest.
+            self.manifests.retain(|_, _| sample.is_split);
+            self.manifests.extend(manifests);
         }
-        let groups = sample.map.iter().flat_map(|map| map.groups.keys());
-        let groups = groups.map(|group| sample.group_margin(*group)).min().unwrap_or(-1);
-        let mut truth = Truth { drives: i32::MAX, nodes: i32::MAX, groups, is_whole: true };
+        let all = || sample.map.iter().flat_map(|map| map.groups.keys());
+        let groups = all().map(|group| sample.group_margin(*group, |node| node)).min().unwrap_or(-1);
+        let group_racks =
+            all().map(|group| sample.group_margin(*group, |node| sample.rack(node))).min().unwrap_or(-1);
+        let mut truth =
+            Truth { drives: i32::MAX, nodes: i32::MAX, racks: i32::MAX, groups, group_racks, is_whole: true };
         for manifest in expected.iter().filter_map(|object| self.manifests.get(object)) {
             let drives = sample.found(manifest);
             let nodes: Vec<_> = drives.iter().map(|drive| sample.nodes.get(drive)).collect();
             truth.drives = truth.drives.min(survived(&drives, manifest.k));
             truth.nodes = truth.nodes.min(survived(&nodes, manifest.k));
+            let racks: Vec<_> = nodes.iter().map(|node| sample.rack(*(*node)?)).collect();
+            truth.racks = truth.racks.min(survived(&racks, manifest.k));
             truth.is_whole &= drives.len() == manifest.chunk.slots.len();
         }
         sample.truth = truth;
@@ -223,6 +270,8 @@ impl Oracle {
         // Reports of shards and of replicas arrive separately, so each may be late by itself.
         let was_true = if claim.domain == FailureDomain::Drive {
             lately(&|truth| truth.drives >= claimed)
+        } else if claim.domain == FailureDomain::Rack {
+            lately(&|truth| truth.racks >= claimed) && lately(&|truth| truth.group_racks >= claimed)
         } else {
             lately(&|truth| truth.nodes >= claimed) && lately(&|truth| truth.groups >= claimed)
         };

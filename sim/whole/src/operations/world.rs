@@ -1,6 +1,7 @@
 //! The state of a run with an operator, and the passing of time, during which all claims are checked.
 
 use super::{
+    groups::Added,
     objects::Objects,
     truth::{Oracle, Sample},
 };
@@ -44,6 +45,7 @@ pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) seed: Seed,
     pub(super) objects: Objects,
+    pub(super) added: Added,
     pub(super) oracle: Oracle,
     /// Machines that have joined and are neither lost nor removed.
     pub(super) members: BTreeMap<usize, NodeId>,
@@ -58,6 +60,8 @@ pub(super) struct World {
     pub(super) draining: Vec<Retired>,
     /// The objects in each backup.
     pub(super) backups: Vec<BTreeSet<u64>>,
+    pub(super) has_restriped: bool,
+    pub(super) first_complete_backup: usize,
     sampled_ms: u64,
     is_any_starting: bool,
 }
@@ -68,6 +72,7 @@ impl World {
             cluster,
             seed,
             objects: Objects::default(),
+            added: Added::default(),
             oracle: Oracle::default(),
             members: BTreeMap::new(),
             joined: 0,
@@ -78,6 +83,8 @@ impl World {
             lost_nodes: Vec::new(),
             draining: Vec::new(),
             backups: Vec::new(),
+            has_restriped: false,
+            first_complete_backup: 0,
             sampled_ms: 0,
             is_any_starting: false,
         }
@@ -128,7 +135,11 @@ impl World {
     }
 
     pub(super) fn wait(&mut self, seconds: u64) -> Result<(), Failed> {
-        let end = self.cluster.millis() + seconds * 1000;
+        self.tick_for(seconds * 1000)
+    }
+
+    pub(super) fn tick_for(&mut self, millis: u64) -> Result<(), Failed> {
+        let end = self.cluster.millis() + millis;
         while self.cluster.millis() < end {
             self.tick()?;
         }
@@ -145,6 +156,18 @@ impl World {
 
     /// Compares what every node claims now with the truth.
     pub(super) fn sample(&mut self) -> Result<Sample, Failed> {
+        let mut sample = self.look()?;
+        // The drives were asked for the chunks that the objects had before.
+        while self.objects.follow(sample.chunks()) {
+            sample = self.look()?;
+        }
+        sample.is_any_starting = self.is_any_starting;
+        self.added.check(&sample).map_err(Failed)?;
+        self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
+        Ok(sample)
+    }
+
+    fn look(&mut self) -> Result<Sample, Failed> {
         let (up, sample) = (self.up(), Arc::new(Mutex::new(Sample::default())));
         let (objects, plugged): (_, BTreeSet<DriveId>) =
             (Arc::new(self.objects.chunks()), self.drives.keys().copied().collect());
@@ -159,10 +182,7 @@ impl World {
             return Err(Failed("a node that runs does not answer".into()));
         }
         self.sampled_ms = self.cluster.millis();
-        let mut sample = std::mem::take(&mut *lock(&sample));
-        sample.is_any_starting = self.is_any_starting;
-        self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
-        Ok(sample)
+        Ok(std::mem::take(&mut *lock(&sample)))
     }
 
     /// Runs a call in the process of a machine.
