@@ -7,6 +7,9 @@
 use ashlar_sim::{Settings, run, soak::Soak, world::trace::Echo};
 use std::{path::PathBuf, process::ExitCode, str::FromStr, time::Duration};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulated, before a run settles.
 const MINUTES: u64 = 3;
 

@@ -18,7 +18,12 @@ fn compiles(folder: &str, debug_assertions: &str, line: &str) -> bool {
 
 #[test]
 fn without_debug_assertions_nothing_can_be_planted() {
-    for (folder, bug) in [("catalog", "VoteNotSynced"), ("storage", "NoFlush"), ("datapath", "AckAtK")] {
+    for (folder, bug) in [
+        ("catalog", "VoteNotSynced"),
+        ("storage", "NoFlush"),
+        ("datapath", "AckAtK"),
+        ("placement", "UnlabelledJoins"),
+    ] {
         assert!(compiles(folder, "on", "use planted::plant;"), "{folder}");
         assert!(!compiles(folder, "off", "use planted::plant;"), "{folder}");
         let is_constant = format!("const _: () = assert!(!planted::planted(planted::Plant::{bug}));");
@@ -30,6 +35,8 @@ fn without_debug_assertions_nothing_can_be_planted() {
 fn no_profile_turns_debug_assertions_on() {
     for file in ["Cargo.toml", ".cargo/config.toml"] {
         let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)).unwrap();
-        assert!(!text.contains("debug-assertions"), "{file}");
+        for line in text.lines().filter(|line| line.contains("debug-assertions")) {
+            assert_eq!(line, "debug-assertions = false", "{file}");
+        }
     }
 }

@@ -187,6 +187,7 @@ impl Caller {
                     MetadataError::Ambiguous { .. }
                     | MetadataError::Failed(_)
                     | MetadataError::NoSuchBucket
+                    | MetadataError::NotOwner
                     | MetadataError::WrongAnswer,
                 ) => maybe_done = true,
             }

@@ -112,6 +112,10 @@ impl Books {
 
     async fn walk(&self, running: &Running) {
         let map = running.map.borrow().clone();
+        self.found().wrong.extend(map.closed_profiles().map(|id| format!("profile {id} is not retired")));
+        if let Err(error) = Box::pin(crate::ranges::check_owners(running)).await {
+            self.found().wrong.push(error.to_string());
+        }
         for group in map.groups.keys().filter(|group| **group != GroupId::SYSTEM) {
             if let Err(error) = self.walk_group(running, &map, *group).await {
                 self.found().wrong.push(format!("group {group}: {error}"));

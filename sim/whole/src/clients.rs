@@ -111,6 +111,16 @@ impl Clients {
         }
     }
 
+    pub fn bucket(&self, name: &str) -> Option<Arc<BucketInfo>> {
+        let plan = self.0.plan();
+        plan.buckets
+            .iter()
+            .chain(&plan.aside)
+            .chain(&plan.ending)
+            .find(|bucket| bucket.name.as_str() == name)
+            .cloned()
+    }
+
     /// The bucket without versions.
     pub fn plain(&self) -> Option<Arc<BucketInfo>> {
         self.0.plan().buckets.first().cloned()
@@ -119,6 +129,10 @@ impl Clients {
     /// Lets clients begin, or makes them pause.
     pub fn set_open(&self, open: bool) {
         self.0.is_open.store(open, Ordering::SeqCst);
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.0.is_open()
     }
 
     pub fn done(&self) -> u64 {

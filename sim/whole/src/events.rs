@@ -34,7 +34,7 @@ const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 type Versions = BTreeMap<String, Vec<String>>;
 
 /// Runs a seed. Blocks; one run a process.
-pub fn run(seed: u64, outage: Duration, echo: Echo) -> Report {
+pub fn run(seed: u64, outage: Duration, moves_ranges: bool, echo: Echo) -> Report {
     let mut random = Seed::new(seed);
     let settings = Settings {
         machines: 3,
@@ -44,7 +44,7 @@ pub fn run(seed: u64, outage: Duration, echo: Echo) -> Report {
         clients_per_machine: 0,
         ..Settings::of(seed, 1)
     };
-    let shared = Arc::new(Shared::new(settings, random.fork(), echo));
+    let shared = Arc::new(Shared::new(settings.moving_ranges(moves_ranges), random.fork(), echo));
     let writers = Arc::clone(shared.writers.get_or_init(Arc::default));
     let mut cluster = Cluster::new(Arc::clone(&shared), &mut random);
     let mut trials = Trials::new(random.fork(), random.fork());

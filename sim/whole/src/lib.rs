@@ -9,6 +9,7 @@ compile_error!("the simulation repeats nothing without `--cfg tokio_unstable`: s
 
 pub mod books;
 pub mod buckets;
+mod changes;
 pub mod clients;
 pub mod cluster;
 pub mod content;
@@ -16,14 +17,18 @@ pub mod events;
 pub mod losses;
 pub mod machine;
 pub mod mounts;
+mod objects;
 pub mod operations;
 mod orders;
+mod ranges;
 pub mod run;
 pub mod site;
 pub mod sites;
+pub mod slices;
 pub mod soak;
 pub mod trials;
 pub mod writers;
 
 pub use machine::shared::Settings;
+pub use ranges::versions_moved;
 pub use run::{Report, run};

@@ -29,7 +29,6 @@ use ashlar_node::{
     compose::running::Running,
     restore::{Home, Present, restore},
 };
-use ashlar_placement::Labels;
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors, sync::lock};
 use ashlar_sim::world::{
@@ -324,6 +323,17 @@ impl Machine {
         }
         owned.extend(self.shared.clients.start(self.index, &running));
         owned.extend(self.shared.writers.get().map(|writers| writers.start(&running)));
+        if self.shared.settings.moves_ranges {
+            let (shared, trace) = (Arc::clone(&self.shared), self.shared.trace.clone());
+            // The books of a run with clients need a cluster at rest.
+            let is_on = move || {
+                shared.operator.is_ready()
+                    && (shared.settings.clients_per_machine == 0 || shared.clients.is_open())
+            };
+            owned.push(
+                env.tasks.spawn("ranges", crate::ranges::keep_moving(Arc::clone(&running), trace, is_on)),
+            );
+        }
         if let Some(site) = &self.shared.site {
             owned.extend(site.start(&running, self.address.ip()).await?);
         }
@@ -358,7 +368,7 @@ impl Machine {
             metrics_listen: None,
             website: None,
             console: None,
-            labels: Labels::default(),
+            labels: self.shared.settings.labels(self.index),
             key_file: None,
             vault: Default::default(),
             memory_limit: MEMORY,

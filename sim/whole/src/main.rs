@@ -2,18 +2,26 @@
 //! ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]       one seed with an operator
 //! ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]               events, with a target down for so long
 //! ashlar-sim-whole SEED --sites [--quiet] [--log]                        two clusters: replication and import
+//! ashlar-sim-whole SEED --slices NAME [--quiet] [--log]                  a fixed case about moving slices
 //! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
 //! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]   many, a process each
 //! ```
+//! `--growth`, with or without `--operator`: the cluster has racks, and its layout changes during the run.
+//! `--ranges`, except with `--slices`: the key ranges of all buckets keep moving between groups.
+//! `--nodes N`, with `soak`: only the seeds whose cluster begins with so many nodes.
 
 use ashlar_sim::world::trace::Echo;
 use ashlar_sim_whole::{
     Settings, events,
     operations::{self, Plan},
-    run, sites,
+    run, sites, slices,
     soak::soak,
+    versions_moved,
 };
 use std::{path::PathBuf, process::ExitCode, time::Duration};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Times of trouble in a run.
 const ROUNDS: usize = 3;
@@ -49,11 +57,13 @@ fn main() -> ExitCode {
     let done = if args.0.first().is_some_and(|first| first == "soak") { many(&args) } else { one(&args) };
     done.unwrap_or_else(|| {
         eprintln!(
-            "ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]\n\
-             ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]\n\
+            "ashlar-sim-whole SEED [ROUNDS] [--growth] [--quiet] [--log] [--plant BUG]\n\
+             ashlar-sim-whole SEED --operator [--growth | --case NAME] [--quiet] [--log]\n\
              ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]\n\
              ashlar-sim-whole SEED --sites [--quiet] [--log]\n\
-             ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]"
+             ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--growth] [--nodes N] [--jobs J] [--ledger FILE]\n\
+             Each also takes --ranges.\n\
+             ashlar-sim-whole SEED --slices NAME [--quiet] [--log]"
         );
         ExitCode::from(2)
     })
@@ -67,46 +77,81 @@ fn one(args: &Args) -> Option<ExitCode> {
         tracing_subscriber::fmt().with_max_level(level).with_writer(std::io::stderr).init();
     }
     let echo = if args.has("--quiet") { Echo::Quiet } else { Echo::StandardError };
-    let mut settings = Settings::of(seed, args.rounds(1));
+    let is_growing = args.has("--growth");
+    let mut settings = if is_growing { Settings::growing } else { Settings::of }(seed, args.rounds(1));
     if let Some(name) = args.of("--plant") {
         plant(name)?;
         settings.whole_within = PLANTED_WHOLE_WITHIN;
     }
-    let report = match args.of("--case") {
-        Some(name) => operations::run(seed, &Plan::case(name)?, echo),
+    let ranges = args.has("--ranges");
+    let operate = |plan: Plan| operations::run(seed, &plan.moving_ranges(ranges), echo);
+    let mut report = match args.of("--case") {
+        Some(name) => operate(Plan::case(name)?),
         None if args.has("--events") => {
-            events::run(seed, Duration::from_secs(args.of("--events")?.parse().ok()?), echo)
+            events::run(seed, Duration::from_secs(args.of("--events")?.parse().ok()?), ranges, echo)
         }
-        None if args.has("--sites") => sites::run(seed, echo),
-        None if args.has("--operator") => operations::run(seed, &Plan::random(seed), echo),
-        None => run(seed, settings, echo),
+        None if args.has("--slices") => {
+            slices::run(seed, slices::CASES.iter().find(|case| Some(case.name) == args.of("--slices"))?, echo)
+        }
+        None if args.has("--sites") => sites::run(seed, ranges, echo),
+        None if args.has("--operator") && is_growing => operate(Plan::growing(seed)),
+        None if args.has("--operator") => operate(Plan::random(seed)),
+        None => run(seed, settings.moving_ranges(ranges), echo),
     };
+    report.trials.extend(ranges.then(|| ("moved_versions".to_owned(), versions_moved())));
     println!("{}", serde_json::to_string(&report).expect("a report is plain data"));
     Some(if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 #[allow(clippy::print_stdout, reason = "the sums are what it is for")]
 fn many(args: &Args) -> Option<ExitCode> {
-    let seeds = args.number(0)?..=args.number(1)?;
+    let nodes: Option<usize> =
+        if args.has("--nodes") { Some(args.of("--nodes")?.parse().ok()?) } else { None };
+    let seeds = (args.number(0)?..=args.number(1)?)
+        .filter(|seed| nodes.is_none_or(|nodes| founders(args, *seed) == nodes));
     let jobs = args.of("--jobs").and_then(|jobs| jobs.parse().ok()).unwrap_or(JOBS);
     let ledger = args.of("--ledger").map(PathBuf::from);
     let program = std::env::current_exe().ok()?;
     let kind = if args.has("--operator") { "--operator".to_owned() } else { args.rounds(2).to_string() };
-    let sums = soak(&program, seeds, &[&kind], jobs, ledger.as_ref()).ok()?;
+    let words: Vec<&str> = [kind.as_str()]
+        .into_iter()
+        .chain(["--growth", "--ranges"].into_iter().filter(|flag| args.has(flag)))
+        .collect();
+    let sums = soak(&program, seeds, &words, jobs, ledger.as_ref()).ok()?;
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));
-    Some(if sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Some(if sums.seeds > 0 && sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn founders(args: &Args, seed: u64) -> usize {
+    match (args.has("--operator"), args.has("--growth")) {
+        (true, true) => Plan::growing(seed).founders(),
+        (true, false) => Plan::random(seed).founders(),
+        (false, true) => Settings::growing(seed, ROUNDS).founders,
+        (false, false) => Settings::of(seed, ROUNDS).founders,
+    }
 }
 
 /// Plants the bug of that name, or none for `none`. Returns `None` for an unknown name.
 #[cfg(debug_assertions)]
 #[allow(clippy::print_stderr, reason = "the usage goes there")]
 fn plant(name: &str) -> Option<()> {
+    use ashlar_catalog::ranges::planted as ranges;
     use ashlar_datapath::planted::{Plant, plant};
+    use ashlar_placement::planted as growth;
     let bug = Plant::ALL.into_iter().find(|plant| format!("{plant:?}") == name);
-    if bug.is_none() && name != "none" {
-        eprintln!("--plant takes one of {:?}, or none", Plant::ALL);
+    let of_growth = growth::Plant::ALL.iter().copied().find(|plant| format!("{plant:?}") == name);
+    let of_ranges = ranges::Plant::ALL.iter().copied().find(|plant| format!("{plant:?}") == name);
+    if bug.is_none() && of_growth.is_none() && of_ranges.is_none() && name != "none" {
+        eprintln!(
+            "--plant takes one of {:?}, {:?} or {:?}, or none",
+            Plant::ALL,
+            growth::Plant::ALL,
+            ranges::Plant::ALL
+        );
         return None;
     }
+    growth::plant(of_growth);
+    ranges::plant(of_ranges);
     plant(bug);
     Some(())
 }

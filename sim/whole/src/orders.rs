@@ -1,6 +1,10 @@
 //! Steps a cluster while one of its nodes works, or until a condition holds.
 
-use crate::{cluster::Cluster, machine::Failure, trials::Trials};
+use crate::{
+    cluster::Cluster,
+    machine::{Failure, Machine},
+    trials::Trials,
+};
 use ashlar_node::compose::running::Running;
 use ashlar_runtime::sync::lock;
 use std::{
@@ -30,16 +34,25 @@ pub(crate) fn on_a_node<T: Send + 'static, F: Future<Output = Result<T, Failure>
     trials: &mut Trials,
     work: impl FnOnce(Arc<Running>) -> F + Send + 'static,
 ) -> Result<T, Failure> {
-    let result = Arc::new(Mutex::new(None));
-    let set = Arc::clone(&result);
     let machine =
         cluster.machines.iter().find(|machine| machine.running().is_some()).ok_or("no machine runs")?;
+    let result = order(machine, work);
+    wait(cluster, trials, STEP, || lock(&result).is_some())?;
+    lock(&result).take().ok_or("a node does not answer")?
+}
+
+/// Starts work in the process of a machine, and returns the place of its result.
+pub(crate) fn order<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    machine: &Machine,
+    work: impl FnOnce(Arc<Running>) -> F + Send + 'static,
+) -> Arc<Mutex<Option<T>>> {
+    let result = Arc::new(Mutex::new(None));
+    let set = Arc::clone(&result);
     machine.order(Box::new(move |node| {
         Box::pin(async move {
             let done = work(node).await;
             *lock(&set) = Some(done);
         })
     }));
-    wait(cluster, trials, STEP, || lock(&result).is_some())?;
-    lock(&result).take().ok_or("a node does not answer")?
+    result
 }

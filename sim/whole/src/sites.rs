@@ -53,7 +53,7 @@ struct Run {
 }
 
 /// Runs a seed. Blocks; one run a process.
-pub fn run(seed: u64, echo: Echo) -> Report {
+pub fn run(seed: u64, moves_ranges: bool, echo: Echo) -> Report {
     let mut random = Seed::new(seed);
     let settings = Settings {
         machines: 3,
@@ -76,7 +76,7 @@ pub fn run(seed: u64, echo: Echo) -> Report {
     let [first, second] = sites.clone().map(|site| Shared {
         writers: Arc::clone(&site.writers).into(),
         site: Some(site),
-        ..Shared::new(settings.clone(), random.fork(), echo)
+        ..Shared::new(settings.clone().moving_ranges(moves_ranges), random.fork(), echo)
     });
     let second = Shared { time: first.time.clone(), trace: first.trace.clone(), ..second };
     let mut cluster = Cluster::new(Arc::new(first), &mut random);

@@ -7,7 +7,6 @@ use std::{
     collections::BTreeMap,
     fs::OpenOptions,
     io::{self, Write as _},
-    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::Mutex,
@@ -31,7 +30,7 @@ pub struct Sums {
 /// Runs seeds with the program that runs one, with `args` after the seed; lines go to the ledger as they come.
 pub fn soak(
     program: &Path,
-    seeds: RangeInclusive<u64>,
+    seeds: impl Iterator<Item = u64> + Send,
     args: &[&str],
     jobs: usize,
     ledger: Option<&PathBuf>,

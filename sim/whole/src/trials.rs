@@ -1,6 +1,6 @@
 //! What befalls the machines and their drives: when, whom and for how long follows from the seed.
 
-use crate::{cluster::Cluster, losses::Loss};
+use crate::{changes, cluster::Cluster, losses::Loss};
 use ashlar_sim::world::{Seed, cluster::Panicked};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -43,6 +43,7 @@ const PASSING: [(Passing, &str); 6] = [
 /// How long clients call in a round.
 const ROUND: Duration = Duration::from_secs(25);
 const AT_ONCE: usize = 2;
+const CHANGE_EVERY_MS: u64 = 7_000;
 /// A wrong clock is so far off: many days of a lifecycle rule.
 const JUMP_MS: i64 = 3_600_000;
 
@@ -80,6 +81,12 @@ impl Trials {
             if now >= next && self.active.len() < AT_ONCE {
                 next = now + self.seed.between(1_500, 8_000);
                 self.strike(cluster);
+            }
+            if cluster.shared.settings.racks > 0
+                && now.is_multiple_of(CHANGE_EVERY_MS)
+                && let Some(name) = changes::order(cluster, &mut self.seed)
+            {
+                *self.counts.entry(name).or_default() += 1;
             }
             let over: Vec<_> = self.active.extract_if(.., |(until, _)| *until <= now).collect();
             over.into_iter().for_each(|(_, undo)| undo_one(cluster, undo));

@@ -6,11 +6,14 @@ use std::{process::Command, sync::Mutex};
 
 const ONE_ROUND: &[&str] = &["1"];
 /// Bug, kind of run, seed, and a word of what is wrong then.
-const KILLED: [(&str, &[&str], u64, &str); 3] = [
+const KILLED: [(&str, &[&str], u64, &str); 5] = [
     ("AckAtK", ONE_ROUND, 1, "was acknowledged with"),
     ("SharedNames", ONE_ROUND, 1, "does not get whole"),
     // The cluster becomes whole later all the same, so only the oracle of `status` sees the false claim.
     ("MovedUnseen", &["--operator", "--case", "drain-after-replace"], 1, "but shards are missing"),
+    // `seeds.rs` has the other bugs of racks and re-striping.
+    ("ShortCommitExposed", &["--operator", "--case", "slow-drive-in-rack"], 1, "depends on one rack"),
+    ("PgNumbersComeBack", &["--operator", "--case", "restripe-undone"], 1, "with an object in it"),
 ];
 /// What a seed means changes with the product: so many more are tried.
 const MORE: u64 = 4;
@@ -53,7 +56,8 @@ fn planted_bugs_are_caught_by_seeds_that_pass_without() {
                 loop {
                     let bug = next.lock().unwrap().next();
                     let Some((plant, run, seed, word)) = bug else { return };
-                    wrong.lock().unwrap().extend(survives(plant, run, seed, word));
+                    let survivor = survives(plant, run, seed, word);
+                    wrong.lock().unwrap().extend(survivor);
                 }
             });
         }

@@ -3,12 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
 use ashlar_sim_whole::{
-    operations::CASES,
+    operations::{CASES, GROWTH_CASES},
+    slices,
     soak::{run, soak},
 };
 use std::path::Path;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
+const CANCELLED_DRAIN: &str = "--operator --case cancelled-drain-collected --ranges";
 
 #[test]
 fn clusters_survive_every_kind_of_fault() {
@@ -36,7 +38,7 @@ fn clusters_survive_every_kind_of_fault() {
 
 #[test]
 fn every_case_of_an_operator_passes() {
-    for case in CASES {
+    for case in CASES.into_iter().chain(GROWTH_CASES) {
         let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
         assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
     }
@@ -52,6 +54,16 @@ fn seeds_that_found_bugs_pass() {
     }
 }
 
+/// Two slots of a placement group on one drive, a read on a node whose map lacked a new profile, and a margin that
+/// missed the repair rows of a moving slice.
+#[test]
+fn seeds_that_found_bugs_of_growth_pass() {
+    for (seed, kind) in [(12, "--operator"), (40, "2"), (1072, "--operator")] {
+        let report = run(Path::new(PROGRAM), seed, &[kind, "--growth", "--ranges"]).unwrap();
+        assert!(report.violations.is_empty(), "{seed}: {:?}", report.violations);
+    }
+}
+
 #[test]
 fn random_operators_meet_no_false_claim() {
     let sums = soak(Path::new(PROGRAM), 1..=8, &["--operator"], 2, None).unwrap();
@@ -61,6 +73,101 @@ fn random_operators_meet_no_false_claim() {
         sums.bad
     );
     assert!(sums.trials.len() >= 10, "{sums:?}");
+}
+
+#[test]
+fn layouts_change_under_faults_and_random_operators() {
+    for kind in [&["2", "--growth"], &["--operator", "--growth"]] {
+        let sums = soak(Path::new(PROGRAM), 1..=4, kind, 2, None).unwrap();
+        assert!(
+            sums.bad.is_empty(),
+            "repeat with: ashlar-sim-whole SEED {}\n{:#?}",
+            kind.join(" "),
+            sums.bad
+        );
+        assert!(sums.trials.keys().any(|trial| trial.eq_ignore_ascii_case("restripe")), "{sums:?}");
+    }
+}
+
+#[test]
+fn ranges_move_in_every_kind_of_run() {
+    for kind in ["1", "1 --growth", "--operator", "--operator --case two-restores", "--events 60", "--sites"]
+    {
+        let arguments: Vec<&str> = kind.split(' ').chain(["--ranges"]).collect();
+        let report = run(Path::new(PROGRAM), 1, &arguments).unwrap();
+        assert!(report.violations.is_empty() && report.trials["moved_versions"] > 0, "{kind}: {report:?}");
+    }
+}
+
+#[test]
+fn every_case_of_moving_slices_passes() {
+    let cases = slices::CASES.iter().map(|case| format!("--slices {}", case.name));
+    for case in cases.chain([CANCELLED_DRAIN.to_owned()]) {
+        let report = run(Path::new(PROGRAM), 1, &Vec::from_iter(case.split(' '))).unwrap();
+        assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
+    }
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn planted_bugs_of_moving_slices_are_caught() {
+    use ashlar_catalog::ranges::planted::Plant;
+    for plant in Plant::ALL {
+        let (case, word) = match plant {
+            Plant::WriteWithoutOwner => ("--slices stale-routes", "a write is lost"),
+            Plant::ReadWithoutOwner => ("--slices stale-routes", "a read misses"),
+            Plant::NotOwnerFreesBlobs => ("--slices stale-routes", "redirected write"),
+            Plant::DropMakesGarbage => ("--slices stale-routes", "moved object"),
+            Plant::ListingEndsWithRange | Plant::CountersStayBehind => ("--slices listing", "misses keys"),
+            Plant::SequenceStaysBehind => ("--slices listing", "out of order"),
+            Plant::WholeQuotaEverywhere => ("--slices quota", "not exact"),
+            Plant::ForeignHoldsIgnored => ("--slices slow-download", "breaks off"),
+            Plant::DeleteChecksHomeOnly => ("--slices delete-bucket", "with an object"),
+            Plant::DeletedKeysSentAgain => ("--slices delete-objects", "repeated"),
+            Plant::DueNotRebuilt => ("--slices lifecycle", "expired versions remain"),
+            Plant::PendingTimeLost => ("--slices recovery-point", "oldest pending"),
+            Plant::MovesUnnoticed => ("--slices scan", "misses a key"),
+            Plant::RecoveredShareServes => ("--slices recovered-source", "has left it"),
+            Plant::OlderClaimWins => ("--slices recovered-source", "overwritten value"),
+            Plant::ClockStaysBehind => ("--slices skewed-clocks", "no later time"),
+            Plant::OwnerBeforeOutcome => ("--slices late-retry", "another outcome"),
+            Plant::LateTakeApplied => ("--slices late-take", "whose owners are"),
+            Plant::ForeignEpochAccepted => ("--slices late-commit", "deleted shards"),
+            Plant::SettingsStayBehind => ("--slices late-settings", "stops applying"),
+            Plant::EventsOvertake => ("--events 60 --ranges", "has the versions"),
+            Plant::OldCopiesIgnored => (CANCELLED_DRAIN, "shards are missing"),
+        };
+        let arguments = format!("{case} --plant {plant:?}");
+        let found = run(Path::new(PROGRAM), 1, &Vec::from_iter(arguments.split(' '))).unwrap().violations;
+        assert!(found.iter().any(|violation| violation.contains(word)), "{arguments}: {found:?}");
+    }
+}
+
+#[test]
+fn planted_bugs_of_growth_are_caught() {
+    for (plant, case, word) in [
+        ("VotersIgnoreRacks", "racks", "keeps the majority"),
+        ("UnlabelledJoins", "rack-outage", "without a label"),
+        ("LevelClaimedEarly", "racks", "the margin is lower"),
+        ("SilentRackRebuilt", "rack-outage", "silent rack"),
+        ("ShortCommitExposed", "slow-drive-in-rack", "depends on one rack"),
+        ("HandoffLeavesRack", "slow-drive-in-rack", "depends on one rack"),
+        ("SealedProfileAccepted", "restripe-past-upload", "stored in a retired profile"),
+        ("RetiredUnseen", "less-parity", "with an object in it"),
+        ("PgNumbersComeBack", "restripe-undone", "with an object in it"),
+        ("OldCopiesNotKept", "restripe-restored", "unreadable"),
+        ("VotersByStandard", "less-parity", "has shrunk"),
+        ("GroupOpenedEarly", "new-voter-lost", "opened without its voter"),
+        ("GroupNumbersComeBack", "groups-restored", "were not searched"),
+        ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
+    ] {
+        let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case, "--plant", plant]).unwrap();
+        assert!(
+            report.violations.iter().any(|found| found.contains(word)),
+            "{plant}: {:?}",
+            report.violations
+        );
+    }
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub struct Operator {
 
 #[derive(Clone)]
 enum Join {
-    Asks { rpc: String, drives: Vec<DriveUuid> },
+    Asks { rpc: String, labels: Labels, drives: Vec<DriveUuid> },
     Joined { node: NodeId, drives: Vec<(DriveUuid, DriveId)>, map: Box<ClusterMap> },
 }
 
@@ -65,10 +65,13 @@ impl Operator {
         let rpc = machine.address.to_string();
         let uuids: Vec<DriveUuid> = config.drives.iter().map(|_| DriveUuid(env.rng.u128())).collect();
         let (node, numbers, entry) = if machine.index == 0 {
-            let (map, numbers) = first(rpc, &uuids);
+            let (map, numbers) = first(rpc, config.labels.clone(), &uuids);
             (NodeId(1), numbers, Entry::Form(Box::new(map)))
         } else {
-            self.joins().insert(machine.index, Join::Asks { rpc, drives: uuids.clone() });
+            self.joins().insert(
+                machine.index,
+                Join::Asks { rpc, labels: config.labels.clone(), drives: uuids.clone() },
+            );
             loop {
                 let join = self.joins().get(&machine.index).cloned();
                 if let Some(Join::Joined { node, drives, map }) = join {
@@ -111,12 +114,17 @@ impl Operator {
             match join {
                 None => running.env.clock.sleep(POLL).await,
                 Some(Join::Joined { .. }) => return Ok(()),
-                Some(Join::Asks { rpc, drives }) => {
-                    let joined = admit(running, index, rpc, &drives).await?;
+                Some(Join::Asks { rpc, labels, drives }) => {
+                    let joined = admit(running, index, rpc, labels, &drives).await?;
                     self.joins().insert(index, joined);
                 }
             }
         }
+    }
+
+    /// Whether a node without labels is let in.
+    pub async fn admits_unlabelled(running: &Running) -> bool {
+        admit(running, 99, "unlabelled:1".into(), Labels::default(), &[DriveUuid(99)]).await.is_ok()
     }
 
     async fn try_to_complete(&self, shared: &Shared, running: &Running) -> Result<(), Failure> {
@@ -129,6 +137,7 @@ impl Operator {
             profile: Some(shared.settings.profile.to_owned()),
             groups: Some(shared.settings.groups),
             read_grace: Some(shared.settings.read_grace),
+            ..Choices::default()
         };
         running.bootstrap(&choices).await?;
         running.env.clock.timeout(Duration::from_secs(60), running.wait_until_ready()).await?;
@@ -163,8 +172,8 @@ impl Operator {
 }
 
 /// The map of the first machine alone.
-fn first(rpc: String, uuids: &[DriveUuid]) -> (ClusterMap, BTreeMap<DriveUuid, DriveId>) {
-    let node = Node { rpc, s3: String::new(), labels: Labels::default(), state: NodeState::Member };
+fn first(rpc: String, labels: Labels, uuids: &[DriveUuid]) -> (ClusterMap, BTreeMap<DriveUuid, DriveId>) {
+    let node = Node { rpc, s3: String::new(), labels, state: NodeState::Member };
     let mut map = ClusterMap::forming(CLUSTER, node);
     let numbers: BTreeMap<DriveUuid, DriveId> = uuids.iter().copied().zip((1..).map(DriveId)).collect();
     for (uuid, id) in &numbers {
@@ -174,11 +183,17 @@ fn first(rpc: String, uuids: &[DriveUuid]) -> (ClusterMap, BTreeMap<DriveUuid, D
     (map, numbers)
 }
 
-async fn admit(running: &Running, index: usize, rpc: String, uuids: &[DriveUuid]) -> Result<Join, Failure> {
+async fn admit(
+    running: &Running,
+    index: usize,
+    rpc: String,
+    labels: Labels,
+    uuids: &[DriveUuid],
+) -> Result<Join, Failure> {
     let token_hash = [u8::try_from(index).unwrap_or(u8::MAX); 32];
     running.system(SystemCommand::PutJoinToken { token_hash, expires: Timestamp(u64::MAX) }).await?;
     let drives = uuids.iter().map(|uuid| JoinDrive { uuid: *uuid, capacity_bytes: CAPACITY }).collect();
-    let join = JoinNode { token_hash, rpc, s3: String::new(), labels: Labels::default(), drives };
+    let join = JoinNode { token_hash, rpc, s3: String::new(), labels, drives };
     let done = running.system(SystemCommand::JoinNode(join)).await?;
     let Done::Joined { node, drives, map } = done else { return Err("a machine was not let in".into()) };
     Ok(Join::Joined { node, drives: drives.into_iter().collect(), map })

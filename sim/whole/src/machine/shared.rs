@@ -1,6 +1,7 @@
 //! The settings of a run, and the state that all of its machines share.
 
 use crate::{clients::Clients, machine::operator::Operator, site::Site, writers::Writers};
+use ashlar_placement::Labels;
 use ashlar_runtime::SimDisk;
 use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
 use std::{
@@ -23,6 +24,10 @@ pub struct Settings {
     pub drives: usize,
     pub profile: &'static str,
     pub groups: u32,
+    /// Machines are put into so many racks in turn; 0: they have no labels.
+    pub racks: usize,
+    /// The key ranges of all buckets keep moving between the groups.
+    pub moves_ranges: bool,
     pub clients_per_machine: usize,
     pub read_grace: Duration,
     pub write_epoch: Duration,
@@ -43,12 +48,39 @@ impl Settings {
             drives,
             profile,
             groups: 2,
+            racks: 0,
+            moves_ranges: false,
             clients_per_machine: 2,
             read_grace: Duration::from_secs(5),
             write_epoch: Duration::from_millis(200),
             rounds,
             whole_within: WHOLE,
         }
+    }
+
+    /// Three racks, whose layout changes during the run.
+    pub fn growing(seed: u64, rounds: usize) -> Self {
+        let (machines, drives) = [(7, 2), (4, 3), (3, 4)][Seed::new(seed ^ 0x9e07_71a6).index(3)];
+        Self {
+            machines,
+            founders: machines,
+            drives,
+            profile: "2+2",
+            racks: 3,
+            clients_per_machine: 1,
+            ..Self::of(seed, rounds)
+        }
+    }
+
+    /// With three groups, a slice can move between two of which neither is the home.
+    #[must_use]
+    pub fn moving_ranges(self, moves_ranges: bool) -> Self {
+        Self { moves_ranges, groups: if moves_ranges { 3 } else { self.groups }, ..self }
+    }
+
+    pub fn labels(&self, machine: usize) -> Labels {
+        let rack = machine.checked_rem(self.racks).map(|rack| format!("r{rack}"));
+        Labels { rack: rack.unwrap_or_default(), zone: String::new() }
     }
 }
 
