@@ -82,6 +82,7 @@ class Cluster:
         self.starts = 0
         # Further lines of each node's configuration.
         self.settings = ""
+        self.drives = 2
         # Counts up when a node is stopped and when all are there again, so it is odd while a node restarts.
         self.period = 0
         # When each restart began and ended.
@@ -106,7 +107,8 @@ class Cluster:
         self.starts += 1
         folder = self.folder / f"start-{self.starts}"
         folder.mkdir(parents=True)
-        drives = ", ".join(f'{{ path = "{self.folder}/{node}-{drive}", capacity = "4 GiB" }}' for drive in (1, 2))
+        numbers = range(1, self.drives + 1)
+        drives = ", ".join(f'{{ path = "{self.folder}/{node}-{drive}", capacity = "4 GiB" }}' for drive in numbers)
         port = self.port + 3 * node
         (folder / "node.toml").write_text(
             f'data_dir = "{self.folder}/{node}"\ndrives = [{drives}]\ns3_listen = "127.0.0.1:{port}"\n'
@@ -121,16 +123,22 @@ class Cluster:
             subprocess.run([ashlar, "key", "new", self.folder / "keys", *name], check=True, capture_output=True)
         self.settings = f'key_file = "{self.folder}/keys"\ns3 = {{ customer_keys_over_http = true }}\n'
 
-    def form(self, ashlar: pathlib.Path) -> None:
-        for node in NODES:
+    def connect(self, node: int) -> None:
+        config = Config(retries={"total_max_attempts": 1}, read_timeout=20, max_pool_connections=CLIENTS + READERS)
+        self.clients[node] = boto3_client(self.stores[node], config)
+
+    def join(self, other: Store) -> None:
+        token = self.stores[1].say("cluster", "token")["join_token"]
+        other.say("cluster", "join", "--peer", f"127.0.0.1:{self.port + 3 * NODES[0] + 1}", "--token", token)
+
+    def form(self, ashlar: pathlib.Path, nodes: list[int] = NODES) -> None:
+        for node in nodes:
             self.start(node, ashlar)
-            config = Config(retries={"total_max_attempts": 1}, read_timeout=20, max_pool_connections=CLIENTS + READERS)
-            self.clients[node] = boto3_client(self.stores[node], config)
+            self.connect(node)
         first, *others = self.stores.values()
         first.say("cluster", "init", "--access-key", first.access_key, "--secret-key", first.secret_key)
         for other in others:
-            token = first.say("cluster", "token")["join_token"]
-            other.say("cluster", "join", "--peer", f"127.0.0.1:{self.port + 3 * NODES[0] + 1}", "--token", token)
+            self.join(other)
         first.say("cluster", "bootstrap", "--groups", "3", "--read-grace", "3s")
         self.wait()
 
@@ -150,14 +158,14 @@ class Cluster:
     def wait(self) -> None:
         """Until every node says that all are up and that all groups have a leader."""
         stores = self.stores.values()
-        self.until("all nodes to be up", lambda: all(up(store) == set(NODES) for store in stores))
+        self.until("all nodes to be up", lambda: all(up(store) == set(self.stores) for store in stores))
         self.until("all groups to be led", lambda: all(led(store) for store in stores))
 
     def ask(self, request: Callable[[Any], Answer], node: int | None = None) -> tuple[Answer, bool]:
         """The answer, and whether a try without one may take effect later. Without a node each try goes to any."""
         unsure = False
         while True:
-            period, chosen = self.period, node or random.choice(NODES)
+            period, chosen = self.period, node or random.choice(list(self.clients))
             try:
                 return request(self.clients[chosen]), unsure
             except exceptions.ClientError as error:

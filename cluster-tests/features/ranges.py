@@ -1,0 +1,145 @@
+"""Buckets that are split over several metadata groups."""
+
+import contextlib
+import itertools
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from subprocess import PIPE, Popen
+
+from receiver import by_key, notify, receiver, rule, size
+from world import error, until
+
+KEYS = [f"{folder}/{number:02}" for folder in "abcd" for number in range(15)]
+
+
+def listed(s3, bucket, **options):
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket, **options)
+    return [name for name in pages.search("[Contents[].Key, CommonPrefixes[].Prefix][]") if name]
+
+
+def layout(world, bucket):
+    return world.say("bucket", "info", bucket)["layout"]
+
+
+@contextlib.contextmanager
+def repeating(*steps):
+    """Calls each step with 1, 2, 3 and so on, in a thread of its own."""
+    stop = threading.Event()
+
+    def repeat(step):
+        for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
+            step(number)
+
+    with ThreadPoolExecutor(len(steps)) as pool:
+        running = [pool.submit(repeat, step) for step in steps]
+        try:
+            yield
+        finally:
+            stop.set()
+        for thread in running:
+            thread.result()
+
+
+def split_under_load(world):
+    clients, where = [world.s3(node=node) for node in range(3)], {"Bucket": "split"}
+    s3, sizes = clients[0], {key: [] for key in KEYS}
+    s3.create_bucket(**where)
+    world.refused("--at KEY", "bucket", "split", "split", "--into", 2)
+    assert not world.say("bucket", "merge", "split")["changed"]
+
+    def write(number):
+        key, body = KEYS[number * 7 % len(KEYS)], random.Random(number).randbytes(number + number % 7 // 6 * 20_000)
+        clients[number % 3].put_object(**where, Key=key, Body=body)
+        sizes[key].append(len(body))
+        assert clients[number % 2].get_object(**where, Key=key)["Body"].read() == body
+
+    def check_listings(number):
+        assert listed(clients[number % 3], "split", PaginationConfig={"PageSize": 11}) == KEYS
+        assert listed(clients[number % 3], "split", Delimiter="/") == ["a/", "b/", "c/", "d/"]
+
+    with receiver() as hook:
+        notify(world, "split", rule(world.say("target", "add", "split", "--webhook", hook.url)["arn"]))
+        for number in range(len(KEYS)):
+            write(number)
+        upload = where | {"Key": "d/open", "UploadId": s3.create_multipart_upload(**where, Key="d/open")["UploadId"]}
+        part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x" * 50_000)["ETag"]}
+        with repeating(write, check_listings):
+            even = world.say("bucket", "split", "split", "--into", 3, "--wait")
+            assert [group["versions"] for group in even["groups"]] == [20] * 3, even
+            assert not world.say("bucket", "split", "split", "--into", 3)["changed"]
+            assert len(world.say("bucket", "merge", "split", "--wait")["ranges"]) == 1
+            world.say("bucket", "split", "split", "--at", "d/", "--at", "a/07", "--wait")
+        assert by_key(hook.records(sum(map(len, sizes.values()))), size) == sizes
+        notify(world, "split")
+        world.say("target", "remove", "split", "--force")
+    assert [found["start"] for found in layout(world, "split")["ranges"]] == ["", "a/07", "d/"]
+
+    world.say("bucket", "quota", "split", "--objects", len(KEYS) + 2)
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    assert [error(s3.put_object, **where, Key=key) for key in ("a", "b")] == [None, "QuotaExceeded"]
+    assert "Errors" not in s3.delete_objects(**where, Delete={"Objects": [{"Key": key} for key in [*KEYS, "a"]]})
+    assert error(s3.delete_bucket, **where) == "BucketNotEmpty"
+    s3.delete_object(**where, Key="d/open")
+    s3.delete_bucket(**where)
+
+
+def cancelled_split(world):
+    world.bucket("cancelled")
+    world.say("jobs", "pause", "bucket-split")
+    command = [world.ashlar, "bucket", "split", "cancelled", "--at", "a", "--wait"]
+    with Popen([*command, "--admin", world.folder / "0/data/admin.sock"], stderr=PIPE, text=True) as waiting:
+        assert any("the job is paused" in line for line in waiting.stderr)
+        world.say("bucket", "split", "cancelled", "--stop")
+        assert "cancelled or replaced" in waiting.stderr.read() and waiting.wait() == 1
+    world.say("jobs", "resume", "bucket-split")
+    split = world.say("bucket", "split", "cancelled", "--at", "s3://cancelled/a", "--wait")
+    assert [found["start"] for found in split["ranges"]] == ["", "a"]
+
+
+def download_outlasts_move_and_delete(world):
+    s3, where, body = world.s3(), {"Bucket": "held", "Key": "z"}, random.Random(1).randbytes(48 << 20)
+    s3.create_bucket(Bucket="held")
+    s3.put_object(**where, Body=body)
+    world.say("cluster", "set", "read-grace", "2s")
+    download = s3.get_object(**where)["Body"]
+    world.say("bucket", "split", "held", "--at", "m", "--wait")
+    s3.put_object(Bucket="held", Key="y", Body=body[:50_000])
+
+    def garbage():
+        return world.say("status")["verdict"]["work"]["garbage_rows"]
+
+    until("earlier garbage to go", lambda: garbage() == 0, 60)
+    world.say("jobs", "pause", "garbage-collection")
+    for key in "zy":
+        s3.delete_object(Bucket="held", Key=key)
+    until("the new garbage", lambda: garbage() == 2)
+    world.say("jobs", "resume", "garbage-collection")
+    until("the garbage that nobody reads to go", lambda: garbage() < 2)
+    assert download.read() == body
+    until("the rest to go", lambda: garbage() == 0)
+    world.say("cluster", "set", "read-grace", "1h")
+
+
+def automatic_splits(world):
+    s3 = world.s3()
+    for bucket in ("large", "busy", "sequence"):
+        s3.create_bucket(Bucket=bucket)
+    for number in range(100):
+        s3.put_object(Bucket="large", Key=f"{number:03}", Body=b"x" * 16_000)
+    world.say("cluster", "set", "split-size", "1MiB")
+    until("a split by size", lambda: [group["versions"] for group in layout(world, "large")["groups"]] == [50, 50], 60)
+    world.say("cluster", "set", "split-size", "off")
+
+    def hot_prefixes():
+        warnings = world.say("status")["verdict"]["warnings"]
+        return [warning["what"] for warning in warnings if warning["code"] == "hot-prefix"]
+
+    world.say("cluster", "set", "split-rate", 50)
+    with repeating(*[lambda _: s3.put_object(Bucket="busy", Key=random.randbytes(8).hex())] * 4):
+        until("a split by load", lambda: len(layout(world, "busy")["ranges"]) > 1, 180)
+    numbers = itertools.count()
+    with repeating(*[lambda _: s3.put_object(Bucket="sequence", Key=f"log/{next(numbers):09}")] * 4):
+        assert '"log/" of bucket sequence' in until("the hot prefix", hot_prefixes, 180)[0]
+    assert len(layout(world, "sequence")["ranges"]) == 1
+    until("the warning to end", lambda: not hot_prefixes(), 60)
