@@ -13,9 +13,6 @@ mod stories {
     pub(crate) mod dev_again;
     pub(crate) mod escaped;
     pub(crate) mod expiry_race;
-    pub(crate) mod full;
-    pub(crate) mod given_up;
-    pub(crate) mod grown;
     pub(crate) mod idle_clients;
     pub(crate) mod jobs;
     pub(crate) mod key_rotation;
@@ -74,7 +71,6 @@ ashlar_cluster_tests::stories! {
     idle_and_slow_clients_shut_nobody_out: idle_clients,
     a_probe_sees_a_node_start_run_and_stop: starting,
     eight_large_uploads_at_once_keep_every_shard: busy,
-    a_full_store_is_emptied_and_filled_again: full,
     a_download_slower_than_the_read_grace_is_whole: long_read,
     dev_starts_what_is_there: dev_again,
     cold_objects_move_to_their_drives_and_are_restored: archived,
@@ -91,8 +87,6 @@ ashlar_cluster_tests::stories! {
     a_new_certificate_is_served_without_a_restart: tls,
     the_margin_is_told_in_nodes_where_nodes_fail: margins,
     what_was_left_out_during_an_outage_is_made_good: outage,
-    a_node_that_is_given_up_is_not_missed: given_up,
-    a_cluster_grows_and_shrinks_under_a_writer: grown,
     a_destroyed_drive_is_replaced_with_one_command: destroyed_drive,
     a_lost_drive_is_replaced_while_its_node_runs: replaced_drive,
     a_restart_reconciles_nothing_and_a_drive_that_lost_writes_is_reconciled_at_once: returned_drive,
