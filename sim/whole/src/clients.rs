@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 
+mod abandoned;
 mod aside;
 mod calls;
 pub(crate) mod ending;
@@ -160,6 +161,10 @@ impl Clients {
     /// Reads every key that was ever used once more; what cannot be read is odd.
     pub async fn read_all(&self, machine: usize, running: Arc<Running>) -> usize {
         self.caller(machine, Arc::downgrade(&running), &running).read_all().await
+    }
+
+    pub async fn abort_uploads(&self, machine: usize, running: Arc<Running>) {
+        self.caller(machine, Arc::downgrade(&running), &running).abort_uploads().await;
     }
 
     fn caller(&self, machine: usize, node: Weak<Running>, running: &Running) -> Caller {

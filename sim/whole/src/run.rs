@@ -34,6 +34,8 @@ pub struct Report {
 const FORMING: Duration = Duration::from_secs(120);
 const BETWEEN_LOOKS: Duration = Duration::from_secs(3);
 const TOLD_MAX: usize = 12;
+/// In the error of the `restripe` job.
+const ABORT_ADVICE: &str = "abort the uploads";
 
 /// Runs a seed. Blocks; one run a process.
 pub fn run(seed: u64, settings: Settings, echo: Echo) -> Report {
@@ -122,7 +124,20 @@ fn until_whole(cluster: &mut Cluster, trials: &mut Trials) -> Result<Verdict, Pa
             verdict.unnamed.len(),
             verdict.wrong.first()
         ));
+        if verdict.wrong.iter().any(|wrong| wrong.contains(ABORT_ADVICE)) {
+            abort_uploads(cluster);
+            trials.count("abort_uploads");
+        }
     }
+}
+
+/// Only when the product asks for it, so that other runs keep their open uploads.
+fn abort_uploads(cluster: &Cluster) {
+    let Some(machine) = cluster.machines.iter().find(|machine| machine.running().is_some()) else { return };
+    let (clients, index) = (cluster.shared.clients.clone(), machine.index);
+    cluster.shared.trace.event(format_args!("open uploads are aborted"));
+    machine
+        .order(Box::new(move |running| Box::pin(async move { clients.abort_uploads(index, running).await })));
 }
 
 fn read_all(cluster: &mut Cluster, report: &mut Report) -> Result<(), Panicked> {

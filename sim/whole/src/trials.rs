@@ -57,6 +57,10 @@ impl Trials {
         self.counts.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
     }
 
+    pub fn count(&mut self, name: &'static str) {
+        *self.counts.entry(name).or_default() += 1;
+    }
+
     /// A time of trouble; ends with all machines up and connected.
     pub fn round(&mut self, cluster: &mut Cluster) -> Result<(), Panicked> {
         let end = cluster.millis() + u64::try_from(ROUND.as_millis()).unwrap_or(u64::MAX);

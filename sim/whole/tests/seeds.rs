@@ -65,6 +65,12 @@ fn seeds_that_found_bugs_of_growth_pass() {
 }
 
 #[test]
+fn a_profile_is_retired_once_an_abandoned_upload_is_aborted() {
+    let report = run(Path::new(PROGRAM), 1143, &["2", "--growth", "--ranges"]).unwrap();
+    assert!(report.violations.is_empty() && report.trials.contains_key("abort_uploads"), "{report:?}");
+}
+
+#[test]
 fn random_operators_meet_no_false_claim() {
     let sums = soak(Path::new(PROGRAM), 1..=8, &["--operator"], 2, None).unwrap();
     assert!(

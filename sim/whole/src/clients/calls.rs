@@ -82,11 +82,11 @@ impl Caller {
         self.shared.plan().place(bucket, slot)
     }
 
-    fn invoke(&self, operation: Operation) -> Pending {
+    pub(super) fn invoke(&self, operation: Operation) -> Pending {
         self.shared.recorder.invoke(self.id, operation, self.shared.now())
     }
 
-    fn finish(&self, pending: Pending, outcome: Outcome) {
+    pub(super) fn finish(&self, pending: Pending, outcome: Outcome) {
         if matches!(outcome, Outcome::Done(_)) {
             self.shared.done.fetch_add(1, Ordering::Relaxed);
         }
@@ -119,7 +119,7 @@ impl Caller {
         }
     }
 
-    async fn in_time<T>(
+    pub(super) async fn in_time<T>(
         &self,
         call: &str,
         step: impl Future<Output = Result<T, ObjectError>> + Send,
