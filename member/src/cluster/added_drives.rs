@@ -12,6 +12,7 @@ use crate::{
         classes::{self, ClassError},
         error::ChangeError,
         identity::{Identity, IdentityDrive, IdentityError, write_durably},
+        retiring::drain_replaced,
         roster::Roster,
     },
     config::{Config, DriveConfig},
@@ -168,11 +169,13 @@ pub fn with_added(
 
 impl Member {
     /// Adds an empty directory as a drive. With `same_device` it may share its device with something else.
+    /// The drive that it `replaces` starts to drain.
     pub async fn add_drive(
         &self,
         drive: DriveConfig,
         same_device: bool,
         label: Option<&str>,
+        replaces: Option<DriveId>,
     ) -> Result<DriveId, AddDriveError> {
         let (disk, path) = (&self.env.disk, drive.path.clone());
         if !path.is_absolute() {
@@ -206,7 +209,7 @@ impl Member {
         let capacity_bytes =
             capacity::of(&sharing, &self.env, &drive).map_err(|error| unusable(with_causes(&error)))?;
         let identity = self.ensure_formatted(&path, capacity_bytes)?;
-        let id = self.register(&path, identity, capacity_bytes, label.as_deref()).await?;
+        let id = self.register(&path, identity, capacity_bytes, label.as_deref(), replaces).await?;
 
         let mut added = load(&**disk, &self.data_dir)?;
         added.retain(|known| known.drive.uuid != identity.drive);
@@ -262,8 +265,12 @@ impl Member {
         identity: DriveIdentity,
         capacity_bytes: u64,
         label: Option<&str>,
+        replaces: Option<DriveId>,
     ) -> Result<DriveId, AddDriveError> {
         let node = self.identity.node;
+        let drained = if replaces.is_some() && self.is_held().await { None } else { replaces };
+        let seen = self.map.borrow().clone();
+        let usage = self.drive_usage(&seen);
         let number = |map: &ClusterMap| {
             let known = map.drives.iter().find(|(_, drive)| drive.uuid == identity.drive);
             known.map(|(id, drive)| (*id, drive.clone()))
@@ -281,6 +288,10 @@ impl Member {
                 map.drives.insert(id, Drive { uuid: identity.drive, node, capacity_bytes, state });
                 // Labelled in the same change, so that no slot of another profile starts moving to the drive.
                 map.classes.drive_labels.extend(label.map(|label| (id, label.to_owned())));
+                // A mistyped number may be the one that the new drive has just got.
+                if let Some(old) = drained.filter(|old| *old != id) {
+                    drain_replaced(map, old, id, usage);
+                }
                 Ok(())
             }
         });
@@ -293,7 +304,7 @@ impl Member {
 pub async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
     for drive in drives {
         while let Some(member) = node.upgrade() {
-            match member.add_drive(drive.clone(), false, None).await {
+            match member.add_drive(drive.clone(), false, None, None).await {
                 Ok(_) => break,
                 Err(AddDriveError::Map(error)) => {
                     tracing::info!(

@@ -185,6 +185,29 @@ pub fn retire(
     Ok(Cost { drives: left, bytes, slots, risk: Risk::default() })
 }
 
+/// Starts to drain a drive in the map change that adds its replacement. In a map that has both drives in service,
+/// rebalancing fills the new one from all drives, and the old drive's slots have to wait for those moves.
+///
+/// A drive that cannot be drained stays as it is: the `drain` or `remove` that follows reports the reason.
+pub(super) fn drain_replaced(
+    map: &mut ClusterMap,
+    old: DriveId,
+    new: DriveId,
+    known: impl Fn(DriveId) -> DriveUsage,
+) {
+    // A lost drive is rebuilt faster than a draining one.
+    if map.is_leaving(old) {
+        return;
+    }
+    let capacity_bytes = map.drives.get(&new).map_or(0, |drive| drive.capacity_bytes);
+    let empty = DriveUsage { answers: true, capacity_bytes, used_bytes: 0 };
+    let mut drained = map.clone();
+    let known = |id| if id == new { empty } else { known(id) };
+    if retire(&mut drained, Retired::Drive(old), Step::Drain, known).is_ok() {
+        *map = drained;
+    }
+}
+
 /// Shards go to drives with the label of the drive that they leave.
 fn check_room(
     map: &ClusterMap,
@@ -210,27 +233,31 @@ fn check_room(
 }
 
 impl Member {
-    /// Returns the cost of a step, and applies the step unless it is a preview.
-    pub async fn retire(&self, what: Retired, step: Step, consent: Consent) -> Result<Cost, RetireError> {
-        if step == Step::Drain && self.is_held().await {
-            return Err(RetireError::Held);
-        }
-        let seen = self.map.borrow().clone();
-        // A drive that does not answer is assumed to hold the mean of the others.
-        let answering = seen.drives.keys().filter(|id| self.health.answers(&seen, **id));
+    /// A drive that does not answer is assumed to hold the mean of the others.
+    pub(super) fn drive_usage(&self, seen: &ClusterMap) -> impl Fn(DriveId) -> DriveUsage + Copy {
+        let answering = seen.drives.keys().filter(|id| self.health.answers(seen, **id));
         let used: Vec<u64> = answering.filter_map(|id| Some(self.health.drive(*id)?.used_bytes)).collect();
         let mean = used.iter().sum::<u64>() / u64::try_from(used.len().max(1)).unwrap_or(1);
-        let known = |id: DriveId| {
+        move |id: DriveId| {
             let health = self.health.drive(id);
             let capacity = seen.drives.get(&id).map_or(0, |drive| drive.capacity_bytes);
-            let answers = self.health.answers(&seen, id);
+            let answers = self.health.answers(seen, id);
             let used = health.map(|health| health.used_bytes).filter(|_| answers);
             DriveUsage {
                 answers,
                 capacity_bytes: health.map_or(capacity, |health| health.capacity_bytes),
                 used_bytes: used.unwrap_or(mean),
             }
-        };
+        }
+    }
+
+    /// Returns the cost of a step, and applies the step unless it is a preview.
+    pub async fn retire(&self, what: Retired, step: Step, consent: Consent) -> Result<Cost, RetireError> {
+        if step == Step::Drain && self.is_held().await {
+            return Err(RetireError::Held);
+        }
+        let seen = self.map.borrow().clone();
+        let known = self.drive_usage(&seen);
         let mut cost = retire(&mut ClusterMap::clone(&seen), what, step, known)?;
         if step == Step::Remove && !cost.drives.is_empty() {
             cost.risk = self.risk_of_removing(&cost.drives).await;
@@ -265,7 +292,7 @@ impl Member {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::cluster::forming::{Choices, settle};
     use ashlar_placement::{Drive, Labels, Node};
@@ -273,7 +300,7 @@ mod tests {
 
     const USED: u64 = 10 << 30;
 
-    fn cluster(nodes: u32, drives_per_node: u32) -> ClusterMap {
+    pub(crate) fn cluster(nodes: u32, drives_per_node: u32) -> ClusterMap {
         let node = |id: u32| Node {
             rpc: format!("10.0.0.{id}:9100"),
             s3: String::new(),
@@ -325,6 +352,36 @@ mod tests {
         assert!(ashlar_placement::begin_moves(&mut map));
         let cost = retire(&mut map, Retired::Drive(DriveId(2)), Step::Drain, there).unwrap();
         assert!(cost.slots > 0);
+    }
+
+    fn with_replacement(
+        mut map: ClusterMap,
+        old: DriveId,
+        known: impl Fn(DriveId) -> DriveUsage,
+    ) -> ClusterMap {
+        map.drives.insert(DriveId(99), Drive { uuid: DriveUuid(99), ..map.drives[&DriveId(1)].clone() });
+        drain_replaced(&mut map, old, DriveId(99), known);
+        map
+    }
+
+    #[test]
+    fn only_the_slots_of_a_replaced_drive_move_to_its_replacement() {
+        // The other drives have no room, and the new one has not reported its usage yet.
+        let full = |id: DriveId| DriveUsage { used_bytes: (1 << 40) / 100 * 90, ..there(id) };
+        let mut map = with_replacement(cluster(1, 4), DriveId(2), full);
+        assert!(ashlar_placement::begin_moves(&mut map));
+        let slots = map.pgs.values().flat_map(|pg| &pg.slots);
+        let moves: BTreeSet<_> = slots.filter_map(|slot| slot.current.zip(slot.next)).collect();
+        assert_eq!(moves, BTreeSet::from([(DriveId(2), DriveId(99))]));
+    }
+
+    #[test]
+    fn a_replaced_drive_that_is_lost_or_cannot_be_drained_keeps_its_state() {
+        let state = |map| with_replacement(map, DriveId(2), there).drives[&DriveId(2)].state;
+        let mut lost = cluster(1, 4);
+        lost.drives.get_mut(&DriveId(2)).unwrap().state = DriveState::Lost;
+        assert_eq!(state(lost), DriveState::Lost);
+        assert_eq!(state(ClusterMap { feature_level: 1, ..cluster(1, 4) }), DriveState::In);
     }
 
     #[test]

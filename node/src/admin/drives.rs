@@ -107,7 +107,8 @@ pub(super) async fn add(
     let drive = DriveConfig { capacity: capacity_bytes.or(configured), path };
     let inherited = running.map.borrow().classes.drive_labels.get(&DriveId(replaces)).cloned();
     let label = Some(label).filter(|label| !label.is_empty()).or(inherited);
-    let added = running.add_drive(drive, same_device, label.as_deref()).await;
+    let replaces = (replaces != 0).then_some(DriveId(replaces));
+    let added = running.add_drive(drive, same_device, label.as_deref(), replaces).await;
     let drive = added.map_err(|error| match error {
         AddDriveError::Map(error) => error.into(),
         AddDriveError::Relative(_)

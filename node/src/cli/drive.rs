@@ -249,7 +249,7 @@ impl Replace {
         }
         let cost = admin.change(request(step, false)).await.with_context(|| {
             format!(
-                "the new drive was added as drive {}, but drive {old} is still in service. To finish, run \
+                "the new drive was added as drive {}, but drive {old} is not replaced yet. To finish, run \
                  `ashlar drive {step} {old}` when this is resolved",
                 added.drive
             )

@@ -275,7 +275,7 @@ async fn replace(running: Arc<Running>, path: PathBuf, trace: Trace, done: Arc<A
 
 async fn add(running: Arc<Running>, path: PathBuf, trace: Trace) {
     let capacity = Some(crate::machine::CAPACITY);
-    let added = running.add_drive(DriveConfig { path, capacity }, false, None).await;
+    let added = running.add_drive(DriveConfig { path, capacity }, false, None, None).await;
     trace.event(format_args!("a drive is added: {:?}", added.map_err(|error| error.to_string())));
 }
 

@@ -51,7 +51,7 @@ impl World {
     /// `ashlar drive add`.
     pub(super) fn attach(&mut self, machine: usize, path: PathBuf) -> Result<Option<DriveId>, Failed> {
         let added = self.on(machine, move |running| async move {
-            let added = running.add_drive(DriveConfig { path, capacity: None }, false, None).await;
+            let added = running.add_drive(DriveConfig { path, capacity: None }, false, None, None).await;
             added.map_err(|error| error.to_string())
         })?;
         self.note(format_args!("drive add on machine {machine}: {added:?}"));
