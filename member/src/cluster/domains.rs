@@ -5,7 +5,7 @@ use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{
     ClusterMap, Domain, NodeState, domain_members, label_nodes, set_failure_domain, usable_bytes,
 };
-use ashlar_types::{FailureDomain, NodeId};
+use ashlar_types::{FailureDomain, NodeId, ProfileId, StorageClass};
 use std::collections::BTreeMap;
 
 const LABEL_LEN_MAX: usize = 64;
@@ -63,25 +63,32 @@ pub(crate) fn choose(map: &mut ClusterMap) -> Option<String> {
 
 /// Raw bytes that STANDARD can fill.
 fn usable(map: &ClusterMap) -> u128 {
-    let Some((id, profile)) = map.default_profile.and_then(|id| map.profiles.get_key_value(&id)) else {
-        return 0;
-    };
+    map.default_profile.map_or(0, |id| usable_in(map, id))
+}
+
+fn usable_in(map: &ClusterMap, id: ProfileId) -> u128 {
+    let Some(profile) = map.profiles.get(&id) else { return 0 };
     let capacity = |drive| Some((drive, map.drives.get(&drive)?.capacity_bytes));
-    usable_bytes(map, profile, &map.drives_of(*id).filter_map(capacity).collect())
+    usable_bytes(map, profile, &map.drives_of(id).filter_map(capacity).collect())
 }
 
 fn size(bytes: u128) -> String {
     show_size(u64::try_from(bytes).unwrap_or(u64::MAX))
 }
 
-/// The drawbacks of the racks or zones as they are.
+/// The drawbacks of the racks or zones as they are, for each storage class that has a profile.
 pub fn warnings(map: &ClusterMap) -> Vec<String> {
-    let standard = map.default_profile.and_then(|id| map.profiles.get_key_value(&id));
-    let Some((id, profile)) = standard.filter(|(_, profile)| profile.domain.is_labelled()) else {
+    let others = map.classes.profiles.iter().map(|(class, id)| (*class, *id));
+    let classes = [(StorageClass::Standard, map.default_profile)].into_iter().chain(others);
+    classes.filter_map(|(class, id)| Some(class_warnings(map, class.name(), id?))).flatten().collect()
+}
+
+fn class_warnings(map: &ClusterMap, class: &str, id: ProfileId) -> Vec<String> {
+    let Some(profile) = map.profiles.get(&id).filter(|profile| profile.domain.is_labelled()) else {
         return Vec::new();
     };
     let (level, mut drives, mut capacity) = (profile.domain, BTreeMap::<Option<Domain>, usize>::new(), 0);
-    for drive in map.drives_of(*id) {
+    for drive in map.drives_of(id) {
         *drives.entry(map.domain_of(drive, level)).or_default() += 1;
         capacity += map.drives.get(&drive).map_or(0, |drive| u128::from(drive.capacity_bytes));
     }
@@ -89,14 +96,15 @@ pub fn warnings(map: &ClusterMap) -> Vec<String> {
     let mut warnings = Vec::new();
     if left < usize::from(profile.ack_quorum()) {
         warnings.push(format!(
-            "writes stop while the largest {level} is down: they need {} drives, and the other {level}s have {left}",
+            "writes to {class} stop while the largest {level} is down: they need {} drives, and the other \
+             {level}s have {left}",
             profile.ack_quorum()
         ));
     }
-    if usable(map) * 100 < capacity * USABLE_PERCENT_MIN {
+    if usable_in(map, id) * 100 < capacity * USABLE_PERCENT_MIN {
         warnings.push(format!(
-            "only {} of {} are usable for STANDARD, because the {level}s differ in size",
-            size(usable(map)),
+            "only {} of {} are usable for {class}, because the {level}s differ in size",
+            size(usable_in(map, id)),
             size(capacity)
         ));
     }
@@ -163,5 +171,27 @@ impl Member {
         };
         let map = self.change_map(label).await?;
         Ok((map, has_changed.into_inner()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{classes::set_class, retiring::tests::cluster};
+
+    #[test]
+    fn a_storage_class_that_needs_every_rack_gets_a_warning() {
+        let mut map = cluster(9, 1);
+        map.nodes.iter_mut().for_each(|(id, node)| node.labels.rack = format!("r{}", id.0 % 3));
+        set_class(&mut map, StorageClass::Standard, "4+2").unwrap();
+        set(&mut map, FailureDomain::Rack).unwrap();
+        assert_eq!(warnings(&map), Vec::<String>::new());
+        set_class(&mut map, StorageClass::Glacier, "6+3").unwrap();
+        assert_eq!(
+            warnings(&map),
+            [
+                "writes to GLACIER stop while the largest rack is down: they need 8 drives, and the other racks have 6"
+            ]
+        );
     }
 }

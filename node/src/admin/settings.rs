@@ -24,7 +24,7 @@ pub(super) async fn set(
     let running = admin.running()?;
     let mut set = settings::set(running, &key, &value, caution).await.map(setting).map_err(not_set)?;
     // This node's copy of the map may not have the change yet.
-    if set.key == FAILURE_DOMAIN
+    if (set.key == FAILURE_DOMAIN || set.key.starts_with("class."))
         && let Ok(Some(map)) = running.system_query(ask::Map).await
     {
         set.warnings = domains::warnings(&map);
