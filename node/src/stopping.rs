@@ -2,7 +2,7 @@
 
 use crate::{
     compose::running::Running,
-    verdict::{Seen, judge},
+    verdict::{CLASS_UNWRITABLE, Seen, judge},
 };
 use ashlar_jobs::work::{exposure, include_earlier};
 use ashlar_member::{ranges::Note, text::counted};
@@ -39,7 +39,7 @@ fn decide(seen: Seen, nodes: &[NodeId], name: &str) -> MayStop {
     }
     let (margin, domain) = (then.margin, counted(then.margin, then.domain.name()));
     // Refusing would block every rolling upgrade of a cluster whose cold class has no drive to spare.
-    let unwritable = then.warnings.iter().filter(|warning| warning.code == "class-unwritable");
+    let unwritable = then.warnings.iter().filter(|warning| warning.code == CLASS_UNWRITABLE);
     let classes: Vec<&str> =
         unwritable.filter_map(|warning| Some(warning.fields.get("class")?.as_str())).collect();
     let except = if classes.is_empty() {

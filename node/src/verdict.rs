@@ -13,6 +13,7 @@ mod warnings;
 pub(crate) use availability::group_margin;
 pub use outage::Outage;
 pub use seen::{GroupSeen, Seen};
+pub(crate) use warnings::CLASS_UNWRITABLE;
 
 use crate::compose::running::Running;
 use ashlar_catalog::{command::FEATURE_LEVEL_UPKEEP, query::Work};
@@ -150,7 +151,9 @@ fn line(verdict: &Verdict, availability: &Availability) -> String {
         return outage.line();
     }
     let (margin, domain) = (verdict.margin, verdict.domain.name());
-    let work = "reads and writes work";
+    let is_class_unwritable = verdict.warnings.iter().any(|warning| warning.code == CLASS_UNWRITABLE);
+    let work = if is_class_unwritable { "some writes fail" } else { "reads and writes work" };
+    let other = if is_class_unwritable { work } else { "other reads and writes work" };
     match verdict.level {
         Level::Safe => {
             format!("SAFE: data survives the loss of {margin} more {}; {work}", counted(margin, domain))
@@ -164,14 +167,9 @@ fn line(verdict: &Verdict, availability: &Availability) -> String {
         }
         Level::Look => format!("LOOK: data does not survive the loss of a {domain}; {work}"),
         Level::Restored => "RESTORED: nothing is deleted until you run `ashlar restore confirm`".into(),
-        Level::Danger if verdict.lost_chunks == 1 => {
-            "DANGER: 1 object is unreadable; other reads and writes work".into()
-        }
+        Level::Danger if verdict.lost_chunks == 1 => format!("DANGER: 1 object is unreadable; {other}"),
         Level::Danger if verdict.lost_chunks > 1 => {
-            format!(
-                "DANGER: up to {} objects are unreadable; other reads and writes work",
-                verdict.lost_chunks
-            )
+            format!("DANGER: up to {} objects are unreadable; {other}", verdict.lost_chunks)
         }
         Level::Danger => format!("DANGER: the loss of one more {domain} makes data unreadable; {work}"),
     }

@@ -490,3 +490,15 @@ fn a_cluster_of_100_nodes_with_24_drives_each_is_judged_in_nodes() {
     down(&mut seen, [50]);
     assert_eq!(judge(&seen).line, "LOOK: data survives the loss of 2 more nodes; reads and writes work");
 }
+
+#[test]
+fn an_unwritable_storage_class_shows_in_the_first_line() {
+    let mut seen = cluster(6, 2);
+    let (class, profile) = (ashlar_types::StorageClass::Glacier, "8+4".parse().unwrap());
+    ashlar_placement::assign_class(Arc::make_mut(&mut seen.map), class, profile, None).unwrap();
+    assert!(judge(&seen).line.ends_with("; reads and writes work"));
+    // Nine drives are left: STANDARD needs five, GLACIER ten.
+    drives(&mut seen, [1, 3, 5], DriveSeen::Full);
+    let verdict = judge(&seen);
+    assert!(verdict.writes && verdict.line.ends_with("; some writes fail"), "{verdict:?}");
+}

@@ -214,6 +214,8 @@ fn space(seen: &Seen, warnings: &mut Vec<Warning>) {
     }
 }
 
+pub(crate) const CLASS_UNWRITABLE: &str = "class-unwritable";
+
 fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
     for (class, id) in seen.map.classes.profiles.iter().filter_map(|(class, id)| Some((class.name(), (*id)?)))
     {
@@ -222,7 +224,7 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
         if taking < needed {
             warnings.push(
                 Warning::new(
-                    "class-unwritable",
+                    CLASS_UNWRITABLE,
                     format!(
                         "storage class {class} cannot store objects: {taking} of its drives accept \
                     shards, a write needs {needed}"
