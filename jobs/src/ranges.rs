@@ -1,6 +1,7 @@
 //! Splits and merges the buckets whose home this node leads, and moves their keys a slice at a time.
 
 mod policy;
+mod relief;
 mod slice_size;
 pub(crate) mod upkeep;
 mod watch;

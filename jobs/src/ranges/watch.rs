@@ -1,11 +1,11 @@
 //! Measures the buckets of one home, and plans a move where a finding of `policy` lasts.
 
-use super::policy::{Finding, Load, findings};
-use crate::{context::Context, runner::JobError};
-use ashlar_catalog::{
-    Ask, ask,
-    ranges::{HomeCommand, KeySpan, Move, RANGES_MAX, RangeAnswer, RangeMap, RangeQuery},
+use super::{
+    policy::{Finding, Load, findings},
+    relief::{heavy_buckets, relieve},
 };
+use crate::{context::Context, runner::JobError};
+use ashlar_catalog::ranges::{HomeCommand, KeySpan, Move, RANGES_MAX, RangeAnswer, RangeMap, RangeQuery};
 use ashlar_member::{
     cluster::split_limits::SplitLimits,
     member::Member,
@@ -17,7 +17,6 @@ use std::{
     time::Duration,
 };
 
-const DEADLINE: Duration = Duration::from_secs(10);
 /// Samples of a bucket whose last sampled write is older count as none.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// Looks in a row before a busy share is split, and before small ones are merged: a minute, and an hour.
@@ -51,13 +50,8 @@ impl Watch {
         }
         self.next_look = context.now() + member.times.groups;
         let limits = SplitLimits::of(&member.upkeep);
-        let query = RangeQuery::Heavy {
-            bytes: limits.bytes.unwrap_or(u64::MAX),
-            rate: limits.rate.unwrap_or(u64::MAX),
-        };
-        if let RangeAnswer::Heavy(heavy) = member.metadata.ask(home, ask::Ranges { query }, DEADLINE).await? {
-            buckets.extend(heavy.into_iter().filter(|bucket| bucket.group == home));
-        }
+        let heavy = heavy_buckets(member, home, limits.bytes, limits.rate).await?;
+        buckets.extend(heavy.iter().filter(|bucket| bucket.group == home).cloned());
         buckets.sort_by_key(|bucket| bucket.id);
         buckets.dedup_by_key(|bucket| bucket.id);
         let (before, mut hot) = (std::mem::take(&mut self.streaks), BTreeMap::new());
@@ -72,6 +66,11 @@ impl Watch {
                     tracing::info!(bucket = %bucket.name, %error, "cannot measure the ranges of a bucket; retrying")
                 }
             }
+        }
+        if let Some(split_size) = limits.bytes
+            && let Err(error) = relieve(member, home, &heavy, split_size).await
+        {
+            tracing::info!(group = %home, %error, "cannot move a bucket out of a large metadata group; retrying");
         }
         Ok(member.replace_range_notes(Note::Hot, home, &hot).await?)
     }
