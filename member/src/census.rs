@@ -2,6 +2,7 @@
 
 use crate::member::Member;
 use ashlar_datapath::{CensusAt, CountedChunk};
+use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
 use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,13 @@ use std::collections::BTreeSet;
 pub struct Position {
     pub group: GroupId,
     pub at: CensusAt,
+}
+
+/// What a client sends back for the next page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub position: Position,
+    pub lease: ScanLease,
 }
 
 /// Which chunks a census lists.
@@ -51,8 +59,9 @@ impl Position {
     pub fn after(map: &ClusterMap, group: GroupId) -> Option<Self> {
         map.groups.keys().find(|next| **next > group).map(|next| Self::first(*next))
     }
+}
 
-    /// The text that the command line sends back.
+impl Cursor {
     pub fn to_text(self) -> String {
         let bytes = postcard::to_stdvec(&self).unwrap_or_default();
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -109,13 +118,13 @@ mod tests {
     use ashlar_catalog::command::Walk;
 
     #[test]
-    fn a_position_survives_its_text_form() {
+    fn a_cursor_survives_its_text_form() {
         for at in [CensusAt::BEGIN, CensusAt::Others(Walk::At { pg: PgId(300), after: None })] {
-            let position = Position { group: GroupId(7), at };
-            assert_eq!(Position::parse(&position.to_text()), Some(position));
+            let cursor = Cursor { position: Position { group: GroupId(7), at }, lease: ScanLease::default() };
+            assert_eq!(Cursor::parse(&cursor.to_text()), Some(cursor));
         }
         for bad in ["", "0", "zz", "07ff"] {
-            assert_eq!(Position::parse(bad), None, "{bad}");
+            assert_eq!(Cursor::parse(bad), None, "{bad}");
         }
     }
 }

@@ -8,6 +8,7 @@ mod bucket;
 mod check;
 mod commands;
 mod delete;
+mod lease;
 mod listing;
 mod moves;
 mod queries;
@@ -17,6 +18,7 @@ mod standstill;
 mod tests;
 
 pub use bucket::{RangeError, SplitBucket};
+pub use lease::ScanLease;
 pub use moves::Progress;
 pub use standstill::Standstill;
 

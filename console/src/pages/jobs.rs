@@ -76,7 +76,7 @@ pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
 pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
     let (degraded, end) = (visit.has("degraded"), visit.client.clock.monotonic() + SEARCH_TIME_MAX);
     let (mut objects, mut after) = (Vec::new(), visit.get("after").to_owned());
-    loop {
+    let incomplete = loop {
         let page = visit
             .client
             .admin(wire::DamagedObjectsRequest { bucket: String::new(), degraded, after })
@@ -84,9 +84,9 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         objects.extend(page.objects);
         after = page.next;
         if after.is_empty() || objects.len() >= OBJECTS_MIN || visit.client.clock.monotonic() > end {
-            break;
+            break page.incomplete;
         }
-    }
+    };
     objects.dedup();
     let rows = objects.iter().map(|object| {
         let link = link(
@@ -101,11 +101,19 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         }
     });
     let empty = match (after.is_empty(), visit.has("after")) {
+        _ if incomplete => "None were found.",
         (true, false) => "There are none.",
         (true, true) => "There are no more.",
         (false, _) => "None so far. The search continues on the next page.",
     };
     let title = if degraded { "Degraded objects" } else { "Unreadable objects" };
     let table = view::table(title, &["Object", "State", "#Shards", "#Needed"], empty, rows);
-    framed(visit, title, &html! { (table) (view::next_page(&visit.link("damaged", &["degraded"]), &after)) })
+    let body = html! {
+        (table)
+        @if incomplete {
+            p { "Objects can be missing from this list, because keys may have moved between metadata groups meanwhile." }
+        }
+        (view::next_page(&visit.link("damaged", &["degraded"]), &after))
+    };
+    framed(visit, title, &body)
 }

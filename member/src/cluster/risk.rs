@@ -10,7 +10,7 @@ use ashlar_placement::Exposure;
 use ashlar_types::{DriveId, GroupId, ObjectError, ShardOwner};
 use std::{collections::BTreeSet, time::Duration};
 
-/// The command line waits for the answer.
+/// The command line waits for the answer. It is also within one pause of slices.
 const SCAN_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,10 +24,14 @@ impl Member {
     /// Objects that have a shard on these drives, which are absent, and too few on drives that are not.
     pub(super) async fn risk_of_removing(&self, drives: &[DriveId]) -> Risk {
         let mut owners = BTreeSet::new();
-        let unknown = match self.scan_for_risk(drives, &mut owners).await {
-            Ok(true) => None,
+        let lease = self.router.begin_scan(None).await;
+        let scanned = self.scan_for_risk(drives, &mut owners).await;
+        let have_keys_stayed = self.router.end_scan(lease).await;
+        let unknown = match scanned {
+            Ok(true) if have_keys_stayed => None,
             // The counts of repair rows are all that a large cluster can be asked for in time.
-            Ok(false) if owners.is_empty() && self.are_all_shards_counted_good(drives) => None,
+            Ok(_) if owners.is_empty() && self.are_all_shards_counted_good(drives) => None,
+            Ok(true) => Some("keys may have moved between metadata groups during the check".to_owned()),
             Ok(false) => Some(format!("not all objects could be checked within {} s", SCAN_MAX.as_secs())),
             Err(error) => Some(format!("not all objects could be checked: {error}")),
         };

@@ -17,9 +17,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 /// The pause of a node that has died ends after this time.
-const PAUSE_MS: u64 = 30_000;
-const RENEWAL: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(20);
+pub(super) const PAUSE_MS: u64 = 30_000;
+pub(super) const RENEWAL: Duration = Duration::from_secs(10);
+pub(super) const POLL: Duration = Duration::from_millis(20);
 
 /// Dropping it ends the pause.
 pub struct Standstill {
@@ -39,9 +39,7 @@ impl Router {
         groups.retain(|group| *group != GroupId::SYSTEM);
         let (mut seen, end) =
             (self.activity(&groups, deadline).await?, self.env.clock.monotonic() + deadline);
-        let homes = Vec::from_iter(
-            groups.iter().zip(&seen).filter(|(_, is)| is.has_split_buckets).map(|(id, _)| *id),
-        );
+        let homes = homes(&groups, &seen);
         let (running, ended) = oneshot::channel();
         if !homes.is_empty() {
             let holder = self.env.rng.u64();
@@ -79,7 +77,7 @@ impl Router {
     }
 
     /// A failure can only make the proof fail.
-    async fn pause_slices(&self, homes: &[GroupId], holder: u64, for_ms: u64) {
+    pub(super) async fn pause_slices(&self, homes: &[GroupId], holder: u64, for_ms: u64) {
         let command = Command::Partition(PartitionCommand::PauseSlices { holder, for_ms });
         join_all(Vec::from_iter(
             homes.iter().map(|home| self.direct.propose(*home, None, command.clone(), RENEWAL)),
@@ -87,7 +85,11 @@ impl Router {
         .await;
     }
 
-    async fn activity(&self, groups: &[GroupId], deadline: Duration) -> Result<Vec<Activity>, MetadataError> {
+    pub(super) async fn activity(
+        &self,
+        groups: &[GroupId],
+        deadline: Duration,
+    ) -> Result<Vec<Activity>, MetadataError> {
         if !self.can_split() || planted(Plant::MovesUnnoticed) {
             return Ok(vec![Activity::default(); groups.len()]);
         }
@@ -98,6 +100,11 @@ impl Router {
         };
         try_join_all(asking).await?.into_iter().map(unpack).collect()
     }
+}
+
+/// The groups that are the home of a split bucket.
+pub(super) fn homes(groups: &[GroupId], seen: &[Activity]) -> Vec<GroupId> {
+    groups.iter().zip(seen).filter(|(_, is)| is.has_split_buckets).map(|(id, _)| *id).collect()
 }
 
 impl Standstill {

@@ -4,7 +4,10 @@ use super::{bucket, member, refused};
 use crate::compose::running::Running;
 use ashlar_catalog::{Ask, ask};
 use ashlar_datapath::{CountedChunk, query_error};
-use ashlar_member::census::{Affected, Census, Page, Position, Wanted};
+use ashlar_member::{
+    census::{Affected, Census, Cursor, Page, Position, Wanted},
+    ranges::ScanLease,
+};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketId, BucketName, GroupId, ListEntry, ObjectError, ShardOwner, VersionQuery};
 use std::{collections::BTreeMap, time::Duration};
@@ -27,6 +30,7 @@ pub(super) async fn damaged(
     let wanted = if request.degraded { Wanted::Degraded } else { Wanted::Unreadable };
     let census =
         Census { member: running, absent: running.health.absent_drives(&running.map.borrow()), wanted };
+    let (lease, after) = resume(running, &request.after, only.as_ref().map(|only| only.group)).await?;
     let groups = match &only {
         Some(only) => running
             .ranges_of(only)
@@ -36,7 +40,7 @@ pub(super) async fn damaged(
         None => Vec::new(),
     };
     let first = groups.first().copied().map(Position::first);
-    let Some((from, mut page)) = page(running, &census, &request.after, first).await? else {
+    let Some((from, mut page)) = page(running, &census, after.or(first)).await? else {
         return Ok(Default::default());
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
@@ -58,7 +62,8 @@ pub(super) async fn damaged(
     }
     let later = groups.into_iter().find(|group| *group > from.group).map(Position::first);
     let next = page.next.filter(|next| only.is_none() || next.group == from.group).or(later);
-    Ok(wire::DamagedObjectsReply { objects, next: next.map(Position::to_text).unwrap_or_default() })
+    let incomplete = next.is_none() && !running.router.end_scan(lease).await;
+    Ok(wire::DamagedObjectsReply { objects, next: cursor(next, lease), incomplete })
 }
 
 pub(super) async fn needing_node(
@@ -69,9 +74,11 @@ pub(super) async fn needing_node(
     let mut absent = running.health.absent_drives(&map);
     absent.extend(map.drives.iter().filter(|(_, drive)| drive.node == node).map(|(id, _)| *id));
     let census = Census { member: running, absent, wanted: Wanted::Unreadable };
-    let Some((_, page)) = page(running, &census, &request.after, None).await? else {
+    let (lease, after) = resume(running, &request.after, None).await?;
+    let Some((_, page)) = page(running, &census, after).await? else {
         return Ok(Default::default());
     };
+    let incomplete = page.next.is_none() && !running.router.end_scan(lease).await;
     let names = bucket_names(running, &page).await?;
     // An object that is lost already does not need the node.
     let needing = page.found.iter().filter(|found| found.present + found.absent.len() >= found.chunk.needed);
@@ -83,22 +90,36 @@ pub(super) async fn needing_node(
     Ok(wire::NeedsNodeReply {
         objects,
         chunks: page.checked as u64,
-        next: page.next.map(Position::to_text).unwrap_or_default(),
+        next: cursor(page.next, lease),
+        incomplete,
     })
+}
+
+/// Begins a scan, or continues it at a position. `home`: of the only bucket that is wanted.
+async fn resume(
+    running: &Running,
+    after: &str,
+    home: Option<GroupId>,
+) -> Result<(ScanLease, Option<Position>), Status> {
+    if after.is_empty() {
+        return Ok((running.router.begin_scan(home).await, None));
+    }
+    let Cursor { position, lease } = Cursor::parse(after)
+        .ok_or_else(|| Status::invalid_argument("`after` is not the `next` of the previous page"))?;
+    Ok((running.router.continue_scan(lease).await, Some(position)))
+}
+
+fn cursor(next: Option<Position>, lease: ScanLease) -> String {
+    next.map(|position| Cursor { position, lease }.to_text()).unwrap_or_default()
 }
 
 /// `None`: the cluster has no groups of buckets yet.
 async fn page(
     running: &Running,
     census: &Census<'_>,
-    after: &str,
-    first: Option<Position>,
+    from: Option<Position>,
 ) -> Result<Option<(Position, Page)>, Status> {
-    let invalid = || Status::invalid_argument("`after` is not the `next` of the previous page");
-    let from = match after {
-        "" => first.or_else(|| Position::after(&running.map.borrow(), GroupId::SYSTEM)),
-        text => Some(Position::parse(text).ok_or_else(invalid)?),
-    };
+    let from = from.or_else(|| Position::after(&running.map.borrow(), GroupId::SYSTEM));
     let Some(from) = from else { return Ok(None) };
     let page = census.page(from).await;
     Ok(Some((

@@ -36,7 +36,7 @@ impl Objects {
             wire::DamagedObjectsRequest { bucket: bucket.into(), degraded, after: String::new() };
         let (clock, mut found) = (RealClock::new(), BTreeMap::new());
         let mut shown = clock.monotonic();
-        loop {
+        let incomplete = loop {
             let page = admin.ask(request.clone()).await?;
             for object in page.objects {
                 // An object is as damaged as its worst chunk.
@@ -48,22 +48,28 @@ impl Objects {
             }
             request.after = page.next;
             if request.after.is_empty() || found.len() > limit {
-                break;
+                break page.incomplete;
             }
             if clock.monotonic() >= shown + PROGRESS {
                 eprintln!("still checking; {} objects found so far", found.len());
                 shown = clock.monotonic();
             }
-        }
+        };
         let more = found.len() > limit;
         let objects: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
         if admin.json {
-            return print_json(&json!({ "objects": objects, "more": more }));
+            return print_json(&json!({ "objects": objects, "more": more, "incomplete": incomplete }));
         }
         print(&objects);
+        if incomplete {
+            eprintln!(
+                "warning: objects can be missing from this list, because keys may have moved between metadata groups \
+                 meanwhile; run the command again"
+            );
+        }
         if more {
             eprintln!("there are more; raise --limit, or name a bucket");
-        } else if objects.is_empty() {
+        } else if objects.is_empty() && !incomplete {
             let state = if degraded { "degraded" } else { "unreadable" };
             println!(
                 "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"

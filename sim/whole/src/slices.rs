@@ -34,7 +34,7 @@ const fn case(name: &'static str, bucket: &'static str, steps: Steps) -> Case {
     Case { name, machines: 3, bucket, steps }
 }
 
-pub const CASES: [Case; 15] = [
+pub const CASES: [Case; 16] = [
     case("stale-routes", PLAIN, cases::stale_routes),
     case("listing", VERSIONED, |world| world.on(0, cases::listing)),
     case("quota", VERSIONED, |world| world.on(0, cases::quota)),
@@ -44,6 +44,7 @@ pub const CASES: [Case; 15] = [
     case("lifecycle", ENDING, |world| world.on(0, cases::lifecycle)),
     case("recovery-point", VERSIONED, |world| world.on(0, cases::recovery_point)),
     case("scan", PLAIN, |world| world.on(0, cases::scan)),
+    case("paged-scan", PLAIN, |world| world.on(0, cases::paged_scan)),
     case("recovered-source", PLAIN, cases::recovered_source),
     // Groups have different clocks only if they have different voters.
     Case { machines: 7, ..case("skewed-clocks", VERSIONED, cases::skewed_clocks) },

@@ -157,11 +157,14 @@ async fn ask(admin: &Admin, request: MayStopRequest, wait: Duration) -> anyhow::
     if may_stop {
         return Ok(answer);
     }
-    let objects = match needing(admin, node).await {
+    let (objects, is_complete) = match needing(admin, node).await {
         // An older node cannot scan.
         Err(error) if is_older(&error) => return Ok(answer),
         found => found?,
     };
+    if objects.is_empty() && !is_complete {
+        return Ok(answer);
+    }
     let reason = if unknown && objects.is_empty() {
         "every object can be read without it".to_owned()
     } else {
@@ -218,7 +221,8 @@ fn of_older(status: wire::StatusReply) -> MayStopReply {
     }
 }
 
-async fn needing(admin: &Admin, node: u32) -> anyhow::Result<Vec<ObjectName>> {
+/// The objects that need the node, and whether no key can have moved past the scan.
+async fn needing(admin: &Admin, node: u32) -> anyhow::Result<(Vec<ObjectName>, bool)> {
     let (mut objects, mut chunks, mut after) = (Vec::new(), 0, String::new());
     let mut reported = 0;
     loop {
@@ -231,7 +235,7 @@ async fn needing(admin: &Admin, node: u32) -> anyhow::Result<Vec<ObjectName>> {
         }
         // The first few objects are enough to show the problem.
         if page.next.is_empty() || objects.len() > NAMED_MAX {
-            return Ok(objects);
+            return Ok((objects, !page.incomplete));
         }
         after = page.next;
     }

@@ -161,6 +161,25 @@ pub(super) async fn scan(client: Client) -> Result<(), Failure> {
     client.finish_moves().await
 }
 
+/// A scan keeps keys in place while it asks for pages. If it stops asking, they move, and its end reports that.
+pub(super) async fn paged_scan(client: Client) -> Result<(), Failure> {
+    let router = &client.node.router;
+    client.put("k", b"x").await?;
+    let mut lease = router.begin_scan(None).await;
+    drop(client.node.env.clock.timeout(Duration::from_secs(1), client.move_keys("", 1)).await);
+    for _ in 0..10 {
+        client.sleep(5000).await;
+        lease = router.continue_scan(lease).await;
+    }
+    let has_stayed = client.directory().await?.owners.get("k") == Some(client.group(0));
+    ensure(has_stayed && router.end_scan(lease).await, "a key moves between the pages of a scan")?;
+    let resumed = client.node.env.clock.timeout(DEADLINE, client.finish_moves()).await;
+    resumed.map_err(|_| "slices stay paused after a scan")??;
+    let abandoned = router.begin_scan(Some(client.bucket.group)).await;
+    client.move_keys("", 2).await?;
+    ensure(!router.end_scan(abandoned).await, "a scan does not notice that a key has moved")
+}
+
 /// The home is recovered from a replica that has missed a move and an overwrite.
 pub(super) fn recovered_source(world: &mut World) -> Result<(), Failure> {
     let failover = Duration::from_secs(6);
