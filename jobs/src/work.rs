@@ -52,7 +52,15 @@ impl Job<Context> for Counts {
         let (mut led, mut result) = (none(), Ok(Step::Passed { again: INTERVAL }));
         // New groups too, so that `status` has their counts when they open.
         let groups: Vec<GroupId> = member.map.borrow().hosted_groups().map(|(id, _)| *id).collect();
+        self.recent.retain(|group, _| member.leads(*group));
         for group in groups.into_iter().filter(|group| *group != GroupId::SYSTEM && member.leads(*group)) {
+            let recent = self.recent.entry(group).or_insert_with(|| {
+                RecentCounts::succeeding(
+                    context.now(),
+                    member.health.work(group),
+                    member.health.exposure(group),
+                )
+            });
             member.health.set_table_bytes(group, member.metadata_node.table_bytes(group).await);
             match member.metadata.ask(group, ask::Work, DEADLINE).await {
                 Ok(work) => {
@@ -60,7 +68,6 @@ impl Job<Context> for Counts {
                     let mut exposure = exposure(member, group).await;
                     led = sum(led, work);
                     // Every count is recorded, because a bucket's first slice may leave before the next.
-                    let recent = self.recent.entry(group).or_default();
                     recent.add(context.now(), work, exposure.clone());
                     if context.split_buckets(group).is_ok_and(|buckets| !buckets.is_empty()) {
                         recent.include_in(&mut work, &mut exposure);
