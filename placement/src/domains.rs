@@ -5,6 +5,7 @@
 use crate::{
     classes::survives_a_domain,
     map::{ClusterMap, Domain, Labels, NodeState},
+    planted::{Plant, planted},
 };
 use ashlar_types::{DriveId, FailureDomain, NodeId, Profile};
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,6 +177,9 @@ pub fn usable_bytes(map: &ClusterMap, profile: &Profile, drives: &BTreeMap<Drive
         }
         fillable(domains.into_values().collect(), profile)
     };
+    if planted(Plant::SmallRackIgnored) {
+        return at(FailureDomain::Node);
+    }
     at(FailureDomain::Node).min(at(profile.domain.max(FailureDomain::Node)))
 }
 

@@ -2,7 +2,12 @@
 //!
 //! Placement groups are added and never split, because manifests name them. No data moves for it.
 
-use crate::{default_profile::pg_count, map::ClusterMap, plan::plan_initial};
+use crate::{
+    default_profile::pg_count,
+    map::ClusterMap,
+    plan::plan_initial,
+    planted::{Plant, planted},
+};
 use ashlar_types::{PgId, ProfileId, StorageClass};
 use std::collections::BTreeSet;
 
@@ -15,7 +20,7 @@ pub fn add_placement_groups(map: &mut ClusterMap) {
         let wanted = pg_count(map.drives_of(id).count(), profile);
         let present =
             u32::try_from(map.pgs.values().filter(|pg| pg.profile == id).count()).unwrap_or(u32::MAX);
-        if present < wanted / 2 {
+        if present < wanted / 2 && !planted(Plant::PgsNotAdded) {
             add(map, id, wanted - present);
         }
     }

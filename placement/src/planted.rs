@@ -35,6 +35,14 @@ pub enum Plant {
     GroupNumbersComeBack,
     /// A new metadata group starts only when every node answers.
     NewGroupWaitsForAll,
+    /// Free space is the sum of all drives, whatever the sizes of the racks.
+    SmallRackIgnored,
+    /// The plan counts slots, and not their bytes.
+    BytesIgnored,
+    /// Re-striping keeps any amount of old copies.
+    OldCopiesUnlimited,
+    /// No placement groups are added with the drives.
+    PgsNotAdded,
 }
 
 #[cfg(debug_assertions)]
@@ -54,6 +62,10 @@ impl Plant {
         Self::GroupOpenedEarly,
         Self::GroupNumbersComeBack,
         Self::NewGroupWaitsForAll,
+        Self::SmallRackIgnored,
+        Self::BytesIgnored,
+        Self::OldCopiesUnlimited,
+        Self::PgsNotAdded,
     ];
 }
 

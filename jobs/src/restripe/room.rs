@@ -6,7 +6,10 @@ use crate::{
 };
 use ashlar_catalog::query::OldCopies;
 use ashlar_member::member::Member;
-use ashlar_placement::ClusterMap;
+use ashlar_placement::{
+    ClusterMap,
+    planted::{Plant, planted},
+};
 use ashlar_types::{DriveId, GroupId, ProfileId};
 use std::collections::BTreeSet;
 
@@ -57,7 +60,11 @@ impl Room {
         let reported = || drives.iter().filter_map(|drive| member.health.drive(*drive));
         let capacity: u64 = reported().map(|drive| drive.capacity_bytes).sum();
         Self {
-            budget: capacity / 100 * BUDGET_PERCENT,
+            budget: if planted(Plant::OldCopiesUnlimited) {
+                capacity
+            } else {
+                capacity / 100 * BUDGET_PERCENT
+            },
             old_copies: sizes.groups.values().map(|group| held(map, &group.old)).sum(),
             capacity,
             used: reported().map(|drive| drive.used_bytes).sum(),

@@ -1,6 +1,6 @@
 //! `ashlar status`: the cluster as this node sees it.
 
-mod free_space;
+pub mod free_space;
 
 use crate::{
     compose::{running::Running, shared::Shared},

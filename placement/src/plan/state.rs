@@ -9,6 +9,7 @@ use crate::{
     layout::{Crowding, DriveIndex, Layout, SpreadRule, Standing},
     load::{Fill, Load},
     map::ClusterMap,
+    planted::{Plant, planted},
     space::{Limits, Space},
 };
 use ashlar_types::{DriveId, PgId, Profile, ProfileId, SlotIndex};
@@ -95,7 +96,8 @@ impl<'a> State<'a> {
                     leaving: slot.next.and_then(|_| held(slot.current)),
                 })
                 .collect();
-            let bytes = space.sizes.of(*id) / u64::from(known.k());
+            let bytes =
+                if planted(Plant::BytesIgnored) { 0 } else { space.sizes.of(*id) / u64::from(known.k()) };
             state.pgs.push(PgState { id: *id, profile, rule: SpreadRule::of(known), bytes, slots });
         }
         let (k, of_slots) =

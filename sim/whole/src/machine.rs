@@ -359,7 +359,9 @@ impl Machine {
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         Config {
             data_dir: DATA.into(),
-            drives: drives.map(|path| DriveConfig { path, capacity: Some(CAPACITY) }).collect(),
+            drives: drives
+                .map(|path| DriveConfig { path, capacity: Some(self.shared.settings.capacity) })
+                .collect(),
             s3_listen: nowhere,
             rpc_listen: self.address,
             rpc_advertise: None,

@@ -12,6 +12,7 @@ mod plan;
 mod profiles;
 mod racks;
 mod rest;
+mod space;
 mod truth;
 mod world;
 
@@ -72,6 +73,11 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::RackOutage(seconds) => world.rack_outage(seconds)?,
             Step::Restripe(profile) => world.restripe(profile)?,
             Step::RestripePastUpload(profile) => world.restripe_past_an_upload(profile)?,
+            Step::RestripeToBudget(profile) => world.restripe_to_the_budget(profile)?,
+            Step::Fill(count, len) => world.fill(count, len).map(|()| true)?,
+            Step::Unbalance => world.unbalance().map(|()| true)?,
+            Step::CheckBalance => world.check_balance().map(|()| true)?,
+            Step::CheckFreeSpace => world.check_free_space().map(|()| true)?,
             Step::AddGroups => world.add_groups()?,
             Step::GroupsOpen => world.until_groups_open().map(|()| true)?,
             Step::LoseNewVoter => world.lose_new_voter()?,

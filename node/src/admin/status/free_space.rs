@@ -10,7 +10,7 @@ use ashlar_types::DriveId;
 use std::collections::BTreeMap;
 
 /// `None` until the cluster has a profile and its drives were reported.
-pub(super) fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
+pub fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
     let id = map.default_profile?;
     let profile = map.profiles.get(&id)?;
     let mut unused = BTreeMap::new();

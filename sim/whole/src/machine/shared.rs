@@ -1,6 +1,11 @@
 //! The settings of a run, and the state that all of its machines share.
 
-use crate::{clients::Clients, machine::operator::Operator, site::Site, writers::Writers};
+use crate::{
+    clients::Clients,
+    machine::{CAPACITY, operator::Operator},
+    site::Site,
+    writers::Writers,
+};
 use ashlar_placement::Labels;
 use ashlar_runtime::SimDisk;
 use ashlar_sim::world::{Seed, Trace, clock::SimTime, trace::Echo};
@@ -22,6 +27,8 @@ pub struct Settings {
     pub founders: usize,
     /// Of each machine.
     pub drives: usize,
+    /// The configured capacity of each drive.
+    pub capacity: u64,
     pub profile: &'static str,
     pub groups: u32,
     /// Machines are put into so many racks in turn; 0: they have no labels.
@@ -46,6 +53,7 @@ impl Settings {
             machines,
             founders: machines,
             drives,
+            capacity: CAPACITY,
             profile,
             groups: 2,
             racks: 0,

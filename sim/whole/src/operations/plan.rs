@@ -1,6 +1,6 @@
 //! What the operator does: a random sequence, or one of the fixed cases.
 
-use crate::machine::shared::Settings;
+use crate::machine::{CAPACITY, shared::Settings};
 use ashlar_sim::world::Seed;
 use ashlar_types::FailureDomain::{self, Node, Rack};
 use std::time::Duration;
@@ -52,6 +52,14 @@ pub(super) enum Step {
     Restripe(&'static str),
     /// The same, while an upload outlasts it.
     RestripePastUpload(&'static str),
+    /// The same, until old copies have used up their budget.
+    RestripeToBudget(&'static str),
+    /// Writes so many objects of this length.
+    Fill(usize, usize),
+    /// Deletes the objects without a shard on the first drive. All drives keep equally many slots.
+    Unbalance,
+    CheckBalance,
+    CheckFreeSpace,
     /// Asks for two more metadata groups.
     AddGroups,
     /// Waits until they are open.
@@ -63,10 +71,10 @@ pub(super) enum Step {
 }
 
 use Step::{
-    AddDrive, AddGroups, Backup, CheckedRestart, DrainDrive, DrainNode, Focus, GroupsOpen, Join, Keep, Level,
-    LoseDataDir, LoseNewVoter, LoseNode, NewBucket, Outage, PullDrive, RackOutage, Recover, Relabel,
-    RemoveDrive, ReplaceDrive, Rest, Restore, Restripe, RestripePastUpload, SlowDrive, VotersSpread, Wait,
-    WrongClock,
+    AddDrive, AddGroups, Backup, CheckBalance, CheckFreeSpace, CheckedRestart, DrainDrive, DrainNode, Fill,
+    Focus, GroupsOpen, Join, Keep, Level, LoseDataDir, LoseNewVoter, LoseNode, NewBucket, Outage, PullDrive,
+    RackOutage, Recover, Relabel, RemoveDrive, ReplaceDrive, Rest, Restore, Restripe, RestripePastUpload,
+    RestripeToBudget, SlowDrive, Unbalance, VotersSpread, Wait, WrongClock,
 };
 
 /// Founding machines, drives of each, profile.
@@ -96,11 +104,14 @@ pub const CASES: [&str; 13] = [
 ];
 
 /// Sequences in labelled racks that change what `bootstrap` chose.
-pub const GROWTH_CASES: [&str; 11] = [
+pub const GROWTH_CASES: [&str; 14] = [
     "racks",
     "rack-outage",
     "slow-drive-in-rack",
+    "small-rack",
     "more-pgs",
+    "balance",
+    "restripe-budget",
     "restripe-undone",
     "restripe-past-upload",
     "restripe-restored",
@@ -228,6 +239,11 @@ impl Plan {
             "rack-outage" => (TIGHT, vec![Level(Rack), Rest, Focus(1), RackOutage(40)]),
             "slow-drive-in-rack" => (TIGHT, vec![Level(Rack), Rest, SlowDrive]),
             "more-pgs" => (SHAPES[0], vec![Backup, Join, Join, Rest, Backup, Restore(0), Rest, Restore(1)]),
+            "small-rack" => ((4, 2, "4+2"), vec![Level(Rack), Rest, CheckFreeSpace]),
+            "balance" => {
+                ((1, 8, "2+2"), vec![Fill(800, 60_000), Unbalance, Wait(20), Rest, Wait(15), CheckBalance])
+            }
+            "restripe-budget" => (SHAPES[0], vec![Fill(90, 500_000), Backup, RestripeToBudget("3+1")]),
             "restripe-undone" => {
                 (SHAPES[3], vec![Restripe("2+2"), Wait(4), Restripe("4+2"), Rest, Restripe("2+2")])
             }
@@ -253,7 +269,8 @@ impl Plan {
             _ => SHORT_GRACE,
         };
         let racks = if GROWTH_CASES.contains(&name) { 3 } else { 0 };
-        Some(Self { settings: Settings { racks, ..settings(shape, grace) }, steps, is_case: true })
+        let capacity = if name == "restripe-budget" { 128 << 20 } else { CAPACITY };
+        Some(Self { settings: Settings { racks, capacity, ..settings(shape, grace) }, steps, is_case: true })
     }
 }
 
