@@ -22,6 +22,20 @@ def layout(world, bucket):
     return world.say("bucket", "info", bucket)["layout"]
 
 
+def fill(s3, bucket, count):
+    """Writes objects that are stored in the metadata: 64 of them exceed 1 MiB. Returns their keys."""
+    keys = [f"{number:03}" for number in range(count)]
+    for key in keys:
+        s3.put_object(Bucket=bucket, Key=key, Body=b"x" * 16_000)
+    return keys
+
+
+def owners_after_check(world, *buckets):
+    """The group of each range. A requested pass counts like one of the checks that run every 30 s."""
+    world.say("jobs", "run", "bucket-split")
+    return [[found["group"] for found in layout(world, bucket)["ranges"]] for bucket in buckets]
+
+
 @contextlib.contextmanager
 def repeating(*steps):
     """Calls each step with 1, 2, 3 and so on, in a thread of its own."""
@@ -125,8 +139,7 @@ def automatic_splits(world):
     s3 = world.s3()
     for bucket in ("large", "busy", "sequence"):
         s3.create_bucket(Bucket=bucket)
-    for number in range(100):
-        s3.put_object(Bucket="large", Key=f"{number:03}", Body=b"x" * 16_000)
+    fill(s3, "large", 100)
     world.say("cluster", "set", "split-size", "1MiB")
     until("a split by size", lambda: [group["versions"] for group in layout(world, "large")["groups"]] == [50, 50], 60)
     world.say("cluster", "set", "split-size", "off")
@@ -143,3 +156,36 @@ def automatic_splits(world):
         assert '"log/" of bucket sequence' in until("the hot prefix", hot_prefixes, 180)[0]
     assert len(layout(world, "sequence")["ranges"]) == 1
     until("the warning to end", lambda: not hot_prefixes(), 60)
+
+
+def automatic_merge(world):
+    s3 = world.s3()
+    s3.create_bucket(Bucket="shrinks")
+    keys, home = fill(s3, "shrinks", 100), owners_after_check(world, "shrinks")
+    world.bucket("by-command")
+    world.say("bucket", "split", "by-command", "--at", "m", "--wait")
+    world.say("cluster", "set", "split-size", "1MiB")
+    until("a split by size", lambda: owners_after_check(world, "shrinks") != home)
+    until("the end of the move", lambda: layout(world, "shrinks")["moves_left"] == 0)
+    s3.delete_objects(Bucket="shrinks", Delete={"Objects": [{"Key": key} for key in keys[1:-1]]})
+    until("the merge", lambda: owners_after_check(world, "shrinks") == home, 300)
+    assert listed(s3, "shrinks") == [keys[0], keys[-1]]
+    assert len(layout(world, "by-command")["ranges"]) == 2
+
+
+def large_group(world):
+    s3, homes = world.s3(), {}
+    world.say("cluster", "set", "split-size", "off")
+    for name in (f"medium-{number}" for number in itertools.count()):
+        s3.create_bucket(Bucket=name)
+        home = layout(world, name)["ranges"][0]["group"]
+        buckets = homes[home] = [*homes.get(home, []), name]
+        if len(buckets) == 3:
+            break
+    keys = [fill(s3, bucket, count) for bucket, count in zip(buckets, (60, 35, 35), strict=True)]
+    world.say("cluster", "set", "split-size", "1MiB")
+    until("the largest bucket to leave", lambda: home not in owners_after_check(world, buckets[0])[0])
+    settled = owners_after_check(world, *buckets)
+    assert len(settled[0]) == 1 and settled[1:] == [[home], [home]], settled
+    assert all(owners_after_check(world, *buckets) == settled for _ in range(10))
+    assert [listed(s3, bucket) for bucket in buckets] == keys
