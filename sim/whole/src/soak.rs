@@ -43,12 +43,11 @@ pub fn soak(
                 loop {
                     let seed = lock(&next).next();
                     let Some(seed) = seed else { return };
-                    let report = run(program, seed, args);
-                    if let Some(ledger) = &mut *lock(&ledger)
-                        && let Ok(report) = &report
-                    {
+                    let crashed = |words| Report { seed, violations: vec![words], ..Report::default() };
+                    let report = run(program, seed, args).unwrap_or_else(crashed);
+                    if let Some(ledger) = &mut *lock(&ledger) {
                         // The sums have it as well.
-                        let _ = serde_json::to_string(report).map(|line| writeln!(ledger, "{line}"));
+                        let _ = serde_json::to_string(&report).map(|line| writeln!(ledger, "{line}"));
                     }
                     lock(&sums).add(seed, report);
                 }
@@ -75,15 +74,8 @@ pub fn run(program: &Path, seed: u64, args: &[&str]) -> Result<Report, String> {
 }
 
 impl Sums {
-    fn add(&mut self, seed: u64, report: Result<Report, String>) {
+    fn add(&mut self, seed: u64, report: Report) {
         self.seeds += 1;
-        let report = match report {
-            Ok(report) => report,
-            Err(words) => {
-                self.bad.insert(seed, vec![words]);
-                return;
-            }
-        };
         self.simulated_hours += report.simulated_seconds / 3600.0;
         self.calls += report.calls as u64;
         self.histories += report.histories as u64;
