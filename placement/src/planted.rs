@@ -43,6 +43,8 @@ pub enum Plant {
     OldCopiesUnlimited,
     /// No placement groups are added with the drives.
     PgsNotAdded,
+    /// A learner that lost its files is created again under its old id.
+    LostLearnerReturns,
 }
 
 #[cfg(debug_assertions)]
@@ -66,6 +68,7 @@ impl Plant {
         Self::BytesIgnored,
         Self::OldCopiesUnlimited,
         Self::PgsNotAdded,
+        Self::LostLearnerReturns,
     ];
 }
 

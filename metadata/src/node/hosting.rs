@@ -126,7 +126,7 @@ impl MetadataNode {
         match reconcile::history(self, map, group, id).await {
             History::None => {}
             History::Unknown => return Err(ReplicaError::NotSure),
-            History::Voted => return lost(),
+            History::Voted | History::MayHaveVoted => return lost(),
         }
         let older = self.replicas.write().remove(&group);
         if let Some(older) = older {

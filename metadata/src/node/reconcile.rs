@@ -352,6 +352,8 @@ async fn probe(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum History {
     None,
+    /// It is no voter now, but may have been one before this node lost its files.
+    MayHaveVoted,
     /// It is a voter, so it has had a log and a vote.
     Voted,
     Unknown,
@@ -369,15 +371,26 @@ pub(super) async fn history(
     let others: Vec<ReplicaId> = voters.iter().filter(|voter| **voter != asker).copied().collect();
     let enough = (voters.len() - voters.len() / 2).min(others.len());
     let probes = others.iter().map(|other| probe(node, map, group, *other, asker));
-    let mut answers = 0;
+    let (mut answers, may_have_run) = (0, is_learner_of_earlier_run(node, map, group, asker));
     for probed in join_all(probes).await {
         match probed {
             Probed::Replica { asker_votes: true, .. } => return History::Voted,
+            Probed::Replica { initialized: true, .. } if may_have_run => return History::MayHaveVoted,
             Probed::Replica { asker_votes: false, .. } | Probed::NoReplica => answers += 1,
             Probed::Unreachable => {}
         }
     }
     if answers >= enough { History::None } else { History::Unknown }
+}
+
+/// Whether a learner without files was already in the map when this node started. A demoted voter keeps its id. If it
+/// replayed the log under that id, it would count as a voter of earlier memberships, and could elect itself.
+fn is_learner_of_earlier_run(node: &MetadataNode, map: &ClusterMap, group: GroupId, id: ReplicaId) -> bool {
+    let at_start = node.config.newest_map.as_ref().and_then(|map| listed(map.hosted_group(group)?, id.node));
+    // Creating the replica would have replaced an older incarnation.
+    let has_older = node.replica(group).is_some() || lock(&node.closed).contains_key(&group);
+    let is_learner = map.hosted_group(group).is_some_and(|group| group.learners.contains(&id));
+    is_learner && at_start == Some(id) && !has_older && !planted(Plant::LostLearnerReturns)
 }
 
 /// Whether the group may have been restored or recovered without this replica: a voter of the map that is not among

@@ -54,11 +54,11 @@ fn seeds_that_found_bugs_pass() {
     }
 }
 
-/// Two slots of a placement group on one drive, a read on a node whose map lacked a new profile, and a margin that
-/// missed the repair rows of a moving slice.
+/// Two slots of a placement group on one drive, a read on a node whose map lacked a new profile, a margin that
+/// missed the repair rows of a moving slice, and a demoted voter that lost its files and elected itself.
 #[test]
 fn seeds_that_found_bugs_of_growth_pass() {
-    for (seed, kind) in [(12, "--operator"), (40, "2"), (1072, "--operator")] {
+    for (seed, kind) in [(12, "--operator"), (40, "2"), (1072, "--operator"), (2050, "--operator")] {
         let report = run(Path::new(PROGRAM), seed, &[kind, "--growth", "--ranges"]).unwrap();
         assert!(report.violations.is_empty(), "{seed}: {:?}", report.violations);
     }
@@ -170,6 +170,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("GroupOpenedEarly", "new-voter-lost", "opened without its voter"),
         ("GroupNumbersComeBack", "groups-restored", "were not searched"),
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
+        ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
         let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case, "--plant", plant]).unwrap();
         assert!(

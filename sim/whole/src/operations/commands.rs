@@ -211,8 +211,19 @@ impl World {
     }
 
     pub(super) fn lose_data_dir(&mut self) -> Result<bool, Failed> {
-        if self.sample()?.truth.groups < 1 {
+        let sample = self.sample()?;
+        if sample.truth.groups < 1 {
             return Ok(false);
+        }
+        for is in sample.replicas.iter().filter(|is| self.members.get(&self.focus) == Some(&is.replica.node))
+        {
+            let listed = sample.map.as_ref().and_then(|map| map.groups.get(&is.group));
+            // A new replica that is waiting for its promotion has promised nothing yet.
+            if is.voters.contains(&is.replica)
+                || listed.is_some_and(|group| group.learners.contains(&is.replica))
+            {
+                self.lost_replicas.insert((is.group, is.replica));
+            }
         }
         self.cluster.cut_power(self.focus);
         let lost = self.cluster.machines[self.focus].lose_data_dir();

@@ -104,7 +104,7 @@ pub const CASES: [&str; 13] = [
 ];
 
 /// Sequences in labelled racks that change what `bootstrap` chose.
-pub const GROWTH_CASES: [&str; 14] = [
+pub const GROWTH_CASES: [&str; 15] = [
     "racks",
     "rack-outage",
     "slow-drive-in-rack",
@@ -119,6 +119,7 @@ pub const GROWTH_CASES: [&str; 14] = [
     "more-groups",
     "new-voter-lost",
     "groups-restored",
+    "demoted-voter-lost",
 ];
 /// Racks of three, two and two machines.
 const SEVEN: Shape = (7, 2, "2+2");
@@ -256,6 +257,7 @@ impl Plan {
                 (SHAPES[3], vec![DrainDrive, AddGroups, GroupsOpen, NewBucket, NewBucket, LoseDataDir])
             }
             "new-voter-lost" => (SHAPES[4], vec![AddGroups, LoseNewVoter, Rest, NewBucket]),
+            "demoted-voter-lost" => (THREE, vec![Level(Rack), Join, Rest, Focus(0), LoseDataDir, Wait(10)]),
             "groups-restored" => {
                 let grow = [AddGroups, GroupsOpen, NewBucket, Backup];
                 (THREE, [&[Backup][..], &grow, &[Restore(0), Rest], &grow, &[Restore(2)]].concat())

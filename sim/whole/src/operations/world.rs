@@ -10,7 +10,7 @@ use ashlar_member::cluster::retiring::Retired;
 use ashlar_node::compose::running::Running;
 use ashlar_runtime::sync::lock;
 use ashlar_sim::world::{Seed, cluster::Panicked};
-use ashlar_types::{DriveId, NodeId};
+use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -57,6 +57,8 @@ pub(super) struct World {
     pub(super) pulled: Vec<Pulled>,
     /// Lost, and not removed yet.
     pub(super) lost_nodes: Vec<NodeId>,
+    /// Members of their groups whose files were lost.
+    pub(super) lost_replicas: BTreeSet<(GroupId, ReplicaId)>,
     pub(super) draining: Vec<Retired>,
     /// The objects in each backup.
     pub(super) backups: Vec<BTreeSet<u64>>,
@@ -81,6 +83,7 @@ impl World {
             plugged: 0,
             pulled: Vec::new(),
             lost_nodes: Vec::new(),
+            lost_replicas: BTreeSet::new(),
             draining: Vec::new(),
             backups: Vec::new(),
             has_restriped: false,
@@ -162,6 +165,10 @@ impl World {
             sample = self.look()?;
         }
         sample.is_any_starting = self.is_any_starting;
+        let mut with_log = sample.replicas.iter().filter(|is| is.last_log.is_some());
+        if let Some(back) = with_log.find(|is| self.lost_replicas.contains(&(is.group, is.replica))) {
+            return Err(Failed(format!("a lost replica of group {} is back under its old id", back.group)));
+        }
         self.added.check(&sample).map_err(Failed)?;
         self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
         Ok(sample)
