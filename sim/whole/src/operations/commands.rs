@@ -228,6 +228,8 @@ impl World {
         self.cluster.cut_power(self.focus);
         let lost = self.cluster.machines[self.focus].lose_data_dir();
         lost.map_err(|error| Failed(format!("the identity files cannot be put back: {error}")))?;
-        self.boot(self.focus).map(|()| true)
+        self.boot(self.focus)?;
+        // A replica that is back under its old id can crash the node before the next regular sample.
+        self.sample().map(|_| true)
     }
 }

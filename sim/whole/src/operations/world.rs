@@ -7,6 +7,7 @@ use super::{
 };
 use crate::cluster::Cluster;
 use ashlar_member::cluster::retiring::Retired;
+use ashlar_metadata::node::Condition;
 use ashlar_node::compose::running::Running;
 use ashlar_runtime::sync::lock;
 use ashlar_sim::world::{Seed, cluster::Panicked};
@@ -165,8 +166,8 @@ impl World {
             sample = self.look()?;
         }
         sample.is_any_starting = self.is_any_starting;
-        let mut with_log = sample.replicas.iter().filter(|is| is.last_log.is_some());
-        if let Some(back) = with_log.find(|is| self.lost_replicas.contains(&(is.group, is.replica))) {
+        let mut open = sample.replicas.iter().filter(|is| is.condition == Condition::Sound);
+        if let Some(back) = open.find(|is| self.lost_replicas.contains(&(is.group, is.replica))) {
             return Err(Failed(format!("a lost replica of group {} is back under its old id", back.group)));
         }
         self.added.check(&sample).map_err(Failed)?;
