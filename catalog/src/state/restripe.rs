@@ -30,7 +30,7 @@ const REFUSED: u32 = 4;
 /// The blobs of a version that are replaced within so many milliseconds share a release, which reads its whole manifest.
 const RELEASE_STEP_MS: u64 = 10_000;
 
-/// The lengths of former copies by profile, counted from the group's first re-encoding on.
+/// The lengths of former copies by profile, counted since the group first re-encoded a blob or received a former copy.
 #[derive(Serialize, Deserialize)]
 struct Former {
     since: Timestamp,
@@ -64,12 +64,26 @@ impl Apply<'_> {
 
     /// For a blob of the version that is re-encoded now.
     pub(super) fn queue_release(&mut self, transfer: &Transfer) {
+        self.start_former_count();
+        let due = Timestamp(self.now().0.checked_next_multiple_of(RELEASE_STEP_MS).unwrap_or(u64::MAX));
+        self.queue_transfer(&Transfer { kind: TransferKind::Release, due, ..transfer.clone() });
+    }
+
+    /// Returns the time from which former copies are counted.
+    fn start_former_count(&mut self) -> Timestamp {
         let since = self.now();
         if let Some(work) = self.work.as_mut().filter(|work| !work.kept.has(FORMER)) {
             work.kept.put(FORMER, encode(&Former { since, bytes: BTreeMap::new() }));
         }
-        let due = Timestamp(since.0.checked_next_multiple_of(RELEASE_STEP_MS).unwrap_or(u64::MAX));
-        self.queue_transfer(&Transfer { kind: TransferKind::Release, due, ..transfer.clone() });
+        self.work.as_ref().and_then(WorkRecord::former).map_or(since, |former| former.since)
+    }
+
+    /// Counts former copies that arrive with a slice. Their time decides whether their end is counted, so those that
+    /// are older than this group's count get the time of its start.
+    pub(super) fn take_former(&mut self, copies: &mut [(Timestamp, ManifestEntry)]) {
+        let since = self.start_former_count();
+        copies.iter_mut().for_each(|(replaced, _)| *replaced = since.max(*replaced));
+        self.count_former(copies, u64::saturating_add);
     }
 
     /// For former copies that begin (`saturating_add`) or end (`saturating_sub`).

@@ -106,10 +106,13 @@ impl Apply<'_> {
             self.tables.put(Table::Inline, row.clone(), inline.clone());
         }
         if let Some(manifest) = &item.manifest {
-            let record: ManifestRecord = decode(Table::Manifest, manifest)?;
-            let copies = record.copies()?;
+            let mut record: ManifestRecord = decode(Table::Manifest, manifest)?;
+            let mut copies = record.copies()?;
+            if !copies.former.is_empty() {
+                self.take_former(&mut copies.former);
+                record.set_copies(&copies);
+            }
             release = copies.former.last().map(|(replaced, _)| *replaced);
-            self.count_former(&copies.former, u64::saturating_add);
             for entry in record.manifest.entries.iter().chain(&Vec::from_iter(copies.into_entries())) {
                 if let Some(blob) = entry.blob() {
                     self.take_blob(place, item, object.owner(entry.part_number), blob)?;

@@ -3,7 +3,7 @@
 use super::{
     ages,
     fixture::{BUCKET, Dump, Group, blob, dump, if_absent, key, of_blob},
-    notify, pages, replication, transfers, upkeep,
+    notify, pages, replication, restripe, transfers, upkeep,
 };
 use crate::{
     command::{Command, Done, FencePg, Outcome, PartitionCommand, Refusal, SupersededSlot, TransferKind},
@@ -92,10 +92,15 @@ fn every_row_arrives_unchanged_and_none_becomes_garbage() {
     let upload = home.create_upload("open");
     home.put_part("open", upload, 1, of_blob(&blob(1001, 9, &[&[true, false]]))).unwrap();
     ages::keep(&mut home);
-    let (before, work, mut member) = (with_whole_manifest(&home), home.work(), split(&mut home));
+    let (mut before, work, mut member) = (with_whole_manifest(&home), home.work(), split(&mut home));
     ages::keep(&mut member);
     move_all(&mut home, &mut member, 1);
-    assert_eq!((with_whole_manifest(&member), member.work()), (before, work));
+    // Only the times of former copies change: the member begins to count them now.
+    let (mut copies, arrived) = (before.1.copies().unwrap(), with_whole_manifest(&member));
+    let since = arrived.1.copies().unwrap().former[0].0;
+    copies.former.iter_mut().for_each(|(replaced, _)| *replaced = since.max(*replaced));
+    before.1.set_copies(&copies);
+    assert_eq!((arrived, member.work()), (before, work));
     assert_eq!((object_rows(&home), home.garbage()), Default::default());
     assert_eq!(ages::aged(&member, true, member.now), ["k", "null"].map(key));
     // The fixture checks that the new version is the latest.
@@ -192,6 +197,20 @@ fn a_slice_waits_for_old_copies_and_a_repeated_fill_is_not_called_unwanted() {
     assert_eq!(seal(&mut home, 1), Err(Obstacle::OldCopies), "the home may have ended this slice");
     move_all(&mut home, &mut member, 2);
     assert_eq!(home.run(fill), Err(Refusal::NotOwner));
+}
+
+#[test]
+fn old_copies_are_counted_in_the_group_that_they_move_to() {
+    let mut home = restripe::two_objects();
+    restripe::restripe(&mut home);
+    home.now += 60_000;
+    let mut member = split(&mut home);
+    move_all(&mut home, &mut member, 1);
+    assert_eq!([&home, &member].map(restripe::former), [0, 130]);
+    move_all(&mut member, &mut home, 2);
+    assert_eq!([&home, &member].map(restripe::former), [130, 0]);
+    transfers::work_off(&mut home, TransferKind::Release);
+    assert_eq!(restripe::former(&home), 0);
 }
 
 #[test]

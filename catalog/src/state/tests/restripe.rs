@@ -22,12 +22,12 @@ fn page(group: &Group, bytes: u64) -> RestripePage {
     page
 }
 
-fn former(group: &Group) -> u64 {
+pub(super) fn former(group: &Group) -> u64 {
     let Answer::OldCopies(copies) = group.query(Query::OldCopies) else { panic!("another answer") };
     copies.former.values().sum()
 }
 
-fn restripe(group: &mut Group) {
+pub(super) fn restripe(group: &mut Group) {
     for version in page(group, u64::MAX).versions {
         let PartitionCommand::TransferBlob(mut command) = steps(group, version).remove(0) else {
             panic!("no blob")
@@ -39,7 +39,7 @@ fn restripe(group: &mut Group) {
     }
 }
 
-fn two_objects() -> Group {
+pub(super) fn two_objects() -> Group {
     let mut group = Group::new(Versioning::Unversioned);
     group.raise();
     group.run(PartitionCommand::CountSizes).unwrap();
