@@ -135,6 +135,7 @@ questions! {
     PgSizes { from: PgId, limit: u32 } => PgSizes(Option<query::PgSizePage>);
     Restripes { pgs: Vec<PgId>, after: Option<ReversePosition>, limit: u32, bytes: u64 }
         => Restripes(query::RestripePage);
+    AreOldCopies { rows: Vec<query::ReverseRow> } => AreOldCopies(Vec<bool>);
     OldCopies => OldCopies(query::OldCopies);
     Ranges { query: crate::ranges::RangeQuery } => Ranges(crate::ranges::RangeAnswer);
     Fence { pg: PgId } => Fence(Option<Box<FenceRecord>>);

@@ -284,6 +284,10 @@ pub enum Query {
         from: String,
         query: Box<Self>,
     },
+    /// Partition group: for each chunk, whether it belongs to an old copy that is kept only for metadata backups.
+    AreOldCopies {
+        rows: Vec<ReverseRow>,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -374,6 +378,7 @@ impl Query {
             | Self::PgSizes { .. }
             | Self::Restripes { .. }
             | Self::OldCopies
+            | Self::AreOldCopies { .. }
             | Self::DriveChunks { .. }
             | Self::Due { .. }
             | Self::Outbox { .. }

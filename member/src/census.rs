@@ -1,12 +1,19 @@
 //! A census of the whole cluster, page by page: the chunks that lack shards if some drives are absent.
 
 use crate::member::Member;
-use ashlar_datapath::{CensusAt, CountedChunk};
+use ashlar_catalog::{
+    Ask, ask,
+    command::FEATURE_LEVEL_GUARDS,
+    query::{ReversePosition, ReverseRow},
+};
+use ashlar_datapath::{CensusAt, CountedChunk, query_error};
 use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
 use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
+
+const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Where a census continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +102,23 @@ impl Census<'_> {
         let found = chunks.into_iter().filter_map(affected).collect();
         let next = next.map(|at| Position { at, ..from }).or_else(|| Position::after(&map, from.group));
         Ok(Page { found, checked, next })
+    }
+
+    /// Removes the chunks of old copies from a page of this group, and returns their number.
+    pub async fn remove_old_copies(&self, group: GroupId, page: &mut Page) -> Result<usize, ObjectError> {
+        if page.found.is_empty() || self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+            return Ok(0);
+        }
+        let row = |Affected { chunk, .. }: &Affected| ReverseRow {
+            position: ReversePosition { owner: chunk.owner, chunk: chunk.chunk },
+            bucket: chunk.bucket,
+            key: chunk.key.clone(),
+        };
+        let (rows, before) = (page.found.iter().map(row).collect(), page.found.len());
+        let asked = self.member.metadata.ask(group, ask::AreOldCopies { rows }, DEADLINE).await;
+        let mut are_old = asked.map_err(query_error)?.into_iter();
+        page.found.retain(|_| are_old.next() != Some(true));
+        Ok(before - page.found.len())
     }
 
     fn is_there(&self, map: &ClusterMap, drive: DriveId) -> bool {

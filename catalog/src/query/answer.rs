@@ -82,6 +82,7 @@ pub enum Answer {
     NotOwner,
     /// A page of one range, and the key at which the next range begins.
     Clipped(Box<Self>, Option<String>),
+    AreOldCopies(Vec<bool>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

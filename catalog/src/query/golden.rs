@@ -142,6 +142,7 @@ fn questions() -> Vec<(Query, &'static str)> {
             Query::OfShare { bucket: BUCKET, from: "k".into(), query: Box::new(Query::OldCopies) },
             "033b ac02 016b 39",
         ),
+        (Query::AreOldCopies { rows: vec![] }, "033c 00"),
     ]
 }
 
@@ -259,6 +260,7 @@ fn answers() -> Vec<(Answer, &'static str)> {
             Answer::OldCopies(OldCopies { former: [(ProfileId(1), 2)].into(), ..OldCopies::default() }),
             "0335 010102 00 00",
         ),
+        (Answer::AreOldCopies(vec![true]), "0339 0101"),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),

@@ -147,6 +147,7 @@ impl<'a> Reader<'a> {
                 Answer::GarbageSize(work.and_then(|work| work.garbage_size()))
             }
             Query::PgSizes { from, limit } => Answer::PgSizes(self.pg_sizes(*from, *limit)?),
+            Query::AreOldCopies { rows } => Answer::AreOldCopies(self.are_old_copies(rows)?),
             Query::Restripes { pgs, after, limit, bytes } => {
                 Answer::Restripes(self.restripes(pgs, *after, (*limit, *bytes))?)
             }

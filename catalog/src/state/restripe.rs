@@ -166,6 +166,18 @@ impl Reader<'_> {
         Ok(RestripePage { next: Walk::Ended, ..page })
     }
 
+    pub(super) fn are_old_copies(&self, rows: &[ReverseRow]) -> Result<Vec<bool>, StateError> {
+        rows.iter().map(|row| self.is_old_copy(row)).collect()
+    }
+
+    fn is_old_copy(&self, ReverseRow { position, bucket, key }: &ReverseRow) -> Result<bool, StateError> {
+        let id = position.chunk.blob;
+        let Some(Named::Version { copies, .. }) = named(self.kv, *bucket, key, position.owner, id)? else {
+            return Ok(false);
+        };
+        Ok(copies.former.iter().any(|(_, entry)| entry.blob().is_some_and(|blob| blob.id == id)))
+    }
+
     fn holder(&self, ReverseRow { position, bucket, key }: &ReverseRow) -> Result<Holder, StateError> {
         let id = position.chunk.blob;
         let is_it = |entry: &ManifestEntry| entry.blob().is_some_and(|blob| blob.id == id);

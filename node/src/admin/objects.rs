@@ -44,6 +44,8 @@ pub(super) async fn damaged(
         return Ok(Default::default());
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
+    let old_copies = census.remove_old_copies(from.group, &mut page).await;
+    let old_copy_chunks = old_copies.map_err(|error| not_checked(from.group, &error))? as u64;
     let (names, mut objects) = (bucket_names(running, &page).await?, Vec::new());
     for Affected { chunk, present, .. } in &page.found {
         let Some(name) = names.get(&chunk.bucket) else { continue };
@@ -63,7 +65,7 @@ pub(super) async fn damaged(
     let later = groups.into_iter().find(|group| *group > from.group).map(Position::first);
     let next = page.next.filter(|next| only.is_none() || next.group == from.group).or(later);
     let incomplete = next.is_none() && !running.router.end_scan(lease).await;
-    Ok(wire::DamagedObjectsReply { objects, next: cursor(next, lease), incomplete })
+    Ok(wire::DamagedObjectsReply { objects, next: cursor(next, lease), incomplete, old_copy_chunks })
 }
 
 pub(super) async fn needing_node(
@@ -121,13 +123,11 @@ async fn page(
 ) -> Result<Option<(Position, Page)>, Status> {
     let from = from.or_else(|| Position::after(&running.map.borrow(), GroupId::SYSTEM));
     let Some(from) = from else { return Ok(None) };
-    let page = census.page(from).await;
-    Ok(Some((
-        from,
-        page.map_err(|error| {
-            Status::unavailable(format!("cannot check metadata group {}: {error}", from.group))
-        })?,
-    )))
+    Ok(Some((from, census.page(from).await.map_err(|error| not_checked(from.group, &error))?)))
+}
+
+fn not_checked(group: GroupId, error: &ObjectError) -> Status {
+    Status::unavailable(format!("cannot check metadata group {group}: {error}; see `ashlar status`"))
 }
 
 async fn bucket_names(running: &Running, page: &Page) -> Result<BTreeMap<BucketId, BucketName>, Status> {

@@ -35,7 +35,7 @@ impl Objects {
         let mut request =
             wire::DamagedObjectsRequest { bucket: bucket.into(), degraded, after: String::new() };
         let (clock, mut found) = (RealClock::new(), BTreeMap::new());
-        let mut shown = clock.monotonic();
+        let (mut shown, mut old_copy_chunks) = (clock.monotonic(), 0);
         let incomplete = loop {
             let page = admin.ask(request.clone()).await?;
             for object in page.objects {
@@ -46,6 +46,7 @@ impl Objects {
                     *known = object;
                 }
             }
+            old_copy_chunks += page.old_copy_chunks;
             request.after = page.next;
             if request.after.is_empty() || found.len() > limit {
                 break page.incomplete;
@@ -58,9 +59,18 @@ impl Objects {
         let more = found.len() > limit;
         let objects: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
         if admin.json {
-            return print_json(&json!({ "objects": objects, "more": more, "incomplete": incomplete }));
+            return print_json(&json!({
+                "objects": objects, "more": more, "incomplete": incomplete, "old_copy_chunks": old_copy_chunks
+            }));
         }
         print(&objects);
+        let state = if degraded { "degraded" } else { "unreadable" };
+        if old_copy_chunks > 0 {
+            eprintln!(
+                "note: {state} chunks of old copies: {old_copy_chunks}. `ashlar status` counts them, but only \
+                 metadata backups from before a re-striping or transition need them"
+            );
+        }
         if incomplete {
             eprintln!(
                 "warning: objects can be missing from this list, because keys may have moved between metadata groups \
@@ -70,7 +80,6 @@ impl Objects {
         if more {
             eprintln!("there are more; raise --limit, or name a bucket");
         } else if objects.is_empty() && !incomplete {
-            let state = if degraded { "degraded" } else { "unreadable" };
             println!(
                 "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
             );
