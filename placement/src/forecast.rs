@@ -1,8 +1,9 @@
 //! The state that a map reaches once all its moves have ended, and the bytes that they carry.
 
 use crate::{
-    ClusterMap, Domain, NodeState, PgSizes, PlacementGroup, Slot, Space, add_placement_groups, margin,
-    plan::plan_within, plan_voters, retire_profile, seal_profile, usable_bytes, voters_of, widen_domains,
+    ClusterMap, Domain, DriveState, NodeState, PgSizes, PlacementGroup, Slot, Space, add_placement_groups,
+    margin, plan::plan_within, plan_voters, retire_profile, seal_profile, usable_bytes, voters_of,
+    widen_domains,
 };
 use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, PgId, ProfileId};
 use std::{collections::BTreeMap, sync::Arc};
@@ -23,7 +24,7 @@ pub struct Outlook {
 
 #[derive(Clone, Debug)]
 pub struct Forecast {
-    /// Without draining nodes and closed profiles.
+    /// Without draining nodes and drives, and without closed profiles.
     pub map: ClusterMap,
     pub outlook: Outlook,
     /// Of shards, if all of them move before any is re-encoded.
@@ -70,11 +71,11 @@ pub fn forecast(start: &ClusterMap, sizes: &PgSizes) -> Forecast {
     let mut map = start.clone();
     add_placement_groups(&mut map);
     settle(&mut map, sizes);
+    if remove_draining(&mut map) {
+        settle(&mut map, sizes);
+    }
     let (moved_bytes, busiest_node_bytes) = moved(start, &map, sizes);
     let sizes = re_encode(&mut map, sizes);
-    for node in map.nodes.values_mut().filter(|node| node.state == NodeState::Draining) {
-        node.state = NodeState::Out;
-    }
     settle(&mut map, &sizes);
     if map.margin_domain() != FailureDomain::Drive {
         widen_domains(&mut map);
@@ -87,6 +88,17 @@ pub fn forecast(start: &ClusterMap, sizes: &PgSizes) -> Forecast {
         moved_bytes,
         busiest_node_bytes,
     }
+}
+
+/// Returns whether slots are left on removed drives. A drain keeps those that cannot move without loss of protection.
+fn remove_draining(map: &mut ClusterMap) -> bool {
+    for node in map.nodes.values_mut().filter(|node| node.state == NodeState::Draining) {
+        node.state = NodeState::Out;
+    }
+    for drive in map.drives.values_mut().filter(|drive| drive.state == DriveState::Draining) {
+        drive.state = DriveState::Out;
+    }
+    map.pgs.values().flat_map(|pg| &pg.slots).filter_map(|slot| slot.current).any(|drive| map.is_lost(drive))
 }
 
 fn settle(map: &mut ClusterMap, sizes: &PgSizes) {
@@ -211,6 +223,16 @@ mod tests {
         assert_eq!([moved_bytes, busiest_node_bytes], [TIB / 200 * 200; 2]);
         assert_eq!((outlook.margin, outlook.fullest_drive_percent), (1, 63));
         assert_eq!(outlook.usable_bytes, same.outlook.usable_bytes / 5 * 4);
+    }
+
+    #[test]
+    fn drives_that_cannot_be_drained_safely_are_still_removed() {
+        let mut map = with_pgs(cluster(3, 3), Profile::new(4, 2, FailureDomain::Node).unwrap(), 30);
+        let sizes = PgSizes { bytes: map.pgs.keys().map(|id| (*id, 400)).collect(), ..PgSizes::default() };
+        let of_node = map.drives.values_mut().filter(|drive| drive.node == NodeId(1));
+        of_node.for_each(|drive| drive.state = DriveState::Draining);
+        let end = forecast(&map, &sizes);
+        assert_eq!((end.outlook.margin, end.moved_bytes), (0, 30 * 2 * 100));
     }
 
     #[test]
