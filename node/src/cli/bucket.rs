@@ -249,8 +249,10 @@ impl Info {
             Err(error) if is_older(&error) || is_denied(&error) => None,
             reply => Some(reply?),
         };
-        let split =
-            layout.clone().filter(|layout| !admin.json && (layout.ranges.len() > 1 || layout.moves_left > 0));
+        let split = layout.clone().filter(|is| {
+            let is_at_home = is.ranges.iter().all(|range| range.group == Some(is.home_group));
+            !admin.json && (!is_at_home || is.moves_left > 0)
+        });
         let stats = admin.ask(wire::BucketStatsRequest { bucket }).await;
         // The ranges show which group is missing.
         let stats = stats.inspect_err(|_| split.iter().for_each(ranges::print))?;
