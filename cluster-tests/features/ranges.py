@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -189,3 +190,30 @@ def large_group(world):
     assert len(settled[0]) == 1 and settled[1:] == [[home], [home]], settled
     assert all(owners_after_check(world, *buckets) == settled for _ in range(10))
     assert [listed(s3, bucket) for bucket in buckets] == keys
+
+
+def old_copies(world):
+    """Changes the profile of the cluster, so it runs last."""
+    s3, keys = world.s3(), [str(number) for number in range(10)]
+    s3.create_bucket(Bucket="recoded")
+    for key in keys:
+        s3.put_object(Bucket="recoded", Key=key, Body=b"x" * 100_000)
+    assert "largest node is down" in world.say("cluster", "restripe", "4+2", "--yes")["warnings"][0]
+
+    def left():
+        return world.say("cluster", "restripe", "4+2", "--dry-run")["bytes"]
+
+    until("the end of re-encoding", lambda: left() == 0, 120)
+    world.say("bucket", "split", "recoded", "--into", 3, "--wait")
+    assert left() == 0
+
+    def degraded():
+        done = world.run("objects", "--degraded", "recoded")
+        return done.returncode == 0 and (reply := json.loads(done.stdout))["objects"] and reply
+
+    world.cluster.nodes[2].process.kill()
+    until("the node to be down", degraded)
+    found = until("a scan that began afterwards", degraded)
+    assert [(one["key"], one["total_shards"]) for one in found["objects"]] == [(key, 6) for key in keys], found
+    assert found["old_copy_chunks"] == len(keys), found
+    world.restart(2)

@@ -87,20 +87,10 @@ fn class_warnings(map: &ClusterMap, class: &str, id: ProfileId) -> Vec<String> {
     let Some(profile) = map.profiles.get(&id).filter(|profile| profile.domain.is_labelled()) else {
         return Vec::new();
     };
-    let (level, mut drives, mut capacity) = (profile.domain, BTreeMap::<Option<Domain>, usize>::new(), 0);
-    for drive in map.drives_of(id) {
-        *drives.entry(map.domain_of(drive, level)).or_default() += 1;
-        capacity += map.drives.get(&drive).map_or(0, |drive| u128::from(drive.capacity_bytes));
-    }
-    let left = drives.values().sum::<usize>() - drives.values().max().unwrap_or(&0);
-    let mut warnings = Vec::new();
-    if left < usize::from(profile.ack_quorum()) {
-        warnings.push(format!(
-            "writes to {class} stop while the largest {level} is down: they need {} drives, and the other \
-             {level}s have {left}",
-            profile.ack_quorum()
-        ));
-    }
+    let drives = map.drives_of(id).filter_map(|drive| map.drives.get(&drive));
+    let (level, capacity) =
+        (profile.domain, drives.map(|drive| u128::from(drive.capacity_bytes)).sum::<u128>());
+    let mut warnings = Vec::from_iter(write_warning(map, class, id));
     if usable_in(map, id) * 100 < capacity * USABLE_PERCENT_MIN {
         warnings.push(format!(
             "only {} of {} are usable for {class}, because the {level}s differ in size",
@@ -109,6 +99,28 @@ fn class_warnings(map: &ClusterMap, class: &str, id: ProfileId) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// For a profile whose failure domain is the node. [`warnings`] covers racks and zones.
+pub fn node_warning(map: &ClusterMap, class: StorageClass) -> Option<String> {
+    let id = map.class_profile(class).or(map.default_profile)?;
+    write_warning(map, class.name(), id).filter(|_| map.margin_domain() == FailureDomain::Node)
+}
+
+fn write_warning(map: &ClusterMap, class: &str, id: ProfileId) -> Option<String> {
+    let profile = map.profiles.get(&id)?;
+    let (level, mut drives) = (profile.domain, BTreeMap::<Option<Domain>, usize>::new());
+    for drive in map.drives_of(id) {
+        *drives.entry(map.domain_of(drive, level)).or_default() += 1;
+    }
+    let (left, needed) =
+        (drives.values().sum::<usize>() - drives.values().max().unwrap_or(&0), profile.ack_quorum());
+    (left < usize::from(needed)).then(|| {
+        format!(
+            "writes to {class} stop while the largest {level} is down: they need {needed} drives, and the other \
+             {level}s have {left}"
+        )
+    })
 }
 
 /// `None` keeps a label, and an empty one removes it.

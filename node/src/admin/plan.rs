@@ -16,6 +16,7 @@ use ashlar_placement::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_runtime::Pool;
+use ashlar_types::StorageClass;
 use std::collections::BTreeSet;
 use tonic::Status;
 
@@ -71,6 +72,7 @@ fn estimate(
     } else if after.domain == before.domain && after.margin < before.margin {
         warnings.push(format!("the margin would fall from {} to {}", before.margin, after.margin));
     }
+    warnings.extend(domains::node_warning(&end.map, StorageClass::Standard));
     warnings.extend(size_warnings(&end.map, &after));
     let new_drives = Vec::from_iter(next.drives.iter().filter(|(id, _)| !now.drives.contains_key(id)));
     wire::PlanChangesReply {

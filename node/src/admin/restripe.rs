@@ -126,6 +126,7 @@ fn estimate(
         )));
     }
     let mut warnings = domains::warnings(map);
+    warnings.extend(domains::node_warning(map, class));
     if bytes > 0 && room.used >= room.limit() {
         warnings.push(format!("nothing is re-encoded while the drives are more than {FULL_PERCENT} % full"));
     }
