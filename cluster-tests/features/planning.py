@@ -15,6 +15,9 @@ def planned_changes(world):
     smaller = world.say("plan", "--remove-node", 2)
     assert smaller["before"]["nodes"] == 3 and "loss of one node" in smaller["warnings"][0], smaller
     assert "stop while the largest node is down" in world.say("plan", "--profile", "4+2")["warnings"][0]
+    assert "drain would be refused" not in str(smaller["warnings"]), smaller
+    blocked = world.say("plan", "--remove-node", "1,2", "--add-drives", 2)
+    assert "drain would be refused" in str(blocked["warnings"]), blocked
     assert not plan["warnings"], plan
     assert "fall to 1" in world.say("plan", "--add-nodes", 2, "--drive-size", "200MiB")["warnings"][0]
     assert "differ in size" in world.say("plan", "--add-nodes", 1, "--drive-size", "30TB")["warnings"][-1]

@@ -11,12 +11,13 @@ use ashlar_jobs::{
 };
 use ashlar_member::cluster::{classes::show_profile, domains, error::ChangeError};
 use ashlar_placement::{
-    ClusterMap, PgSizes,
+    ClusterMap, PgSizes, Slot,
     forecast::{Outlook, USABLE_PERCENT, forecast},
+    plan_moves,
 };
 use ashlar_proto::admin as wire;
 use ashlar_runtime::Pool;
-use ashlar_types::StorageClass;
+use ashlar_types::{DriveId, StorageClass};
 use std::collections::BTreeSet;
 use tonic::Status;
 
@@ -65,12 +66,16 @@ fn estimate(
     let node_bytes = end.busiest_node_bytes + re_encoded_bytes / u64::from(after.nodes.max(1));
     let mut warnings = domains::warnings(&end.map);
     if after.margin < 1 {
-        warnings.push(format!(
-            "the cluster would not survive the loss of one {}; the commands may need --force",
-            after.domain
-        ));
+        warnings.push(format!("the cluster would not survive the loss of one {}", after.domain));
     } else if after.domain == before.domain && after.margin < before.margin {
         warnings.push(format!("the margin would fall from {} to {}", before.margin, after.margin));
+    }
+    if is_drain_blocked(next) {
+        warnings.push(format!(
+            "the drain would be refused, because it would put too many shards of an object in one {0}; \
+             first add drives to the same {0}, or add another {0}",
+            before.domain
+        ));
     }
     warnings.extend(domains::node_warning(&end.map, StorageClass::Standard));
     warnings.extend(size_warnings(&end.map, &after));
@@ -87,6 +92,21 @@ fn estimate(
         after: Some(after),
         warnings,
     }
+}
+
+/// Whether slots would stay on draining drives, after re-striping and the moves in progress have ended.
+fn is_drain_blocked(next: &ClusterMap) -> bool {
+    let is_draining =
+        |drive: Option<DriveId>| drive.is_some_and(|id| next.is_leaving(id) && !next.is_lost(id));
+    let (mut settled, mut held) = (next.clone(), 0);
+    settled.pgs.retain(|_, pg| !next.is_closed(pg.profile));
+    for slot in settled.pgs.values_mut().flat_map(|pg| &mut pg.slots) {
+        *slot = Slot { current: slot.next.or(slot.current), next: None };
+        held += usize::from(is_draining(slot.current));
+    }
+    held > 0
+        && plan_moves(&settled).iter().filter(|step| step.to.is_some() && is_draining(step.from)).count()
+            < held
 }
 
 /// The drawbacks of nodes that differ in size.
