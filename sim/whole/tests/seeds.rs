@@ -163,7 +163,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("BytesIgnored", "balance", "the fullest drive"),
         ("OldCopiesUnlimited", "restripe-budget", "old copies take"),
         ("SealedProfileAccepted", "restripe-past-upload", "stored in a retired profile"),
-        ("RetiredUnseen", "less-parity", "with an object in it"),
+        ("RetiredUnseen", "restripe-budget", "with an object in it"),
         ("PgNumbersComeBack", "restripe-undone", "with an object in it"),
         ("OldCopiesNotKept", "restripe-restored", "unreadable"),
         ("VotersByStandard", "less-parity", "has shrunk"),
