@@ -140,6 +140,7 @@ def automatic_splits(world):
     s3 = world.s3()
     for bucket in ("large", "busy", "sequence"):
         s3.create_bucket(Bucket=bucket)
+    world.say("cluster", "set", "split-size", "off")
     fill(s3, "large", 100)
     world.say("cluster", "set", "split-size", "1MiB")
     until("a split by size", lambda: [group["versions"] for group in layout(world, "large")["groups"]] == [50, 50], 60)
