@@ -22,7 +22,7 @@ pub struct Position {
     pub at: CensusAt,
 }
 
-/// What a client sends back for the next page.
+/// The pagination cursor of a census. A client sends it back to get the next page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     pub position: Position,

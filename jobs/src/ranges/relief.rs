@@ -16,7 +16,7 @@ const GROUP_FACTOR: u64 = 2;
 const COUNTED_PART: u64 = 64;
 /// Groups that are measured as a target, the lightest on disk first.
 const CANDIDATES: usize = 8;
-/// Followed by a target group. The value is the home and id of the last bucket that was sent there.
+/// The prefix of a setting for each target group: the home and id of the last bucket that was sent there.
 const INCOMING: &str = "job/ranges/incoming/";
 
 /// The buckets with keys in the group that count for its size, or get at least `rate` writes a second.

@@ -101,7 +101,7 @@ fn class_warnings(map: &ClusterMap, class: &str, id: ProfileId) -> Vec<String> {
     warnings
 }
 
-/// For a profile whose failure domain is the node. [`warnings`] covers racks and zones.
+/// A warning if writes to the class stop while one node is down. [`warnings`] covers racks and zones.
 pub fn node_warning(map: &ClusterMap, class: StorageClass) -> Option<String> {
     let id = map.class_profile(class).or(map.default_profile)?;
     write_warning(map, class.name(), id).filter(|_| map.margin_domain() == FailureDomain::Node)

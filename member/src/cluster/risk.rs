@@ -10,7 +10,7 @@ use ashlar_placement::Exposure;
 use ashlar_types::{DriveId, GroupId, ObjectError, ShardOwner};
 use std::{collections::BTreeSet, time::Duration};
 
-/// The command line waits for the answer. It is also within one pause of slices.
+/// The time limit of the scan. The command line waits for it, and its pause of slices is not renewed.
 const SCAN_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

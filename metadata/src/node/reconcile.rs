@@ -352,7 +352,7 @@ async fn probe(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum History {
     None,
-    /// It is no voter now, but may have been one before this node lost its files.
+    /// The replica is a learner and not a voter now, but may have been one before this node lost its files.
     MayHaveVoted,
     /// It is a voter, so it has had a log and a vote.
     Voted,

@@ -11,12 +11,12 @@ use ashlar_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// For a slice in progress to finish. A scan goes ahead without that, because it is most needed during a failure.
+/// The longest wait for a query or a moving slice. The scan then goes ahead, because it is most needed in a failure.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanLease {
-    /// `None`: all groups.
+    /// The home group whose buckets are paused; `None`: all groups.
     home: Option<GroupId>,
     holder: u64,
     renewed: Timestamp,

@@ -52,7 +52,7 @@ pub(super) enum Step {
     Restripe(&'static str),
     /// The same, while an upload outlasts it.
     RestripePastUpload(&'static str),
-    /// The same, until old copies have used up their budget.
+    /// Re-stripes until old copies have used up their budget.
     RestripeToBudget(&'static str),
     /// Writes so many objects of this length.
     Fill(usize, usize),
