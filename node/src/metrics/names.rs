@@ -77,7 +77,7 @@ pub(crate) const METRICS: [(&str, Kind, &str); 98] = [
     ("datapath_stragglers_total", Counter, "Slow shards that a write did not wait for"),
     ("datapath_short_commits_total", Counter, "Writes acknowledged with fewer than all shards"),
     ("datapath_filled_slots_total", Counter, "Shards skipped by a write and completed afterwards"),
-    ("datapath_rebuilt_slots_total", Counter, "Shards that the gateway rebuilt from the other shards"),
+    ("datapath_rebuilt_slots_total", Counter, "Shards rebuilt from the other shards of their chunk"),
     ("datapath_abandoned_writes_total", Counter, "Writes that ended without a commit"),
     ("datapath_hedged_stripes_total", Counter, "Stripes read from extra drives because one drive was slow"),
     ("datapath_degraded_stripes_total", Counter, "Stripes reconstructed from parity for readers"),
