@@ -16,11 +16,16 @@ use anyhow::{Context, Result, ensure};
 use aws_sdk_s3::Client;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     time::Duration,
 };
 
 /// Metadata groups besides the system group: the fewest that show that there is more than one.
 pub const GROUPS: u32 = 2;
+/// The flag that keeps a new cluster at the first feature level. Only stories of upgrades use it.
+pub const NO_FINALIZE: &str = "--no-finalize";
+/// The newest format of a drive.
+pub const DRIVE_FORMAT: u8 = 3;
 /// Elections, membership changes and replay of six nodes on two cores.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 
@@ -119,10 +124,28 @@ impl Cluster {
             ensure!(formed.insert(id, node).is_none(), "two nodes were given the number {id}");
         }
         let groups = groups.to_string();
-        // Each story chooses when to finalize, so that the lower feature level stays tested.
-        let bootstrap = ["cluster", "bootstrap", "--no-finalize", "--groups", &groups];
-        cli::admin(&admin, &[&bootstrap[..], flags].concat()).await?;
-        Ok(Self { nodes: formed, access, links: Links::default() })
+        let bootstrap = ["cluster", "bootstrap", "--groups", &groups];
+        let reply = cli::admin(&admin, &[&bootstrap[..], flags].concat()).await?;
+        // A failure to finalize is only a warning of `bootstrap`, and would leave the story testing an old product.
+        let build = cli::run(["version", "--json"]).await?;
+        let highest = cli::number(&serde_json::from_slice(&build.stdout)?, "feature_level")?;
+        let wanted = if flags.contains(&NO_FINALIZE) { 1 } else { highest };
+        ensure!(reply["feature_level"] == wanted, "the cluster is not at feature level {wanted}: {reply}");
+        let cluster = Self { nodes: formed, access, links: Links::default() };
+        if wanted == highest {
+            cluster.until_drives_are_converted().await?;
+        }
+        Ok(cluster)
+    }
+
+    /// A job converts the drives of a new cluster in its first seconds.
+    async fn until_drives_are_converted(&self) -> Result<()> {
+        until("the drives to get the newest format", SETTLED_WITHIN, async || {
+            let formats = self.drive_formats()?;
+            let is_done = formats.iter().all(|format| *format == DRIVE_FORMAT);
+            Ok(if is_done { Probe::Done(()) } else { Probe::NotYet(format!("{formats:?}")) })
+        })
+        .await
     }
 
     /// Takes in one more node. Gives its number.
@@ -152,6 +175,15 @@ impl Cluster {
 
     pub fn node_mut(&mut self, id: u32) -> &mut Node {
         self.nodes.get_mut(&id).unwrap_or_else(|| panic!("there is no node {id}"))
+    }
+
+    /// The format version of every drive: the higher one of its two superblocks.
+    pub fn drive_formats(&self) -> Result<Vec<u8>> {
+        let version = |file: PathBuf| std::fs::read(file)?.get(8).copied().context("a short superblock");
+        let drives = self.nodes.values().flat_map(Node::drives);
+        drives
+            .map(|drive| Ok(version(drive.join("superblock.a"))?.max(version(drive.join("superblock.b"))?)))
+            .collect()
     }
 
     /// See [`Access::once`].

@@ -13,6 +13,7 @@ mod stories {
     pub(crate) mod dev_again;
     pub(crate) mod escaped;
     pub(crate) mod expiry_race;
+    pub(crate) mod finalized;
     pub(crate) mod idle_clients;
     pub(crate) mod jobs;
     pub(crate) mod key_rotation;
@@ -53,6 +54,7 @@ mod stories {
 
 ashlar_cluster_tests::stories! {
     jobs_are_shown_paused_and_started_through_any_node: jobs,
+    finalizing_enables_features_and_converts_drives: finalized,
     a_key_is_erased_only_when_nothing_needs_it: key_rotation,
     an_aborted_process_dumps_no_core: core_dumps,
     a_rule_spares_what_changed_at_the_last_moment: expiry_race,

@@ -23,7 +23,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
     let socket = cluster.node(1).admin();
     let admin = async |args: &[&str]| cli::admin(&socket, args).await;
-    admin(&["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     let put = async |from: u64| -> Result<()> {

@@ -21,7 +21,6 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(120);
 pub(crate) async fn told(story: &Story) -> Result<()> {
     // A slot of each object is on every node but one, so that the others can take what is lost.
     let mut cluster = Cluster::start_with(story, 6, 1, &["--profile", "3+2"]).await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     for number in 0..OBJECTS {

@@ -28,7 +28,6 @@ const MOVED_WITHIN: Duration = Duration::from_secs(240);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     cli::admin(&cluster.node(1).admin(), &["cluster", "set", "background", "fast"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;

@@ -19,8 +19,6 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_with(story, 3, 2, &["--read-grace", "1s"]).await?;
-    refused(&cluster, &["jobs", "pause", "scrub"], "upgrade finalize").await?;
-    admin(&cluster, 1, &["upgrade", "finalize"]).await?;
     let reconciled =
         job_when(&cluster, "reconcile", |job| job["last_pass_ms"].is_u64() && job["instances"] == 2).await?;
 

@@ -133,7 +133,6 @@ async fn start(story: &Story, operator: &Operator) -> Result<Cluster> {
     }
     let mut cluster = Cluster::form(nodes, 1).await?;
     cluster.settle().await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     Ok(cluster)
 }
 

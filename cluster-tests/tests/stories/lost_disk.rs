@@ -35,7 +35,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::form(vec![node], GROUPS).await?;
     cluster.settle().await?;
     let socket = cluster.node(1).admin();
-    cli::admin(&socket, &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     create_bucket(&cluster.client(1), BUCKET).await?;
     client::put_now(&cluster.client(1), BUCKET, "kept", content).await?;

@@ -24,7 +24,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, 4, 1024).await?;
     let (socket, drives) = (cluster.node(1).admin(), cluster.node(1).drives().to_vec());
     let admin = async |args: &[&str]| cli::admin(&socket, args).await;
-    admin(&["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), 1 << 20);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     for number in 0..OBJECTS {

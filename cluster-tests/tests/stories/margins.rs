@@ -14,7 +14,7 @@ use std::{ffi::OsString, path::Path, time::Duration};
 
 const BUCKET: &str = "margins";
 const KEY: &str = "two shards a node";
-/// Groups raise their level and look through what they have.
+/// The groups have to count their chunks, and the nodes to notice a failure.
 const KNOWN_WITHIN: Duration = Duration::from_secs(120);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
@@ -28,10 +28,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     ensure!(explained.margin == 1, "an object of which one node may go has margin {}", explained.margin);
     ensure!(explained.chunks[0].margin == 1, "its chunk has margin {}", explained.chunks[0].margin);
 
-    // Until the cluster may use what is new, nobody has looked through what it holds.
-    ensure!(check(&cluster, 1).await?.0 == 1, "a new cluster is nothing to look at");
-    let level = cli::admin(&cluster.node(2).admin(), &["upgrade", "finalize"]).await?;
-    ensure!(level["feature_level"].as_u64() > Some(1), "{level}");
     reach(&cluster, 0, "survives the loss of 1 more node").await?;
 
     cluster.kill(&[3]).await?;

@@ -36,7 +36,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     cluster.settle().await?;
     let admin = cluster.node(1).admin();
     warnings(&cluster, |said| said.contains("different keys (node 1 / node 2)")).await?;
-    cli::admin(&admin, &["upgrade", "finalize"]).await?;
 
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     let content = Content::new(story.random().next(), 100_000);

@@ -19,7 +19,6 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(90);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 6, 2).await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     cluster.kill(&[5, 6]).await?;

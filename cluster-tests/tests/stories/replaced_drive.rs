@@ -21,7 +21,6 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
     let admin = cluster.node(1).admin();
-    cli::admin(&admin, &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     for number in 0..OBJECTS {

@@ -18,7 +18,6 @@ const BUCKET: &str = "kept";
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let socket = cluster.node(1).admin();
-    cli::admin(&socket, &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), 1 << 20);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     let (monday, tuesday) = (story.dir().join("monday"), story.dir().join("tuesday"));

@@ -1,5 +1,5 @@
-//! Drives get format 3 only after `upgrade finalize`. A node that merely restarts causes no reconcile; one whose drive
-//! comes back from an old copy has that drive checked and repaired at once.
+//! A node that merely restarts causes no reconcile. One whose drive comes back from an old copy has that drive checked
+//! and repaired at once.
 
 use super::jobs::job_when;
 use anyhow::{Result, ensure};
@@ -11,7 +11,7 @@ use ashlar_cluster_tests::{
     story::Story,
     until::{Probe, until},
 };
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, process::Command, time::Duration};
 
 const BUCKET: &str = "returned";
 const OBJECTS: u64 = 12;
@@ -23,10 +23,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     client::put_now(&cluster.client(1), BUCKET, "old", content).await?;
     let (drive, copy) = (cluster.node(3).drives()[0].clone(), cluster.node(3).dir().join("copy"));
-    ensure!(format(&drive)? == 2, "the format changed before finalize");
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
-    job_when(&cluster, "drive-upgrade", |job| job["done"] == 6).await?;
-    ensure!(format(&drive)? == 3, "the drive was not upgraded");
     let weekly = job_when(&cluster, "reconcile", |job| job["last_pass_ms"].is_u64()).await?;
 
     let record = cluster.node(3).data_dir().join("jobs/drive-watch-0.json");
@@ -59,9 +55,4 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
         check_whole(&cluster.client(1), BUCKET, &key, content).await?;
     }
     cluster.stop().await
-}
-
-/// The higher version of the two superblocks.
-fn format(drive: &Path) -> Result<u8> {
-    Ok(fs::read(drive.join("superblock.a"))?[8].max(fs::read(drive.join("superblock.b"))?[8]))
 }

@@ -47,7 +47,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     })
     .await?;
     a_bucket_is_made_for_a_user(&cluster).await?;
-    rights_of_operators_wait_for_all_nodes(story, &cluster).await?;
     a_deleted_users_id_is_not_given_again(&cluster).await?;
     cluster.stop().await
 }
@@ -65,33 +64,12 @@ async fn a_bucket_is_made_for_a_user(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A node of an older build could not read such a policy, and would refuse its user everything.
-async fn rights_of_operators_wait_for_all_nodes(story: &Story, cluster: &Cluster) -> Result<()> {
-    let file = story.dir().join("watch.json");
-    std::fs::write(
-        &file,
-        r#"{"Statement": [{"Effect": "Allow", "Action": "admin:Status", "Resource": "*"}]}"#,
-    )?;
-    let put = ["policy", "put", "watch", file.to_str().context("a path is text")?];
-    let refused = cli::admin(&cluster.node(1).admin(), &put).await.err().context("the policy was taken")?;
-    ensure!(format!("{refused:#}").contains("upgrade finalize"), "{refused:#}");
-    Ok(())
-}
-
 async fn a_deleted_users_id_is_not_given_again(cluster: &Cluster) -> Result<()> {
     let admin = async |args: &[&str]| cli::admin(&cluster.node(1).admin(), args).await.map(|_| ());
-    admin(&["upgrade", "finalize"]).await?;
-    // The groups follow the map within moments.
-    let refused = until("a deleted user's id to be refused", FOLLOWS_WITHIN, async || {
-        admin(&["user", "create", "--id", "ann"]).await?;
-        admin(&["user", "delete", "ann"]).await?;
-        Ok(match admin(&["user", "create", "--id", "ann"]).await {
-            Err(refused) => Probe::Done(format!("{refused:#}")),
-            Ok(()) => Probe::NotYet("ann is made again".to_owned()),
-        })
-    })
-    .await?;
-    ensure!(refused.contains("--restore"), "{refused}");
+    admin(&["user", "create", "--id", "ann"]).await?;
+    admin(&["user", "delete", "ann"]).await?;
+    let refused = admin(&["user", "create", "--id", "ann"]).await.err().context("the id was reused")?;
+    ensure!(format!("{refused:#}").contains("--restore"), "{refused:#}");
     admin(&["user", "create", "--id", "ann", "--restore"]).await
 }
 

@@ -32,7 +32,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     node.wait_ready().await?;
     let mut cluster = Cluster::form(vec![node], 1).await?;
     cluster.settle().await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     let client = cluster.once_client(1);
     create_bucket(&client, BUCKET).await?;
     let content = Content::new(story.random().next(), READ_LEN);

@@ -32,7 +32,6 @@ pub(crate) async fn told(story: &Story) -> Result<()> {
     let mut cluster = Cluster::form_with(nodes, GROUPS, &["--profile", "2+2"]).await?;
     cluster.settle().await?;
     let (socket, content) = (cluster.node(1).admin(), Content::new(story.random().next(), 1 << 20));
-    cli::admin(&socket, &["upgrade", "finalize"]).await?;
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     for number in 0..OBJECTS {
         client::put_now(&cluster.client(1), BUCKET, &number.to_string(), content).await?;

@@ -21,7 +21,6 @@ const REPAIRED_WITHIN: Duration = Duration::from_secs(40);
 
 pub(crate) async fn told(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
-    cli::admin(&cluster.node(1).admin(), &["upgrade", "finalize"]).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
     let mut random = story.random();

@@ -1,0 +1,49 @@
+//! A cluster at the first feature level refuses what an older build could not read, and keeps the old drive format.
+//! `upgrade finalize` enables the features and converts the drives. Every other story runs at the highest level.
+
+use super::jobs::job_when;
+use anyhow::{Context, Result, ensure};
+use ashlar_cluster_tests::{
+    cli,
+    client::{self, check_whole},
+    cluster::{Cluster, DRIVE_FORMAT, NO_FINALIZE},
+    content::Content,
+    story::Story,
+};
+use std::fs;
+
+const BUCKET: &str = "finalized";
+const OPERATOR_POLICY: &str =
+    r#"{"Statement": [{"Effect": "Allow", "Action": "admin:Status", "Resource": "*"}]}"#;
+
+pub(crate) async fn told(story: &Story) -> Result<()> {
+    let cluster = Cluster::start_with(story, 3, 2, &[NO_FINALIZE]).await?;
+    let socket = cluster.node(1).admin();
+    let content = Content::new(story.random().next(), 200_000);
+    client::create_bucket(&cluster.client(1), BUCKET).await?;
+    client::put_now(&cluster.client(1), BUCKET, "old", content).await?;
+
+    let file = story.dir().join("watch.json");
+    fs::write(&file, OPERATOR_POLICY)?;
+    let put_policy = ["policy", "put", "watch", file.to_str().context("a path is text")?];
+    let gated = [&put_policy[..], &["jobs", "pause", "scrub"]];
+    for command in gated {
+        cli::refused(&socket, command, "upgrade finalize").await?;
+    }
+    ensure!(cluster.drive_formats()? == [2; 6], "a drive was converted before finalize");
+    // At this level the groups do not count the chunks that lack shards, so no margin can be claimed.
+    let status = cli::admin(&socket, &["status"]).await?;
+    ensure!(status["verdict"]["level"] == "unknown", "{status}");
+
+    cli::admin(&cluster.node(2).admin(), &["upgrade", "finalize"]).await?;
+    job_when(&cluster, "drive-upgrade", |job| job["done"] == 6).await?;
+    ensure!(cluster.drive_formats()? == [DRIVE_FORMAT; 6], "a drive was not converted");
+    cli::until_verdict(&socket, "SAFE", |verdict| verdict["level"] == "safe").await?;
+    for command in gated {
+        cli::admin(&socket, command).await?;
+    }
+    for id in cluster.ids() {
+        check_whole(&cluster.client(id), BUCKET, "old", content).await?;
+    }
+    cluster.stop().await
+}
