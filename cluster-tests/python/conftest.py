@@ -46,6 +46,29 @@ def pytest_runtest_makereport():
     return report
 
 
+def pytest_terminal_summary(terminalreporter):
+    """Prints the figures of all tests, also of those that passed. `.ci/release` collects these lines."""
+    calls = [report for outcome in ("passed", "failed") for report in terminalreporter.getreports(outcome)]
+    calls = sorted((report for report in calls if report.when == "call"), key=lambda report: report.start)
+    if lines := [line for report in calls for name, line in report.user_properties if name == "figure"]:
+        terminalreporter.section("goals and bounds")
+        terminalreporter.write_line("\n".join(lines))
+
+
+@pytest.fixture
+def check_figures(record_property):
+    """`check_figures(*figures)` reports each `bench.goals.Figure`, and then fails if one of them breaks its bound."""
+
+    def check(*figures):
+        __tracebackhide__ = True
+        for figure in figures:
+            record_property("figure", figure.line())
+        if broken := [figure.line() for figure in figures if not figure.holds()]:
+            pytest.fail(f"beyond the bound: {'; '.join(broken)}")
+
+    return check
+
+
 @pytest.fixture(scope="session")
 def ashlar():
     """The path of the program under test."""
