@@ -6,7 +6,7 @@ import json
 import ssl
 import threading
 
-from world import until
+from harness.wait import until
 
 ALL = [
     "s3:ObjectCreated:*",
@@ -66,9 +66,10 @@ class Receiver(http.server.ThreadingHTTPServer):
                     first.setdefault(headers["x-ashlar-event-id"], message["Records"][0])
             return list(first.values())
 
-        until(f"{count} events", lambda: len(distinct()) >= count)
-        assert len(distinct()) == count, distinct()
-        return distinct()
+        until(f"{count} events", lambda: len(distinct()), accept=lambda found: found >= count)
+        records = distinct()
+        assert len(records) == count
+        return records
 
 
 @contextlib.contextmanager
@@ -86,13 +87,15 @@ def rule(arn, events=ALL, **filters):
     return {"QueueArn": arn, "Events": events} | ({"Filter": {"Key": {"FilterRules": rules}}} if rules else {})
 
 
-def notify(world, bucket, *rules, **options):
+def notify(cluster, bucket, *rules, **options):
     configuration = {"QueueConfigurations": list(rules)}
-    world.s3().put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration=configuration, **options)
+    cluster.s3().put_bucket_notification_configuration(
+        Bucket=bucket, NotificationConfiguration=configuration, **options
+    )
 
 
-def target(world, name):
-    return next(target for target in world.say("target", "list")["targets"] if target["name"] == name)
+def target(cluster, name):
+    return next(target for target in cluster.cli("target", "list")["targets"] if target["name"] == name)
 
 
 def by_key(records, field=lambda record: record["eventName"]):
@@ -102,9 +105,9 @@ def by_key(records, field=lambda record: record["eventName"]):
     return found
 
 
-def overwrite(world, bucket, rounds, keys=5):
+def overwrite(cluster, bucket, rounds, keys=5):
     """Writes each key with growing sizes, through all running nodes. Returns the sizes by key."""
-    clients = [world.s3(node=node.number) for node in world.cluster.nodes if node.process.poll() is None]
+    clients = [cluster.s3(node=node.number) for node in cluster.nodes if node.process.poll() is None]
     for size in rounds:
         for key in range(keys):
             clients[(size + key) % len(clients)].put_object(Bucket=bucket, Key=f"k{key}", Body=b"x" * size)

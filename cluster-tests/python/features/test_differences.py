@@ -1,4 +1,4 @@
-"""Responses in which Ashlar once differed from AWS. PutBucketLogging is in `extensions.access_log`."""
+"""Responses in which Ashlar once differed from AWS. PutBucketLogging is in `test_access_log`."""
 
 import base64
 import datetime
@@ -6,18 +6,34 @@ import email.header
 import email.utils
 import hashlib
 import json
-import subprocess
 import urllib.parse
 
 import urllib3
 from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from extensions import EXTRACT, V4, details, dev, http, listed, md5, outcome, post, presign, read, send, tar, user
-from world import ROOT_KEYS, error, until
+
+from features.calls import (
+    CUSTOMER,
+    EXTRACT,
+    V4,
+    details,
+    http,
+    listed,
+    md5,
+    outcome,
+    post,
+    presign,
+    read,
+    send,
+    tar,
+    user,
+)
+from harness.processes import run
+from harness.s3 import ROOT_KEYS, error
+from harness.wait import until
 
 KMS = {"ServerSideEncryption": "aws:kms"}
-CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
 PART = bytes(5 << 20)
 
 
@@ -38,9 +54,9 @@ def headers_of(reply):
     return reply["ResponseMetadata"]["HTTPHeaders"]
 
 
-def bucket(world, name, versioned=False, **options):
+def bucket(cluster, name, versioned=False, **options):
     """Returns a client, and the arguments that name the bucket's key `k`."""
-    s3 = world.s3(config=V4)
+    s3 = cluster.s3(config=V4)
     s3.create_bucket(Bucket=name, **options)
     if versioned:
         s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
@@ -66,11 +82,11 @@ def by_default(algorithm, **more):
     return {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": algorithm, **more}, "BucketKeyEnabled": False}
 
 
-def restore_days_and_tiers(world):
-    with dev(world, "restores", "--bucket", "restores") as (s3, say):
+def test_restore_days_and_tiers(dev):
+    with dev("--bucket", "restores") as (s3, cli):
         key = {"Bucket": "restores"}
         for kind in ("GLACIER", "DEEP_ARCHIVE"):
-            say("cluster", "set", f"class.{kind}", "2+2")
+            cli("cluster", "set", f"class.{kind}", "2+2")
         for days, kind, tier in (
             (8, "GLACIER", "Expedited"),
             (30, "DEEP_ARCHIVE", "Bulk"),
@@ -83,13 +99,13 @@ def restore_days_and_tiers(world):
             assert reply["ResponseMetadata"]["HTTPStatusCode"] == 202
         for days, least, most in ((30, 30, 31), (2**31 - 1, 36_500, 36_501)):
             key["Key"] = str(days)
-            until("the restore", lambda: "expiry-date" in s3.head_object(**key)["Restore"])
+            until("the restore", lambda: s3.head_object(**key)["Restore"], accept=lambda found: "expiry-date" in found)
             end = email.utils.parsedate_to_datetime(s3.head_object(**key)["Restore"].split('"')[3])
             assert least - 0.01 < (end - datetime.datetime.now(datetime.UTC)) / datetime.timedelta(days=1) <= most
 
 
-def tail_of_empty_object(world):
-    s3, key = bucket(world, "empty-tail")
+def test_tail_of_empty_object(cluster):
+    s3, key = bucket(cluster, "empty-tail")
     s3.put_object(**key)
     for call in (s3.get_object, s3.head_object):
         for tail in ("bytes=-1", "bytes=-8192"):
@@ -101,17 +117,17 @@ def tail_of_empty_object(world):
         has(refusal(call, **key, Range="bytes=-1", IfMatch='"other"'), Status=412)
 
 
-def encryption_without_keys(world):
-    s3, key = bucket(world, "keyless")
+def test_encryption_without_keys(cluster):
+    s3, key = bucket(cluster, "keyless")
     for rule in (by_default("AES256"), by_default("aws:kms"), by_default("aws:kms", KMSMasterKeyID="photos")):
         assert error(encrypt, s3=s3, name="keyless", rule=rule) in ("NotImplemented", "KMS.NotFoundException"), rule
     assert error(s3.put_object, **key, **KMS) == "KMS.NotFoundException"
     assert "ServerSideEncryption" not in s3.put_object(**key)
 
 
-def blocked_encryption_types(world):
+def test_blocked_encryption_types(dev):
     # Only `ashlar dev` accepts SSE-C without TLS by default.
-    with dev(world, "blocked", "--bucket", "blocked") as (s3, _):
+    with dev("--bucket", "blocked") as (s3, _):
         key = {"Bucket": "blocked", "Key": "k"}
         s3.put_object(**key, Body=b"data", **CUSTOMER)
         s3.put_object(Bucket="blocked", Key="plain")
@@ -135,12 +151,13 @@ def blocked_encryption_types(world):
             assert s3.head_object(Bucket="blocked", Key=written, **CUSTOMER)["SSECustomerAlgorithm"] == "AES256"
 
 
-def encryption_with_keys(world):
-    (folder := world.folder / "keyed").mkdir()
+def test_encryption_with_keys(ashlar, folder, dev):
+    keys = folder / "store/keys"
+    keys.parent.mkdir()
     for name in ([], ["--name", "photos"]):
-        subprocess.run([world.ashlar, "key", "new", folder / "keys", *name], check=True, capture_output=True)
-    before = (folder / "keys").read_text()
-    with dev(world, "keyed") as (s3, _):
+        run(ashlar, "key", "new", keys, *name)
+    before = keys.read_text()
+    with dev() as (s3, _):
         s3.create_bucket(Bucket="keyed")
         key, arn = {"Bucket": "keyed", "Key": "k"}, "arn:aws:kms:us-east-1:000000000000:key/"
         for written, name in (
@@ -177,10 +194,10 @@ def encryption_with_keys(world):
         ):
             assert encrypt(s3, "keyed", by_default(algorithm) | more) == by_default(algorithm) | more
             has(s3.put_object(**key), ServerSideEncryption=algorithm)
-    assert (folder / "keys").read_text() == before
+    assert keys.read_text() == before
 
 
-def lifecycle_rules(world):
+def test_lifecycle_rules(cluster):
     def put(**rule):
         rule = {"Status": "Enabled", "Filter": {}, **rule}
         s3.put_bucket_lifecycle_configuration(Bucket="rules", LifecycleConfiguration={"Rules": [rule]})
@@ -188,7 +205,7 @@ def lifecycle_rules(world):
     def moves(*steps, days="Days"):
         return [{days: after, "StorageClass": kind} for after, kind in steps]
 
-    s3, key = bucket(world, "rules")
+    s3, key = bucket(cluster, "rules")
     for rule in (
         {"Expiration": {"Days": 1}, "Transitions": moves((2, "GLACIER"))},
         {"Transitions": moves((30, "GLACIER"), (60, "GLACIER"))},
@@ -212,9 +229,9 @@ def lifecycle_rules(world):
     s3.delete_bucket_lifecycle(Bucket="rules")
 
 
-def conditional_deletes(world):
+def test_conditional_deletes(cluster):
     for versioned in (False, True):
-        s3, key = bucket(world, f"lock-file-{versioned}".lower(), versioned)
+        s3, key = bucket(cluster, f"lock-file-{versioned}".lower(), versioned)
         etag = s3.put_object(**key)["ETag"]
         s3.delete_object(**key, IfMatch=etag)
         for name, condition in (("k", etag), ("k", "*"), ("never", etag), ("never", "*")):
@@ -227,9 +244,9 @@ def conditional_deletes(world):
             assert [entry["Key"] for entry in reply["Deleted"]] == ["plain"]
 
 
-def completion_after_delete(world):
+def test_completion_after_delete(cluster):
     for versioned in (False, True):
-        s3, key = bucket(world, f"overtaken-{versioned}".lower(), versioned)
+        s3, key = bucket(cluster, f"overtaken-{versioned}".lower(), versioned)
         s3.put_object(**key)
         complete = upload(s3, key, b"data")
         s3.delete_object(**key)
@@ -238,9 +255,9 @@ def completion_after_delete(world):
         s3.complete_multipart_upload(**upload(s3, key, b"data"), IfNoneMatch="*")
 
 
-def foreign_version_ids(world):
+def test_foreign_version_ids(cluster):
     for versioned in (False, True):
-        s3, key = bucket(world, f"foreign-{versioned}".lower(), versioned)
+        s3, key = bucket(cluster, f"foreign-{versioned}".lower(), versioned)
         s3.put_object(**key)
         # As AWS and MinIO make them.
         for version in ("HPniJFCxqTsMuIH9KX8K8wEjNUgmABCD", "3f2c1d9e-7b4a-4c56-9e01-a2b3c4d5e6f7"):
@@ -253,9 +270,9 @@ def foreign_version_ids(world):
     assert [error(s3.delete_object, **key, VersionId=own) for _ in range(2)] == [None, None]
 
 
-def anonymous_writers(world):
-    s3, key = bucket(world, "drop-box", ObjectOwnership="ObjectWriter", ACL="public-read-write")
-    anybody, owned = world.client("s3", config=Config(signature_version=UNSIGNED)), key | {"Key": "owned"}
+def test_anonymous_writers(cluster):
+    s3, key = bucket(cluster, "drop-box", ObjectOwnership="ObjectWriter", ACL="public-read-write")
+    anybody, owned = cluster.client("s3", config=Config(signature_version=UNSIGNED)), key | {"Key": "owned"}
     s3.put_object(**owned, Body=b"data")
     anybody.put_object(**key, Body=b"first")
     anybody.put_object(**key, Body=b"second", ACL="public-read-write")
@@ -268,9 +285,9 @@ def anonymous_writers(world):
     assert listed(s3, "drop-box") == ["owned"]
 
 
-def requester_pays(world):
-    s3, key = bucket(world, "paid")
-    payer = world.s3(user(world, "payer", "paid", ("Allow", "s3:*", "paid"), ("Allow", "s3:*", "paid/*")))
+def test_requester_pays(cluster):
+    s3, key = bucket(cluster, "paid")
+    payer = cluster.s3(user(cluster, "payer", "paid", ("Allow", "s3:*", "paid"), ("Allow", "s3:*", "paid/*")))
     for setting, client, charged in (
         ("BucketOwner", payer, None),
         ("Requester", payer, "requester"),
@@ -282,8 +299,8 @@ def requester_pays(world):
         has(client.list_objects_v2(Bucket="paid", RequestPayer="requester"), RequestCharged=charged)
 
 
-def checksums_of_parts(world):
-    s3, key = bucket(world, "summed")
+def test_checksums_of_parts(cluster):
+    s3, key = bucket(cluster, "summed")
     for kind in (None, "FULL_OBJECT", "COMPOSITE"):
         options = {"ChecksumAlgorithm": "CRC32", "ChecksumType": kind} if kind else {}
         complete = upload(s3, key, PART, b"data", **options)
@@ -303,8 +320,8 @@ def checksums_of_parts(world):
     s3.complete_multipart_upload(**complete)
 
 
-def form_metadata(world):
-    s3, _ = bucket(world, "form-metadata")
+def test_form_metadata(cluster):
+    s3, _ = bucket(cluster, "form-metadata")
     for value in ("two\r\nlines", "bell\x07 \x00\x7f", "größe\n"):
         assert post(s3, "form-metadata", {"x-amz-meta-note": value, "x-amz-meta-plain": "x"}).status == 204
         s3.copy_object(Bucket="form-metadata", Key="copy", CopySource="form-metadata/form")
@@ -316,20 +333,20 @@ def form_metadata(world):
     assert outcome(post(s3, "form-metadata", {"Content-Type": "a\r\nb: c"})) == (400, "InvalidArgument")
 
 
-def empty_settings(world):
-    s3, key = bucket(world, "unset")
+def test_empty_settings(cluster):
+    s3, key = bucket(cluster, "unset")
     s3.put_object(**key, Tagging="a=b")
-    assert outcome(send(world, "PUT", "/unset/k?tagging", b"<Tagging/>")) == (200, None)
+    assert outcome(send(cluster, "PUT", "/unset/k?tagging", b"<Tagging/>")) == (200, None)
     assert s3.get_object_tagging(**key)["TagSet"] == []
     assert s3.delete_bucket_replication(Bucket="unset")["ResponseMetadata"]["HTTPStatusCode"] == 204
     assert error(s3.delete_bucket_replication, Bucket="no-such-bucket") == "NoSuchBucket"
     for name in ("policy", "cors", "tagging", "lifecycle", "website", "encryption", "replication", "object-lock"):
-        response = send(world, "GET", f"/unset?{name}")
+        response = send(cluster, "GET", f"/unset?{name}")
         assert (response.status, details(response).get("BucketName")) == (404, "unset"), name
 
 
-def invalid_principals(world):
-    s3, _ = bucket(world, "principals")
+def test_invalid_principals(cluster):
+    s3, _ = bucket(cluster, "principals")
     for field in ("Principal", "NotPrincipal"):
         for principal in ("alice", ["alice"], ["*"], []):
             statement = {"Effect": "Deny", field: principal, "Action": "s3:*", "Resource": "arn:aws:s3:::principals/*"}
@@ -338,8 +355,8 @@ def invalid_principals(world):
             assert refused["Code"] == "MalformedPolicy" and "Invalid principal in policy" in refused["Message"], refused
 
 
-def error_details(world):
-    s3, key = bucket(world, "details")
+def test_error_details(cluster):
+    s3, key = bucket(cluster, "details")
     complete = upload(s3, key, b"small", b"last")
     first, last = complete["MultipartUpload"]["Parts"]
     refused = refusal(s3.complete_multipart_upload, **complete)
@@ -356,7 +373,7 @@ def error_details(world):
 
     digests = {"ExpectedDigest": hashlib.md5(b"").hexdigest(), "CalculatedDigest": md5(b"<Tagging/>")}
     for query in ("", "?tagging", f"?partNumber=1&uploadId={complete['UploadId']}"):
-        response = send(world, "PUT", f"/details/k{query}", b"<Tagging/>", {"Content-MD5": md5(b"")})
+        response = send(cluster, "PUT", f"/details/k{query}", b"<Tagging/>", {"Content-MD5": md5(b"")})
         has(details(response), Code="BadDigest", **digests)
 
     copy = {"Bucket": "details", "Key": "target"}
@@ -365,19 +382,19 @@ def error_details(world):
         has(refusal(s3.copy_object, **key, CopySource="details/absent", **condition), Code="NoSuchKey", Key="absent")
 
     wrong = (ROOT_KEYS[0], "not the secret key", None)
-    url = world.s3(wrong, config=Config(signature_version="s3")).generate_presigned_url("get_object", key)
+    url = cluster.s3(wrong, config=Config(signature_version="s3")).generate_presigned_url("get_object", key)
     query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))
     signed = f"GET\n\n\n{query['Expires']}\n/details/k"
     has(details(http("GET", url)), StringToSign=signed, SignatureProvided=query["Signature"])
     for version, name in (("s3", "signature"), ("s3v4", "x-amz-signature")):
-        form = world.s3(wrong, config=Config(signature_version=version)).generate_presigned_post("details", "k")
+        form = cluster.s3(wrong, config=Config(signature_version=version)).generate_presigned_post("details", "k")
         response = urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("f", b"")})
         has(details(response), StringToSign=form["fields"]["policy"], SignatureProvided=form["fields"][name])
 
 
-def refused_preflights(world):
-    s3, _ = bucket(world, "preflights")
-    url, origin = f"{world.url()}/preflights/k", {"Origin": "https://app.example"}
+def test_refused_preflights(cluster):
+    s3, _ = bucket(cluster, "preflights")
+    url, origin = f"{cluster.url()}/preflights/k", {"Origin": "https://app.example"}
     for kind in ("BUCKET", "OBJECT"):
         for asked, method in (({"Access-Control-Request-Method": "PUT"}, "PUT"), ({}, "OPTIONS")):
             response = http("OPTIONS", url, headers=origin | asked)
@@ -388,12 +405,12 @@ def refused_preflights(world):
     assert http("OPTIONS", url).status == 400
 
 
-def error_codes(world):
-    s3, key = bucket(world, "codes", versioned=True, ObjectOwnership="ObjectWriter", ObjectLockEnabledForBucket=True)
+def test_error_codes(cluster):
+    s3, key = bucket(cluster, "codes", versioned=True, ObjectOwnership="ObjectWriter", ObjectLockEnabledForBucket=True)
     s3.put_object(**key)
     for path in ("?cors", "?tagging", "?lifecycle", "?versioning", "?encryption", "?website", "/k?tagging"):
-        assert outcome(send(world, "PUT", f"/codes{path}")) == (400, "MissingRequestBodyError"), path
-    assert outcome(send(world, "POST", "/codes?delete")) == (400, "MissingRequestBodyError")
+        assert outcome(send(cluster, "PUT", f"/codes{path}")) == (400, "MissingRequestBodyError"), path
+    assert outcome(send(cluster, "POST", "/codes?delete")) == (400, "MissingRequestBodyError")
     has(refusal(s3.list_objects_v2, Bucket="codes", ContinuationToken=""), Code="InvalidArgument", Status=400)
     for call, more in (
         (s3.put_object, {}),
@@ -413,25 +430,3 @@ def error_codes(world):
     for version in ({"VersionId": marker}, {}):
         has(refusal(s3.put_object_acl, **key, **version, ACL="private"), Code="MethodNotAllowed", Method="PUT")
         has(refusal(s3.delete_object_tagging, **key, **version), Code="MethodNotAllowed", Method="DELETE")
-
-
-PARTS = [
-    restore_days_and_tiers,
-    tail_of_empty_object,
-    encryption_without_keys,
-    blocked_encryption_types,
-    encryption_with_keys,
-    lifecycle_rules,
-    conditional_deletes,
-    completion_after_delete,
-    foreign_version_ids,
-    anonymous_writers,
-    requester_pays,
-    checksums_of_parts,
-    form_metadata,
-    empty_settings,
-    invalid_principals,
-    error_details,
-    refused_preflights,
-    error_codes,
-]

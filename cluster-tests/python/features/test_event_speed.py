@@ -1,4 +1,4 @@
-"""What a webhook costs 4 KiB PUTs, and how long their events take. Run it alone, with a release build."""
+"""What a webhook costs 4 KiB PUTs, and how long their events take."""
 
 import asyncio
 import contextlib
@@ -7,9 +7,13 @@ import statistics
 import threading
 import time
 
-import stores
-from receiver import notify, rule, target
-from world import until
+import pytest
+
+from features.receiver import notify, rule, target
+from features.transfers import new_site
+from harness.wait import until
+
+pytestmark = [pytest.mark.release(part="features"), pytest.mark.timed]
 
 SECONDS = 5
 ROUNDS = 11
@@ -42,19 +46,19 @@ def cheap_receiver(port):
         loop.call_soon_threadsafe(server.close)
 
 
-def event_cost(world):
+def test_event_cost(ashlar):
     """Uses the default memory limit: with 512 MiB, the metadata tables are compacted every few seconds."""
-    with stores.cluster(world, settings="") as site:
+    with new_site(ashlar, settings="") as site:
         measure(site)
 
 
-def measure(world):
+def measure(cluster):
     runs = []
 
     def puts(*more, seconds=SECONDS):
         # Without --keep, the garbage collection of one run would add to the load of the next.
         words = ["--bucket", "speed", "--keep", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
-        (operation,) = world.cluster.load(*words, "--time", f"{seconds}s", *more)
+        (operation,) = cluster.load(*words, "--time", f"{seconds}s", *more)
         assert not operation["errors"]
         runs.append(operation)
         return operation["requests"] / seconds
@@ -63,19 +67,20 @@ def measure(world):
         written = [(at, datetime.datetime.fromisoformat(text.decode())) for at, text in arrivals if text]
         return statistics.quantiles([(at - committed.timestamp()) * 1000 for at, committed in written], n=100)
 
-    world.s3().create_bucket(Bucket="speed")
-    with cheap_receiver(world.port + 25) as arrivals:
-        arn = world.say("target", "add", "speed", "--webhook", f"http://127.0.0.1:{world.port + 25}/")["arn"]
+    cluster.s3().create_bucket(Bucket="speed")
+    port = cluster.free_ports()
+    with cheap_receiver(port) as arrivals:
+        arn = cluster.cli("target", "add", "speed", "--webhook", f"http://127.0.0.1:{port}/")["arn"]
         rounds = []
         for turn in range(ROUNDS):
             rates = {}
             # The rate falls as the tables grow, so each side goes first in turn.
             for events in (False, True) if turn % 2 else (True, False):
-                notify(world, "speed", *([rule(arn, ["s3:ObjectCreated:*"])] if events else []))
+                notify(cluster, "speed", *([rule(arn, ["s3:ObjectCreated:*"])] if events else []))
                 rates[events] = puts()
-                until("the delivery", lambda: target(world, "speed")["waiting"] == 0)
+                until("the delivery", lambda: target(cluster, "speed")["waiting"], equals=0)
             rounds.append((rates[True] / rates[False], rates[False]))
-        notify(world, "speed", rule(arn, ["s3:ObjectCreated:*"]))
+        notify(cluster, "speed", rule(arn, ["s3:ObjectCreated:*"]))
         full, (ratio, plain) = delays(arrivals), sorted(rounds)[ROUNDS // 2]
         arrivals.clear()
         puts("--rate", str(round(plain / 2)), seconds=HALF_LOAD_SECONDS)
@@ -87,6 +92,3 @@ def measure(world):
     print(f"{full[49]:.0f} and {full[98]:.0f} ms at full load")
     print(f"p99 of the PUTs themselves at half load: {runs[-1]['latency_ms']['p99']:.0f} ms")
     assert ratio >= 0.85 and half[98] < 100 and full[98] < 1000
-
-
-PARTS = [event_cost]

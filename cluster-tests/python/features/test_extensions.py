@@ -1,10 +1,6 @@
 """Access log lines, presigned URLs of the JavaScript SDK v2, early quota refusals, and MinIO's extensions."""
 
-import base64
-import contextlib
 import datetime
-import hashlib
-import io
 import json
 import re
 import socket
@@ -12,85 +8,16 @@ import tarfile
 import urllib.parse
 from xml.etree import ElementTree
 
-import urllib3
-from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
-from botocore.awsrequest import AWSRequest
-from botocore.config import Config
-from botocore.credentials import Credentials
-from world import ROOT_KEYS, error, keys_of, policy, server, until
+from features.calls import EXTRACT, V4, details, http, listed, md5, outcome, post, presign, read, send, tar, user
+from harness.s3 import ROOT_KEYS, error, policy
+from harness.wait import until
 
-EXTRACT = {"snowball-auto-extract": "true"}
 LATER = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
 RETENTION = {"retention": "GOVERNANCE", "retainUntil": LATER.strftime("%Y-%m-%dT%H:%M:%SZ")}
-V4 = Config(signature_version="s3v4", retries={"total_max_attempts": 1})
 
 
-def md5(data):
-    return base64.b64encode(hashlib.md5(data).digest()).decode()
-
-
-def http(method, url, body=None, headers=None):
-    return urllib3.request(method, url, body=body, headers=headers, retries=False, timeout=30)
-
-
-def send(world, method, path, body=b"", headers=None, keys=ROOT_KEYS):
-    """A signed request that boto3 would not make."""
-    headers = {"Content-MD5": md5(body), **(headers or {})}
-    request = AWSRequest(method, world.url() + path, headers, body)
-    S3SigV4Auth(Credentials(*keys), "s3", "us-east-1").add_auth(request)
-    return http(method, request.url, body, dict(request.headers))
-
-
-def details(response):
-    """The elements of an error document."""
-    assert response.status >= 400, response.status
-    return {element.tag: element.text for element in ElementTree.fromstring(response.data)}
-
-
-def outcome(response):
-    return response.status, details(response)["Code"] if response.status >= 400 else None
-
-
-def post(s3, bucket, fields, conditions=None, key="form"):
-    """Uploads a form. Its policy covers exactly its fields, unless `conditions` is given."""
-    conditions = conditions or [{name: value} for name, value in fields.items()]
-    form = s3.generate_presigned_post(bucket, key, Conditions=conditions)
-    return urllib3.request("POST", form["url"], fields={**form["fields"], **fields, "file": ("f", b"data")})
-
-
-def user(world, name, bucket, *statements):
-    """A new user, to whom the bucket's policy applies these statements."""
-    keys = keys_of(world.say("user", "create", name))
-    until("the user", lambda: error(world.s3(keys).list_buckets) is None)
-    principal = {"Principal": {"AWS": f"arn:aws:iam:::user/{name}"}}
-    statements = [(effect, action, of, principal | dict(*more)) for effect, action, of, *more in statements]
-    world.s3().put_bucket_policy(Bucket=bucket, Policy=policy(*statements))
-    return keys
-
-
-def listed(s3, bucket):
-    return [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
-
-
-def read(s3, bucket, key):
-    return s3.get_object(Bucket=bucket, Key=key)["Body"].read()
-
-
-@contextlib.contextmanager
-def dev(world, name, *flags):
-    """A store of one node that has an encryption key. Yields a client, and a function that runs a command."""
-    folder, port, ready = world.folder / name, world.port + 30, world.folder / f"{name}.json"
-    ready.unlink(missing_ok=True)
-    command = [world.ashlar, "dev", "--dir", folder, "--listen", f"127.0.0.1:{port}", "--ready-file", ready]
-    command += ["--access-key", ROOT_KEYS[0], "--secret-key", ROOT_KEYS[1], *flags]
-    with server(command, port, world.folder / f"{name}.log"):
-        until("the ready file", ready.exists)
-        url = f"http://127.0.0.1:{port}"
-        yield world.s3(url=url, config=V4), lambda *words: world.say(*words, keys=ROOT_KEYS, url=url)
-
-
-def access_log(world):
-    """Also row 3 of the differences: logging is accepted before its target allows it."""
+def test_access_log(dev):
+    """As on AWS, logging is accepted before its target allows it."""
 
     def log_to(bucket):
         target = {"TargetBucket": "logs", "TargetPrefix": f"{bucket}/"}
@@ -102,13 +29,13 @@ def access_log(world):
 
     def lines(bucket):
         """Operation, key, status, error, bytes sent and object size of each line."""
-        say("jobs", "run", "access-logs")
+        cli("jobs", "run", "access-logs")
         text = b"".join(read(s3, "logs", key) for key in listed(s3, "logs") if key.startswith(bucket)).decode()
         rows = [re.findall(r'\[.*?]|".*?"|\S+', line) for line in text.splitlines()]
         assert all(len(row) == 26 and row[1] == bucket for row in rows), text
         return [" ".join(row[6:8] + row[9:13]) for row in rows]
 
-    with dev(world, "logged", "--lifecycle-day", "1s") as (s3, say):
+    with dev("--lifecycle-day", "1s") as (s3, cli):
         for bucket in ("logs", "source", "copies", "unlogged"):
             s3.create_bucket(Bucket=bucket)
         log_to("source")
@@ -127,9 +54,9 @@ def access_log(world):
         s3.upload_part_copy(Bucket="unlogged", Key="parts", UploadId=upload, PartNumber=1, CopySource="source/kept")
         keys = [{"Key": "a b"}, {"Key": "never"}, {"Key": "kept", "ETag": '"other"'}]
         s3.delete_objects(Bucket="source", Delete={"Objects": keys, "Quiet": True})
-        until("the expiry", lambda: say("jobs", "run", "lifecycle") and listed(s3, "source") == ["kept"])
+        until("the expiry", lambda: cli("jobs", "run", "lifecycle") and listed(s3, "source"), equals=["kept"])
     # A restart delivers the lines that would otherwise wait for five minutes.
-    with dev(world, "logged") as (s3, say):
+    with dev() as (s3, cli):
         copies = until("the log of the copies", lambda: lines("copies"))
         assert lines("source") == []
         allow("")
@@ -152,16 +79,8 @@ def access_log(world):
     assert not [line for line in source if line.startswith("REST.COPY.OBJECT ")]
 
 
-def presign(s3, path, headers):
-    """As the JavaScript SDK v2 does: the headers are named as signed, and their values are in the query."""
-    request = AWSRequest("PUT", f"{s3.meta.endpoint_url}{path}?{urllib.parse.urlencode(headers)}", headers)
-    del request.headers["Content-Type"]
-    S3SigV4QueryAuth(Credentials(*ROOT_KEYS), "s3", "us-east-1").add_auth(request)
-    return request.url
-
-
-def presigned_headers(world):
-    s3 = world.s3()
+def test_presigned_headers(cluster):
+    s3 = cluster.s3()
     s3.create_bucket(Bucket="presigned", ObjectOwnership="ObjectWriter")
     headers = {"x-amz-acl": "public-read", "x-amz-meta-note": "a  b&c", "x-amz-tagging": "k=v"}
     headers |= {"Content-Type": "text/css", "Cache-Control": "no-cache", "Content-MD5": md5(b"data")}
@@ -169,7 +88,7 @@ def presigned_headers(world):
     assert "x-amz-acl" in urllib.parse.parse_qs(url)["X-Amz-SignedHeaders"][0]
     for sent in ({}, headers, {"x-amz-cf-id": "added by CloudFront"}):
         assert outcome(http("PUT", url, b"data", sent)) == (200, None), sent
-        got = http("GET", f"{world.url(1)}/presigned/key")
+        got = http("GET", f"{cluster.url(1)}/presigned/key")
         names = ("x-amz-meta-note", "Content-Type", "Cache-Control")
         assert (got.data, *map(got.headers.get, names)) == (b"data", *map(headers.get, names))
         assert s3.get_object_tagging(Bucket="presigned", Key="key")["TagSet"] == [{"Key": "k", "Value": "v"}]
@@ -179,7 +98,7 @@ def presigned_headers(world):
     assert outcome(http("PUT", url, b"data", {"x-amz-acl": "private"}))[0] in (400, 403)
     assert outcome(http("PUT", url, b"data", {"x-amz-meta-more": "unsigned"})) == (403, "AccessDenied")
     # A header that is signed but not in the query must still be sent.
-    url = world.s3(config=V4).generate_presigned_url(
+    url = cluster.s3(config=V4).generate_presigned_url(
         "put_object", {"Bucket": "presigned", "Key": "k", "ACL": "private"}
     )
     assert outcome(http("PUT", url, b"data")) == (403, "SignatureDoesNotMatch")
@@ -195,34 +114,34 @@ def status_before_body(url, length):
         return int(connection.makefile("rb").readline().split()[1])
 
 
-def quota_before_continue(world):
+def test_quota_before_continue(cluster):
     def first_status(length, operation="put_object", **more):
         url = s3.generate_presigned_url(operation, {"Bucket": "quota", "Key": "a/key", **more})
         return status_before_body(url, length)
 
-    s3 = world.s3(node=1, config=V4)
+    s3 = cluster.s3(node=1, config=V4)
     s3.create_bucket(Bucket="quota")
     s3.put_object(Bucket="quota", Key="a/key", Body=bytes(200_000))
     part = {"UploadId": s3.create_multipart_upload(Bucket="quota", Key="a/key")["UploadId"], "PartNumber": 1}
     assert first_status(1 << 30) == 100
-    world.say("bucket", "quota", "quota", "--bytes", "1 MiB")
+    cluster.cli("bucket", "quota", "quota", "--bytes", "1 MiB")
     assert [first_status(length) for length in (1 << 20, (1 << 20) + 1)] == [100, 403]
     assert [first_status(length, "upload_part", **part) for length in (1000, 5 << 20)] == [100, 403]
     assert error(s3.put_object, Bucket="quota", Key="big", Body=bytes(2 << 20)) == "QuotaExceeded"
     # A bucket above its quota still accepts an overwrite that does not grow.
-    world.say("bucket", "quota", "quota", "--bytes", "100 KiB")
+    cluster.cli("bucket", "quota", "quota", "--bytes", "100 KiB")
     s3.put_object(Bucket="quota", Key="a/key", Body=bytes(150_000))
     assert first_status(150_001) == 403
 
 
-def fan_out(world):
+def test_fan_out(cluster):
     def fan(keys, *entries, bucket="fan-out"):
-        return post(world.s3(keys, config=V4), bucket, {"x-minio-fanout-list": "\n".join(map(json.dumps, entries))})
+        return post(cluster.s3(keys, config=V4), bucket, {"x-minio-fanout-list": "\n".join(map(json.dumps, entries))})
 
-    s3 = world.s3()
+    s3 = cluster.s3()
     s3.create_bucket(Bucket="fan-out", ObjectLockEnabledForBucket=True)
     writer = user(
-        world,
+        cluster,
         "fan-out-writer",
         "fan-out",
         ("Allow", "s3:PutObject", "fan-out/*"),
@@ -253,10 +172,10 @@ def fan_out(world):
     assert outcome(fan(ROOT_KEYS, {"key": "a", **RETENTION}, bucket="fan-out-plain")) == (400, "InvalidRequest")
 
 
-def listed_metadata(world):
+def test_listed_metadata(cluster):
     def listing(query, keys=ROOT_KEYS):
         """The metadata and the tags of each key."""
-        root = ElementTree.fromstring(send(world, "GET", f"/described?{query}", keys=keys).data)
+        root = ElementTree.fromstring(send(cluster, "GET", f"/described?{query}", keys=keys).data)
         return {
             entry.findtext("{*}Key"): (
                 {field.tag.split("}")[1].lower(): field.text for field in entry.findall("{*}UserMetadata/*")},
@@ -265,7 +184,7 @@ def listed_metadata(world):
             for entry in root.findall("{*}Contents") + root.findall("{*}Version")
         }
 
-    s3, keys = world.s3(), ("both", "none", "object", "secret", "tags")
+    s3, keys = cluster.s3(), ("both", "none", "object", "secret", "tags")
     s3.create_bucket(Bucket="described")
     # The second name is valid in a header, but not as an XML element.
     metadata = {"note": "<a&b>", "odd*name": "x"}
@@ -274,7 +193,7 @@ def listed_metadata(world):
         s3.put_object(Bucket="described", Key=key, Metadata=metadata, ContentType="text/css", Tagging=tagging)
     secret = {"Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}
     reader = user(
-        world,
+        cluster,
         "described-reader",
         "described",
         ("Allow", "s3:ListBucket*", "described"),
@@ -294,24 +213,12 @@ def listed_metadata(world):
         assert listing(f"{query}&metadata=true", reader) == nothing | shown
 
 
-def tar(*entries, mode="w"):
-    """Each entry is a name, and optionally attributes of its header. A file holds its own name."""
-    with tarfile.open(fileobj=(archive := io.BytesIO()), mode=mode) as writer:
-        for name, attributes in ((entry, {}) if isinstance(entry, str) else entry for entry in entries):
-            header = tarfile.TarInfo(name)
-            header.size = 0 if "type" in attributes else len(name.encode())
-            for attribute, value in attributes.items():
-                setattr(header, attribute, value)
-            writer.addfile(header, io.BytesIO(name.encode()))
-    return archive.getvalue()
-
-
 def pax(headers):
     return {"pax_headers": {f"minio.metadata.{name}": value for name, value in headers.items()}}
 
 
-def tar_extraction(world):
-    s3, archive = world.s3(), {"Bucket": "tar", "Key": "archive.tar", "Metadata": EXTRACT}
+def test_tar_extraction(cluster):
+    s3, archive = cluster.s3(), {"Bucket": "tar", "Key": "archive.tar", "Metadata": EXTRACT}
     s3.create_bucket(Bucket="tar")
     for body in (
         b"",
@@ -344,18 +251,18 @@ def tar_extraction(world):
     assert read(s3, "tar", "archive.tar") == body
 
 
-def tar_authorisation(world):
-    s3, archive = world.s3(), {"Bucket": "tar-locks", "Key": "archive.tar", "Metadata": EXTRACT}
+def test_tar_authorisation(cluster):
+    s3, archive = cluster.s3(), {"Bucket": "tar-locks", "Key": "archive.tar", "Metadata": EXTRACT}
     s3.create_bucket(Bucket="tar-locks", ObjectLockEnabledForBucket=True)
     writer = user(
-        world,
+        cluster,
         "tar-writer",
         "tar-locks",
         ("Allow", "s3:PutObject", "tar-locks/*"),
         ("Allow", "s3:PutObjectRetention", "tar-locks/locked/*"),
         ("Deny", "s3:PutObject", "tar-locks/closed/*"),
     )
-    put = world.s3(writer).put_object
+    put = cluster.s3(writer).put_object
     lock = pax(
         {"X-Amz-Object-Lock-Mode": "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date": RETENTION["retainUntil"]}
     )
@@ -378,7 +285,7 @@ def tar_authorisation(world):
     assert modes == {"default": "COMPLIANCE", "free": None, "locked/a": "GOVERNANCE", "locked/b": "GOVERNANCE"}
 
 
-def minio_admin(world):
+def test_minio_admin(cluster):
     for method, call, command in (
         ("GET", "admin/v3/info?metrics=false", "status"),
         ("GET", "admin/v4/list-users", "user"),
@@ -386,19 +293,7 @@ def minio_admin(world):
         ("POST", "admin/v3/service?action=restart", "--help"),
         ("GET", "kms/v1/key/list?pattern=%2A", "key"),
     ):
-        response = send(world, method, f"/minio/{call}")
+        response = send(cluster, method, f"/minio/{call}")
         assert outcome(response) == (501, "NotImplemented"), call
         assert f"`ashlar {command}`" in details(response)["Message"]
-    assert outcome(send(world, "GET", "/minio/other")) == (404, "NoSuchBucket")
-
-
-PARTS = [
-    access_log,
-    presigned_headers,
-    quota_before_continue,
-    fan_out,
-    listed_metadata,
-    tar_extraction,
-    tar_authorisation,
-    minio_admin,
-]
+    assert outcome(send(cluster, "GET", "/minio/other")) == (404, "NoSuchBucket")

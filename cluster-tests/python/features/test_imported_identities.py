@@ -2,9 +2,9 @@
 
 import json
 
-import stores
-from stores import add_remote, needs
-from world import error, policy
+from features.transfers import add_remote
+from harness.s3 import error, policy
+from harness.stores import STORE_KEYS
 
 ALL = ("Allow", "s3:*", "shared*")
 POLICIES = {
@@ -37,47 +37,45 @@ def without_keep_alive(s3):
     return s3
 
 
-@needs("minio", "mc")
-def identities_of_minio(world):
-    with stores.minio(world) as store:
-        store.s3.create_bucket(Bucket="shared")
-        store.s3.put_bucket_versioning(Bucket="shared", VersioningConfiguration={"Status": "Enabled"})
-        users = {f"has-{name}": name for name in [*POLICIES, "readonly", "consoleAdmin"]}
-        users |= {"nobody": None, "member": None, "off": "readwrite", "existing": "readwrite"}
-        for name, statements in POLICIES.items():
-            store.mc("admin", "policy", "create", "there", name, world.file(f"{name}.json", policy(*statements)))
-        for user, name in users.items():
-            store.mc("admin", "user", "add", "there", user, f"secret-of-{user}")
-            if name:
-                store.mc("admin", "policy", "attach", "there", name, "--user", user)
-        store.mc("admin", "user", "disable", "there", "off")
-        store.mc("admin", "group", "add", "there", "team", "member")
-        store.mc("admin", "policy", "attach", "there", "reader", "--group", "team")
-        accounts = {"narrow": ["has-objects", "--policy", world.folder / "reader.json"], "inherits": ["member"]}
-        accounts |= {"of-root": [stores.KEYS[0]], "of-existing": ["existing"], "of-foreign": ["has-foreign"]}
-        for name, words in accounts.items():
-            keys = ("--access-key", name, "--secret-key", f"secret-of-{name}")
-            store.mc("admin", "user", "svcacct", "add", "there", *words, *keys)
-        store.mc("admin", "cluster", "iam", "export", "there")
+def test_identities_of_minio(minio, cluster):
+    minio.s3.create_bucket(Bucket="shared")
+    minio.s3.put_bucket_versioning(Bucket="shared", VersioningConfiguration={"Status": "Enabled"})
+    users = {f"has-{name}": name for name in [*POLICIES, "readonly", "consoleAdmin"]}
+    users |= {"nobody": None, "member": None, "off": "readwrite", "existing": "readwrite"}
+    for name, statements in POLICIES.items():
+        minio.mc("admin", "policy", "create", "there", name, cluster.file(f"{name}.json", policy(*statements)))
+    for user, name in users.items():
+        minio.mc("admin", "user", "add", "there", user, f"secret-of-{user}")
+        if name:
+            minio.mc("admin", "policy", "attach", "there", name, "--user", user)
+    minio.mc("admin", "user", "disable", "there", "off")
+    minio.mc("admin", "group", "add", "there", "team", "member")
+    minio.mc("admin", "policy", "attach", "there", "reader", "--group", "team")
+    accounts = {"narrow": ["has-objects", "--policy", cluster.folder / "reader.json"], "inherits": ["member"]}
+    accounts |= {"of-root": [STORE_KEYS[0]], "of-existing": ["existing"], "of-foreign": ["has-foreign"]}
+    for name, words in accounts.items():
+        keys = ("--access-key", name, "--secret-key", f"secret-of-{name}")
+        minio.mc("admin", "user", "svcacct", "add", "there", *words, *keys)
+    minio.mc("admin", "cluster", "iam", "export", "there")
 
-        # These names mean more here.
-        world.say("user", "create", "existing")
-        world.say("user", "group", "create", "team")
-        world.say("policy", "attach", "admin", "--group", "team")
-        add_remote(world, "iam", store.url, stores.KEYS)
-        world.say("import", "iam")
-        command = ("import", "identities", store.folder / "there-iam-info.zip", "--root-user", stores.KEYS[0])
-        refused = {"foreign": "failed", "has-foreign": "disabled", "existing": "failed", "of-existing": "failed"}
-        for flags, usual in ((["--dry-run"], "created"), ([], "created"), ([], "unchanged")):
-            done = world.run(*command, *flags)
-            assert done.returncode == 1 and "secret-of" not in done.stdout + done.stderr, done
-            outcomes = {found["name"]: found["outcome"] for found in json.loads(done.stdout)["identities"]}
-            others = {name: outcome for name, outcome in outcomes.items() if outcome != usual}
-            assert others == refused | {"diagnostics": "left-out"}, done.stdout
-        for name in [*users, *accounts]:
-            keys = (name, f"secret-of-{name}", None)
-            minio = without_keep_alive(world.s3(keys, url=store.url))
-            here, there = allowed(world.s3(), world.s3(keys)), allowed(store.s3, minio)
-            assert here == (set() if name in [*refused, "of-foreign"] else there), (name, here - there, there - here)
-        world.refused("admin:Status", "status", keys=("has-consoleAdmin", "secret-of-has-consoleAdmin", None))
-        world.refused("not the zip file", "import", "identities", world.folder / "reader.json")
+    # These names mean more here.
+    cluster.cli("user", "create", "existing")
+    cluster.cli("user", "group", "create", "team")
+    cluster.cli("policy", "attach", "admin", "--group", "team")
+    add_remote(cluster, "iam", minio.url, STORE_KEYS)
+    cluster.cli("import", "iam")
+    command = ("import", "identities", minio.folder / "there-iam-info.zip", "--root-user", STORE_KEYS[0])
+    refused = {"foreign": "failed", "has-foreign": "disabled", "existing": "failed", "of-existing": "failed"}
+    for flags, usual in ((["--dry-run"], "created"), ([], "created"), ([], "unchanged")):
+        done = cluster.run(*command, *flags)
+        assert done.returncode == 1 and "secret-of" not in done.stdout + done.stderr, done
+        outcomes = {found["name"]: found["outcome"] for found in json.loads(done.stdout)["identities"]}
+        others = {name: outcome for name, outcome in outcomes.items() if outcome != usual}
+        assert others == refused | {"diagnostics": "left-out"}, done.stdout
+    for name in [*users, *accounts]:
+        keys = (name, f"secret-of-{name}", None)
+        client = without_keep_alive(cluster.s3(keys, url=minio.url))
+        here, there = allowed(cluster.s3(), cluster.s3(keys)), allowed(minio.s3, client)
+        assert here == (set() if name in [*refused, "of-foreign"] else there), (name, here - there, there - here)
+    cluster.refused("admin:Status", "status", keys=("has-consoleAdmin", "secret-of-has-consoleAdmin", None))
+    cluster.refused("not the zip file", "import", "identities", cluster.folder / "reader.json")

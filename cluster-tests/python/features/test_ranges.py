@@ -8,10 +8,19 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from subprocess import PIPE, Popen
 
-from receiver import by_key, notify, receiver, rule, size
-from world import error, until
+import pytest
+
+from features.receiver import by_key, notify, receiver, rule, size
+from harness.s3 import error
+from harness.wait import until
 
 KEYS = [f"{folder}/{number:02}" for folder in "abcd" for number in range(15)]
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    """These tests change settings, jobs and metadata groups, so each has its own cluster."""
+    return new_cluster()
 
 
 def listed(s3, bucket, **options):
@@ -19,8 +28,8 @@ def listed(s3, bucket, **options):
     return [name for name in pages.search("[Contents[].Key, CommonPrefixes[].Prefix][]") if name]
 
 
-def layout(world, bucket):
-    return world.say("bucket", "info", bucket)["layout"]
+def layout(cluster, bucket):
+    return cluster.cli("bucket", "info", bucket)["layout"]
 
 
 def fill(s3, bucket, count):
@@ -31,10 +40,10 @@ def fill(s3, bucket, count):
     return keys
 
 
-def owners_after_check(world, *buckets):
+def owners_after_check(cluster, *buckets):
     """The group of each range. A requested pass counts like one of the checks that run every 30 s."""
-    world.say("jobs", "run", "bucket-split")
-    return [[found["group"] for found in layout(world, bucket)["ranges"]] for bucket in buckets]
+    cluster.cli("jobs", "run", "bucket-split")
+    return [[found["group"] for found in layout(cluster, bucket)["ranges"]] for bucket in buckets]
 
 
 @contextlib.contextmanager
@@ -56,12 +65,12 @@ def repeating(*steps):
             thread.result()
 
 
-def split_under_load(world):
-    clients, where = [world.s3(node=node) for node in range(3)], {"Bucket": "split"}
+def test_split_under_load(cluster):
+    clients, where = [cluster.s3(node=node) for node in range(3)], {"Bucket": "split"}
     s3, sizes = clients[0], {key: [] for key in KEYS}
     s3.create_bucket(**where)
-    world.refused("--at KEY", "bucket", "split", "split", "--into", 2)
-    assert not world.say("bucket", "merge", "split")["changed"]
+    cluster.refused("--at KEY", "bucket", "split", "split", "--into", 2)
+    assert not cluster.cli("bucket", "merge", "split")["changed"]
 
     def write(number):
         key, body = KEYS[number * 7 % len(KEYS)], random.Random(number).randbytes(number + number % 7 // 6 * 20_000)
@@ -74,23 +83,23 @@ def split_under_load(world):
         assert listed(clients[number % 3], "split", Delimiter="/") == ["a/", "b/", "c/", "d/"]
 
     with receiver() as hook:
-        notify(world, "split", rule(world.say("target", "add", "split", "--webhook", hook.url)["arn"]))
+        notify(cluster, "split", rule(cluster.cli("target", "add", "split", "--webhook", hook.url)["arn"]))
         for number in range(len(KEYS)):
             write(number)
         upload = where | {"Key": "d/open", "UploadId": s3.create_multipart_upload(**where, Key="d/open")["UploadId"]}
         part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x" * 50_000)["ETag"]}
         with repeating(write, check_listings):
-            even = world.say("bucket", "split", "split", "--into", 3, "--wait")
+            even = cluster.cli("bucket", "split", "split", "--into", 3, "--wait")
             assert [group["versions"] for group in even["groups"]] == [20] * 3, even
-            assert not world.say("bucket", "split", "split", "--into", 3)["changed"]
-            assert len(world.say("bucket", "merge", "split", "--wait")["ranges"]) == 1
-            world.say("bucket", "split", "split", "--at", "d/", "--at", "a/07", "--wait")
+            assert not cluster.cli("bucket", "split", "split", "--into", 3)["changed"]
+            assert len(cluster.cli("bucket", "merge", "split", "--wait")["ranges"]) == 1
+            cluster.cli("bucket", "split", "split", "--at", "d/", "--at", "a/07", "--wait")
         assert by_key(hook.records(sum(map(len, sizes.values()))), size) == sizes
-        notify(world, "split")
-        world.say("target", "remove", "split", "--force")
-    assert [found["start"] for found in layout(world, "split")["ranges"]] == ["", "a/07", "d/"]
+        notify(cluster, "split")
+        cluster.cli("target", "remove", "split", "--force")
+    assert [found["start"] for found in layout(cluster, "split")["ranges"]] == ["", "a/07", "d/"]
 
-    world.say("bucket", "quota", "split", "--objects", len(KEYS) + 2)
+    cluster.cli("bucket", "quota", "split", "--objects", len(KEYS) + 2)
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
     assert [error(s3.put_object, **where, Key=key) for key in ("a", "b")] == [None, "QuotaExceeded"]
     assert "Errors" not in s3.delete_objects(**where, Delete={"Objects": [{"Key": key} for key in [*KEYS, "a"]]})
@@ -99,122 +108,136 @@ def split_under_load(world):
     s3.delete_bucket(**where)
 
 
-def cancelled_split(world):
-    world.bucket("cancelled")
-    world.say("jobs", "pause", "bucket-split")
-    command = [world.ashlar, "bucket", "split", "cancelled", "--at", "a", "--wait"]
-    with Popen([*command, "--admin", world.folder / "0/data/admin.sock"], stderr=PIPE, text=True) as waiting:
+@pytest.mark.release(part="features")
+def test_cancelled_split(cluster):
+    cluster.bucket("cancelled")
+    cluster.cli("jobs", "pause", "bucket-split")
+    command = [cluster.program, "bucket", "split", "cancelled", "--at", "a", "--wait"]
+    with Popen([*command, "--admin", cluster.admin_socket()], stderr=PIPE, text=True) as waiting:
         assert any("the job is paused" in line for line in waiting.stderr)
-        world.say("bucket", "split", "cancelled", "--stop")
+        cluster.cli("bucket", "split", "cancelled", "--stop")
         assert "cancelled or replaced" in waiting.stderr.read() and waiting.wait() == 1
-    world.say("jobs", "resume", "bucket-split")
-    split = world.say("bucket", "split", "cancelled", "--at", "s3://cancelled/a", "--wait")
+    cluster.cli("jobs", "resume", "bucket-split")
+    split = cluster.cli("bucket", "split", "cancelled", "--at", "s3://cancelled/a", "--wait")
     assert [found["start"] for found in split["ranges"]] == ["", "a"]
 
 
-def download_outlasts_move_and_delete(world):
-    s3, where, body = world.s3(), {"Bucket": "held", "Key": "z"}, random.Random(1).randbytes(48 << 20)
+@pytest.mark.release(part="features")
+def test_download_outlasts_move_and_delete(cluster):
+    s3, where, body = cluster.s3(), {"Bucket": "held", "Key": "z"}, random.Random(1).randbytes(48 << 20)
     s3.create_bucket(Bucket="held")
     s3.put_object(**where, Body=body)
-    world.say("cluster", "set", "read-grace", "2s")
+    cluster.cli("cluster", "set", "read-grace", "2s")
     download = s3.get_object(**where)["Body"]
-    world.say("bucket", "split", "held", "--at", "m", "--wait")
+    cluster.cli("bucket", "split", "held", "--at", "m", "--wait")
     s3.put_object(Bucket="held", Key="y", Body=body[:50_000])
 
     def garbage():
-        return world.say("status")["verdict"]["work"]["garbage_rows"]
+        return cluster.cli("status")["verdict"]["work"]["garbage_rows"]
 
-    until("earlier garbage to go", lambda: garbage() == 0, 60)
-    world.say("jobs", "pause", "garbage-collection")
+    until("earlier garbage to go", garbage, 60, equals=0)
+    cluster.cli("jobs", "pause", "garbage-collection")
     for key in "zy":
         s3.delete_object(Bucket="held", Key=key)
-    until("the new garbage", lambda: garbage() == 2)
-    world.say("jobs", "resume", "garbage-collection")
-    until("the garbage that nobody reads to go", lambda: garbage() < 2)
+    until("the new garbage", garbage, equals=2)
+    cluster.cli("jobs", "resume", "garbage-collection")
+    until("the garbage that nobody reads to go", garbage, accept=lambda rows: rows < 2)
     assert download.read() == body
-    until("the rest to go", lambda: garbage() == 0)
-    world.say("cluster", "set", "read-grace", "1h")
+    until("the rest to go", garbage, equals=0)
+    cluster.cli("cluster", "set", "read-grace", "1h")
 
 
-def automatic_splits(world):
-    s3 = world.s3()
+@pytest.mark.release(part="features")
+def test_automatic_splits(cluster):
+    s3 = cluster.s3()
     for bucket in ("large", "busy", "sequence"):
         s3.create_bucket(Bucket=bucket)
-    world.say("cluster", "set", "split-size", "off")
+    cluster.cli("cluster", "set", "split-size", "off")
     fill(s3, "large", 100)
-    world.say("cluster", "set", "split-size", "1MiB")
-    until("a split by size", lambda: [group["versions"] for group in layout(world, "large")["groups"]] == [50, 50], 60)
-    world.say("cluster", "set", "split-size", "off")
+    cluster.cli("cluster", "set", "split-size", "1MiB")
+    until(
+        "a split by size",
+        lambda: [group["versions"] for group in layout(cluster, "large")["groups"]],
+        60,
+        equals=[50, 50],
+    )
+    cluster.cli("cluster", "set", "split-size", "off")
 
     def hot_prefixes():
-        warnings = world.say("status")["verdict"]["warnings"]
+        warnings = cluster.cli("status")["verdict"]["warnings"]
         return [warning["what"] for warning in warnings if warning["code"] == "hot-prefix"]
 
-    world.say("cluster", "set", "split-rate", 50)
+    cluster.cli("cluster", "set", "split-rate", 50)
     with repeating(*[lambda _: s3.put_object(Bucket="busy", Key=random.randbytes(8).hex())] * 4):
-        until("a split by load", lambda: len(layout(world, "busy")["ranges"]) > 1, 180)
+        until("a split by load", lambda: layout(cluster, "busy")["ranges"], 180, accept=lambda ranges: len(ranges) > 1)
     numbers = itertools.count()
     with repeating(*[lambda _: s3.put_object(Bucket="sequence", Key=f"log/{next(numbers):09}")] * 4):
         assert '"log/" of bucket sequence' in until("the hot prefix", hot_prefixes, 180)[0]
-    assert len(layout(world, "sequence")["ranges"]) == 1
-    until("the warning to end", lambda: not hot_prefixes(), 60)
+    assert len(layout(cluster, "sequence")["ranges"]) == 1
+    until("the warning to end", hot_prefixes, 60, equals=[])
 
 
-def automatic_merge(world):
-    s3 = world.s3()
+@pytest.mark.release(part="features")
+def test_automatic_merge(cluster):
+    s3 = cluster.s3()
     s3.create_bucket(Bucket="shrinks")
-    keys, home = fill(s3, "shrinks", 100), owners_after_check(world, "shrinks")
-    world.bucket("by-command")
-    world.say("bucket", "split", "by-command", "--at", "m", "--wait")
-    world.say("cluster", "set", "split-size", "1MiB")
-    until("a split by size", lambda: owners_after_check(world, "shrinks") != home)
-    until("the end of the move", lambda: layout(world, "shrinks")["moves_left"] == 0)
+    keys, home = fill(s3, "shrinks", 100), owners_after_check(cluster, "shrinks")
+    cluster.bucket("by-command")
+    cluster.cli("bucket", "split", "by-command", "--at", "m", "--wait")
+    cluster.cli("cluster", "set", "split-size", "1MiB")
+    until("a split by size", lambda: owners_after_check(cluster, "shrinks"), accept=lambda owners: owners != home)
+    until("the end of the move", lambda: layout(cluster, "shrinks")["moves_left"], equals=0)
     s3.delete_objects(Bucket="shrinks", Delete={"Objects": [{"Key": key} for key in keys[1:-1]]})
-    until("the merge", lambda: owners_after_check(world, "shrinks") == home, 300)
+    until("the merge", lambda: owners_after_check(cluster, "shrinks"), 300, equals=home)
     assert listed(s3, "shrinks") == [keys[0], keys[-1]]
-    assert len(layout(world, "by-command")["ranges"]) == 2
+    assert len(layout(cluster, "by-command")["ranges"]) == 2
 
 
-def large_group(world):
-    s3, homes = world.s3(), {}
-    world.say("cluster", "set", "split-size", "off")
+@pytest.mark.release(part="features")
+def test_large_group(cluster):
+    s3, homes = cluster.s3(), {}
+    cluster.cli("cluster", "set", "split-size", "off")
     for name in (f"medium-{number}" for number in itertools.count()):
         s3.create_bucket(Bucket=name)
-        home = layout(world, name)["ranges"][0]["group"]
+        home = layout(cluster, name)["ranges"][0]["group"]
         buckets = homes[home] = [*homes.get(home, []), name]
         if len(buckets) == 3:
             break
     keys = [fill(s3, bucket, count) for bucket, count in zip(buckets, (60, 35, 35), strict=True)]
-    world.say("cluster", "set", "split-size", "1MiB")
-    until("the largest bucket to leave", lambda: home not in owners_after_check(world, buckets[0])[0])
-    settled = owners_after_check(world, *buckets)
+    cluster.cli("cluster", "set", "split-size", "1MiB")
+    until(
+        "the largest bucket to leave",
+        lambda: owners_after_check(cluster, buckets[0])[0],
+        accept=lambda found: home not in found,
+    )
+    settled = owners_after_check(cluster, *buckets)
     assert len(settled[0]) == 1 and settled[1:] == [[home], [home]], settled
-    assert all(owners_after_check(world, *buckets) == settled for _ in range(10))
+    assert all(owners_after_check(cluster, *buckets) == settled for _ in range(10))
     assert [listed(s3, bucket) for bucket in buckets] == keys
 
 
-def old_copies(world):
-    """Changes the profile of the cluster, so it runs last."""
-    s3, keys = world.s3(), [str(number) for number in range(10)]
+@pytest.mark.release(part="features")
+def test_old_copies(cluster):
+    s3, keys = cluster.s3(), [str(number) for number in range(10)]
     s3.create_bucket(Bucket="recoded")
     for key in keys:
         s3.put_object(Bucket="recoded", Key=key, Body=b"x" * 100_000)
-    assert "largest node is down" in world.say("cluster", "restripe", "4+2", "--yes")["warnings"][0]
+    assert "largest node is down" in cluster.cli("cluster", "restripe", "4+2", "--yes")["warnings"][0]
 
     def left():
-        return world.say("cluster", "restripe", "4+2", "--dry-run")["bytes"]
+        return cluster.cli("cluster", "restripe", "4+2", "--dry-run")["bytes"]
 
-    until("the end of re-encoding", lambda: left() == 0, 120)
-    world.say("bucket", "split", "recoded", "--into", 3, "--wait")
+    until("the end of re-encoding", left, 120, equals=0)
+    cluster.cli("bucket", "split", "recoded", "--into", 3, "--wait")
     assert left() == 0
 
     def degraded():
-        done = world.run("objects", "--degraded", "recoded")
+        done = cluster.run("objects", "--degraded", "recoded")
         return done.returncode == 0 and (reply := json.loads(done.stdout))["objects"] and reply
 
-    world.cluster.nodes[2].process.kill()
+    cluster.nodes[2].process.kill()
     until("the node to be down", degraded)
     found = until("a scan that began afterwards", degraded)
     assert [(one["key"], one["total_shards"]) for one in found["objects"]] == [(key, 6) for key in keys], found
     assert found["old_copy_chunks"] == len(keys), found
-    world.restart(2)
+    cluster.restart(2)

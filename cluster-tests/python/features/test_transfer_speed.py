@@ -1,4 +1,4 @@
-"""The speed of replication and import, against rclone and mc. Run it alone, with a release build."""
+"""The speed of replication and import, against rclone and mc."""
 
 import concurrent.futures
 import os
@@ -8,11 +8,15 @@ import statistics
 import subprocess
 import time
 
-import stores
-from imports import imported, put_many
-from replication import caught_up, state
-from stores import add_remote, needs
-from world import ROOT_KEYS, error, until
+import pytest
+
+from features.transfers import add_remote, caught_up, imported, new_site, put_many, state
+from harness.s3 import ROOT_KEYS, error
+from harness.stores import STORE_KEYS
+from harness.tools import tool
+from harness.wait import until
+
+pytestmark = [pytest.mark.release(part="transfers"), pytest.mark.timed]
 
 SECONDS = 5
 ROUNDS = 3
@@ -24,7 +28,7 @@ ENABLED = {"VersioningConfiguration": {"Status": "Enabled"}}
 
 def puts(site, bucket, *more, seconds=SECONDS):
     words = ["--bucket", bucket, "--keep", "--mix", "put", "--size", "4KiB", "--clients", "64", "--warm-up", "1s"]
-    (operation,) = site.cluster.load(*words, "--time", f"{seconds}s", *more)
+    (operation,) = site.load(*words, "--time", f"{seconds}s", *more)
     assert not operation["errors"]
     return operation["requests"] / seconds
 
@@ -34,9 +38,9 @@ def versioned(s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, **ENABLED)
 
 
-def timed(work, *arguments):
+def timed(work, *arguments, **options):
     began = time.monotonic()
-    work(*arguments)
+    work(*arguments, **options)
     return time.monotonic() - began
 
 
@@ -47,17 +51,17 @@ def median_ratio(title, pairs):
     return statistics.median(ratios)
 
 
-def replicate_to_dead_site(world, site, buckets):
-    with stores.cluster(world, 120) as other:
+def replicate_to_dead_site(site, buckets):
+    with new_site(site.program) as other:
         add_remote(site, "dead", other.url())
         for bucket in buckets:
             versioned(site.s3(), bucket)
-            site.say("bucket", "replicate", bucket, "--to", f"dead/{bucket}")
+            site.cli("bucket", "replicate", bucket, "--to", f"dead/{bucket}")
 
 
-def replication_cost(world):
-    with stores.cluster(world) as site:
-        replicate_to_dead_site(world, site, [f"on-{turn}" for turn in range(PUT_ROUNDS)])
+def test_replication_cost(ashlar):
+    with new_site(ashlar) as site:
+        replicate_to_dead_site(site, [f"on-{turn}" for turn in range(PUT_ROUNDS)])
         rates = []
         for turn in range(PUT_ROUNDS):
             versioned(site.s3(), f"off-{turn}")
@@ -66,29 +70,29 @@ def replication_cost(world):
     assert median_ratio("PUTs a second with the destination down, against no replication", rates) >= 0.85
 
 
-def pending_memory(world):
+def test_pending_memory(ashlar):
     """With delete markers, the quickest versions to write. The first 500,000 fill the caches."""
-    with stores.cluster(world) as site:
-        replicate_to_dead_site(world, site, ["waiting"])
+    with new_site(ashlar) as site:
+        replicate_to_dead_site(site, ["waiting"])
         s3, sizes = site.s3(), []
         for pending in (500_000, 1_000_000, 2_000_000):
             for first in range(state(site, "waiting")["pending"], pending, 1000):
                 keys = [{"Key": f"key-{number:07}"} for number in range(first, first + 1000)]
                 s3.delete_objects(Bucket="waiting", Delete={"Objects": keys, "Quiet": True})
             assert state(site, "waiting")["pending"] == pending
-            texts = [pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in site.cluster.nodes]
+            texts = [pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in site.nodes]
             sizes.append(max(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) >> 10 for text in texts))
             print(f"{state(site, 'waiting')['pending']} pending versions: {sizes[-1]} MiB", flush=True)
     assert sizes[-1] < 1.25 * sizes[0]
 
 
-def replication_lag(world):
+def test_replication_lag(ashlar):
     """From the response to a PUT until the destination serves it, at half the rate that replication sustains."""
-    with stores.cluster(world) as site, stores.cluster(world, 120) as other:
+    with new_site(ashlar) as site, new_site(ashlar) as other:
         here, there, lags = site.s3(), other.s3(), []
         versioned(here, "lag")
         add_remote(site, "other", other.url())
-        site.say("bucket", "replicate", "lag", "--to", "other/lag")
+        site.cli("bucket", "replicate", "lag", "--to", "other/lag")
         seconds = timed(puts, site, "lag") + timed(caught_up, site, "lag", 120)
         rate = round(state(site, "lag")["sent"] / seconds / 2)
 
@@ -105,21 +109,20 @@ def replication_lag(world):
     assert quantiles[98] < 2
 
 
-@needs("rclone")
-def catching_up(world):
-    with stores.cluster(world) as site, stores.cluster(world, 120) as other:
+def test_catching_up(ashlar):
+    with new_site(ashlar) as site, new_site(ashlar) as other:
         add_remote(site, "other", other.url())
         common = f"type = s3\nprovider = Other\naccess_key_id = {ROOT_KEYS[0]}\nsecret_access_key = {ROOT_KEYS[1]}\n"
         remotes = f"[a]\n{common}endpoint = {site.url()}\n[b]\n{common}endpoint = {other.url()}\n"
-        environment = {"PATH": os.environ["PATH"], "RCLONE_CONFIG": world.file("rclone.conf", remotes)}
+        environment = {"PATH": os.environ["PATH"], "RCLONE_CONFIG": site.file("rclone.conf", remotes)}
 
         def rclone(bucket, to):
-            subprocess.run(["rclone", "copy", f"a:{bucket}", f"b:{to}"], check=True, env=environment)
+            subprocess.run([tool("rclone"), "copy", f"a:{bucket}", f"b:{to}"], check=True, env=environment)
 
         def replicate(bucket, to):
-            site.say("bucket", "replicate", bucket, "--to", f"other/{to}")
+            site.cli("bucket", "replicate", bucket, "--to", f"other/{to}")
             caught_up(site, bucket)
-            site.say("bucket", "replication", "remove", bucket)
+            site.cli("bucket", "replication", "remove", bucket)
 
         def seconds(copy, bucket, turn):
             to = f"{bucket}-{copy.__name__}-{turn}"
@@ -137,23 +140,19 @@ def catching_up(world):
     assert min(ratios) >= 1.2
 
 
-@needs("minio", "mc")
-def import_speed(world):
-    with stores.cluster(world) as site, stores.minio(site) as store:
-        add_remote(site, "old", store.url, stores.KEYS)
+def test_import_speed(ashlar, minio):
+    with new_site(ashlar) as site:
+        add_remote(site, "old", minio.url, STORE_KEYS)
         ratios = []
         for bucket, (count, size) in DATA.items():
-            store.s3.create_bucket(Bucket=bucket)
-            put_many(store.s3, bucket, map(str, range(count)), size)
+            minio.s3.create_bucket(Bucket=bucket)
+            put_many(minio.s3, bucket, map(str, range(count)), size)
             times = []
             for turn in range(ROUNDS):
                 site.s3().create_bucket(Bucket=f"{bucket}-mc-{turn}")
                 command = (site, f"old/{bucket}", "--to", f"{bucket}-{turn}")
-                mirror = timed(store.mc, "mirror", f"there/{bucket}", f"here/{bucket}-mc-{turn}")
+                mirror = timed(minio.mc, "mirror", f"there/{bucket}", f"here/{bucket}-mc-{turn}", here=site)
                 times.append((mirror, timed(imported, *command)))
             ratios.append(median_ratio(f"seconds of mc mirror against import, {bucket} objects", times))
             print(f"a second import of {count} unchanged objects: {timed(imported, *command):.1f} s")
     assert min(ratios) >= 1
-
-
-PARTS = [replication_cost, replication_lag, catching_up, import_speed, pending_memory]

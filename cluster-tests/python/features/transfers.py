@@ -1,95 +1,75 @@
-"""Other stores on loopback: a second cluster, MinIO and SeaweedFS. Each starts empty."""
+"""What the tests of replication and import share."""
 
-import contextlib
-import functools
+import concurrent.futures
+import datetime
+import json
 import os
-import pathlib
-import shutil
-import subprocess
-import tempfile
 
-from world import ROOT_KEYS, World, error, server, until
+from harness.cluster import Cluster
+from harness.s3 import ROOT_KEYS
+from harness.wait import until
 
-KEYS = ("store-user", "store-secret-canary", None)
-
-
-def needs(*programs):
-    """Skips a test with its reason where a program is not installed."""
-
-    def decorate(test):
-        @functools.wraps(test)
-        def run(world):
-            if missing := [program for program in programs if not shutil.which(program)]:
-                print(f"SKIP {test.__name__}: {missing[0]} is not installed; conda-forge has it")
-            else:
-                test(world)
-
-        return run
-
-    return decorate
+LOCK = {
+    "ObjectLockMode": "GOVERNANCE",
+    "ObjectLockRetainUntilDate": datetime.datetime(2090, 1, 1, tzinfo=datetime.UTC),
+    "ObjectLockLegalHoldStatus": "ON",
+}
+PARTS_OF_LARGE = [os.urandom(5 << 20), b"the rest"]
 
 
-def add_remote(world, name, url, keys=ROOT_KEYS, *more):
-    secret = world.file("remote-secret", keys[1] + "\r\n")
-    return world.say("remote", "add", name, url, "--access-key", keys[0], "--secret-file", secret, *more)["remote"]
+def new_site(ashlar, settings=Cluster.settings):
+    """Three nodes with encryption keys of their own, to be used with `with`."""
+    return Cluster(ashlar, capacity="3 GiB", settings=f"{settings}s3.customer_keys_over_http = true\n", encrypted=True)
 
 
-@contextlib.contextmanager
-def cluster(world, offset=100, settings=None):
-    """Three nodes, with encryption keys of their own."""
-    with tempfile.TemporaryDirectory(dir=world.folder) as folder:
-        site = World(world.ashlar, pathlib.Path(folder), world.port + offset)
-        subprocess.run([world.ashlar, "key", "new", site.folder / "keys"], check=True, capture_output=True)
-        site.cluster.capacity = "3 GiB"
-        if settings is not None:
-            site.cluster.settings = settings
-        site.cluster.settings += "s3.customer_keys_over_http = true\n"
-        site.cluster.settings += f'key_file = "{folder}/keys"\n'
-        try:
-            site.cluster.form(3)
-            yield site
-        finally:
-            site.cluster.stop()
+def add_remote(cluster, name, url, keys=ROOT_KEYS, *more):
+    secret = cluster.file("remote-secret", keys[1] + "\r\n")
+    return cluster.cli("remote", "add", name, url, "--access-key", keys[0], "--secret-file", secret, *more)["remote"]
 
 
-class Store:
-    def __init__(self, world, url, folder, process):
-        self.world, self.url, self.folder, self.process = world, url, pathlib.Path(folder), process
-        self.s3 = world.s3(KEYS, url=url)
-        until("the store", lambda: error(self.s3.list_buckets) is None)
-
-    def mc(self, *words):
-        """The alias `there` is this store, and `here` the cluster."""
-        aliases = (("there", self.url, KEYS), ("here", self.world.url(), ROOT_KEYS))
-        hosts = {f"MC_HOST_{name}": url.replace("//", f"//{keys[0]}:{keys[1]}@") for name, url, keys in aliases}
-        command = ["mc", "--config-dir", self.folder / ".mc", "--quiet", *words]
-        done = subprocess.run(command, env=os.environ | hosts, cwd=self.folder, capture_output=True, check=False)
-        assert done.returncode == 0, done
+def state(cluster, bucket):
+    states = cluster.cli("bucket", "replication", "status")["destinations"]
+    return next(found for found in states if found["bucket"] == bucket)
 
 
-@contextlib.contextmanager
-def minio(world):
-    port = world.port + 30
-    environment = os.environ | {"MINIO_ROOT_USER": KEYS[0], "MINIO_ROOT_PASSWORD": KEYS[1]}
-    environment |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_KMS_SECRET_KEY": "test:" + "A" * 43 + "="}
-    with tempfile.TemporaryDirectory(dir=world.folder) as folder:
-        command = ["minio", "server", "--address", f"127.0.0.1:{port}", f"{folder}/data"]
-        with server(command, port, world.folder / "minio.log", env=environment) as process:
-            yield Store(world, f"http://127.0.0.1:{port}", folder, process)
+def caught_up(cluster, bucket, seconds=30):
+    def is_complete(found):
+        return found["pending"] == 0 and found["recovery_point_ms"]
+
+    until(f"the replication of {bucket}", lambda: state(cluster, bucket), seconds, accept=is_complete)
 
 
-@contextlib.contextmanager
-def seaweedfs(world):
-    port = world.port + 32
-    environment = os.environ | {"AWS_ACCESS_KEY_ID": KEYS[0], "AWS_SECRET_ACCESS_KEY": KEYS[1]}
-    with tempfile.TemporaryDirectory(dir=world.folder) as folder:
-        command = ["weed", "server", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none"]
-        command += ["-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=200"]
-        command += ["-s3", "-s3.port.iceberg=0"]
-        for number, name in enumerate(("s3", "master", "volume", "filer")):
-            command += [f"-{name}.port={port + number}", f"-{name}.port.grpc={port + 4 + number}"]
-        with server(command, port, world.folder / "weed.log", 60, env=environment) as process:
-            try:
-                yield Store(world, f"http://127.0.0.1:{port}", folder, process)
-            finally:
-                process.kill()
+def imported(cluster, *words, complete=True):
+    done = cluster.run("import", *words)
+    assert done.returncode == (0 if complete else 1) and done.stdout, done
+    (report,) = json.loads(done.stdout)["imports"]
+    assert report["complete"] == complete
+    return report
+
+
+def versions(s3, bucket):
+    listed = s3.get_paginator("list_object_versions").paginate(Bucket=bucket).build_full_result()
+    fields = ("Key", "VersionId", "LastModified", "IsLatest", "ETag", "Size")
+    entries = listed.get("Versions", []) + listed.get("DeleteMarkers", [])
+    for entry in entries:
+        entry["LastModified"] = entry["LastModified"].replace(microsecond=0)
+    return [[entry.get(name) for name in fields] for entry in entries]
+
+
+def tags(s3, bucket, key):
+    return s3.get_object_tagging(Bucket=bucket, Key=key)["TagSet"]
+
+
+def put_large(s3, bucket, key, **options):
+    where = {"Bucket": bucket, "Key": key}
+    upload = where | {"UploadId": s3.create_multipart_upload(**where, **options)["UploadId"]}
+    parts = [
+        {"PartNumber": number, "ETag": s3.upload_part(**upload, PartNumber=number, Body=body, **options)["ETag"]}
+        for number, body in enumerate(PARTS_OF_LARGE, 1)
+    ]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+
+
+def put_many(s3, bucket, keys, size=10):
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=os.urandom(size)), keys))

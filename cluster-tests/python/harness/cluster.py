@@ -10,7 +10,7 @@ from bench import cluster as bench
 
 from harness import s3
 from harness.ports import listens, reserved_ports
-from harness.processes import run, watch_log
+from harness.processes import run, tail, watch_log
 from harness.s3 import NO_KEYS, ROOT_KEYS, error
 from harness.wait import until
 
@@ -44,7 +44,11 @@ class Cluster(bench.Cluster):
 
     def __exit__(self, failure, *_):
         with self._resources:
-            if failure is None:
+            if failure is not None:
+                # The folder is gone by the time that the failure is reported.
+                for node in self.nodes:
+                    print(f"end of {node.folder / 'log'}:\n{tail(node.folder / 'log')}")
+            else:
                 logs = self.logs()
                 leaked = [secret for secret in set(self.secrets) if secret in logs]
                 assert leaked == []

@@ -29,7 +29,7 @@ fn the_table_of_features_names_tests_that_exist_and_every_operation() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let document = fs::read_to_string(root.join("docs/s3-compatibility.md")).unwrap();
     let mut tests = BTreeSet::new();
-    for folder in ["s3api/src", "s3api/tests", "datapath/tests", "cluster-tests/features"] {
+    for folder in ["s3api/src", "s3api/tests", "datapath/tests", "cluster-tests/python/features"] {
         functions(&root.join(folder), &mut tests);
     }
     for list in ["core.txt", "advanced.txt"] {

@@ -1,0 +1,1 @@
+"""Events, replication, import, websites, split buckets and extensions of S3."""
