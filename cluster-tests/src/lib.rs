@@ -2,7 +2,7 @@
 //!
 //! This library is the harness: it builds the `ashlar` binary, runs clusters of it in temporary directories, talks
 //! to them as an operator (`ashlar ... --json`) and as a client (the AWS SDK), and keeps the records that the
-//! oracles judge. The stories themselves are in `tests/stories.rs`.
+//! oracles judge. The stories themselves are in `tests/stories`.
 //!
 //! Nothing here shares code with the product but the vocabulary of `types`, so that an oracle cannot repeat a
 //! mistake of what it judges. All choices of a run come from one seed (`ASHLAR_SEED`); a failing story prints the

@@ -1,4 +1,4 @@
-//! The frame around a story: its turn on the machine, its directory, its seed, and what is told when it fails.
+//! The frame around a story: its share of the machine, its directory, its seed, and the report of a failure.
 
 use crate::{binary, process::tail, random::Random};
 use anyhow::{Result, anyhow};
@@ -10,8 +10,18 @@ use std::{
 use tempfile::TempDir;
 use tokio::{sync::Semaphore, time::Instant};
 
-/// A cluster of six fills a small machine: two at a time would only time each other out.
-static TURN: Semaphore = Semaphore::const_new(1);
+/// Stories that may run at the same time. The test program needs as many threads: `-- --test-threads 3`.
+const PLACES: u32 = 3;
+static MACHINE: Semaphore = Semaphore::const_new(PLACES as usize);
+
+/// How much of a small machine a story needs.
+#[derive(Clone, Copy, Debug)]
+pub enum Load {
+    /// It mostly waits, and runs beside others.
+    Light,
+    /// Five or more nodes, or clients at full speed: two of these would time each other out.
+    Heavy,
+}
 
 /// A story that takes longer hangs: the longest one takes a minute on two cores.
 const STORY_WITHIN: Duration = Duration::from_secs(300);
@@ -28,41 +38,54 @@ pub struct Story {
     dir: Option<TempDir>,
 }
 
-/// Declares a test for each `name: module`, where `stories::module::told` is the story.
+/// Declares a module with a test for each `name: module`, where `stories::module::run` is the story. Tests start in
+/// the order of their paths, so the module keeps a heavy story from waiting in the middle of the light ones.
 #[macro_export]
 macro_rules! stories {
-    ($($name:ident: $module:ident,)*) => {$(
-        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-        async fn $name() {
-            Box::pin($crate::story::tell(module_path!(), stringify!($name), stories::$module::told)).await;
-        }
-    )*};
+    (mod $group:ident: $load:ident; $($name:ident: $module:ident,)*) => {
+        mod $group {$(
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn $name() {
+                let (load, plot) = ($crate::story::Load::$load, super::stories::$module::run);
+                Box::pin($crate::story::run(env!("CARGO_CRATE_NAME"), stringify!($name), load, plot)).await;
+            }
+        )*}
+    };
 }
 
-/// Runs a story when its turn has come. Panics with all that is needed to look into a failure.
-pub async fn tell(program: &'static str, name: &'static str, plot: impl AsyncFnOnce(&Story) -> Result<()>) {
-    let _turn = TURN.acquire().await.expect("the semaphore is never closed");
+/// Runs a story as soon as the machine has room for it. Panics with everything needed to investigate a failure.
+pub async fn run(
+    program: &'static str,
+    name: &'static str,
+    load: Load,
+    plot: impl AsyncFnOnce(&Story) -> Result<()>,
+) {
+    let places = match load {
+        Load::Light => 1,
+        Load::Heavy => PLACES,
+    };
+    let _places = MACHINE.acquire_many(places).await.expect("the semaphore is never closed");
     // Outside of the story's time: the first one of a process waits for the compiler.
     if let Err(error) = binary::ashlar() {
         panic!("{name}: {error:#}");
     }
     let story = Story::new(program, name);
     let began = Instant::now();
-    let told = match Box::pin(tokio::time::timeout(STORY_WITHIN, plot(&story))).await {
-        Ok(told) => told,
+    let outcome = match Box::pin(tokio::time::timeout(STORY_WITHIN, plot(&story))).await {
+        Ok(outcome) => outcome,
         Err(_) => Err(anyhow!("it did not end within {STORY_WITHIN:?}")),
     };
     // Past the test harness, as in `skip`. `.ci/run` collects these lines.
     let _ = writeln!(std::io::stderr(), "TIME {:.0} s: story {name}", began.elapsed().as_secs_f64());
-    if let Err(error) = told {
-        // Dropping the story tells the rest.
+    if let Err(error) = outcome {
+        // Dropping the story prints the rest.
         panic!("{name}: {error:#}");
     }
 }
 
-/// Tells that a story cannot be told here. Written past the test harness, which swallows what passing tests print.
+/// Reports that a story cannot run here. Bypasses the test harness, which hides the output of passing tests.
 pub fn skip(name: &str, reason: &str) {
-    // Nothing is lost if standard error is closed: there is nobody to tell.
+    // Nothing is lost if standard error is closed: nobody reads it.
     let _ = writeln!(std::io::stderr(), "SKIP {name}: {reason}");
 }
 
@@ -98,7 +121,7 @@ impl Drop for Story {
         let Some(dir) = self.dir.take() else { return };
         let dir = dir.keep();
         let mut text = format!(
-            "\nrepeat: ASHLAR_SEED={} cargo test --workspace --test {} -- --exact {}\n\
+            "\nrepeat: ASHLAR_SEED={} cargo test --workspace --test {} {}\n\
              directories and logs of its nodes: {}\n",
             self.seed,
             self.program,

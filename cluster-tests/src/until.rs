@@ -3,9 +3,10 @@
 use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
 
-/// How often a condition is looked at. Short against anything that is waited for, long against a probe that
-/// starts a process.
+/// The pause between the first probes of a condition.
 const INTERVAL: Duration = Duration::from_millis(25);
+/// Most probes start a process, so a long wait probes less often and leaves the processor to other stories.
+const INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// What a look at a condition found.
 pub enum Probe<T> {
@@ -29,7 +30,7 @@ pub async fn until<T>(
         if start.elapsed() >= within {
             bail!("waited {within:?} for {what}; it still says: {reason}");
         }
-        pause().await;
+        tokio::time::sleep((start.elapsed() / 10).clamp(INTERVAL, INTERVAL_MAX)).await;
     }
 }
 

@@ -15,11 +15,16 @@ mod stories {
 }
 
 ashlar_cluster_tests::stories! {
+    mod heavy: Heavy;
     a_full_store_is_emptied_and_filled_again: full,
     a_node_that_is_given_up_is_not_missed: given_up,
     a_cluster_grows_and_shrinks_under_a_writer: grown,
+    a_small_drive_does_not_fill_or_stall_a_rebuild: small_drive,
+}
+
+ashlar_cluster_tests::stories! {
+    mod light: Light;
     an_older_backup_is_tried_without_harming_a_newer_one: restored_twice,
     a_lost_object_is_named_and_no_command_silently_loses_more: lost_object,
     no_rule_deletes_before_a_restore_is_confirmed: extended_lock,
-    a_small_drive_does_not_fill_or_stall_a_rebuild: small_drive,
 }

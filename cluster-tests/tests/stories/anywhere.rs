@@ -37,7 +37,7 @@ impl Person {
     }
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let data = story.dir().join("data");
     let running = Dev::prepare(data.clone(), &story.dir().join("dev"), 1, &["--tls"])?.start().await?;
     let (access_key, secret_key) = running.keys();

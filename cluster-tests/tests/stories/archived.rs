@@ -27,7 +27,7 @@ pub(super) const SLOW: [u64; 3] = [4, 5, 6];
 pub(super) const FAST: [u64; 3] = [1, 2, 3];
 pub(super) const WITHIN: Duration = Duration::from_secs(120);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let flags = ["--lifecycle-day", "8s", "--profile", "1+1"];
     let dev = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &flags)?;
     let running = dev.start().await?;

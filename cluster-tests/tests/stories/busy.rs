@@ -27,7 +27,7 @@ const PART_LEN: u64 = 8 << 20;
 /// A slot that a write did not wait for is completed afterwards.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, DRIVES, MEMORY_LIMIT_MIB).await?;
     let client = cluster.once_client(1);
     create_bucket(&client, BUCKET).await?;

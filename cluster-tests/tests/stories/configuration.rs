@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     unknown_key(story).await.context("an unknown key")?;
     port_in_use(story).await.context("a port in use")?;
     missing_certificate(story).await.context("a certificate that is not there")?;

@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_secs(60);
 /// Lifts the limit as far as it goes. The filter leaves memory out, so that a dump is small.
 const UNLIMITED: &str = r#"ulimit -c "$(ulimit -Hc)"; echo 0 >/proc/self/coredump_filter; exec "$@""#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mistyped = cli::run_with(&[(VARIABLE, "yes")], ["--version"]).await?;
 
     // The command waits for the text of its key file.

@@ -51,7 +51,7 @@ struct Progress {
     stop: AtomicBool,
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let mut cluster = Cluster::start(story, 6, 2).await?;
     let clients = Arc::new(cluster.exact_clients());

@@ -19,7 +19,7 @@ const OBJECTS: u64 = 20;
 const MEMORY_MIB: u64 = 1024;
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
     let socket = cluster.node(1).admin();
     let admin = async |args: &[&str]| cli::admin(&socket, args).await;

@@ -1,5 +1,5 @@
-//! `ashlar dev` keeps what it holds over a restart, what is deleted leaves the drives, and several nodes take the first
-//! write as soon as they say that they are ready.
+//! `ashlar dev` keeps its objects over a kill and a restart, deleted objects leave the drives, and several nodes accept
+//! the first write as soon as they report that they are ready.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
@@ -25,7 +25,7 @@ const SHARDS_PER_OBJECT: u64 = 6;
 /// The grace is a second; deletion works in batches behind it.
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     one_node_keeps_what_is_there_and_nothing_else(story, &mut random).await?;
     several_nodes_take_the_first_write(story, &mut random).await
@@ -52,12 +52,12 @@ async fn one_node_keeps_what_is_there_and_nothing_else(story: &Story, random: &m
     for (key, content) in written {
         client::put_now(&client, BUCKET, key, content).await?;
     }
-    running.stop(Signal::Term).await?;
+    running.kill().await?;
 
     let running = dev.start().await?;
     let client = running.client()?;
     for (key, content) in written {
-        check_whole(&client, BUCKET, key, content).await.context("after the restart")?;
+        check_whole(&client, BUCKET, key, content).await.context("after the kill")?;
     }
     let drives = running.node()?.drives.clone();
     ensure!(drives.len() == 6, "one node has six drives: {drives:?}");

@@ -25,7 +25,7 @@ const MOMENTS: [&str; 4] = [
 ];
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     other_flags_are_refused(story, &mut random).await.context("one node")?;
     several_nodes_move(story, &mut random).await.context("three nodes")?;

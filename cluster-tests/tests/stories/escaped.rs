@@ -9,7 +9,7 @@ const KEY: &str = "a\u{1b}[2J\nforged line\u{9b}";
 /// Due at once.
 const RULES: &str = r#"{"Rules": [{"ID": "all", "Status": "Enabled", "Filter": {}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}]}"#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     let operator = Operator::at_socket(&store)?;
     client::create_bucket(&store.client()?, "photos").await?;

@@ -30,7 +30,7 @@ const DAY: &str = "3s";
 const OLD: u64 = 30;
 const OVER_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let side = story.dir().join("dev");
     let dev = Dev::prepare(story.dir().join("data"), &side, 2, &["--lifecycle-day", DAY])?;

@@ -25,7 +25,7 @@ const ROUND: usize = 8;
 /// A writer ends when the rule has been faster than it in so many rounds.
 const ROUNDS_LOST: usize = 3;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let dev =
         Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &["--lifecycle-day", "1s"])?;
     let store = dev.start().await?;

@@ -27,7 +27,7 @@ const BUCKET: &str = "locked";
 const FIRST_LOCK: Duration = Duration::from_secs(15);
 const WITHIN: Duration = Duration::from_secs(90);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let flags = ["--lifecycle-day", "1s"];
     let dev = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &flags)?;
     let running = dev.start().await?;

@@ -16,7 +16,7 @@ const BUCKET: &str = "finalized";
 const OPERATOR_POLICY: &str =
     r#"{"Statement": [{"Effect": "Allow", "Action": "admin:Status", "Resource": "*"}]}"#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let cluster = Cluster::start_with(story, 3, 2, &[NO_FINALIZE]).await?;
     let socket = cluster.node(1).admin();
     let content = Content::new(story.random().next(), 200_000);

@@ -53,7 +53,7 @@ const UNREADABLE: [Damage; 3] = [
     Damage { len: SMALL, data: 3, parity: 0, extent: Extent::EveryUnit },
 ];
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let cluster = Cluster::start(story, 6, 2).await?;
     client::create_bucket(&cluster.client(1), BUCKET).await?;

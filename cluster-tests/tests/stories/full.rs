@@ -21,7 +21,7 @@ const OBJECTS_MAX: u64 = 200;
 /// The read grace is a second; garbage is collected and its space given back behind it.
 const EMPTY_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut node = Node::prepare(story.dir().join("node"), DRIVES)?.with_drive_capacity(DRIVE_CAPACITY)?;
     node.spawn()?;
     node.wait_ready().await?;

@@ -18,7 +18,7 @@ const OBJECTS: u64 = 20;
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 const WHOLE_WITHIN: Duration = Duration::from_secs(120);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     // A slot of each object is on every node but one, so that the others can take what is lost.
     let mut cluster = Cluster::start_with(story, 6, 1, &["--profile", "3+2"]).await?;
     let content = Content::new(story.random().next(), LEN);

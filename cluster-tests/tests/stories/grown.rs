@@ -26,7 +26,7 @@ const SENT: usize = 40 << 20;
 const PIECE: usize = 1 << 20;
 const MOVED_WITHIN: Duration = Duration::from_secs(240);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     cli::admin(&cluster.node(1).admin(), &["cluster", "set", "background", "fast"]).await?;
     let content = Content::new(story.random().next(), LEN);

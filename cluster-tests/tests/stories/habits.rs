@@ -9,7 +9,7 @@ use std::path::Path;
 const RULES: &str =
     r#"{"Rules": [{"ID": "logs", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": "soon"}}]}"#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     let operator = Operator::at_socket(&store)?;
     ensure!(operator.text(&["version"]).await?.starts_with("ashlar "), "no version");

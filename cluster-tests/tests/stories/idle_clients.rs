@@ -23,7 +23,7 @@ const BODY_LEN: usize = 256 << 10;
 /// Pause after each of a body's 32 pieces: the body takes some five seconds.
 const PIECE_PAUSE: Duration = Duration::from_millis(150);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, 6, MEMORY_LIMIT_MIB).await?;
     let s3 = cluster.node(1).s3_address();
 

@@ -17,7 +17,7 @@ const BUCKET: &str = "jobs";
 const GARBAGE: &str = "garbage-collection";
 const WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_with(story, 3, 2, &["--read-grace", "1s"]).await?;
     let reconciled =
         job_when(&cluster, "reconcile", |job| job["last_pass_ms"].is_u64() && job["instances"] == 2).await?;

@@ -58,7 +58,7 @@ impl Operator {
     }
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let operator = Operator { dir: story.dir().to_owned() };
     for args in [&["new"][..], &["new", "--name", "tenant"], &["new"]] {
         operator.key(args).await?;

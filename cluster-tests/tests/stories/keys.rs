@@ -26,7 +26,7 @@ const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:PutObject",
     "Principal": {"Service": "logging.s3.amazonaws.com"}, "Resource": "arn:aws:s3:::logs/web/*"}]}"#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let data = story.dir().join("data");
     let dev = Dev::prepare(data.clone(), &story.dir().join("dev"), 1, &[])?;

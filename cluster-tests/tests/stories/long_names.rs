@@ -3,7 +3,7 @@
 use anyhow::Result;
 use ashlar_cluster_tests::{client, dev::Dev, operator::Operator, process::Signal, story::Story};
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 3, &[])?.start().await?;
     let operator = Operator::at_socket(&store)?;
     let long = "x".repeat(70_000);

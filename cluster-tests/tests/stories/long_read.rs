@@ -19,7 +19,7 @@ const WITNESS_LEN: u64 = 1 << 20;
 const SHARDS: u64 = 4;
 const WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let side = story.dir().join("dev");
     let dev = Dev::prepare(story.dir().join("data"), &side, 3, &["--read-grace", "2s"])?;
     let running = dev.start().await?;

@@ -23,7 +23,7 @@ const BUCKET: &str = "kept";
 const LEN: u64 = 3 << 20;
 const COPIED_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut node = Node::prepare(story.dir().join("node"), 3)?;
     let data_dir = node.data_dir();
     let Some(disk) = Device::mount(&data_dir).await else {

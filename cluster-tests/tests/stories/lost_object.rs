@@ -19,7 +19,7 @@ use tokio::{
 const BUCKET: &str = "kept";
 const OBJECTS: usize = 8;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     // 2+2, so every object has a shard on each drive.
     let cluster = Cluster::start_alone(story, 4, 1024).await?;
     let (socket, drives) = (cluster.node(1).admin(), cluster.node(1).drives().to_vec());

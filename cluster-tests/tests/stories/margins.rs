@@ -17,7 +17,7 @@ const KEY: &str = "two shards a node";
 /// The groups have to count their chunks, and the nodes to notice a failure.
 const KNOWN_WITHIN: Duration = Duration::from_secs(120);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     // 4+2 over three nodes: each has two shards of an object.
     let mut cluster = Cluster::start(story, 3, 3).await?;
     cluster.settle().await?;

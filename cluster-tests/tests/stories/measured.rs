@@ -6,7 +6,7 @@ use serde_json::Value;
 
 const KINDS: [&str; 6] = ["put", "get", "head", "list", "delete", "multipart"];
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let running =
         Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &["--tls"])?.start().await?;
     let (access_key, secret_key) = running.keys();

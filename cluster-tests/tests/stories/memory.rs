@@ -19,7 +19,7 @@ const CONNECTIONS: u64 = 512;
 const LEN: u64 = 512 << 10;
 const UPLOADED_WITHIN: Duration = Duration::from_mins(5);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, DRIVES, MEMORY_LIMIT_MIB).await?;
     let client = cluster.client(1);
     create_bucket(&client, BUCKET).await?;

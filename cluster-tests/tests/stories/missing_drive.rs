@@ -22,7 +22,7 @@ const SIZES: [u64; 2] = [1 << 20, 20 << 20];
 /// One node that replays its log and elects itself.
 const UP_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let mut node = Node::prepare(story.dir().join("node"), 6)?;
     node.spawn()?;

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 const AT_ONCE: usize = 8;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     let operator = Operator::at_socket(&store)?;
     operator.hire(story, &store, "ann", &["s3:GetObject"]).await?;

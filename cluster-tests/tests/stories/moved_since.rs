@@ -23,7 +23,7 @@ use std::time::{Duration, SystemTime};
 /// Both objects with 2+1, and one still with 1+1.
 const SHARDS_LEFT: u64 = 3 + 3 + 2;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let flags = ["--lifecycle-day", "8s", "--profile", "1+1"];
     let dev = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &flags)?;
     let running = dev.start().await?;

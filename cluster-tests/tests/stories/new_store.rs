@@ -10,7 +10,7 @@ use aws_sdk_s3::{
 /// In the year 2100.
 const UNTIL: i64 = 4_102_444_800;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     let client = store.exact_client()?;
     client

@@ -30,7 +30,7 @@ const WRITERS: u64 = 8;
 const REFUSED_WITHIN: Duration = Duration::from_secs(30);
 const BACK_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut node = Node::prepare(story.dir().join("node"), 2)?;
     let data_dir = node.data_dir();
     let Some(_device) = Device::mount(&data_dir).await else {

@@ -21,7 +21,7 @@ const ASKED: u32 = 40;
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 const SOUND_WITHIN: Duration = Duration::from_secs(90);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;

@@ -19,7 +19,7 @@ enum Cut {
     Deaf,
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let mut cluster = Cluster::start_proxied(story, 5, 2).await?;
     let mut race = Race::begin(&cluster, &mut random).await?;

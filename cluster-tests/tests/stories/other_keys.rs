@@ -20,7 +20,7 @@ const BUCKET: &str = "photos";
 const NODES: [u32; 2] = [1, 2];
 const WITHIN: Duration = Duration::from_secs(30);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let file = |id: u32| story.dir().join(format!("keys-{id}"));
     let mut nodes = Vec::new();
     for id in NODES {

@@ -17,7 +17,7 @@ const LEN: u64 = 1 << 20;
 const OBJECTS: u64 = 20;
 const WHOLE_WITHIN: Duration = Duration::from_secs(90);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 6, 2).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;

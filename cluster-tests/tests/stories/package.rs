@@ -75,7 +75,7 @@ const UNPACK: &str = r#"
     exec usr/bin/ashlar --version
 "#;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     an_rpm_unpacks(story).await?;
     let copied = shell(COPY, story.dir().join("tried"), &[])?.status().await;
     match copied.as_ref().map(std::process::ExitStatus::code) {

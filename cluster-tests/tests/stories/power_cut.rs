@@ -54,7 +54,7 @@ struct Volume {
     interpreter: &'static (&'static str, &'static str),
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let volume = match Volume::make(story.dir()) {
         Ok(volume) => volume,
         Err(reason) => {
@@ -138,7 +138,7 @@ async fn check_ledger(ledger: &Ledger, client: &Client) -> Result<()> {
     .await
 }
 
-fn run(program: &str, args: &[&std::ffi::OsStr]) -> Result<()> {
+fn system(program: &str, args: &[&std::ffi::OsStr]) -> Result<()> {
     let output =
         Command::new(program).args(args).output().with_context(|| format!("cannot run {program}"))?;
     ensure!(
@@ -161,24 +161,24 @@ impl Volume {
         let volume = Self { image: dir.join("image"), mount: dir.join("mount"), interpreter };
         std::fs::create_dir(&volume.mount)?;
         std::fs::File::create(&volume.image)?.set_len(IMAGE_LEN)?;
-        run("mkfs.ext4", &["-q".as_ref(), volume.image.as_ref()])?;
+        system("mkfs.ext4", &["-q".as_ref(), volume.image.as_ref()])?;
         volume.attach()?;
         Ok(volume)
     }
 
     fn attach(&self) -> Result<()> {
-        run("mount", &["-o".as_ref(), "loop".as_ref(), self.image.as_ref(), self.mount.as_ref()])
+        system("mount", &["-o".as_ref(), "loop".as_ref(), self.image.as_ref(), self.mount.as_ref()])
     }
 
     fn shut_down(&self) -> Result<()> {
         let (program, script) = self.interpreter;
         let flag = if *program == "perl" { "-e" } else { "-c" };
-        run(program, &[flag.as_ref(), script.as_ref(), self.mount.as_ref()])
+        system(program, &[flag.as_ref(), script.as_ref(), self.mount.as_ref()])
     }
 
     /// The kernel replays its journal at the mount, as after a power cut.
     fn remount(&self) -> Result<()> {
-        run("umount", &[self.mount.as_ref()])?;
+        system("umount", &[self.mount.as_ref()])?;
         self.attach()
     }
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{binary, dev::Dev, operator::Operator, process::Signal, story::Story};
 use tokio::process::Command;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     // As with a private /tmp, this path means another directory to the node than to the command.
     let output = Command::new(binary::ashlar()?)

@@ -21,7 +21,7 @@ use std::{path::Path, time::Duration};
 const NEW: [u64; 3] = [5000, 100_000, 2 << 20];
 const WHOLE_WITHIN: Duration = Duration::from_secs(120);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let manifests = released::manifests()?;
     ensure!(!manifests.is_empty(), "there is no released store to open");

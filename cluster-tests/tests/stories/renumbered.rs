@@ -15,7 +15,7 @@ const BUCKET: &str = "kept";
 const LEN: u64 = 1 << 20;
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;

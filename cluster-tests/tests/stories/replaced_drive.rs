@@ -18,7 +18,7 @@ const OBJECTS: u64 = 20;
 const MEMORY_MIB: u64 = 1024;
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
     let admin = cluster.node(1).admin();
     let content = Content::new(story.random().next(), LEN);

@@ -15,7 +15,7 @@ const BUCKET: &str = "kept";
 const SMALL: u64 = 1000;
 const LARGE: u64 = 3 << 20;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let (small, large) =
         (Content::new(story.random().next(), SMALL), Content::new(story.random().next(), LARGE));

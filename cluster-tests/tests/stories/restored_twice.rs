@@ -15,7 +15,7 @@ use std::{fs, path::Path};
 
 const BUCKET: &str = "kept";
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let socket = cluster.node(1).admin();
     let content = Content::new(story.random().next(), 1 << 20);

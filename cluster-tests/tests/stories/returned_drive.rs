@@ -17,7 +17,7 @@ const BUCKET: &str = "returned";
 const OBJECTS: u64 = 12;
 const WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 3, 2).await?;
     let content = Content::new(story.random().next(), 200_000);
     client::create_bucket(&cluster.client(1), BUCKET).await?;

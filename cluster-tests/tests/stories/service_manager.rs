@@ -13,7 +13,7 @@ use tokio::process::Command;
 /// Starting a build without optimisation on a busy machine.
 const TOLD_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let path = story.dir().join("notify");
     let socket = UnixDatagram::bind(&path)?;
     socket.set_read_timeout(Some(TOLD_WITHIN))?;

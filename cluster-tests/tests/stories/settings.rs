@@ -17,7 +17,7 @@ const LEN: u64 = 1 << 20;
 /// The map reaches every node within moments; garbage goes within seconds of its grace.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut cluster = Cluster::start(story, 2, 2).await?;
     cluster.settle().await?;
     ensure!(read_grace(&cluster, 2).await? == ("1h".into(), "1h".into()), "the default is an hour");

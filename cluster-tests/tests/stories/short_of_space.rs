@@ -26,7 +26,7 @@ const FILLER_LEN: u64 = 4 << 20;
 const FILLERS_MAX: u64 = 60;
 const WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut node = Node::prepare(story.dir().join("node"), DRIVES)?.with_drive_capacity(DRIVE_CAPACITY)?;
     node.spawn()?;
     node.wait_ready().await?;

@@ -18,7 +18,7 @@ const BUCKET: &str = "kept";
 const OBJECTS: usize = 160;
 const SMALL: u32 = 7;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let prepare = |id: u32, drives, capacity| {
         Node::prepare(story.dir().join(format!("n{id}")), drives)?.with_drive_capacity(capacity)
     };

@@ -63,7 +63,7 @@ async fn expect(address: SocketAddr, target: &str, status: u16, words: &str) -> 
     }
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut node = Node::prepare(story.dir().join("node"), 6)?;
     let s3 = node.s3_address();
     node.spawn()?;

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Peers are called at least once a second.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut home = cluster(story, &["h1", "h2"]).await?;
     let mut abroad = cluster(story, &["a1"]).await?;
     Box::pin(join_with_a_foreign_token(story, &home, &abroad)).await?;

@@ -9,7 +9,7 @@ use ashlar_cluster_tests::{
     story::Story,
 };
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let mut cluster = Cluster::start(story, 6, 2).await?;
     let mut race = Race::begin(&cluster, &mut random).await?;

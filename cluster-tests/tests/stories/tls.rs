@@ -20,7 +20,7 @@ const LEN: u64 = 5 << 20;
 /// It is asked to look at its files.
 const TAKEN_UP_WITHIN: Duration = Duration::from_secs(20);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let data = story.dir().join("data");
     let dev = Dev::prepare(data.clone(), &story.dir().join("dev"), 1, &["--tls"])?;
     let running = dev.start().await?;

@@ -49,7 +49,7 @@ struct Progress {
     killed: AtomicBool,
 }
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let mut cluster = Cluster::start(story, 6, 2).await?;
     let clients = Arc::new(cluster.exact_clients());

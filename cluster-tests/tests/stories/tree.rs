@@ -35,7 +35,7 @@ const COPIED: usize = 11;
 /// As S3 allows.
 const DELETED_AT_ONCE: usize = 1000;
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let mut random = story.random();
     let cluster = Cluster::start(story, 6, 2).await?;
     let clients: Arc<Vec<Client>> = Arc::new(cluster.ids().iter().map(|id| cluster.client(*id)).collect());

@@ -19,7 +19,7 @@ const MEMORY_MIB: u64 = 1024;
 const DRIVE: usize = 2;
 const REPAIRED_WITHIN: Duration = Duration::from_secs(40);
 
-pub(crate) async fn told(story: &Story) -> Result<()> {
+pub(crate) async fn run(story: &Story) -> Result<()> {
     let cluster = Cluster::start_alone(story, 4, MEMORY_MIB).await?;
     let content = Content::new(story.random().next(), LEN);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
