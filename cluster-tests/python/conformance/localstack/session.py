@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the website and notification tests of localstack/localstack, unchanged, against an `ashlar dev` of its own.
 
-    LOCALSTACK=CHECKOUT ASHLAR_BIN=BINARY cluster-tests/conformance/localstack/run [PYTEST-ARGUMENTS]
+    LOCALSTACK=CHECKOUT ASHLAR_BIN=BINARY cluster-tests/python/conformance/localstack/session.py [PYTEST-ARGUMENTS]
 
 CHECKOUT is a whole checkout of localstack/localstack at 8b9a79f05, kept outside this project. The `python3` on the PATH
 needs boto3, localstack-snapshot 0.4.0, pytest, requests and xmltodict. PORT (default 19000) is the first of 400
