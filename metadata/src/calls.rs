@@ -1,7 +1,7 @@
 //! Small calls between metadata nodes: their numbers, and what they carry.
 //!
 //! ```text
-//! Raft messages   address, message    -> Raft's own reply, taken apart in `raft`
+//! Raft messages   address, message    -> its reply; both are in `raft::wire`
 //! READ_INDEX      address             -> Answered<u64>
 //! PROBE           address, raft id    -> Probed
 //! PROPOSE, QUERY  Proposal, Question  -> Answered<Outcome>, Answered<Answer>

@@ -46,7 +46,10 @@ pub use store::{BeforePurge, LogStore};
 
 /// What records are made of, for those who test and measure the log.
 pub mod raft {
-    pub use crate::raft::types::{LeaderTerm, LogId, RaftEntry, RaftTypes, Vote};
+    pub use crate::raft::{
+        stored::encode_entry,
+        types::{LeaderTerm, LogId, RaftEntry, RaftTypes, Vote},
+    };
 }
 
 use ashlar_types::GroupId;

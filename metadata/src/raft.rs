@@ -1,10 +1,10 @@
 //! Raft: the only module that knows openraft.
 //!
-//! Owns the types that openraft is made for (`types`), how its messages travel (`network`), how committed entries
-//! reach the tables (`machine`), how readers learn that the tables are recent enough (`read`), how commands
-//! get their stamps (`clock`, `propose`) and go to Raft together (`proposer`), what an entry carries (`payload`), what those see
-//! who judge it all (`watch`), and one replica of one group as the rest of the crate sees it (`replica`). The log beneath it is
-//! [`crate::log`].
+//! Owns the types that openraft is made for (`types`), their bytes (`stored`, `wire`), how its messages travel
+//! (`network`), how committed entries reach the tables (`machine`), how readers learn that the tables are recent enough
+//! (`read`), how commands get their stamps (`clock`, `propose`) and go to Raft together (`proposer`), what an entry
+//! carries (`payload`), what a simulation observes (`watch`), and one replica of one group as the rest of the crate sees
+//! it (`replica`). The log beneath it is [`crate::log`].
 
 pub(crate) mod anew;
 pub(crate) mod catch_up;
@@ -22,9 +22,13 @@ pub(crate) mod sending;
 mod settings;
 pub(crate) mod spool;
 pub(crate) mod status;
+pub(crate) mod stored;
 pub(crate) mod types;
 pub(crate) mod watch;
+pub(crate) mod wire;
 
+#[cfg(test)]
+mod golden;
 #[cfg(test)]
 mod suite;
 

@@ -9,8 +9,7 @@ use crate::{
     sample::{Latencies, cpu_time},
 };
 use anyhow::Result;
-use ashlar_catalog::encoding::encode;
-use ashlar_metadata::log::raft::{LeaderTerm, LogId, RaftEntry};
+use ashlar_metadata::log::raft::{LeaderTerm, LogId, RaftEntry, encode_entry};
 use openraft::entry::RaftEntry as _;
 use std::{
     fs::OpenOptions,
@@ -101,7 +100,7 @@ fn flushes(bench: &Bench, path: &Path, window: Duration) -> Result<f64> {
     while clock.monotonic() - begun < window {
         let id = LogId::new(LeaderTerm { term: 1, node_id: 1 }, count.into());
         let entry = put_small(GROUP, u64::from(count), u64::from(count))?;
-        let record = encode(&RaftEntry::new_normal(id, entry.into()));
+        let record = encode_entry(&RaftEntry::new_normal(id, entry.into()));
         file.write_all(&record)?;
         file.sync_data()?;
         count += 1;

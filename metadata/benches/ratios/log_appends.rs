@@ -9,13 +9,10 @@ use crate::{
     objects::put,
 };
 use anyhow::{Context, Result};
-use ashlar_catalog::{
-    command::{Command, Entry, PartitionCommand},
-    encoding::encode,
-};
+use ashlar_catalog::command::{Command, Entry, PartitionCommand};
 use ashlar_metadata::log::{
     LogOptions, LogStore, NodeLog,
-    raft::{LeaderTerm, LogId, RaftEntry, RaftTypes},
+    raft::{LeaderTerm, LogId, RaftEntry, RaftTypes, encode_entry},
 };
 use ashlar_runtime::{Disk, DiskFile, Env, OpenMode, Pool, RealDisk};
 use ashlar_types::GroupId;
@@ -174,7 +171,7 @@ impl Files {
 
     async fn append(&self, group: u32, entry: Entry) -> Result<()> {
         let id = LogId::new(LeaderTerm { term: 1, node_id: 1 }, 1);
-        let payload = encode(&RaftEntry::new_normal(id, entry.into()));
+        let payload = encode_entry(&RaftEntry::new_normal(id, entry.into()));
         let (done, answer) = oneshot::channel();
         self.0.get(group as usize).context("a group")?.send((payload, done))?;
         answer.await??;

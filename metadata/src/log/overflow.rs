@@ -4,7 +4,7 @@
 //! temporary file in blocks, and purged from the shared log without Raft's knowledge. The file does not outlive the
 //! process: after a restart they count as purged.
 
-use crate::raft::types::RaftEntry;
+use crate::raft::{stored::Entry, types::RaftEntry};
 use ashlar_catalog::{
     encoding::{decode, encode},
     state::Spill,
@@ -55,7 +55,8 @@ impl Block {
             Some(previous) => (previous.file, previous.offset + previous.len as u64),
             None => ((spill.file)()?.into(), 0),
         };
-        let (first, bytes) = (entries.first().map_or(0, |entry| entry.log_id.index), encode(&entries));
+        let first = entries.first().map_or(0, |entry| entry.log_id.index);
+        let bytes = encode(&entries.iter().map(Entry::from).collect::<Vec<_>>());
         spill.append(&*file, offset, &bytes)?;
         let indexes = first..first + entries.len() as u64;
         Ok(Self { indexes, file, offset, len: bytes.len(), checksum: xxh3_64(&bytes) })
@@ -76,9 +77,12 @@ impl Block {
                 "a temporary file of the Raft log is corrupt",
             ));
         }
-        let mut entries: Vec<RaftEntry> =
+        let entries: Vec<Entry> =
             decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        entries.retain(|entry| range.contains(&entry.log_id.index));
-        Ok(entries)
+        Ok(entries
+            .into_iter()
+            .map(RaftEntry::from)
+            .filter(|entry| range.contains(&entry.log_id.index))
+            .collect())
     }
 }

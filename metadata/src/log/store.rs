@@ -13,13 +13,11 @@ use super::{
     window::Window,
 };
 use crate::raft::{
+    stored::{decode_entry, encode_entry},
     types::{LogId, RaftEntry, RaftTypes, Vote},
     watch::Watched,
 };
-use ashlar_catalog::{
-    encoding::{decode, encode},
-    planted::{Plant, planted},
-};
+use ashlar_catalog::planted::{Plant, planted};
 use ashlar_runtime::{
     Pool, TaskHandle, Tasks,
     sync::{Mutex, lock},
@@ -282,7 +280,7 @@ fn read_entry(
     let is_entry =
         |record: &Record<'_>| matches!(record.head.kind, Kind::Entry | Kind::Moved) && record.head.id == id;
     let record = record.filter(is_entry).ok_or_else(damaged)?;
-    decode(record.payload).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    decode_entry(record.payload).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 impl RaftLogReader<RaftTypes> for LogStore {
@@ -357,7 +355,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let encode = |entry: RaftEntry| (encode(&entry), Arc::new(entry));
+        let encode = |entry: RaftEntry| (encode_entry(&entry), Arc::new(entry));
         let encoded: Vec<_> = entries.into_iter().map(encode).collect();
         let watched = self.watched();
         encoded.iter().for_each(|(payload, entry)| watched.appended(entry.log_id, payload));

@@ -6,7 +6,7 @@
 use super::MetadataNode;
 use crate::{
     calls::{self, Address, Answered, Probed, Proposal, Question, Refused, understand},
-    raft::{network::SnapshotHead, replica::Replica, status::Condition},
+    raft::{replica::Replica, status::Condition, wire::SnapshotHead},
 };
 use ashlar_catalog::encoding::encode;
 use ashlar_proto::metadata::{

@@ -4,14 +4,12 @@
 //! incarnation, so that none of them is a member any more.
 
 use super::{
-    machine::Position,
+    machine::read_position,
     replica::{ReplicaError, Shared, open_parts},
-    types::{LogId, RaftEntry, StoredMembership, Vote},
+    stored::encode_position,
+    types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, Vote},
 };
-use ashlar_catalog::{
-    encoding::{decode, encode},
-    state::{Restart, StateMachine},
-};
+use ashlar_catalog::state::{Restart, StateMachine};
 use ashlar_types::{GroupId, ReplicaId};
 use openraft::{
     EntryPayload, Membership,
@@ -64,8 +62,9 @@ fn apply(state: &StateMachine, entries: &[RaftEntry]) -> Result<(), ReplicaError
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
     let commands = commands.collect::<Result<Vec<_>, _>>().map_err(io::Error::other)?;
-    let position = Position { last_applied: Some(last.log_id), membership: StoredMembership::default() };
-    state.apply(&commands, &encode(&position))?;
+    let position =
+        SnapshotMeta { last_log_id: Some(last.log_id), last_membership: StoredMembership::default() };
+    state.apply(&commands, &encode_position(&position))?;
     Ok(())
 }
 
@@ -75,11 +74,11 @@ pub(crate) fn settle(
     id: ReplicaId,
     restart: Restart,
 ) -> Result<Option<LogId>, ReplicaError> {
-    let position = state.position()?.map(|bytes| decode::<Position>(&bytes)).transpose();
-    let last_applied = position.map_err(io::Error::other)?.and_then(|position| position.last_applied);
+    let last_applied = read_position(state.position()?.as_ref())?.last_log_id;
     let members = Membership::new_with_defaults(vec![BTreeSet::from([id.raft_id()])], []);
-    let position = Position { last_applied, membership: StoredMembership::new(last_applied, members) };
-    state.begin_anew(&encode(&position), restart)?;
+    let last_membership = StoredMembership::new(last_applied, members);
+    let position = SnapshotMeta { last_log_id: last_applied, last_membership };
+    state.begin_anew(&encode_position(&position), restart)?;
     Ok(last_applied)
 }
 

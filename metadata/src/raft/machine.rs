@@ -8,22 +8,22 @@ use super::{
     catch_up::CatchUp,
     payload::Payload,
     spool::Spool,
+    stored::{decode_position, encode_position},
     types::{LogId, RaftTypes, SnapshotMeta, StoredMembership},
     watch::Watched,
 };
 use crate::space::lacks_resources;
 use ashlar_catalog::{
     command::Done,
-    encoding::{decode, encode},
     state::{StateMachine, StateSnapshot},
 };
 use ashlar_runtime::{Pool, Tasks};
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
 };
-use serde::{Deserialize, Serialize};
 use std::{
     error::Error,
     io,
@@ -35,13 +35,6 @@ use std::{
 
 /// Entries applied in one batch of the engine: its flush-free write costs the same for one as for many.
 const APPLY_ENTRIES: usize = 256;
-
-/// What the tables cover.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Position {
-    pub(crate) last_applied: Option<LogId>,
-    pub(crate) membership: StoredMembership,
-}
 
 /// A snapshot to be sent, or one that was received.
 pub(crate) enum SnapshotData {
@@ -57,7 +50,8 @@ pub(crate) struct Machine {
     state: Arc<StateMachine>,
     tasks: Tasks,
     pool: Pool,
-    position: Position,
+    /// What the tables cover.
+    position: SnapshotMeta,
     on_change: OnChange,
     catch_up: Arc<CatchUp>,
     watched: Watched,
@@ -73,10 +67,7 @@ impl Machine {
         pool: Pool,
         on_change: OnChange,
     ) -> io::Result<Self> {
-        let position = match state.position().map_err(failed)? {
-            Some(bytes) => decode(&bytes).map_err(failed)?,
-            None => Position::default(),
-        };
+        let position = read_position(state.position().map_err(failed)?.as_ref())?;
         on_change(&state);
         let (catch_up, watched) = (Arc::new(CatchUp::new(&RaftSettings::default())), Watched::default());
         let starved = Arc::default();
@@ -97,7 +88,7 @@ impl Machine {
     }
 
     pub(crate) fn applied_index(&self) -> Option<u64> {
-        self.position.last_applied.map(|id| id.index)
+        self.position.last_log_id.map(|id| id.index)
     }
 
     /// Runs a call of the engine on the pool.
@@ -128,7 +119,7 @@ impl Machine {
         let mut answers = Vec::with_capacity(chunk.len());
         for (entry, responder) in chunk {
             self.watched.applied(&entry);
-            self.position.last_applied = Some(entry.log_id);
+            self.position.last_log_id = Some(entry.log_id);
             let place = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(command) => {
@@ -136,13 +127,13 @@ impl Machine {
                     Some(commands.len() - 1)
                 }
                 EntryPayload::Membership(membership) => {
-                    self.position.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    self.position.last_membership = StoredMembership::new(Some(entry.log_id), membership);
                     None
                 }
             };
             answers.extend(responder.map(|responder| (place, responder)));
         }
-        let position = encode(&self.position);
+        let position = encode_position(&self.position);
         let apply = move |state: &StateMachine| {
             let entries =
                 commands.iter().map(Payload::entry).collect::<Result<Vec<_>, _>>().map_err(failed)?;
@@ -164,12 +155,15 @@ fn failed(error: impl Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
 }
 
+/// Decodes the position that tables carry. Empty tables have none.
+pub(super) fn read_position(bytes: Option<&Bytes>) -> io::Result<SnapshotMeta> {
+    bytes.map_or_else(|| Ok(SnapshotMeta::default()), |bytes| decode_position(bytes).map_err(failed))
+}
+
 /// Takes a view of the tables, with what it covers. Blocks.
 fn take_snapshot(state: &StateMachine) -> io::Result<(SnapshotMeta, SnapshotData)> {
     let snapshot = state.snapshot().map_err(failed)?;
-    let position = snapshot.position().map(|bytes| decode::<Position>(bytes)).transpose().map_err(failed)?;
-    let Position { last_applied, membership } = position.unwrap_or_default();
-    let meta = SnapshotMeta { last_log_id: last_applied, last_membership: membership };
+    let meta = read_position(snapshot.position())?;
     Ok((meta, SnapshotData::Outgoing(Box::new(snapshot))))
 }
 
@@ -178,7 +172,7 @@ impl RaftStateMachine<RaftTypes> for Machine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok((self.position.last_applied, self.position.membership.clone()))
+        Ok((self.position.last_log_id, self.position.last_membership.clone()))
     }
 
     async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
@@ -219,9 +213,8 @@ impl RaftStateMachine<RaftTypes> for Machine {
                 state.position().map_err(failed)
             })
             .await?;
-        self.position = position.map(|bytes| decode(&bytes)).transpose().map_err(failed)?.unwrap_or_default();
-        let Position { last_applied, membership } = &self.position;
-        if (*last_applied, membership) != (meta.last_log_id, &meta.last_membership) {
+        self.position = read_position(position.as_ref())?;
+        if self.position != *meta {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the snapshot's log position does not match its header",
@@ -234,7 +227,7 @@ impl RaftStateMachine<RaftTypes> for Machine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<openraft::alias::SnapshotOf<RaftTypes, SnapshotData>>, io::Error> {
-        if self.position.last_applied.is_none() {
+        if self.position.last_log_id.is_none() {
             return Ok(None);
         }
         let (meta, snapshot) = self.blocking(take_snapshot).await?;

@@ -7,7 +7,8 @@ use super::{
     catch_up::CatchUp,
     machine::SnapshotData,
     sending::Sending,
-    types::{RaftTypes, SnapshotMeta, Vote, replica},
+    types::{RaftTypes, Vote, replica},
+    wire,
 };
 use crate::calls::{self, Address};
 use ashlar_catalog::encoding::{decode, encode};
@@ -29,7 +30,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, future::Future, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
@@ -42,13 +43,6 @@ const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(24 * 3600);
 /// Pieces on their way: the next is read while one is sent.
 const SNAPSHOT_PIECES: usize = 2;
-
-/// Precedes the pieces of a snapshot.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SnapshotHead {
-    pub(crate) vote: Vote,
-    pub(crate) meta: SnapshotMeta,
-}
 
 /// Where nodes are, by the newest map known.
 #[derive(Clone, Debug)]
@@ -183,7 +177,10 @@ impl RaftNetworkV2<RaftTypes> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
         let limit = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_LIMIT };
-        let answer = self.call(calls::APPEND, RPCTypes::AppendEntries, &rpc, limit).await?;
+        let request = wire::AppendRequest::from(&rpc);
+        let reply: wire::AppendReply =
+            self.call(calls::APPEND, RPCTypes::AppendEntries, &request, limit).await?;
+        let answer = reply.into();
         let before = rpc.prev_log_id.map_or(0, |id| id.index + 1);
         let known = self.acknowledged(rpc.vote, 0);
         match &answer {
@@ -210,7 +207,8 @@ impl RaftNetworkV2<RaftTypes> for Link {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(calls::VOTE, RPCTypes::Vote, &rpc, option.hard_ttl()).await
+        let request = wire::VoteRequest::from(rpc);
+        self.call(calls::VOTE, RPCTypes::Vote, &request, option.hard_ttl()).await.map(wire::VoteReply::into)
     }
 
     async fn pre_vote(
@@ -218,7 +216,10 @@ impl RaftNetworkV2<RaftTypes> for Link {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(calls::PRE_VOTE, RPCTypes::Vote, &rpc, option.hard_ttl()).await
+        let request = wire::VoteRequest::from(rpc);
+        self.call(calls::PRE_VOTE, RPCTypes::Vote, &request, option.hard_ttl())
+            .await
+            .map(wire::VoteReply::into)
     }
 
     async fn transfer_leader(
@@ -226,7 +227,9 @@ impl RaftNetworkV2<RaftTypes> for Link {
         rpc: TransferLeaderRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(calls::TRANSFER_LEADER, RPCTypes::TransferLeader, &rpc, option.hard_ttl()).await
+        let request = wire::TransferRequest::from(rpc);
+        let reply = self.call(calls::TRANSFER_LEADER, RPCTypes::TransferLeader, &request, option.hard_ttl());
+        reply.await.map(wire::TransferReply::into)
     }
 
     async fn full_snapshot(
@@ -247,7 +250,7 @@ impl RaftNetworkV2<RaftTypes> for Link {
         let first = SnapshotPiece {
             group: self.network.group.0,
             target: self.target,
-            head: Bytes::from(encode(&SnapshotHead { vote, meta })),
+            head: Bytes::from(encode(&wire::SnapshotHead::new(vote, &meta))),
             data: Bytes::new(),
             last: false,
         };
@@ -264,7 +267,8 @@ impl RaftNetworkV2<RaftTypes> for Link {
             tokio::select! {
                 reply = &mut call => {
                     let reply = reply.map_err(|status| self.failure(RPCTypes::InstallSnapshot, SNAPSHOT_LIMIT, &status))?;
-                    return decode(&reply.into_inner().payload).map_err(|error| NetworkError::new(&error).into());
+                    let reply = decode::<wire::SnapshotReply>(&reply.into_inner().payload);
+                    return reply.map(Into::into).map_err(|error| NetworkError::new(&error).into());
                 }
                 // An error drops the call, so that the other side sees a stream that was cut.
                 done = &mut feed, if !fed => { done?; fed = true; }

@@ -12,6 +12,7 @@ use super::{
     replica::{Replica, Shared, forward},
     runtime::Runtime,
     types::{RaftTypes, replica},
+    wire,
 };
 use crate::calls::{self, Address, Answered, Refused, Reply};
 use ashlar_catalog::{
@@ -225,7 +226,7 @@ impl Replica {
 
     /// Leader's message: entries, or none but what is committed.
     pub(super) async fn append(&self, payload: &[u8]) -> Option<Vec<u8>> {
-        let message: AppendEntriesRequest<RaftTypes> = decode(payload).ok()?;
+        let message = AppendEntriesRequest::from(decode::<wire::AppendRequest>(payload).ok()?);
         if self.is_ahead() || self.contradicts(&message) {
             self.ahead();
             return None;
@@ -236,7 +237,7 @@ impl Replica {
             let mut contact = lock(&self.contact);
             contact.heard(at, committed.map(|id| id.index), self.applied());
         }
-        Some(encode(&answer))
+        Some(encode(&wire::AppendReply::from(answer)))
     }
 
     /// Whether the leader has other entries where this replica has committed ones. Openraft takes it for granted that this never

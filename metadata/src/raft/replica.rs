@@ -12,7 +12,7 @@ use super::{
     clock::{GroupClock, WallClocks},
     contact::Contact,
     machine::{Machine, OnChange, SnapshotData},
-    network::{AddressBook, SnapshotHead},
+    network::AddressBook,
     propose::Admission,
     proposer::Proposer,
     read::Reads,
@@ -23,6 +23,7 @@ use super::{
     status::{Condition, GroupStatus, LastEntry, Role},
     types::{RaftTypes, replica},
     watch::RaftWatch,
+    wire,
 };
 use crate::{
     calls::{self, Refused},
@@ -45,9 +46,10 @@ use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
     errors::{ForwardToLeader, InitializeError, RaftError},
+    raft::VoteRequest,
     storage::RaftLogStorage as _,
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
@@ -288,21 +290,25 @@ impl Replica {
         match method {
             calls::APPEND => self.append(payload).await,
             calls::VOTE | calls::PRE_VOTE if self.is_quiet() => None,
-            calls::VOTE => self.reply(payload, |rpc| self.raft.vote(rpc)).await,
-            calls::PRE_VOTE => self.reply(payload, |rpc| self.raft.pre_vote(rpc)).await,
-            calls::TRANSFER_LEADER => self.reply(payload, |rpc| self.raft.handle_transfer_leader(rpc)).await,
+            calls::VOTE => {
+                let reply = self.scoped(self.raft.vote(self.vote_request(payload)?)).await.ok()?;
+                Some(encode(&wire::VoteReply::from(reply)))
+            }
+            calls::PRE_VOTE => {
+                let reply = self.scoped(self.raft.pre_vote(self.vote_request(payload)?)).await.ok()?;
+                Some(encode(&wire::VoteReply::from(reply)))
+            }
+            calls::TRANSFER_LEADER => {
+                let request: wire::TransferRequest = decode(payload).ok()?;
+                let reply = self.scoped(self.raft.handle_transfer_leader(request.into())).await.ok()?;
+                Some(encode(&wire::TransferReply::from(reply)))
+            }
             Method(_) => None,
         }
     }
 
-    pub(super) async fn reply<Q, A, E, F>(&self, payload: &[u8], call: impl FnOnce(Q) -> F) -> Option<Vec<u8>>
-    where
-        Q: DeserializeOwned,
-        A: Serialize,
-        F: Future<Output = Result<A, E>>,
-    {
-        let message = decode(payload).ok()?;
-        self.scoped(call(message)).await.ok().map(|answer| encode(&answer))
+    fn vote_request(&self, payload: &[u8]) -> Option<VoteRequest<RaftTypes>> {
+        decode::<wire::VoteRequest>(payload).ok().map(Into::into)
     }
 
     /// Where a snapshot is received into.
@@ -324,10 +330,10 @@ impl Replica {
     }
 
     /// Installs a snapshot that was received as a whole.
-    pub(crate) async fn install(&self, head: SnapshotHead, spool: Spool) -> Option<Vec<u8>> {
-        let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData::Incoming(spool) };
-        let reply = self.scoped(self.raft.install_full_snapshot(head.vote, snapshot)).await;
-        reply.ok().map(|reply| encode(&reply))
+    pub(crate) async fn install(&self, head: wire::SnapshotHead, spool: Spool) -> Option<Vec<u8>> {
+        let snapshot = Snapshot { meta: head.position.into(), snapshot: SnapshotData::Incoming(spool) };
+        let reply = self.scoped(self.raft.install_full_snapshot(head.vote.into(), snapshot)).await;
+        reply.ok().map(|reply| encode(&wire::SnapshotReply::from(reply)))
     }
 
     async fn blocking<T: Send + 'static>(

@@ -3,8 +3,10 @@
 //! A simulation judges it; a node tells nobody. Steps are told when others may begin to count on them: a vote once it is
 //! durable and before it is answered, an entry when the log takes it, a commit before it is applied.
 
-use super::types::{LogId, RaftEntry, Vote};
-use ashlar_catalog::encoding::encode;
+use super::{
+    stored::encode_entry,
+    types::{LogId, RaftEntry, Vote},
+};
 use ashlar_types::{GroupId, ReplicaId};
 use std::{fmt, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
@@ -112,7 +114,10 @@ impl Watched {
     }
 
     pub(crate) fn applied(&self, entry: &RaftEntry) {
-        self.tell(|_| RaftStep::Applied { at: position(entry.log_id), digest: xxh3_64(&encode(entry)) });
+        self.tell(|_| RaftStep::Applied {
+            at: position(entry.log_id),
+            digest: xxh3_64(&encode_entry(entry)),
+        });
     }
 }
 
