@@ -29,7 +29,10 @@ use openraft::{
 use std::{
     fmt, io,
     ops::{Bound, Range, RangeBounds, RangeInclusive},
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 use tokio::sync::oneshot;
 
@@ -56,6 +59,8 @@ struct Handle {
     mover: Mutex<Option<TaskHandle>>,
     has_move_failed: AtomicBool,
     watched: OnceLock<Watched>,
+    /// A handle outlives `close`: openraft keeps a clone until its last call to a follower returns.
+    is_released: AtomicBool,
 }
 
 impl fmt::Debug for Handle {
@@ -64,11 +69,20 @@ impl fmt::Debug for Handle {
     }
 }
 
-impl Drop for Handle {
-    fn drop(&mut self) {
-        if let Some(replica) = self.owner.0.lock().replicas.get_mut(&self.key) {
+impl Handle {
+    /// Lets the replica be opened again. Only the first call counts: later, it may belong to another handle.
+    fn release(&self, state: &mut super::state::State) {
+        if !self.is_released.swap(true, Ordering::Relaxed)
+            && let Some(replica) = state.replicas.get_mut(&self.key)
+        {
             replica.open = false;
         }
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.release(&mut self.owner.0.lock());
     }
 }
 
@@ -100,6 +114,7 @@ impl LogStore {
             mover: Mutex::default(),
             has_move_failed: AtomicBool::new(false),
             watched: OnceLock::new(),
+            is_released: AtomicBool::new(false),
         }))
     }
 
@@ -127,8 +142,11 @@ impl LogStore {
         let (answer, answered) = oneshot::channel();
         {
             let mut state = self.shared().lock();
-            let Ok(replica) = state.replica(self.0.key) else { return };
-            replica.open = false;
+            let has_failed = state.replica(self.0.key).is_err();
+            self.0.release(&mut state);
+            if has_failed {
+                return;
+            }
             state.barrier(self.0.key, answer);
         }
         self.shared().work.notify_one();

@@ -91,3 +91,15 @@ async fn no_file_is_deleted_once_the_log_is_closed() {
     disk.was_closed.notify_all();
     assert_eq!(ended, disk.begun.load(Ordering::SeqCst), "deleted after the log was closed");
 }
+
+#[tokio::test]
+async fn dropping_a_closed_store_leaves_its_successor_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = NodeLog::open(&Env::real(), dir.path(), small()).unwrap();
+    let closed = replica(&log, super::GROUP, super::nothing_to_do()).unwrap();
+    closed.close().await;
+    let mut successor = replica(&log, super::GROUP, super::nothing_to_do()).unwrap();
+    drop(closed);
+    successor.blocking_append(entries(1, 0..3)).await.unwrap();
+    assert!(replica(&log, super::GROUP, super::nothing_to_do()).is_err(), "it is still in use");
+}
