@@ -17,7 +17,7 @@ use ashlar_types::{RequestId, SessionId, Timestamp, WriteEpoch};
 use openraft::{
     EmptyNode, EntryPayload, Membership,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        AppendEntriesRequest, AppendError, ConflictHint, SnapshotResponse, TransferLeaderError,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -132,19 +132,49 @@ fn appends_keep_their_bytes() {
 
 #[test]
 fn replies_to_appends_keep_their_bytes() {
-    let check = travels_as::<wire::AppendReply, AppendEntriesResponse<RaftTypes>>;
-    check(AppendEntriesResponse::Success, "0300");
-    check(AppendEntriesResponse::PartialSuccess(Some(id(7, 300))), "030101078180808010ac02");
-    check(AppendEntriesResponse::Conflict, "0302");
-    check(AppendEntriesResponse::HigherVote(candidate()), "030308818080802000");
+    let log_id = id(6, 299);
+    let mut request = AppendEntriesRequest {
+        vote: leader(),
+        prev_log_id: Some(log_id),
+        entries: entries(),
+        leader_commit: None,
+    };
+    let conflict = |hint| Err(AppendError::Conflict { log_id, hint });
+    for (result, hex) in [
+        (Ok(Some(id(7, 302))), "0300"),
+        (Ok(Some(id(7, 300))), "030101078180808010ac02"),
+        (conflict(None), "0302"),
+        (Err(AppendError::HigherVote(candidate())), "030308818080802000"),
+    ] {
+        let reply = sent_as(wire::AppendReply::new(result.clone(), request.last_log_id()), hex);
+        assert_eq!(reply.result(&request), Some(result));
+    }
+    let hinted = conflict(Some(ConflictHint::new(vec![id(5, 200)])));
+    let reply = sent_as(wire::AppendReply::new(hinted, request.last_log_id()), "0302");
+    request.prev_log_id = None;
+    assert_eq!(reply.result(&request), None, "nothing conflicts with the start of a log");
 }
 
 #[test]
 fn requests_for_votes_and_pre_votes_keep_their_bytes() {
-    let check = travels_as::<wire::VoteRequest, VoteRequest<RaftTypes>>;
-    let request = VoteRequest::new(candidate(), Some(id(7, 302)));
-    check(request.clone(), "030881808080200001078180808010ae0200");
-    check(VoteRequest { leadership_transfer: true, ..request }, "030881808080200001078180808010ae0201");
+    for (leadership_transfer_from, hex) in [
+        (None, "030881808080200001078180808010ae0200"),
+        (Some(leader()), "030881808080200001078180808010ae0201"),
+    ] {
+        let request =
+            VoteRequest { vote: candidate(), last_log_id: Some(id(7, 302)), leadership_transfer_from };
+        assert_eq!(sent_as(wire::VoteRequest::from(request.clone()), hex).received(leader()), request);
+    }
+}
+
+#[test]
+fn a_transfer_overrides_only_the_lease_of_the_term_before_it() {
+    let request =
+        VoteRequest { vote: candidate(), last_log_id: None, leadership_transfer_from: Some(leader()) };
+    let request = wire::VoteRequest::from(request);
+    for own in [Vote::new_committed(8, LEADER), Vote::new_committed(6, LEADER), Vote::new(7, LEADER)] {
+        assert_eq!(request.received(own).leadership_transfer_from, None, "{own}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! How Raft messages of one group reach its other replicas.
 //!
 //! Openraft asks for a link to a Raft id; the node behind it is looked up in the newest map known for every call,
-//! so a changed address is used at once. Deadlines are ours.
+//! so a changed address is used at once. Deadlines are ours: openraft waits for every call until it returns.
 
 use super::{
     catch_up::CatchUp,
@@ -26,7 +26,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -175,29 +175,27 @@ impl RaftNetworkV2<RaftTypes> for Link {
         &mut self,
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
+    ) -> Result<AppendResult<RaftTypes>, RPCError<RaftTypes>> {
         let limit = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_LIMIT };
         let request = wire::AppendRequest::from(&rpc);
         let reply: wire::AppendReply =
             self.call(calls::APPEND, RPCTypes::AppendEntries, &request, limit).await?;
-        let answer = reply.into();
-        let before = rpc.prev_log_id.map_or(0, |id| id.index + 1);
+        let senseless =
+            || NetworkError::from_string("the replica reports a conflict with the start of the log");
+        let answer = reply.result(&rpc).ok_or_else(senseless)?;
         let known = self.acknowledged(rpc.vote, 0);
         match &answer {
-            AppendEntriesResponse::Success => {
-                self.acknowledged(rpc.vote, before + rpc.entries.len() as u64);
-            }
-            AppendEntriesResponse::PartialSuccess(upto) => {
-                self.acknowledged(rpc.vote, upto.map_or(0, |id| id.index + 1));
+            Ok(accepted) => {
+                self.acknowledged(rpc.vote, accepted.map_or(0, |id| id.index + 1));
             }
             // Openraft takes it for granted that this never is.
-            AppendEntriesResponse::Conflict if before <= known => {
+            Err(AppendError::Conflict { log_id, .. }) if log_id.index < known => {
                 self.give_up().await;
                 return Err(
                     Unreachable::from_string("the replica lacks entries that it had acknowledged").into()
                 );
             }
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => {}
+            Err(AppendError::Conflict { .. } | AppendError::HigherVote(_)) => {}
         }
         Ok(answer)
     }
@@ -217,7 +215,7 @@ impl RaftNetworkV2<RaftTypes> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
         let request = wire::VoteRequest::from(rpc);
-        self.call(calls::PRE_VOTE, RPCTypes::Vote, &request, option.hard_ttl())
+        self.call(calls::PRE_VOTE, RPCTypes::PreVote, &request, option.hard_ttl())
             .await
             .map(wire::VoteReply::into)
     }

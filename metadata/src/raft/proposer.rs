@@ -13,7 +13,11 @@ use ashlar_runtime::{
     sync::{Mutex, lock},
 };
 use futures_util::{Stream, StreamExt, stream::FuturesUnordered};
-use openraft::{Raft, errors::ClientWriteError, raft::WriteResult};
+use openraft::{
+    Raft,
+    errors::ClientWriteError,
+    raft::{WriteOption, WriteResult},
+};
 use std::{
     collections::BTreeMap,
     sync::{Arc, MutexGuard},
@@ -138,8 +142,8 @@ async fn drive(env: Env, raft: Raft<RaftTypes, Machine>, queue: Arc<Queue>) {
             Some(()) = under_way.next() => {}
             together = queue.take(), if under_way.len() < UNDER_WAY => {
                 let (payloads, answers): (Vec<_>, Vec<_>) = together.into_iter().unzip();
-                let writing = Runtime::scope(env.rng.u64(), Box::pin(raft.client_write_many(payloads)));
-                match writing.await {
+                let writing = raft.client_write_many(payloads, WriteOption::default());
+                match Runtime::scope(env.rng.u64(), Box::pin(writing)).await {
                     Ok(results) => under_way.push(deliver(results, answers)),
                     Err(_) => answers.into_iter().for_each(|answer| tell(answer, Err(STOPPED))),
                 }

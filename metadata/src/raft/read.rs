@@ -27,7 +27,7 @@ use openraft::{
     Raft,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
     errors::{LinearizableReadError, RaftError},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, linearizable_read::LinearizerOption},
+    raft::{AppendEntriesRequest, AppendError, linearizable_read::LinearizerOption},
 };
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
@@ -232,12 +232,13 @@ impl Replica {
             return None;
         }
         let (at, committed) = (self.shared.env.clock.monotonic(), message.leader_commit);
+        let last = message.last_log_id();
         let answer = self.scoped(self.raft.append_entries(message)).await.ok()?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             let mut contact = lock(&self.contact);
             contact.heard(at, committed.map(|id| id.index), self.applied());
         }
-        Some(encode(&wire::AppendReply::from(answer)))
+        Some(encode(&wire::AppendReply::new(answer, last)))
     }
 
     /// Whether the leader has other entries where this replica has committed ones. Openraft takes it for granted that this never

@@ -308,7 +308,8 @@ impl Replica {
     }
 
     fn vote_request(&self, payload: &[u8]) -> Option<VoteRequest<RaftTypes>> {
-        decode::<wire::VoteRequest>(payload).ok().map(Into::into)
+        let request: wire::VoteRequest = decode(payload).ok()?;
+        Some(request.received(self.raft.metrics().borrow_watched().vote))
     }
 
     /// Where a snapshot is received into.
@@ -389,7 +390,7 @@ impl Replica {
             committed,
             last_applied,
             voters: members.voter_ids().map(replica).collect(),
-            learners: members.learner_ids().map(replica).collect(),
+            learners: members.non_write_voter_ids().map(replica).collect(),
             changing,
             purged: metrics.purged.map(|id| id.index),
             snapshot: metrics.snapshot.map(|id| id.index),

@@ -1,8 +1,7 @@
 //! The runtime that openraft's tasks run on: timers of all replicas of a node end together.
 //!
-//! openraft looks at the timers of a replica fifty times a second, each replica at moments of its own. A node with twenty replicas was
-//! woken a thousand times a second for it, which cost an idle one a twentieth of a processor. Here all replicas of a node look at the
-//! same moments, so that one wake serves them all, and their heartbeats to a node leave together.
+//! openraft waits for each heartbeat and election deadline with `timeout_at`. Here these deadlines are rounded up to moments that
+//! all replicas of a node share, so that one wake serves them all, and their heartbeats to a node leave together.
 
 use openraft::{
     AsyncRuntime, OptionalSend,
@@ -91,9 +90,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        let is_short = deadline.saturating_duration_since(Instant::now()) < SHORT;
-        let ticks = TICKS.try_with(|ticks| *ticks).ok().filter(|_| !is_short);
-        Seeded::sleep_until(ticks.map_or(deadline, |ticks| ticks.next(deadline)))
+        Seeded::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -107,7 +104,9 @@ impl AsyncRuntime for Runtime {
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Seeded::timeout_at(deadline, future)
+        let is_short = deadline.saturating_duration_since(Instant::now()) < SHORT;
+        let ticks = TICKS.try_with(|ticks| *ticks).ok().filter(|_| !is_short);
+        Seeded::timeout_at(ticks.map_or(deadline, |ticks| ticks.next(deadline)), future)
     }
 
     fn select2<A, B>(a: A, b: B) -> impl Future<Output = Select2<A::Output, B::Output>> + OptionalSend

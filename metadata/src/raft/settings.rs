@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 pub struct RaftSettings {
     /// Default 100 ms.
     pub heartbeat: Duration,
-    /// Replicas of a node look at their timers at the same moments, so far apart. Default 50 ms; zero: at moments of their own,
-    /// some 20 ms apart, which takes a node with many of them more time than all else while it is idle.
+    /// Replicas of a node have their timers rounded up to common moments, so far apart. Default 50 ms; zero: each timer
+    /// wakes the node when it is due.
     pub tick: Duration,
     /// A follower that hears nothing for a random time between both stands for election. Default 500 ms and 1 s: a
     /// flush of some hundred milliseconds does not unseat a leader.
@@ -83,7 +83,7 @@ impl RaftSettings {
             quorum_loss_probe_interval: Some(2 * millis(self.election_max)),
             // The tables are flushed now and then, not with each entry: a leader earns its place again by election.
             enable_leader_restore: Some(false),
-            backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
             ..Config::default()
         };
         config.validate().ok().map(Arc::new)

@@ -125,38 +125,53 @@ impl From<AppendRequest> for raft::AppendEntriesRequest<RaftTypes> {
     }
 }
 
-impl From<raft::AppendEntriesResponse<RaftTypes>> for AppendReply {
-    fn from(reply: raft::AppendEntriesResponse<RaftTypes>) -> Self {
-        match reply {
-            raft::AppendEntriesResponse::Success => Self::Accepted,
-            raft::AppendEntriesResponse::PartialSuccess(id) => Self::AcceptedUpTo(id.map(Into::into)),
-            raft::AppendEntriesResponse::Conflict => Self::Conflict,
-            raft::AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl AppendReply {
+    /// The reply to a request that ends with the entry `last`.
+    pub(super) fn new(result: raft::AppendResult<RaftTypes>, last: Option<types::LogId>) -> Self {
+        match result {
+            Ok(accepted) if accepted == last => Self::Accepted,
+            Ok(accepted) => Self::AcceptedUpTo(accepted.map(Into::into)),
+            // Without a hint, the leader finds the last common entry by bisection.
+            Err(raft::AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(raft::AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
-}
 
-impl From<AppendReply> for raft::AppendEntriesResponse<RaftTypes> {
-    fn from(reply: AppendReply) -> Self {
-        match reply {
-            AppendReply::Accepted => Self::Success,
-            AppendReply::AcceptedUpTo(id) => Self::PartialSuccess(id.map(Into::into)),
-            AppendReply::Conflict => Self::Conflict,
-            AppendReply::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
+    /// What it means as the reply to `request`. `None`: it is a conflict, but the request names no previous entry.
+    pub(super) fn result(
+        self,
+        request: &raft::AppendEntriesRequest<RaftTypes>,
+    ) -> Option<raft::AppendResult<RaftTypes>> {
+        Some(match self {
+            Self::Accepted => Ok(request.last_log_id()),
+            Self::AcceptedUpTo(accepted) => Ok(accepted.map(Into::into)),
+            Self::Conflict => Err(raft::AppendError::Conflict { log_id: request.prev_log_id?, hint: None }),
+            Self::HigherVote(vote) => Err(raft::AppendError::HigherVote(vote.into())),
+        })
     }
 }
 
 impl From<raft::VoteRequest<RaftTypes>> for VoteRequest {
     fn from(request: raft::VoteRequest<RaftTypes>) -> Self {
-        let raft::VoteRequest { vote, last_log_id, leadership_transfer } = request;
-        Self { vote: vote.into(), last: last_log_id.map(Into::into), is_transfer: leadership_transfer }
+        let raft::VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        let is_transfer = leadership_transfer_from.is_some();
+        Self { vote: vote.into(), last: last_log_id.map(Into::into), is_transfer }
     }
 }
 
-impl From<VoteRequest> for raft::VoteRequest<RaftTypes> {
-    fn from(VoteRequest { vote, last, is_transfer }: VoteRequest) -> Self {
-        Self { vote: vote.into(), last_log_id: last.map(Into::into), leadership_transfer: is_transfer }
+impl VoteRequest {
+    /// What it means to a replica whose own vote is `own`.
+    ///
+    /// Openraft wants to know which leader asked for a transfer, so that a delayed one cannot override the lease of a later
+    /// leader. The message does not name it, but its successor always stands in the next term.
+    pub(super) fn received(self, own: types::Vote) -> raft::VoteRequest<RaftTypes> {
+        let Self { vote, last, is_transfer } = self;
+        let succeeds_own = own.committed && own.leader_id.term.checked_add(1) == Some(vote.term);
+        raft::VoteRequest {
+            vote: vote.into(),
+            last_log_id: last.map(Into::into),
+            leadership_transfer_from: (is_transfer && succeeds_own).then_some(own),
+        }
     }
 }
 
