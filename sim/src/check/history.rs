@@ -170,6 +170,8 @@ pub enum Reply {
     NoSuchUpload,
     /// Complete: a part is not there or is another one.
     InvalidPart,
+    /// Complete: its condition holds, but the key has another object than when the upload began, or none any more.
+    Conflict,
     Aborted,
     Objects(ObjectPage),
     Versions(VersionPage),
@@ -239,6 +241,8 @@ pub struct History {
     pub calls: Vec<Call>,
     /// Buckets that have versioning enabled from the beginning to the end; the others never have.
     pub versioned: BTreeSet<String>,
+    /// A Complete that [`Reply::Conflict`] applies to must get it. Otherwise it may also succeed, as at low feature levels.
+    pub requires_conflicts: bool,
 }
 
 /// Something that no correct store can have answered.

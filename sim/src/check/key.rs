@@ -15,6 +15,8 @@ pub(super) type UploadId = u32;
 #[derive(Clone, Copy)]
 pub(super) struct Key {
     pub(super) versioned: bool,
+    /// See [`History::requires_conflicts`](super::history::History::requires_conflicts).
+    pub(super) requires_conflicts: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -34,8 +36,16 @@ struct Version {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Upload {
-    Open { condition: Condition, parts: BTreeMap<u16, u64> },
-    Completed { parts: Vec<(u16, u64)>, name: Option<VersionId> },
+    /// `over` is the object that the key had when the upload began.
+    Open {
+        condition: Condition,
+        over: Option<BodyId>,
+        parts: BTreeMap<u16, u64>,
+    },
+    Completed {
+        parts: Vec<(u16, u64)>,
+        name: Option<VersionId>,
+    },
     Aborted,
 }
 
@@ -169,6 +179,7 @@ pub(super) enum CompleteAnswer {
     Write(WriteAnswer),
     NoSuchUpload,
     InvalidPart,
+    Conflict,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +211,7 @@ impl Model for Key {
             }
             KeyCall::Complete(complete) => self.complete(state, complete),
             KeyCall::Abort { upload, answer } => abort(state, *upload, *answer),
-            KeyCall::Latest { body } => unchanged_if(state, state.live().and_then(|v| v.body) == *body),
+            KeyCall::Latest { body } => unchanged_if(state, state.object() == *body),
             KeyCall::Versions { listed } => list_versions(state, listed),
             KeyCall::Uploads { listed } => {
                 let open: BTreeSet<_> = state
@@ -222,8 +233,12 @@ impl State {
         self.versions.last().filter(|version| version.body.is_some())
     }
 
+    fn object(&self) -> Option<BodyId> {
+        self.live().and_then(|version| version.body)
+    }
+
     fn check(&self, condition: Condition) -> Held {
-        match (condition, self.live().and_then(|version| version.body)) {
+        match (condition, self.object()) {
             (Condition::Nothing, _) | (Condition::Absent, None) => Held::Yes,
             (Condition::Absent, Some(_)) => Held::No,
             (Condition::Is(_), None) => Held::NoObject,
@@ -341,16 +356,19 @@ impl Key {
     fn complete(self, state: &State, complete: &Complete) -> Vec<State> {
         let Complete { upload: id, parts, body, condition, answer } = complete;
         match state.uploads.get(id) {
-            Some(Upload::Open { condition: begun, parts: there }) => {
+            Some(Upload::Open { condition: begun, over, parts: there }) => {
                 let there = |(number, value): &(u16, u64)| there.get(number) == Some(value);
                 let whole = !parts.is_empty() && parts.iter().all(there);
+                let holds = [*begun, *condition].into_iter().all(|one| state.check(one) == Held::Yes);
+                let conflicts = holds && *condition != Condition::Nothing && state.object() != *over;
                 let write = match answer {
+                    Some(CompleteAnswer::Conflict) => return unchanged_if(state, whole && conflicts),
                     Some(CompleteAnswer::NoSuchUpload) => return vec![],
                     Some(CompleteAnswer::InvalidPart) => return unchanged_if(state, !whole),
                     Some(CompleteAnswer::Write(write)) => Some(*write),
                     None => None,
                 };
-                if !whole {
+                if !whole || (conflicts && self.requires_conflicts) {
                     return vec![];
                 }
                 self.write(state, &[*begun, *condition], &write, |next, name| {
@@ -364,7 +382,10 @@ impl Key {
                     repeated(state, *id, done, *name, told.filter(|_| self.versioned))
                 }
                 Some(CompleteAnswer::NoSuchUpload) => unchanged_if(state, done != parts),
-                None | Some(CompleteAnswer::Write(_) | CompleteAnswer::InvalidPart) => vec![],
+                None
+                | Some(CompleteAnswer::Write(_) | CompleteAnswer::InvalidPart | CompleteAnswer::Conflict) => {
+                    vec![]
+                }
             },
             Some(Upload::Aborted) | None => {
                 unchanged_if(state, *answer == Some(CompleteAnswer::NoSuchUpload))
@@ -432,7 +453,7 @@ fn create(state: &State, condition: Condition, answer: CreateAnswer) -> Vec<Stat
     match (answer, state.check(condition)) {
         (CreateAnswer::Upload(id), Held::Yes) if !state.uploads.contains_key(&id) => {
             let mut next = state.clone();
-            next.uploads.insert(id, Upload::Open { condition, parts: BTreeMap::new() });
+            next.uploads.insert(id, Upload::Open { condition, over: state.object(), parts: BTreeMap::new() });
             vec![next]
         }
         (CreateAnswer::PreconditionFailed, Held::No) | (CreateAnswer::NoSuchKey, Held::NoObject) => {
@@ -487,4 +508,37 @@ fn list_versions(state: &State, listed: &[(VersionId, Option<BodyId>)]) -> Vec<S
         }
     }
     vec![named]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WRITTEN: WriteAnswer = WriteAnswer::Written { name: None };
+
+    /// Whether the model accepts this answer to a Complete, with or without a put of body 1 during the upload.
+    fn accepts(key: Key, is_overtaken: bool, condition: Condition, answer: CompleteAnswer) -> bool {
+        let put = KeyCall::Put { body: 1, condition: Condition::Nothing, answer: Some(WRITTEN) };
+        let create = KeyCall::CreateUpload { condition: Condition::Nothing, answer: CreateAnswer::Upload(0) };
+        let [first, second] = if is_overtaken { [create, put] } else { [put, create] };
+        let part = KeyCall::PutPart { upload: 0, part: 1, value: 7, answer: Some(PartAnswer::Written) };
+        let complete = Complete { upload: 0, parts: vec![(1, 7)], body: 2, condition, answer: Some(answer) };
+        let calls = [first, second, part, KeyCall::Complete(Box::new(complete))];
+        calls.iter().try_fold(key.initial(), |state, call| key.step(&state, call).pop()).is_some()
+    }
+
+    #[test]
+    fn a_complete_conflicts_only_if_its_condition_holds_and_the_key_has_changed() {
+        let (written, conflict) = (CompleteAnswer::Write(WRITTEN), CompleteAnswer::Conflict);
+        for requires_conflicts in [false, true] {
+            let key = Key { versioned: false, requires_conflicts };
+            assert!(accepts(key, true, Condition::Is(1), conflict));
+            assert_eq!(accepts(key, true, Condition::Is(1), written), !requires_conflicts);
+            assert!(!accepts(key, true, Condition::Absent, conflict));
+            for (is_overtaken, condition) in [(false, Condition::Is(1)), (true, Condition::Nothing)] {
+                assert!(accepts(key, is_overtaken, condition, written));
+                assert!(!accepts(key, is_overtaken, condition, conflict));
+            }
+        }
+    }
 }

@@ -50,7 +50,8 @@ pub fn judge(history: &History) -> Judged {
     for (place, calls) in by_place(history) {
         judged.histories += 1;
         let versioned = history.versioned.contains(&place.bucket);
-        judge_key(&place, &calls, versioned, &mut judged);
+        let key = Key { versioned, requires_conflicts: history.requires_conflicts };
+        judge_key(&place, &calls, key, &mut judged);
     }
     bucket::judge(history, &mut judged);
     judged
@@ -130,11 +131,11 @@ fn thin(calls: &mut Vec<OnKey<'_>>) {
 /// More reads than this of one key say little that is new.
 const LISTINGS_MAX: usize = 48;
 
-fn judge_key(place: &Place, calls: &[OnKey<'_>], versioned: bool, judged: &mut Judged) {
+fn judge_key(place: &Place, calls: &[OnKey<'_>], key: Key, judged: &mut Judged) {
     let mut names = Names { created: created(calls), ..Names::default() };
     let calls = &without_unknown_uploads(calls, &names.created);
     let translated: Vec<_> =
-        calls.iter().map(|on| (span(on.call), translate(on, &mut names, versioned))).collect();
+        calls.iter().map(|on| (span(on.call), translate(on, &mut names, key.versioned))).collect();
     let zones = plain(&translated).map(|calls| register::linearizable(&calls));
     if let Some(zones) = &zones {
         judged.by_zones += 1;
@@ -146,7 +147,7 @@ fn judge_key(place: &Place, calls: &[OnKey<'_>], versioned: bool, judged: &mut J
         }
     }
     judged.by_search += 1;
-    match search(&Key { versioned }, &translated, BUDGET) {
+    match search(&key, &translated, BUDGET) {
         Verdict::Linearizable => {
             if zones.is_some_and(|zones| zones.is_err()) {
                 judged.violations.push(violation(place, "the search finds an order", calls, &[]));
@@ -380,6 +381,7 @@ fn translate_call(call: &Call, names: &mut Names, versioned: bool) -> Option<Key
             answer: match reply {
                 None => None,
                 Some(Reply::NoSuchUpload) => Some(CompleteAnswer::NoSuchUpload),
+                Some(Reply::Conflict) => Some(CompleteAnswer::Conflict),
                 Some(Reply::InvalidPart) => Some(CompleteAnswer::InvalidPart),
                 Some(reply) => Some(CompleteAnswer::Write(write_answer(reply, names, versioned)?)),
             },

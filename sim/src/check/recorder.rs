@@ -38,6 +38,11 @@ impl Recorder {
         self.lock().history.versioned.insert(bucket.into());
     }
 
+    /// See [`History::requires_conflicts`].
+    pub fn require_conflicts(&self) {
+        self.lock().history.requires_conflicts = true;
+    }
+
     /// `now`: simulated time since the beginning.
     pub fn invoke(&self, client: Client, operation: Operation, now: Duration) -> Pending {
         let mut recorded = self.lock();

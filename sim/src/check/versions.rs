@@ -102,7 +102,13 @@ fn bodies(history: &History) -> Vec<Violation> {
 fn is_refused(call: &Call) -> bool {
     matches!(
         call.reply(),
-        Some(Reply::PreconditionFailed | Reply::NoSuchKey { .. } | Reply::NoSuchUpload | Reply::InvalidPart)
+        Some(
+            Reply::PreconditionFailed
+                | Reply::NoSuchKey { .. }
+                | Reply::NoSuchUpload
+                | Reply::InvalidPart
+                | Reply::Conflict
+        )
     )
 }
 
