@@ -14,6 +14,8 @@ pub struct Settings {
     pub managed: bool,
     /// The operator names a group new voters all at once, and waits for nobody.
     pub hasty: bool,
+    /// The run begins at the first feature level, and is raised to the highest under faults. Others begin at the highest.
+    pub upgrades: bool,
     pub clients_per_host: usize,
     /// Few enough for an exact search over one key's history.
     pub calls_per_key: u64,
@@ -29,6 +31,7 @@ pub struct Settings {
 
 impl Settings {
     pub fn of(seed: u64, length: Duration) -> Self {
+        let upgrades = seed.is_multiple_of(5);
         let mut seed = Seed::new(seed ^ 0x005e_7711_9500_0000);
         let hosts = if seed.chance(70) { 5 } else { 3 };
         Self {
@@ -37,6 +40,7 @@ impl Settings {
             voters: if hosts == 5 && seed.chance(30) { 5 } else { 3 },
             managed: seed.chance(50),
             hasty: false,
+            upgrades,
             clients_per_host: 2,
             calls_per_key: 24,
             snapshot_entries: seed.between(60, 250),

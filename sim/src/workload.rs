@@ -30,6 +30,7 @@ use std::{
 mod buckets;
 mod caller;
 mod fences;
+mod levels;
 mod multipart;
 mod objects;
 mod quotas;
@@ -40,6 +41,7 @@ mod words;
 
 use caller::Caller;
 use fences::Fences;
+use levels::Levels;
 use quotas::Quotas;
 use upkeep::Upkeep;
 
@@ -61,6 +63,7 @@ pub(crate) struct Inner {
     pub(crate) quotas: Quotas,
     pub(crate) fences: Fences,
     pub(crate) upkeep: Upkeep,
+    pub(crate) levels: Levels,
 }
 
 /// For coverage and the ledger.
@@ -73,6 +76,8 @@ pub(crate) struct Counts {
     pub(crate) retried: AtomicU64,
     /// Writes that have to be made again, because their slots moved.
     pub(crate) too_few: AtomicU64,
+    /// Conditional Completes that were refused because the key had changed since the upload began.
+    pub(crate) conflicts: AtomicU64,
 }
 
 pub(crate) struct Plan {
@@ -123,8 +128,12 @@ impl Workload {
             deleting: BTreeMap::new(),
             oddities: Vec::new(),
         };
+        let recorder = Recorder::new();
+        if !settings.upgrades {
+            recorder.require_conflicts();
+        }
         Self(Arc::new(Inner {
-            recorder: Recorder::new(),
+            recorder,
             time,
             groups: settings.groups,
             clients_per_host: settings.clients_per_host,
@@ -137,6 +146,7 @@ impl Workload {
             quotas: Quotas::default(),
             fences: Fences::default(),
             upkeep: Upkeep::default(),
+            levels: Levels::new(settings),
         }))
     }
 
@@ -172,12 +182,13 @@ impl Workload {
     }
 
     /// What clients met of what is rare.
-    pub fn coverage(&self) -> [(&'static str, u64); 4] {
+    pub fn coverage(&self) -> [(&'static str, u64); 5] {
         let counts = &self.0.counts;
         [
             ("quota_refused", self.0.quotas.refused() as u64),
             ("garbage_while_held", self.0.upkeep.looks()),
             ("moved_shard_left_out", self.0.fences.hits()),
+            ("complete_conflict", counts.conflicts.load(Ordering::SeqCst)),
             ("too_few_shards_left", counts.too_few.load(Ordering::SeqCst)),
         ]
     }
@@ -212,6 +223,10 @@ impl Workload {
         if host == 0 && !self.is_prepared() {
             let mut preparing = self.caller(host, env, client);
             tasks.push(env.tasks.spawn("prepare", async move { preparing.prepare().await }));
+        }
+        if self.0.levels.is_upgrade() {
+            let mut raising = self.caller(host, env, client);
+            tasks.push(env.tasks.spawn("upgrade", async move { raising.raise_levels().await }));
         }
         for _ in 0..self.0.clients_per_host {
             let caller = self.caller(host, env, client);

@@ -37,6 +37,7 @@ fn no_seed_breaks_a_promise_and_together_they_meet_what_matters() {
         "killed_in_complete",
         "leader_crashed",
         "garbage_while_held",
+        "complete_conflict",
     ];
     for what in met {
         assert!(sums.coverage.contains_key(what), "no run met {what}: {sums:?}");

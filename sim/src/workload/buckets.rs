@@ -3,6 +3,7 @@
 use super::{
     Inner,
     caller::{Caller, Failed, Pace, refused},
+    words::OWNER,
 };
 use crate::check::history::{Operation, Outcome, Reply};
 use ashlar_catalog::{
@@ -63,7 +64,7 @@ impl Caller {
         let name = BucketName::parse(name).expect("names of the workload are sound");
         let reserve = SystemCommand::ReserveBucket {
             name,
-            owner: "owner".to_owned(),
+            owner: OWNER.to_owned(),
             location: String::new(),
             group,
             documents: std::collections::BTreeMap::new(),

@@ -1,6 +1,6 @@
 //! One client: calls one after another, records each, and sees to it that what it is told is what it records.
 
-use super::{Inner, TestBucket};
+use super::{Inner, TestBucket, words::OWNER};
 use crate::{
     check::{
         history::{Client, Operation, Outcome, Reply, UploadName, VersionName},
@@ -14,7 +14,10 @@ use ashlar_catalog::{
     command::{Command, Done, PartitionCommand, Refusal, SystemCommand},
 };
 use ashlar_runtime::Env;
-use ashlar_types::{BucketName, GroupId, RequestId, Versioning, service::BucketInfo};
+use ashlar_types::{
+    BucketName, GroupId, RequestId, Versioning,
+    service::{BucketInfo, User},
+};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -66,9 +69,8 @@ impl Caller {
 
     async fn call(&mut self) {
         match self.seed.below(100) {
-            0 => self.raise().await,
-            1 => self.hold().await,
-            2..30 => self.get().await,
+            0 => self.hold().await,
+            1..30 => self.get().await,
             30..54 => self.put(Pace::Usual).await,
             54..62 => self.delete().await,
             62..76 => self.multipart().await,
@@ -85,8 +87,14 @@ impl Caller {
         }
     }
 
-    /// Makes the buckets of the run.
+    /// Makes the buckets of the run and their owner.
     pub(super) async fn prepare(&mut self) {
+        if !self.shared.levels.is_upgrade() {
+            self.raise_levels().await;
+        }
+        while !self.make_owner().await {
+            self.env.clock.sleep(CLOSED_POLL).await;
+        }
         for group in 1..=self.shared.groups {
             for versioned in [false, true] {
                 let name = format!("{}-{group}", if versioned { "versioned" } else { "plain" });
@@ -107,11 +115,17 @@ impl Caller {
         }
     }
 
+    async fn make_owner(&mut self) -> bool {
+        let user = User { id: OWNER.to_owned(), display_name: OWNER.to_owned(), email: String::new() };
+        let put = Command::System(SystemCommand::PutUser { user });
+        matches!(self.propose(GroupId::SYSTEM, put, Pace::Usual).await, Ok(Ok(_)))
+    }
+
     pub(super) async fn make_bucket(&mut self, name: &str, group: GroupId) -> Result<BucketInfo, Failed> {
         let name = BucketName::parse(name).expect("names of the workload are sound");
         let reserve = SystemCommand::ReserveBucket {
             name,
-            owner: "owner".to_owned(),
+            owner: OWNER.to_owned(),
             location: String::new(),
             group,
             documents: std::collections::BTreeMap::new(),

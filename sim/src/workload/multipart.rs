@@ -6,7 +6,7 @@ use super::{
 };
 use crate::check::history::{Body, Operation, Outcome, Place, Reply, UploadName, Value};
 use ashlar_catalog::command::{
-    Command, CompleteUpload, CreateUpload, Done, PartitionCommand, PutPart, Refusal,
+    BeginUpload, Command, CompleteUpload, CreateUpload, Done, PartitionCommand, PutPart, Refusal,
 };
 use ashlar_runtime::sync::lock;
 use ashlar_types::{CompletedPart, GroupId, ObjectMetadata, PieceTag, VersionUid};
@@ -37,7 +37,7 @@ impl Caller {
         let calls_per_key = self.shared.calls_per_key;
         let place = self.shared.plan().place(index, slot, calls_per_key);
         let condition = self.some_condition(&place);
-        let command = PartitionCommand::CreateUpload(Box::new(CreateUpload {
+        let create = CreateUpload {
             bucket: bucket.info.id,
             key: words::key(&place.key),
             uid: VersionUid(self.seed.u128()),
@@ -45,7 +45,15 @@ impl Caller {
             metadata: ObjectMetadata::default(),
             checksum: None,
             condition: words::condition(&condition),
-        }));
+        };
+        let command = if self.shared.levels.is_highest(bucket.info.group) {
+            PartitionCommand::BeginUpload(Box::new(BeginUpload {
+                create,
+                initiator: words::OWNER.to_owned(),
+            }))
+        } else {
+            PartitionCommand::CreateUpload(Box::new(create))
+        };
         let pending = self.invoke(Operation::CreateUpload { place: place.clone(), condition });
         let outcome = match self.propose(bucket.info.group, Command::Partition(command), Pace::Usual).await {
             Ok(Ok(Done::Upload(info))) => {
@@ -172,6 +180,10 @@ impl Caller {
                     self.forget_upload(upload);
                 }
                 Outcome::Done(Reply::Written { version })
+            }
+            Ok(Err(Refusal::Conflict)) => {
+                self.shared.counts.conflicts.fetch_add(1, Ordering::SeqCst);
+                Outcome::Done(Reply::Conflict)
             }
             Ok(Err(Refusal::NoSuchUpload)) if self.shared.now() > first + REMEMBERED => Outcome::NotDone,
             other => self.outcome("a complete", other),

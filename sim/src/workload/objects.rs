@@ -53,7 +53,7 @@ impl Caller {
             words::blob(value, 0, bucket.info.group, request.write_epoch, chunk)
         };
         let crowded = self.some_crowded(content.manifest.blobs().next().map(|blob| blob.id));
-        let raised = self.shared.upkeep.is_raised(bucket.info.group);
+        let raised = self.shared.levels.is_raised(bucket.info.group);
         let command = PartitionCommand::PutVersion(Box::new(PutVersion {
             bucket: bucket.info.id,
             key: words::key(&place.key),
@@ -172,7 +172,7 @@ impl Caller {
                 version: version.as_ref().and_then(words::version_id),
                 condition: words::condition(&Condition::Nothing),
             }],
-            owner: "owner".to_owned(),
+            owner: words::OWNER.to_owned(),
             salt: self.seed.u128(),
         };
         let operation = Operation::Delete { place: place.clone(), version, condition: Condition::Nothing };

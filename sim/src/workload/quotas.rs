@@ -193,7 +193,7 @@ impl Caller {
                 version: None,
                 condition: words::condition(&Condition::Nothing),
             }],
-            owner: "owner".to_owned(),
+            owner: words::OWNER.to_owned(),
             salt: self.seed.u128(),
         };
         let call = QuotaCall::Delete { key };

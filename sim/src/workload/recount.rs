@@ -29,6 +29,7 @@ impl Caller {
                 first.into_iter().filter(|what| again.contains(what)).for_each(|what| self.odd(what));
             }
         }
+        self.check_levels().await;
         self.shared.recounted.store(true, Ordering::SeqCst);
     }
 

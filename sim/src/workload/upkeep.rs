@@ -1,12 +1,11 @@
-//! What feature level 2 adds: slots that stand crowded are queued, and what a reader holds is not handed out as garbage.
+//! Slots that stand crowded are queued, and what a reader holds is not handed out as garbage.
 //!
-//! Groups are raised at some moment of the run, as the leaders of a real cluster raise them, so that snapshots, restarts and
-//! members that lag meet both sides of the level.
+//! Groups at the first feature level do neither.
 
 use super::caller::{Caller, Pace};
 use ashlar_catalog::{
     ask,
-    command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand},
+    command::{Command, PartitionCommand},
     query::{ContentWanted, GarbagePage, VersionAnswer},
 };
 use ashlar_runtime::sync::lock;
@@ -25,8 +24,6 @@ pub(crate) struct Upkeep(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Groups that have surely reached the level.
-    raised: BTreeSet<GroupId>,
     /// Slots whose commit said that they stand crowded, and was acknowledged by a group that was raised.
     crowded: BTreeSet<(BlobId, SlotIndex)>,
     /// At the garbage, while a hold was surely live.
@@ -36,10 +33,6 @@ struct State {
 impl Upkeep {
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.0)
-    }
-
-    pub(crate) fn is_raised(&self, group: GroupId) -> bool {
-        self.state().raised.contains(&group)
     }
 
     pub(crate) fn acknowledged(&self, slots: &[ShardId]) {
@@ -62,21 +55,12 @@ impl Caller {
         vec![ShardId { chunk: ChunkId { blob, index: 0 }, slot: SlotIndex(0) }]
     }
 
-    pub(super) async fn raise(&mut self) {
-        let (_, bucket) = self.bucket();
-        let group = bucket.info.group;
-        let raise = Command::SetFeatureLevel { level: FEATURE_LEVEL_UPKEEP };
-        if let Ok(Ok(_)) = self.propose(group, raise, Pace::Usual).await {
-            self.shared.upkeep.state().raised.insert(group);
-        }
-    }
-
     /// Reads slowly: holds the blobs of a version, and looks at the garbage until the hold runs out.
     pub(super) async fn hold(&mut self) {
         let (index, bucket) = self.bucket();
         let (id, group) = (bucket.info.id, bucket.info.group);
         let place = self.place(index);
-        if !self.shared.upkeep.is_raised(group) {
+        if !self.shared.levels.is_raised(group) {
             return;
         }
         let key = super::words::key(&place.key);

@@ -8,6 +8,9 @@ use ashlar_types::{
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
+/// The id of the user that owns everything.
+pub(super) const OWNER: &str = "owner";
+
 const INLINE_BYTES: usize = 40;
 /// Large enough for a part that is not the last.
 pub(crate) const PART_BYTES: u64 = 5 << 20;

@@ -178,15 +178,15 @@ async fn change_map(
     client: &MetadataClient,
     change: &(dyn Fn(&mut ClusterMap) -> bool + Send + Sync),
 ) -> Result<(), Failure> {
-    let Some(mut map) = client.ask(GroupId::SYSTEM, ask::Map, LIMIT).await? else {
+    let Some(known) = client.ask(GroupId::SYSTEM, ask::Map, LIMIT).await? else {
         return Err("there is no map".into());
     };
-    let expected = map.epoch;
+    let mut map = known.clone();
     if !change(&mut map) {
         return Ok(());
     }
-    map.epoch = MapEpoch(expected.0 + 1);
-    match system(client, SystemCommand::UpdateMap { expected, map }).await? {
+    map.epoch = MapEpoch(known.epoch.0 + 1);
+    match system(client, SystemCommand::replace_map(&known, &map)).await? {
         Ok(_) => Ok(()),
         Err(refusal) => Err(format!("{refusal:?}").into()),
     }
