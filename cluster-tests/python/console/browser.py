@@ -1,40 +1,50 @@
 """Nodes with consoles, and a person who uses one."""
 
 import contextlib
+import functools
 import os
-import shutil
-import subprocess
 
+import pytest
 from playwright.sync_api import expect, sync_playwright
-from world import ROOT, ROOT_KEYS, World
+
+from harness import ROOT
+from harness.cluster import SPARE_NODES, Cluster
+from harness.processes import run
+from harness.s3 import ROOT_KEYS
+from harness.tools import install_folder, tool
 
 WAIT_MS = 30_000
 VIEWS = (("dark", 400), ("light", 1280))
 
 
-class WorldWithConsole(World):
-    def __init__(self, *arguments):
-        super().__init__(*arguments)
-        subprocess.run([self.ashlar, "key", "new", self.folder / "keys"], check=True, capture_output=True)
-        self.cluster.settings += f'key_file = "{self.folder}/keys"\n'
-        launch = self.cluster.launch
+@functools.cache
+def axe():
+    """The script of axe-core, which the console's lints install."""
+    with install_folder("console") as folder:
+        script = folder / "node_modules/axe-core/axe.min.js"
+        if not script.exists():
+            tool("npm")
+            run(ROOT / "console/lint/run")
+        return script.read_text()
 
-        def launch_with_console(folder):
-            config, address = folder / "node.toml", self.console(int(folder.name)).split("/")[2]
-            if "console_listen" not in config.read_text():
-                config.write_text(f'console_listen = "{address}"\n{config.read_text()}')
-            return launch(folder)
 
-        self.cluster.launch = launch_with_console
+class ConsoleCluster(Cluster):
+    def __init__(self, ashlar):
+        self.chromium = tool("chromium")
+        super().__init__(ashlar, encrypted=True)
+        self.console_port = self.free_ports(self.size + SPARE_NODES)
+
+    def node_settings(self, number):
+        return f'console_listen = "127.0.0.1:{self.console_port + number}"\n'
 
     def console(self, node=0):
-        return f"http://127.0.0.1:{self.port + 30 + node}/"
+        return f"http://127.0.0.1:{self.console_port + node}/"
 
     @contextlib.contextmanager
     def person(self, keys=ROOT_KEYS, base=None):
         with sync_playwright() as driver:
             only_local = "--host-resolver-rules=MAP *.example.net 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
-            browser = driver.chromium.launch(executable_path=shutil.which("chromium"), args=[only_local])
+            browser = driver.chromium.launch(executable_path=self.chromium, args=[only_local])
             page = browser.new_context(base_url=base or self.console(), ignore_https_errors=True).new_page()
             person, faults = Person(page), []
             page.on("pageerror", lambda error: faults.append(error.message))
@@ -43,10 +53,10 @@ class WorldWithConsole(World):
                 if keys:
                     person.sign_in(keys)
                 yield person
-            except Exception:
+            except (Exception, pytest.fail.Exception):
                 print(page.url, page.inner_text("body")[:2000], faults)
                 raise
-            assert faults + person.flaws == [], faults + person.flaws
+            assert faults + person.flaws == []
 
 
 class Person:
@@ -83,7 +93,7 @@ class Person:
         """Checks the page with axe-core, narrow and dark, then wide and light."""
         page = self.page
         expect(page.locator("[aria-busy]")).to_have_count(0, timeout=WAIT_MS)
-        page.evaluate((ROOT / "target/console/node_modules/axe-core/axe.min.js").read_text())
+        page.evaluate(axe())
         for scheme, width in VIEWS:
             page.emulate_media(color_scheme=scheme)
             page.set_viewport_size({"width": width, "height": 720})

@@ -1,22 +1,24 @@
 """Users, their rights, and the ways to sign in."""
 
-import logins
-from world import keys_of, policy
+import pytest
+
+from harness.s3 import keys_of, policy
+from identity.providers import PASSWORD, Oidc, directory
 
 
-def users(world):
-    world.bucket("reports")
-    with world.person() as root:
+def test_users(cluster):
+    cluster.bucket("reports")
+    with cluster.person() as root:
         root.follow("Access")
         root.submit("Create user", {"User name": "ben"}, sees="Copy the secret key")
         keys = (*root.page.locator(".copy").all_inner_texts(), None)
-        world.reads(keys, "reports", "AccessDenied")
-        world.s3(keys).create_bucket(Bucket="of-ben")
+        cluster.reads(keys, "reports", "AccessDenied")
+        cluster.s3(keys).create_bucket(Bucket="of-ben")
         root.submit("Create user", sees="already exists")
         root.follow("Users", "root")
         root.submit("Disable", sees="This would lock you out.")
         root.follow("Users", "ben")
-        world.say(*root.page.inner_text(".command:has-text('key add')").split()[1:])
+        cluster.cli(*root.page.inner_text(".command:has-text('key add')").split()[1:])
         root.inspect("user")
         root.follow("Policies")
         root.page.get_by_label("Policy as JSON").fill(policy(("Allow", "s3:GetObjekt", "*")))
@@ -28,7 +30,7 @@ def users(world):
         root.submit("Create group", {"Group name": "staff"})
         root.submit("Add member", {"User name": "ben"})
         root.submit("Attach", {"Policy": "read-reports"})
-        world.reads(keys, "reports")
+        cluster.reads(keys, "reports")
         root.follow("Why is this allowed?")
         root.submit("Explain", {"User name": "ben", "Resource": "reports/a/key"}, sees="read-reports")
         root.sees("ashlar policy explain --user ben s3:GetObject reports/a/key")
@@ -42,25 +44,30 @@ def users(world):
         assert ben.page.goto("users").status == 403
         ben.follow("Access")
         ben.submit("Create key", sees="Copy the secret key")
-        world.reads((*ben.page.locator(".copy").all_inner_texts(), None), "reports")
-        world.say("user", "disable", "ben")
+        cluster.reads((*ben.page.locator(".copy").all_inner_texts(), None), "reports")
+        cluster.cli("user", "disable", "ben")
         ben.follow("Buckets")
         ben.sees("Your session has ended.")
 
 
-def directory(world):
-    with logins.directory(world), world.person(keys=None) as ann:
+@pytest.mark.release(part="console")
+def test_directory(new_cluster):
+    cluster = new_cluster()
+    with directory(cluster), cluster.person(keys=None) as ann:
         ann.inspect("login")
-        ann.submit("Sign in with LDAP", {"User name": "ann", "Password": logins.PASSWORD}, sees="ldap:dir:uid=ann")
+        ann.submit("Sign in with LDAP", {"User name": "ann", "Password": PASSWORD}, sees="ldap:dir:uid=ann")
         ann.submit("Create bucket", {"Bucket name": "of-ann"}, sees="The bucket was created.")
 
 
-def openid(world):
-    with logins.oidc_server(world)():
-        add = ["idp", "add-oidc", "corp", "--issuer", f"http://127.0.0.1:{world.port + 20}", "--audience", "console"]
-        world.say(*add, "--console", "--client-secret-file", world.file("secret", "secret\n"))
-        world.say("idp", "map", "corp", "--group", "staff", "--policy", "readwrite")
-        with world.person(keys=None) as ann:
+@pytest.mark.release(part="console")
+def test_openid(new_cluster):
+    cluster = new_cluster()
+    oidc = Oidc(cluster, cluster.console())
+    with oidc.running():
+        add = ["idp", "add-oidc", "corp", "--issuer", oidc.issuer, "--audience", "console"]
+        cluster.cli(*add, "--console", "--client-secret-file", cluster.file("secret", "secret\n"))
+        cluster.cli("idp", "map", "corp", "--group", "staff", "--policy", "readwrite")
+        with cluster.person(keys=None) as ann:
             ann.page.goto("keys")
             ann.follow("Continue with corp")
             ann.page.fill("[name=login]", "ann")
@@ -72,9 +79,11 @@ def openid(world):
             ann.sees("begun in another browser")
 
 
-def attempts(world):
-    keys = keys_of(world.say("user", "create", "guessed"))
-    with world.person(keys=None, base=world.console(1)) as ann:
+@pytest.mark.release(part="console")
+def test_attempts(new_cluster):
+    cluster = new_cluster()
+    keys = keys_of(cluster.cli("user", "create", "guessed"))
+    with cluster.person(keys=None, base=cluster.console(1)) as ann:
         form = {"access_key": keys[0], "secret_key": "wrong"}
         statuses = [ann.page.request.post("login", form=form).status for _ in range(12)]
         assert (statuses[0], statuses[-1]) == (403, 429)

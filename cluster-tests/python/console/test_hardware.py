@@ -2,20 +2,32 @@
 
 import os
 
-from world import until
+import pytest
+
+from harness.wait import until
+
+pytestmark = pytest.mark.release(part="console")
 
 DONE = "Done: no object depends on it any more."
 REBUILD_MS = 240_000
 
 
-def drives(world):
-    with world.person() as ann:
+def test_drives(new_cluster):
+    cluster = new_cluster()
+    # The pages need rows to show, and the drive needs data to rebuild.
+    cluster.cli("user", "create", "ben")
+    cluster.cli("user", "group", "create", "staff")
+    cluster.cli("user", "group", "add", "staff", "--user", "ben")
+    cluster.bucket("stored")
+    for number in range(8):
+        cluster.s3().put_object(Bucket="stored", Key=str(number), Body=os.urandom(1 << 20))
+    with cluster.person() as ann:
         for name in ("users", "groups", "explain", "audit", "nodes", "jobs"):
             assert ann.page.goto(name).ok
             ann.inspect(name)
         for button, paused in (("Pause", 1), ("Resume", 0)):
             ann.submit(button)
-            assert sum(job["paused"] for job in world.say("jobs")["jobs"]) == paused
+            assert sum(job["paused"] for job in cluster.cli("jobs")["jobs"]) == paused
         ann.follow("Nodes and drives", "Node 1")
         ann.submit("Start maintenance", sees="In maintenance until")
         ann.inspect("node")
@@ -23,21 +35,22 @@ def drives(world):
         ann.follow("Drive 1", "Drain…", exact=False)
         ann.sees("Data to move or rebuild")
         ann.follow("Back to drive 1", "Replace…")
-        (world.folder / "new-drive").mkdir()
+        (cluster.folder / "new-drive").mkdir()
         ann.page.get_by_label("It shares its device").check()
         ann.submit(
-            "Replace", {"Directory of the new drive": str(world.folder / "new-drive")}, sees="replaces this drive"
+            "Replace", {"Directory of the new drive": str(cluster.folder / "new-drive")}, sees="replaces this drive"
         )
         ann.inspect("drive")
         ann.sees(DONE, REBUILD_MS)
 
 
-def lost_node(world):
-    """Run it last. A fourth node takes the place of the third."""
-    cluster, s3, body = world.cluster, world.s3(), os.urandom(1 << 20)
+def test_lost_node(new_cluster):
+    """A fourth node takes the place of the third."""
+    cluster = new_cluster()
+    s3, body = cluster.s3(), os.urandom(1 << 20)
     s3.create_bucket(Bucket="precious")
     s3.put_object(Bucket="precious", Key="data", Body=body)
-    with world.person() as ann:
+    with cluster.person() as ann:
         ann.page.wait_for_selector(".verdict")
         cluster.nodes[2].process.kill()
         ann.sees("Open node 3", REBUILD_MS)
@@ -54,11 +67,12 @@ def lost_node(world):
 
         cluster.start(3)
         until("the new node", cluster.is_listening)
-        token = world.say("cluster", "token")["join_token"]
-        cluster.say(cluster.nodes[3], "cluster", "join", "--peer", f"127.0.0.1:{world.port + 1}", "--token", token)
+        token = cluster.cli("cluster", "token")["join_token"]
+        cluster.cli("cluster", "join", "--peer", f"127.0.0.1:{cluster.port + 1}", "--token", token, node=3)
         until(
             "its drives",
-            lambda: sum(of["node"] == 4 and of["condition"] == "ok" for of in world.say("status")["drives"]) == 2,
+            lambda: sum(of["node"] == 4 and of["condition"] == "ok" for of in cluster.cli("status")["drives"]),
+            equals=2,
         )
         ann.follow("Overview", "Open node 3", "Remove…")
         ann.inspect("remove")

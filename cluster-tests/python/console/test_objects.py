@@ -7,7 +7,10 @@ import tarfile
 import threading
 import urllib.request
 
-from world import error, policy, until
+import pytest
+
+from harness.s3 import error, policy
+from harness.wait import until
 
 
 def drop(page, path):
@@ -17,12 +20,12 @@ def drop(page, path):
         devtools.send("Input.dispatchDragEvent", {"type": kind, "x": 600, "y": 250, "data": data})
 
 
-def files(world):
-    s3, large, note = world.s3(), os.urandom(9 << 20), {"Bucket": "photos", "Key": "trip/a b+é%41.txt"}
-    (world.folder / "trip/raw").mkdir(parents=True)
-    (world.folder / "trip/raw/large").write_bytes(large)
-    world.file(note["Key"], "first text")
-    with world.person() as ann:
+def test_files(cluster):
+    s3, large, note = cluster.s3(), os.urandom(9 << 20), {"Bucket": "photos", "Key": "trip/a b+é%41.txt"}
+    (cluster.folder / "trip/raw").mkdir(parents=True)
+    (cluster.folder / "trip/raw/large").write_bytes(large)
+    cluster.file(note["Key"], "first text")
+    with cluster.person() as ann:
         page = ann.page
         ann.inspect("overview")
         ann.follow("Buckets")
@@ -30,18 +33,18 @@ def files(world):
         ann.follow("Settings")
         ann.submit("Enable versioning")
         ann.follow("Objects")
-        drop(page, world.folder / "trip")
+        drop(page, cluster.folder / "trip")
         ann.sees("Uploaded 2 of 2 files.")
         assert s3.head_object(Bucket="photos", Key="trip/raw/large")["ETag"].endswith('-2"')
-        world.file(note["Key"], "second text")
-        page.get_by_label("Upload a folder").set_input_files(world.folder / "trip")
+        cluster.file(note["Key"], "second text")
+        page.get_by_label("Upload a folder").set_input_files(cluster.folder / "trip")
         ann.sees("Uploaded 0 of 2 files.")
         assert s3.get_object(**note)["Body"].read() == b"first text"
 
         ann.follow("trip/")
         ann.inspect("objects")
         page.get_by_label("Replace existing objects").check()
-        page.get_by_label("Upload files").set_input_files(world.folder / note["Key"])
+        page.get_by_label("Upload files").set_input_files(cluster.folder / note["Key"])
         ann.sees("Uploaded 1 of 1 file.")
         ann.follow("a b+é%41.txt")
         ann.sees("second text")
@@ -71,8 +74,8 @@ class Hook(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 
 
-def rules(world, ann, where):
-    s3 = world.s3()
+def rules(cluster, ann, where):
+    s3 = cluster.s3()
     ann.follow("Lifecycle")
     expired = {
         "ID": "a<b",
@@ -95,9 +98,9 @@ def rules(world, ann, where):
     ann.submit("Remove")
     assert error(s3.get_bucket_cors, **where) == "NoSuchCORSConfiguration"
 
-    with http.server.HTTPServer(("127.0.0.1", world.port + 25), Hook) as hook:
+    with http.server.HTTPServer(("127.0.0.1", 0), Hook) as hook:
         threading.Thread(target=hook.serve_forever, daemon=True).start()
-        arn = world.say("target", "add", "hook", "--webhook", f"http://127.0.0.1:{world.port + 25}/")["arn"]
+        arn = cluster.cli("target", "add", "hook", "--webhook", f"http://127.0.0.1:{hook.server_port}/")["arn"]
         ann.follow("Events")
         ann.submit("Add rule", {"ARN of the target": arn, "Key suffix": ".jpg"})
         assert s3.get_bucket_notification_configuration(**where)["QueueConfigurations"][0]["QueueArn"] == arn
@@ -106,13 +109,14 @@ def rules(world, ann, where):
         hook.shutdown()
 
 
-def settings(world):
-    s3, where = world.s3(), {"Bucket": "records"}
-    world.bucket("records")
-    with world.person() as ann:
+@pytest.mark.release(part="console")
+def test_settings(cluster):
+    s3, where = cluster.s3(), {"Bucket": "records"}
+    cluster.bucket("records")
+    with cluster.person() as ann:
         ann.follow("Buckets", "records", "Settings")
         ann.submit("Save quota", {"Size, such as 500 GiB, or none": "10 MiB"})
-        assert world.say("bucket", "info", "records")["quota_bytes"] == 10 << 20
+        assert cluster.cli("bucket", "info", "records")["quota_bytes"] == 10 << 20
         ann.submit("Enable versioning")
         ann.submit("Enable encryption")
         assert s3.get_bucket_encryption(**where)["ServerSideEncryptionConfiguration"]["Rules"]
@@ -130,7 +134,7 @@ def settings(world):
         assert s3.get_bucket_policy_status(**where)["PolicyStatus"]["IsPublic"]
         assert s3.get_bucket_website(**where)["IndexDocument"] == {"Suffix": "index.html"}
         ann.inspect("sharing")
-        rules(world, ann, where)
+        rules(cluster, ann, where)
 
         ann.follow("Replication")
         ann.submit("Replicate", {"REMOTE/BUCKET, or a bucket of this cluster": "records-copy"})
@@ -143,12 +147,14 @@ def settings(world):
         ann.submit("Create bucket", {"Bucket name": "brief"})
         ann.follow("Settings")
         ann.submit("Delete bucket")
-        until("the deletion", lambda: error(s3.head_bucket, Bucket="brief") == "404")
+        until("the deletion", lambda: error(s3.head_bucket, Bucket="brief"), equals="404")
 
 
-def million_keys(world):
-    """Run it alone, with a release build."""
-    s3 = world.s3()
+@pytest.mark.release(part="console")
+@pytest.mark.timed
+def test_million_keys(new_cluster):
+    cluster = new_cluster()
+    s3 = cluster.s3()
     s3.create_bucket(Bucket="million")
     for first in range(0, 1_000_000, 5000):
         archive = io.BytesIO()
@@ -156,9 +162,9 @@ def million_keys(world):
             for number in range(first, first + 5000):
                 tar.addfile(tarfile.TarInfo(f"folder/{number:07}"))
         s3.put_object(Bucket="million", Key="tar", Body=archive.getvalue(), Metadata={"snowball-auto-extract": "true"})
-    assert world.say("bucket", "info", "million")["objects"] == 1_000_000
+    assert cluster.cli("bucket", "info", "million")["objects"] == 1_000_000
     top, folder = "objects?bucket=million", "objects?bucket=million&prefix=folder/"
-    with world.person() as ann:
+    with cluster.person() as ann:
         for link, text in (("overview", "Nodes up"), (top, "folder/"), (folder, "0000099")):
             slowest = max(int(ann.page.goto(link).headers["server-timing"].split("=")[1]) for _ in range(5))
             ann.sees(text)

@@ -3,18 +3,21 @@
 import re
 import urllib.parse
 
-from logins import certificate
-from proxies import nginx
-from world import ROOT, error
+import pytest
+
+from harness import ROOT
+from harness.s3 import error
+from harness.tls import certificate
+from identity.nginx import nginx
 
 SCRIPT = "<script>localStorage.ran = 1</script>"
 
 
-def objects_never_run(world):
-    s3 = world.s3()
+def test_objects_never_run(cluster):
+    s3 = cluster.s3()
     s3.create_bucket(Bucket="active")
     drawing = f'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">{SCRIPT}</svg>'
-    with world.person() as ann:
+    with cluster.person() as ann:
         for key, kind, body in (("<script>", "text/html", SCRIPT), ('"><img src=x>', "image/svg+xml", drawing)):
             s3.put_object(Bucket="active", Key=key, Body=body, ContentType=kind, ContentDisposition="inline")
             ann.page.goto("objects?bucket=active")
@@ -30,36 +33,38 @@ def objects_never_run(world):
         assert ann.page.evaluate("localStorage.length") == 0
 
 
-def other_ports(world):
+def test_other_ports(cluster):
     """A page from the S3 port sends the console's cookie, because cookies ignore ports."""
-    s3, target = world.s3(), f"{world.console()}bucket-create?bucket=forged"
+    s3, target = cluster.s3(), f"{cluster.console()}bucket-create?bucket=forged"
     s3.create_bucket(Bucket="neighbour")
     where = {"Bucket": "neighbour", "Key": "page"}
     s3.put_object(**where, Body=f'<form method="post" action="{target}"><button>Go</button>', ContentType="text/html")
-    with world.person() as ann:
+    with cluster.person() as ann:
         page, token = ann.page, {"x-token": ann.page.get_attribute("meta[name=token]", "content")}
         page.goto(s3.generate_presigned_url("get_object", where))
         read = "link => fetch(link, {credentials: 'include'}).then(() => true, () => false)"
-        assert not page.evaluate(read, f"{world.console()}users")
+        assert not page.evaluate(read, f"{cluster.console()}users")
         ann.submit("Go", sees="Requests from other sites are refused.")
-        for headers in ({}, token | {"origin": world.url()}, token | {"sec-fetch-site": "same-site"}):
+        for headers in ({}, token | {"origin": cluster.url()}, token | {"sec-fetch-site": "same-site"}):
             assert page.request.post(target, headers=headers).status == 403
         assert error(s3.head_bucket, Bucket="forged") == "404"
         assert page.request.post(target, headers=token).ok
         assert page.request.get("login", headers={"x-forwarded-for": "192.0.2.1"}).status == 403
 
 
-def behind_nginx(world):
+@pytest.mark.release(part="console")
+def test_behind_nginx(new_cluster):
     """The manual's recipe."""
+    cluster = new_cluster()
     recipe = re.search(r"```nginx\n([^`]*)```", (ROOT / "docs/operations/console.md").read_text())[1]
-    (chain, key), port = certificate(world.folder), world.port + 22
-    recipe = recipe.replace("http://n1.example.net:9001/", world.console(2))
+    (chain, key), port = certificate(cluster.folder), cluster.free_ports()
+    recipe = recipe.replace("http://n1.example.net:9001/", cluster.console(2))
     site = f"server {{ listen 127.0.0.1:{port} ssl; ssl_certificate {chain}; ssl_certificate_key {key}; {recipe} }}"
-    world.restart(2, 's3.trusted_proxies = ["127.0.0.1"]\n')
-    with nginx(world, site), world.person(base=f"https://admin.example.net:{port}/ashlar/") as ann:
+    cluster.restart(2, 's3.trusted_proxies = ["127.0.0.1"]\n')
+    with nginx(cluster, port, site), cluster.person(base=f"https://admin.example.net:{port}/ashlar/") as ann:
         ann.follow("Buckets")
         ann.submit("Create bucket", {"Bucket name": "proxied"})
-        ann.page.get_by_label("Upload files").set_input_files(world.file("two-mib", "x" * (2 << 20)))
+        ann.page.get_by_label("Upload files").set_input_files(cluster.file("two-mib", "x" * (2 << 20)))
         ann.sees("Uploaded 1 of 1 file.")
         (cookie,) = ann.page.context.cookies()
         assert (cookie["path"], cookie["secure"], cookie["httpOnly"]) == ("/ashlar", True, True)

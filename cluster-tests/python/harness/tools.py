@@ -1,9 +1,13 @@
 """Programs and rights that a test needs from its machine."""
 
+import contextlib
+import fcntl
 import os
 import shutil
 
 import pytest
+
+from harness import ROOT
 
 
 def unavailable(reason):
@@ -20,3 +24,13 @@ def tool(name, *, root=False):
     if root and os.geteuid() != 0:
         unavailable(f"{name} needs root")
     return shutil.which(name) or unavailable(f"{name} is not installed")
+
+
+@contextlib.contextmanager
+def install_folder(name):
+    """Yields `target/NAME`, which no other pytest process installs into meanwhile."""
+    folder = ROOT / "target" / name
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / "install.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield folder

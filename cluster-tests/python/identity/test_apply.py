@@ -2,36 +2,37 @@
 
 import json
 
-from world import ROOT, ROOT_KEYS, keys_of
+from harness import ROOT
+from harness.s3 import ROOT_KEYS, keys_of
 
 EXAMPLE = (ROOT / "docs/operations/apply.md").read_text().split("```toml\n")[1].split("```")[0]
 KEYS = ("gallery", "choose-a-long-secret", None)
 
 
-def apply(world, text, *flags, **options):
+def apply(cluster, text, *flags, **options):
     text = text if isinstance(text, str) else json.dumps(text)
-    return world.say("apply", world.file("content", text), *flags, **options)["changes"]
+    return cluster.cli("apply", cluster.file("content", text), *flags, **options)["changes"]
 
 
-def applied_twice_and_changed(world):
-    planned = apply(world, EXAMPLE, "--dry-run")
+def test_applied_twice_and_changed(cluster):
+    planned = apply(cluster, EXAMPLE, "--dry-run")
     assert len(planned) == 8 and KEYS[1] not in str(planned), planned
-    assert apply(world, EXAMPLE) == planned
-    assert apply(world, "\ufeff" + EXAMPLE.replace("\n", "\r\n"), keys=ROOT_KEYS) == []
-    world.s3().put_object(Bucket="pictures", Key="a/key")
-    world.reads(KEYS, "pictures")
+    assert apply(cluster, EXAMPLE) == planned
+    assert apply(cluster, "\ufeff" + EXAMPLE.replace("\n", "\r\n"), keys=ROOT_KEYS) == []
+    cluster.s3().put_object(Bucket="pictures", Key="a/key")
+    cluster.reads(KEYS, "pictures")
 
     user = {"access_key": KEYS[0], "secret_key": "another-long-secret", "groups": [], "policies": ["writeonly"]}
     changed = {"users": {"gallery": user}, "buckets": {"pictures": {"owner": "gallery", "quota_objects": 7}}}
-    assert len(apply(world, changed)) == 5 and apply(world, changed) == []
-    world.reads(KEYS, "pictures", "SignatureDoesNotMatch")
-    world.reads((KEYS[0], user["secret_key"], None), "pictures", "AccessDenied")
-    assert apply(world, "users.gallery.disabled = true") == ["user gallery: disable"]
-    info = world.say("bucket", "info", "pictures")
+    assert len(apply(cluster, changed)) == 5 and apply(cluster, changed) == []
+    cluster.reads(KEYS, "pictures", "SignatureDoesNotMatch")
+    cluster.reads((KEYS[0], user["secret_key"], None), "pictures", "AccessDenied")
+    assert apply(cluster, "users.gallery.disabled = true") == ["user gallery: disable"]
+    info = cluster.cli("bucket", "info", "pictures")
     assert [info[key] for key in ("objects", "owner", "quota_bytes", "quota_objects")] == [1, "gallery", 10 << 40, 7]
 
 
-def restrictions_are_lifted_last(world):
+def test_restrictions_are_lifted_last(cluster):
     """A run can stop after any step, and a policy may hold a Deny."""
 
     def document(first, second, disabled):
@@ -39,8 +40,8 @@ def restrictions_are_lifted_last(world):
         users[disabled]["policies"] = ["readwrite"]
         return {"groups": {"g1": {"policies": first}, "g2": {"policies": second}}, "users": users}
 
-    apply(world, document(["readonly"], [], "u"))
-    assert apply(world, document([], ["readonly"], "v")) == [
+    apply(cluster, document(["readonly"], [], "u"))
+    assert apply(cluster, document([], ["readonly"], "v")) == [
         "group g2: attach the policy readonly",
         "user v: disable",
         "user v: attach the policy readwrite",
@@ -49,7 +50,7 @@ def restrictions_are_lifted_last(world):
     ]
 
 
-def mistakes_change_nothing(world):
+def test_mistakes_change_nothing(cluster):
     key = "access_key = 'k', secret_key = 's'"
     for text, reason in [
         ("bukets.x = {}", "unknown field `bukets`"),
@@ -68,18 +69,15 @@ def mistakes_change_nothing(world):
         ("users.new.secret_key = 987654", "in quotes"),
         ("users.new.secret_key = '987654", "line 2"),
     ]:
-        done = world.run("apply", world.file("content", f"groups.early = {{}}\n{text}\n"))
+        done = cluster.run("apply", cluster.file("content", f"groups.early = {{}}\n{text}\n"))
         assert done.returncode == 1 and reason in done.stderr and "987654" not in done.stderr, (text, done.stderr)
-    world.refused("duplicate key `a`", "apply", world.file("content", '{"groups": {"a": {}, "a": {}}}'))
-    world.refused("has no settings", "apply", world.file("content", ""))
-    admin = keys_of(world.say("user", "create", "applier"))
-    world.say("policy", "attach", "admin", "--user", "applier")
-    world.refused("root", "apply", world.file("content", "groups.early = {}"), keys=admin)
+    cluster.refused("duplicate key `a`", "apply", cluster.file("content", '{"groups": {"a": {}, "a": {}}}'))
+    cluster.refused("has no settings", "apply", cluster.file("content", ""))
+    admin = keys_of(cluster.cli("user", "create", "applier"))
+    cluster.cli("policy", "attach", "admin", "--user", "applier")
+    cluster.refused("root", "apply", cluster.file("content", "groups.early = {}"), keys=admin)
 
     # Only the change itself finds that a user id was used before.
-    world.say("user", "delete", "applier")
-    done = world.run("apply", world.file("content", f"groups.early = {{}}\nusers.applier = {{ {key} }}"))
+    cluster.cli("user", "delete", "applier")
+    done = cluster.run("apply", cluster.file("content", f"groups.early = {{}}\nusers.applier = {{ {key} }}"))
     assert done.returncode == 1 and json.loads(done.stdout)["changes"] == ["group early: create"], done
-
-
-PARTS = [applied_twice_and_changed, restrictions_are_lifted_last, mistakes_change_nothing]

@@ -1,16 +1,17 @@
-// An OpenID provider for tests: `node server.js PORT`. Each client stands for one person, and gets JWT access tokens.
+// An OpenID provider for tests: `node server.js PORT [REDIRECT_URI]`.
+// Each client stands for one person, and gets JWT access tokens.
 import { createPrivateKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import process from "node:process";
 import Provider from "oidc-provider";
 
-const port = Number(process.argv[2]);
+const [port, redirectUri] = [Number(process.argv[2]), process.argv[3]];
 const claims = {
   ann: { groups: ["staff", "unmapped"], preferred_username: "ann" },
   ben: { groups: ["unmapped"] },
   cem: { policy: "readonly, missing" },
 };
 // This client signs in any of them in a browser, with any password.
-const webConsole = { client_id: "console", client_secret: "secret", redirect_uris: [`http://127.0.0.1:${port + 10}/oidc`] };
+const webConsole = { client_id: "console", client_secret: "secret", redirect_uris: [redirectUri] };
 // A new key at every start, which is a key rotation.
 // It passes through PEM: Node.js 20 deadlocks if it collects garbage while it exports a generated key object.
 const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { type: "pkcs8", format: "pem" } });
@@ -24,7 +25,7 @@ new Provider(`http://127.0.0.1:${port}`, {
     grant_types: ["client_credentials"],
     redirect_uris: [],
     response_types: [],
-  })).concat(webConsole),
+  })).concat(redirectUri ? [webConsole] : []),
   claims: { openid: ["sub", "groups"] },
   findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, ...claims[sub] }) }),
   features: {

@@ -1,0 +1,1 @@
+"""Groups, `apply`, sessions, logins and proxies, with real clients and servers."""
