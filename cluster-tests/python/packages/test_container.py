@@ -1,24 +1,27 @@
-#!/usr/bin/env -S python3 -B
 """Runs the unpacked container image with bubblewrap: as process 1, with the image's user, command and health check.
 
-No container engine is involved. Needs root, bubblewrap and boto3; ASHLAR_BIN names the binary.
+No container engine is involved.
 """
 
 import contextlib
+import ctypes
 import json
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
-import time
-import unittest
 from pathlib import Path
 
-import boto3
-from botocore.exceptions import ClientError
+import pytest
 
+from harness import ROOT
+from harness.processes import run
+from harness.s3 import client, error
+from harness.tools import tool, unavailable
+from harness.wait import until
+
+CLONE_NEWNET = 0x4000_0000
 KEYS = {"ASHLAR_ACCESS_KEY": "first", "ASHLAR_SECRET_KEY": "first-secret"}
 NODE = """data_dir = "/var/lib/ashlar"
 drives = [{ path = "/var/lib/ashlar/drive", capacity = "1 GiB" }]
@@ -29,39 +32,44 @@ rpc_listen = "localhost:9100"
 
 def s3(access, secret):
     # A listener on 127.0.0.1 would not answer here.
-    return boto3.Session(access, secret, region_name="us-east-1").client("s3", endpoint_url="http://127.0.0.2:9000")
+    return client("s3", "http://127.0.0.2:9000", (access, secret, None))
 
 
-class Image(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.folder = folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+class Image:
+    """Built from the program, and unpacked."""
+
+    def __init__(self, ashlar, folder):
+        self.folder, self.root = folder, folder / "root"
         folder.chmod(0o755)
-        build = [Path(__file__).parents[1] / "build", "--fast", "--only", "image", "--out", folder]
-        archive = subprocess.check_output([*build, "--binary", os.path.abspath(os.environ["ASHLAR_BIN"])]).strip()
-        subprocess.check_call(["tar", "-C", folder, "-xf", archive])
+        built = run(ROOT / "packaging/build", "--fast", "--only", "image", "--out", folder, "--binary", ashlar)
+        run("tar", "-C", folder, "-xf", built.stdout.strip())
         (manifest,) = json.loads((folder / "manifest.json").read_text())
-        cls.config = json.loads((folder / manifest["Config"]).read_text())["config"]
-        cls.user = int(cls.config["User"].split(":")[0])
+        self.config = json.loads((folder / manifest["Config"]).read_text())["config"]
+        self.user = int(self.config["User"].split(":")[0])
         for mount_point in "proc", "dev", "etc/ashlar", "var/lib/ashlar":
-            (folder / "root" / mount_point).mkdir(parents=True)
-        subprocess.check_call(["tar", "--numeric-owner", "-C", folder / "root", "-xf", folder / manifest["Layers"][0]])
+            (self.root / mount_point).mkdir(parents=True)
+        run("tar", "--numeric-owner", "-C", self.root, "-xf", folder / manifest["Layers"][0])
 
-    def setUp(self):
-        self.etc = Path(tempfile.mkdtemp(dir=self.folder))
+
+class Container:
+    """The image with a volume, and a folder that is mounted at /etc/ashlar."""
+
+    def __init__(self, image, resources):
+        self.image, self.config, self.resources = image, image.config, resources
+        self.etc = Path(tempfile.mkdtemp(dir=image.folder))
         self.etc.chmod(0o755)
         # As an engine creates a volume: from the image's directory, with its owner.
         self.volume = Path(f"{self.etc}-volume")
-        subprocess.check_call(["cp", "-a", self.folder / "root/var/lib/ashlar", self.volume])
+        run("cp", "-a", image.root / "var/lib/ashlar", self.volume)
 
     def start(self, command=None, **variables):
-        mounts = ["--ro-bind", self.folder / "root", "/", "--bind", self.volume, *self.config["Volumes"]]
+        mounts = ["--ro-bind", self.image.root, "/", "--bind", self.volume, *self.config["Volumes"]]
         mounts += ["--ro-bind", self.etc, "/etc/ashlar", "--proc", "/proc", "--dev", "/dev"]
         command = command or self.config["Entrypoint"] + self.config["Cmd"]
         process = subprocess.Popen(
-            ["bwrap", "--unshare-pid", "--as-pid-1", "--die-with-parent", "--chdir", "/", *mounts, *command],
-            user=self.user,
-            group=self.user,
+            [tool("bwrap"), "--unshare-pid", "--as-pid-1", "--die-with-parent", "--chdir", "/", *mounts, *command],
+            user=self.image.user,
+            group=self.image.user,
             extra_groups=[],
             env=variables,
             stdin=subprocess.DEVNULL,
@@ -69,13 +77,11 @@ class Image(unittest.TestCase):
             stderr=subprocess.STDOUT,
             text=True,
         )
-        self.addCleanup(process.kill)
+        self.resources.callback(process.kill)
         return process
 
-    def finish(self, process, code=0):
-        output = process.communicate(timeout=30)[0]
-        self.assertEqual(process.returncode, code, output)
-        return output
+    def cli(self, command):
+        return finish(self.start(["/usr/bin/ashlar", *command.split()]))
 
     def is_healthy(self):
         check = self.start(self.config["Healthcheck"]["Test"][1:])
@@ -85,79 +91,98 @@ class Image(unittest.TestCase):
     @contextlib.contextmanager
     def running(self, **variables):
         """Leaves the container's output in `self.log`."""
-        self.assertFalse(self.is_healthy())
-        process, deadline = self.start(**variables), time.monotonic() + 60
-        while not self.is_healthy():
-            self.assertIsNone(process.poll(), process.poll() is not None and process.stdout.read())
-            self.assertLess(time.monotonic(), deadline)
+        assert not self.is_healthy()
+        process = self.start(**variables)
+        until("a healthy container", lambda: process.poll() is not None or self.is_healthy(), 60)
+        assert process.poll() is None, process.stdout.read()
         yield
         first = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
         os.kill(first, signal.Signals[self.config["StopSignal"]])
-        self.log = self.finish(process)
-
-    def test_the_environment_sets_and_replaces_the_keys(self):
-        body = os.urandom(1 << 20)
-        with self.running(**KEYS, ASHLAR_BUCKET="demo"):
-            s3(*KEYS.values()).put_object(Bucket="demo", Key="key", Body=body, ServerSideEncryption="AES256")
-            # The next start must accept that its bucket now has another owner.
-            for command in "user create ann", "bucket set-owner demo ann", "policy attach readwrite --user root":
-                self.finish(self.start(["/usr/bin/ashlar", *command.split()]))
-        self.assertNotIn("first-secret", self.log)
-        self.assertIn("warning: other machines can reach", self.log)
-        (self.etc / "secret").write_text("second-secret\r\n")
-        with self.running(
-            ASHLAR_ACCESS_KEY="second", ASHLAR_SECRET_KEY_FILE="/etc/ashlar/secret", ASHLAR_BUCKET="demo"
-        ):
-            self.assertEqual(s3("second", "second-secret").get_object(Bucket="demo", Key="key")["Body"].read(), body)
-            self.assertRaisesRegex(ClientError, "InvalidAccessKeyId", s3(*KEYS.values()).list_buckets)
-
-    def test_without_variables_it_prints_its_keys_once(self):
-        with self.running():
-            pass
-        keys = [line.split()[2] for line in self.log.splitlines() if line.startswith(("access key", "secret key"))]
-        with self.running():
-            self.assertEqual(s3(*keys).list_buckets()["Buckets"], [])
-        self.assertNotIn(keys[1], self.log)
-
-    def test_the_capacity_is_the_free_space_also_after_a_restart(self):
-        subprocess.check_call(["mount", "-t", "tmpfs", "-o", "size=1G", "volume", self.volume])
-        self.addCleanup(subprocess.check_call, ["umount", "--lazy", self.volume])
-        subprocess.check_call(["fallocate", "--length", "256M", self.volume / "other"])
-        for _ in range(2):
-            with self.running(**KEYS, ASHLAR_BUCKET="demo"):
-                s3(*KEYS.values()).put_object(Bucket="demo", Key="key", Body=bytes(64 << 20))
-                status = json.loads(self.finish(self.start(["/usr/bin/ashlar", "status", "--json"])))
-                self.assertIn(status["capacity_bytes"] >> 20, range(700, 769))
-
-    def test_a_mounted_configuration_runs_its_node(self):
-        (self.etc / "node.toml").write_text(NODE)
-        with self.running():
-            self.finish(self.start(["/usr/bin/ashlar", "cluster", "init"]))
-            self.finish(self.start(["/usr/bin/ashlar", "cluster", "bootstrap", "--groups", "1"]))
-            add = "drive add /var/lib/ashlar/second --same-device --capacity 500PiB"
-            self.finish(self.start(["/usr/bin/ashlar", *add.split()]))
-            status = json.loads(self.finish(self.start(["/usr/bin/ashlar", "status", "--json"])))
-            self.assertLessEqual(status["drives"][1]["capacity_bytes"], shutil.disk_usage(self.volume).total)
-        (self.etc / "node.toml").unlink()
-        self.assertIn("mount its configuration", self.finish(self.start(), 1))
-
-    def test_mistakes_are_named_before_anything_is_created(self):
-        for name, value in ("ASHLAR_ACCESS_KEY", "alone"), ("ASHLAR_BUCKET", "A b"), ("ASHLAR_SECRET_KEY_FILE", "/no"):
-            self.assertIn(name, self.finish(self.start(**{name: value}), 1))
-        self.assertEqual(list(self.volume.iterdir()), [])
+        self.log = finish(process)
 
 
-def main():
-    if os.environ.pop("ASHLAR_TEST_INSIDE", None):
-        subprocess.check_call(["ip", "link", "set", "lo", "up"])
-        unittest.main()
-    unshare = ["unshare", "--net", "--mount"]
-    probe = ["setpriv", "--reuid=65532", "bwrap", "--unshare-pid", "--ro-bind", "/", "/", "--proc", "/proc", "true"]
-    if not shutil.which("bwrap") or subprocess.call([*unshare, *probe]) != 0:
-        print("SKIP container image: needs root, bubblewrap and user namespaces")
-        return
-    os.execvpe("unshare", [*unshare, sys.executable, "-B", *sys.argv], os.environ | {"ASHLAR_TEST_INSIDE": "1"})
+def finish(process, code=0):
+    output = process.communicate(timeout=30)[0]
+    assert process.returncode == code, output
+    return output
 
 
-if __name__ == "__main__":
-    main()
+@pytest.fixture(scope="module")
+def image(ashlar):
+    probe = [tool("bwrap", root=True), "--unshare-pid", "--ro-bind", "/", "/", "--proc", "/proc", "true"]
+    done = run(tool("unshare"), "--net", "--mount", tool("setpriv"), "--reuid=65532", *probe, check=False)
+    if done.returncode != 0:
+        unavailable(f"bubblewrap needs user namespaces: {done.stderr.strip()}")
+    with tempfile.TemporaryDirectory(prefix="ashlar-image-") as folder:
+        yield Image(ashlar, Path(folder))
+
+
+@pytest.fixture
+def own_network():
+    """Moves this thread and its children to a new network namespace: the image listens on fixed ports."""
+    libc, ip = ctypes.CDLL(None, use_errno=True), tool("ip", root=True)
+    with open("/proc/thread-self/ns/net") as previous:
+        assert libc.unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+        try:
+            run(ip, "link", "set", "lo", "up")
+            yield
+        finally:
+            assert libc.setns(previous.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+
+
+@pytest.fixture
+def container(image, own_network, resources):
+    return Container(image, resources)
+
+
+def test_the_environment_sets_and_replaces_the_keys(container):
+    body = os.urandom(1 << 20)
+    with container.running(**KEYS, ASHLAR_BUCKET="demo"):
+        s3(*KEYS.values()).put_object(Bucket="demo", Key="key", Body=body, ServerSideEncryption="AES256")
+        # The next start must accept that its bucket now has another owner.
+        for command in "user create ann", "bucket set-owner demo ann", "policy attach readwrite --user root":
+            container.cli(command)
+    assert "first-secret" not in container.log
+    assert "warning: other machines can reach" in container.log
+    (container.etc / "secret").write_text("second-secret\r\n")
+    second = {"ASHLAR_ACCESS_KEY": "second", "ASHLAR_SECRET_KEY_FILE": "/etc/ashlar/secret"}
+    with container.running(**second, ASHLAR_BUCKET="demo"):
+        assert s3("second", "second-secret").get_object(Bucket="demo", Key="key")["Body"].read() == body
+        assert error(s3(*KEYS.values()).list_buckets) == "InvalidAccessKeyId"
+
+
+def test_without_variables_it_prints_its_keys_once(container):
+    with container.running():
+        pass
+    keys = [line.split()[2] for line in container.log.splitlines() if line.startswith(("access key", "secret key"))]
+    with container.running():
+        assert s3(*keys).list_buckets()["Buckets"] == []
+    assert keys[1] not in container.log
+
+
+def test_the_capacity_is_the_free_space_also_after_a_restart(container, resources):
+    run("mount", "-t", "tmpfs", "-o", "size=1G", "volume", container.volume)
+    resources.callback(run, "umount", "--lazy", container.volume)
+    run("fallocate", "--length", "256M", container.volume / "other")
+    for _ in range(2):
+        with container.running(**KEYS, ASHLAR_BUCKET="demo"):
+            s3(*KEYS.values()).put_object(Bucket="demo", Key="key", Body=bytes(64 << 20))
+            assert 700 <= json.loads(container.cli("status --json"))["capacity_bytes"] >> 20 <= 768
+
+
+def test_a_mounted_configuration_runs_its_node(container):
+    (container.etc / "node.toml").write_text(NODE)
+    with container.running():
+        container.cli("cluster init")
+        container.cli("cluster bootstrap --groups 1")
+        container.cli("drive add /var/lib/ashlar/second --same-device --capacity 500PiB")
+        status = json.loads(container.cli("status --json"))
+        assert status["drives"][1]["capacity_bytes"] <= shutil.disk_usage(container.volume).total
+    (container.etc / "node.toml").unlink()
+    assert "mount its configuration" in finish(container.start(), 1)
+
+
+def test_mistakes_are_named_before_anything_is_created(container):
+    for name, value in ("ASHLAR_ACCESS_KEY", "alone"), ("ASHLAR_BUCKET", "A b"), ("ASHLAR_SECRET_KEY_FILE", "/no"):
+        assert name in finish(container.start(**{name: value}), 1)
+    assert list(container.volume.iterdir()) == []

@@ -1,0 +1,1 @@
+"""The Ansible role and its playbooks."""
