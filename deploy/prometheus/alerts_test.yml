@@ -1,5 +1,5 @@
 # Each alert fires for the series that is bad enough, and for no other: a sound one, or one just below, stands beside it.
-# Run by deploy/check, or by `promtool test rules`.
+# Run by cluster-tests/python/monitoring, or by `promtool test rules`.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 

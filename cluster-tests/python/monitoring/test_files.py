@@ -1,108 +1,61 @@
-#!/usr/bin/env python3
-"""Checks what operators see of a cluster: alerts, their runbooks and tests, and boards.
+"""Alerts, their runbooks and tests, and dashboards, without a running store."""
 
-  deploy/check            the files alone: a second
-  deploy/check --live     a store and a Prometheus as well: every query has to find something, and a broken drive its alert
-
-ASHLAR_BIN names the binary for --live; else it is that of the last debug build. Needs `promtool` and `prometheus`, both of
-Debian's package prometheus; without them it says SKIP.
-"""
-
-from __future__ import annotations
-
-import argparse
+import itertools
 import json
-import os
 import re
-import shutil
-import subprocess
-import sys
-from collections.abc import Iterator
-from pathlib import Path
 
-sys.dont_write_bytecode = True
-import live
-from live import Failed, Query
+import pytest
 
-HERE = Path(__file__).resolve().parent
-RUNBOOKS = HERE.parent / "docs/operations/alerts.md"
-ALERTS = HERE / "prometheus/alerts.yml"
+from harness import ROOT
+from harness.processes import run
+from harness.tools import tool
+from monitoring import BOARDS, PROMETHEUS
+
 # Later releases of Grafana raise it by themselves.
 SCHEMA_VERSION = 39
 GRID_WIDTH = 24
 
 
-def check_rules() -> None:
-    """What promtool says of the rules, their tests and the example configuration."""
-    for words in (["check", "config", "prometheus.yml"], ["test", "rules", "alerts_test.yml"]):
-        done = subprocess.run(["promtool", *words], cwd=ALERTS.parent, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise Failed(f"promtool {' '.join(words)}:\n{done.stdout}{done.stderr}")
+@pytest.fixture(params=BOARDS, ids=lambda path: path.name)
+def board(request):
+    return json.loads(request.param.read_text())
 
 
-def check_runbooks() -> None:
-    """Each alert points to a section of its own name, and each section is of an alert."""
-    alerts = re.findall(r"- alert: (\w+)", ALERTS.read_text())
-    links = re.findall(r"runbook_url: docs/operations/alerts\.md#(\S+)", ALERTS.read_text())
-    if links != [alert.lower() for alert in alerts]:
-        raise Failed(f"alerts and their runbook_url differ: {alerts}, {links}")
-    sections = re.findall(r"^## (Ashlar\w+)$", RUNBOOKS.read_text(), re.MULTILINE)
-    if sections != alerts:
-        raise Failed(f"{RUNBOOKS.name} has the sections {sections}, {ALERTS.name} the alerts {alerts}")
+def test_the_example_configuration_is_valid():
+    run(tool("promtool"), "check", "config", "prometheus.yml", cwd=PROMETHEUS)
 
 
-def board_queries(path: Path) -> Iterator[Query]:
-    """The queries of a board whose panels can be told apart, stand beside each other and have units."""
-    board = json.loads(path.read_text())
-    if board["schemaVersion"] != SCHEMA_VERSION:
-        raise Failed(f"{path.name} has schema version {board['schemaVersion']}, not {SCHEMA_VERSION}")
-    ids: set[int] = set()
-    taken: dict[tuple[int, int], str] = {}
+def test_the_alerts_pass_their_unit_tests():
+    run(tool("promtool"), "test", "rules", "alerts_test.yml", cwd=PROMETHEUS)
+
+
+def test_each_alert_links_to_a_runbook_of_its_name():
+    rules = (PROMETHEUS / "alerts.yml").read_text()
+    alerts = re.findall(r"- alert: (\w+)", rules)
+    assert re.findall(r"runbook_url: docs/operations/alerts\.md#(\S+)", rules) == [alert.lower() for alert in alerts]
+    runbooks = (ROOT / "docs/operations/alerts.md").read_text()
+    assert re.findall(r"^## (Ashlar\w+)$", runbooks, re.MULTILINE) == alerts
+
+
+def test_the_schema_version(board):
+    assert board["schemaVersion"] == SCHEMA_VERSION
+
+
+def test_panels_have_distinct_ids(board):
+    ids = sorted(panel["id"] for panel in board["panels"])
+    assert ids == sorted(set(ids))
+
+
+def test_panels_fit_and_do_not_overlap(board):
+    taken = {}
     for panel in board["panels"]:
-        title, place = panel["title"], panel["gridPos"]
-        if panel["id"] in ids:
-            raise Failed(f"{path.name}: `{title}` has the id {panel['id']} of another panel")
-        ids.add(panel["id"])
-        for x in range(place["x"], place["x"] + place["w"]):
-            for y in range(place["y"], place["y"] + place["h"]):
-                if x >= GRID_WIDTH or (x, y) in taken:
-                    raise Failed(f"{path.name}: `{title}` overlaps `{taken.get((x, y), 'the edge')}`")
-                taken[x, y] = title
-        if panel["type"] == "row":
-            continue
-        if not panel["fieldConfig"]["defaults"].get("unit"):
-            raise Failed(f"{path.name}: `{title}` has no unit")
-        for target in panel["targets"]:
-            labels = set(re.findall(r"{{(\w+)}}", target["legendFormat"]))
-            yield Query(f"{path.name}: {title}", target["expr"], labels)
+        title, (x, y, width, height) = panel["title"], (panel["gridPos"][name] for name in "xywh")
+        assert x + width <= GRID_WIDTH, title
+        for cell in itertools.product(range(x, x + width), range(y, y + height)):
+            assert cell not in taken, f"{title} overlaps {taken[cell]}"
+            taken[cell] = title
 
 
-def binary() -> Path:
-    built = HERE.parent / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/ashlar"
-    path = Path(os.environ.get("ASHLAR_BIN", built)).resolve()
-    if not path.is_file():
-        raise Failed(f"there is no {path}: run `cargo build -p ashlar`, or name a binary by ASHLAR_BIN")
-    return path
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--live", action="store_true", help="run every query against a store, and break a drive of it")
-    options = parser.parse_args()
-    try:
-        check_runbooks()
-        queries = [query for path in sorted(HERE.glob("grafana/*.json")) for query in board_queries(path)]
-        if missing := [tool for tool in ("promtool", "prometheus") if not shutil.which(tool)]:
-            print(f"SKIP deploy/check: {' and '.join(missing)} cannot be found", file=sys.stderr)
-            return 0
-        check_rules()
-        if options.live:
-            live.run(binary(), ALERTS.parent, queries)
-    except Failed as failed:
-        print(f"deploy/check: {failed}", file=sys.stderr)
-        return 1
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def test_panels_have_units(board):
+    panels = [panel for panel in board["panels"] if panel["type"] != "row"]
+    assert [panel["title"] for panel in panels if not panel["fieldConfig"]["defaults"].get("unit")] == []
