@@ -21,10 +21,21 @@ SPARE_NODES = 2
 class Cluster(bench.Cluster):
     """The benchmarks' cluster, in a temporary folder and on free ports. `with` forms it, and stops and deletes it.
 
-    `settings` are lines of every node.toml. `encrypted` adds a key file.
+    `settings` are lines of every node.toml. `encrypted` adds a key file. `bootstrap` replaces the options of
+    `ashlar cluster bootstrap`.
     """
 
-    def __init__(self, ashlar, nodes=3, drives=2, capacity="1 GiB", settings=bench.Cluster.settings, encrypted=False):
+    def __init__(
+        self,
+        ashlar,
+        nodes=3,
+        drives=2,
+        capacity="1 GiB",
+        settings=bench.Cluster.settings,
+        encrypted=False,
+        bootstrap=None,
+    ):
+        self.bootstrap = bootstrap or self.bootstrap
         self._resources = contextlib.ExitStack()
         folder = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="ashlar-")))
         super().__init__(str(ashlar), folder, self.free_ports(3 * (nodes + SPARE_NODES)), drives)
@@ -80,6 +91,9 @@ class Cluster(bench.Cluster):
 
     def url(self, node=0):
         return self.nodes[node].url
+
+    def metrics_url(self, node=0):
+        return f"http://127.0.0.1:{self.nodes[node].port + 2}/metrics"
 
     def admin_socket(self, node=0):
         return self.nodes[node].folder / "data/admin.sock"
