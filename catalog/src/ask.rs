@@ -140,7 +140,6 @@ questions! {
     Ranges { query: crate::ranges::RangeQuery } => Ranges(crate::ranges::RangeAnswer);
     Fence { pg: PgId } => Fence(Option<Box<FenceRecord>>);
     Due { limit: u32 } => Due(Vec<query::DueRow>);
-    Outbox { after: u64, limit: u32 } => Outbox(Box<query::OutboxPage>);
     Ages { bucket: BucketId } => Ages(Option<query::AgesState>);
     Aged { bucket: BucketId, aged: Aging, limit: u32 } => Aged(query::AgedKeys);
     KeyVersions { bucket: BucketId, keys: Vec<ObjectKey>, before: Option<Sequence> }

@@ -24,10 +24,10 @@ pub use upkeep::{
 };
 
 use crate::{
-    event::{EventRecording, OutboxLimits},
     notify::NotifyCommand,
     ranges::{HomeCommand, ShareCommand},
     replication::ReplicationCommand,
+    retired::Retired,
     rights::{RightsChange, Secret},
 };
 use ashlar_placement::{ClusterMap, Labels, MapDifference};
@@ -477,17 +477,9 @@ pub enum PartitionCommand {
     /// Slots were moved: what is committed from here on under an older interval has its shards on the drives they were
     /// moved away from treated as missing, or is refused with `Retry`.
     FencePg(FencePg),
-    /// Whether what happens to the bucket's objects is put in the outbox.
-    SetEvents {
-        bucket: BucketId,
-        recording: EventRecording,
-    },
-    /// Of the group.
-    SetOutboxLimits(OutboxLimits),
-    /// A reader has passed on all events up to this one. Answers `Purged`.
-    TrimOutbox {
-        through: u64,
-    },
+    SetEvents(Retired),
+    SetOutboxLimits(Retired),
+    TrimOutbox(Retired),
     /// Changes what is said about a version. Answers `Changed`.
     ChangeVersion(Box<ChangeVersion>),
     /// Adds to the end of a key's only version. Refused with `Conflict` if that is not as the writer saw it.

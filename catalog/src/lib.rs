@@ -8,7 +8,6 @@ pub mod ask;
 pub mod command;
 pub mod encoding;
 pub mod error;
-pub mod event;
 pub mod import;
 pub mod notify;
 #[doc(hidden)]
@@ -16,6 +15,7 @@ pub mod planted;
 pub mod query;
 pub mod ranges;
 pub mod replication;
+pub mod retired;
 pub mod rights;
 pub mod state;
 pub mod tables;

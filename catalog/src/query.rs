@@ -14,6 +14,7 @@ use crate::{
     import::ImportQuery,
     ranges::RangeQuery,
     replication::ReplicationQuery,
+    retired::Retired,
     rights::RightsQuery,
 };
 use ashlar_types::{
@@ -120,11 +121,7 @@ pub enum Query {
     Due {
         limit: u32,
     },
-    /// Events after a number.
-    Outbox {
-        after: u64,
-        limit: u32,
-    },
+    Outbox(Retired),
     /// Group 0.
     User {
         id: String,
@@ -381,7 +378,6 @@ impl Query {
             | Self::AreOldCopies { .. }
             | Self::DriveChunks { .. }
             | Self::Due { .. }
-            | Self::Outbox { .. }
             | Self::Work
             | Self::Layouts
             | Self::LeftShards { .. }
@@ -391,6 +387,7 @@ impl Query {
             | Self::Transfers { .. }
             | Self::KeyVersions { .. }
             | Self::Repairs { .. } => true,
+            Self::Outbox(retired) => match *retired {},
         }
     }
 }

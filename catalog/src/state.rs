@@ -43,7 +43,6 @@ mod install;
 mod join;
 mod listing;
 mod notify;
-mod outbox;
 mod overlay;
 mod owners;
 mod pages;

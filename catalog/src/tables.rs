@@ -66,18 +66,13 @@ pub fn pg(pg: PgId) -> Vec<u8> {
     pg.0.to_be_bytes().to_vec()
 }
 
-/// `Outbox`: in the order in which events happened.
-pub fn outbox(number: u64) -> Vec<u8> {
-    number.to_be_bytes().to_vec()
-}
-
 /// `Outbox`: what the rows of a queue of event notifications begin with.
 pub fn queue(name: &str) -> Vec<u8> {
     [&[NOTIFICATIONS, EVENT_QUEUE], name.as_bytes(), &[0]].concat()
 }
 
 pub fn queued(name: &str, number: u64) -> Vec<u8> {
-    [queue(name), outbox(number)].concat()
+    [queue(name).as_slice(), &number.to_be_bytes()].concat()
 }
 
 /// `Outbox`: the notification rules of a bucket, or their document.
@@ -533,10 +528,6 @@ pub fn parse_held(row: &[u8]) -> Option<u128> {
     row.last_chunk::<16>().map(|number| u128::from_be_bytes(*number))
 }
 
-pub fn parse_outbox(row: &[u8]) -> Option<u64> {
-    row.try_into().ok().map(u64::from_be_bytes)
-}
-
 /// The name that ends a row of `Identities`.
 pub fn parse_identity(row: &[u8]) -> Option<&str> {
     std::str::from_utf8(row.get(1..)?).ok()
@@ -615,7 +606,6 @@ mod tests {
             }
             let at = Timestamp(sequence);
             prop_assert_eq!(parse_due_purged(&due_purged(at, bucket)), Some((at, bucket)));
-            prop_assert_eq!(parse_outbox(&outbox(sequence)), Some(sequence));
             let (aged, awaited) = (aged(bucket, at, &key, Sequence(number.into())), awaited(bucket, at, &key));
             prop_assert_eq!(parse_timed(&aged), Some((at, key.clone())));
             prop_assert_eq!(parse_timed(&awaited), Some((at, key.clone())));
@@ -635,7 +625,7 @@ mod tests {
         fn malformed_rows_are_refused_and_never_panic(row in vec(any::<u8>(), 0..40)) {
             let _ = (parse_object(&row), parse_upload(&row), parse_part_number(&row), parse_repair(&row));
             let _ = (parse_garbage(&row), parse_request_epoch(&row), parse_due_completed(&row));
-            let _ = (parse_due_purged(&row), parse_outbox(&row), parse_bucket(&row), parse_timed(&row));
+            let _ = (parse_due_purged(&row), parse_bucket(&row), parse_timed(&row));
             if let Some((pg, owner, chunk)) = parse_reverse(&row) {
                 prop_assert_eq!(&reverse(pg, owner, chunk), &row);
             }

@@ -371,9 +371,6 @@ fn shards_and_settings() -> Vec<(PartitionCommand, &'static str)> {
             "03010fac0201ac0200",
         ),
         (PartitionCommand::FencePg(fence), "030110090405010206"),
-        (PartitionCommand::SetEvents { bucket: BUCKET, recording: EventRecording::On }, "030111ac0201"),
-        (PartitionCommand::SetOutboxLimits(OutboxLimits { bytes: 300, age_ms: 2 }), "030112ac0202"),
-        (PartitionCommand::TrimOutbox { through: 300 }, "030113ac02"),
         (PartitionCommand::ChangeVersion(Box::new(change)), "030114ac02016b01 0001010101016101 62"),
     ]
 }
@@ -745,6 +742,10 @@ fn every_command_has_its_bytes() {
         }
     }
     assert!(differing.is_empty(), "{differing:#?}");
+    for retired in 17..=19 {
+        assert!(decode::<Command>(&[FORMAT_VERSION, 1, retired, 0]).is_err());
+        assert!(tags.insert((1, Some(retired))), "the number {retired} is reserved");
+    }
     // One of each: the tags have no gaps, and nothing comes after the last.
     for (kind, last) in [(0, 33), (1, 42)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();

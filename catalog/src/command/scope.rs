@@ -64,14 +64,11 @@ impl PartitionCommand {
             | Self::SetVersioning { bucket, .. }
             | Self::SetQuota { bucket, .. }
             | Self::ChangeQuota { bucket, .. }
-            | Self::SetEvents { bucket, .. }
             | Self::Notify(NotifyCommand::SetRules { bucket, .. }) => Scope::Bucket(*bucket),
             Self::CreateBucket { .. }
             | Self::QueueGarbage { .. }
             | Self::GarbageDone { .. }
             | Self::FencePg(_)
-            | Self::SetOutboxLimits(_)
-            | Self::TrimOutbox { .. }
             | Self::WalkReverse(_)
             | Self::HoldBlobs { .. }
             | Self::Age { .. }
@@ -84,6 +81,9 @@ impl PartitionCommand {
             | Self::Share { .. }
             | Self::ForAllRanges(_)
             | Self::PauseSlices { .. } => Scope::Group,
+            Self::SetEvents(retired) | Self::SetOutboxLimits(retired) | Self::TrimOutbox(retired) => {
+                match *retired {}
+            }
         }
     }
 }

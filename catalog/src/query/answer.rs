@@ -1,7 +1,7 @@
 //! The answers to queries.
 
 use crate::command::{GarbageId, Looked, Transfer, Walk};
-use crate::event::Event;
+use crate::retired::Retired;
 use crate::tables::record::{FenceRecord, VersionRecord};
 use crate::values::{AgingVersion, BucketRow, Counters, PgSize, RepairReason, ReversePosition};
 use ashlar_placement::ClusterMap;
@@ -40,7 +40,7 @@ pub enum Answer {
     Chunk(Option<Box<ChunkAnswer>>),
     Fence(Option<Box<FenceRecord>>),
     Due(Vec<DueRow>),
-    Outbox(Box<OutboxPage>),
+    Outbox(Retired),
     User(Option<User>),
     Policies(Vec<PolicyDocument>),
     BucketSettings(Option<Box<BucketSettings>>),
@@ -255,22 +255,6 @@ pub enum DueRow {
     CompletedUpload { epoch: WriteEpoch, bucket: BucketId, key: ObjectKey, upload: UploadId },
     /// The record of a deleted bucket, kept for a while.
     PurgedBucket { purged: Timestamp, bucket: BucketId },
-}
-
-/// Events `trimmed + 1 ..= last` are there. A reader that stands before `trimmed` has missed those between.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutboxPage {
-    pub events: Vec<OutboxRow>,
-    pub trimmed: u64,
-    pub last: u64,
-    /// Events ever dropped before a reader trimmed them.
-    pub lost: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutboxRow {
-    pub number: u64,
-    pub event: Event,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

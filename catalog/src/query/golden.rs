@@ -66,7 +66,6 @@ fn questions() -> Vec<(Query, &'static str)> {
         (Query::Chunk { bucket: BUCKET, key: key(), owner, chunk: CHUNK }, "0314ac02016b00080703"),
         (Query::Fence { pg: PgId(9) }, "031509"),
         (Query::Due { limit: 9 }, "031609"),
-        (Query::Outbox { after: 300, limit: 9 }, "0317ac0209"),
         (Query::User { id: "u".into() }, "03180175"),
         (Query::Policies, "0319"),
         (Query::BucketSettings { bucket: BUCKET }, "031aac02"),
@@ -265,10 +264,6 @@ fn answers() -> Vec<(Answer, &'static str)> {
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
         (Answer::Due(due), "0316020001ac02016b050601ac02ac02"),
-        (
-            Answer::Outbox(Box::new(OutboxPage { events: vec![], trimmed: 1, last: 300, lost: 3 })),
-            "03170001ac0203",
-        ),
     ]
 }
 
@@ -303,7 +298,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 #[test]
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
-    assert_eq!(tags, (0..=60).collect::<Vec<u8>>(), "one of each, in order");
+    let retired = 23;
+    assert_eq!(tags, (0..=60).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
     let beyond = decode::<Query>(&[FORMAT_VERSION, 61]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());

@@ -5,7 +5,7 @@ use super::{
     planted::{Plant, planted},
     slice::Cursor,
 };
-use crate::{event::EventRecording, import::Import, values::Counters};
+use crate::{import::Import, retired::EventRecording, values::Counters};
 use ashlar_types::{
     GroupId, Timestamp, Versioning, WriteEpoch,
     event::EventRule,

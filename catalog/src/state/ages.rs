@@ -23,7 +23,6 @@ use crate::{
         AgeStep, Done, Expired, Expiry, Looked, Refusal, SeenKey, Transfer, TransferKind, fingerprint,
     },
     encoding::{decode as decode_field, encode},
-    event::EventKind,
     query::{AgedKeys, Ages, AgesState, Aging, AgingVersion, KeyVersions},
     ranges::Holding,
     tables::{
@@ -377,8 +376,6 @@ impl Apply<'_> {
         }
         self.check_unlocked(found, Bypass::Nothing)?;
         self.drop_noncurrent(place, found)?;
-        let version_id = (place.versioning != Versioning::Unversioned).then_some(found.version_id);
-        self.record_event(place, EventKind::Deleted { version_id })?;
         self.notify_of(place, EventName::Delete, found)?;
         let delete_marker = found.is_delete_marker().then_some(found.version_id);
         Ok(Deleted { key: place.key.clone(), version_id: Some(found.version_id), delete_marker })

@@ -11,7 +11,6 @@ use super::{
 };
 use crate::{
     command::{AppendVersion, Done, Refusal, WrittenVersion},
-    event::{Creation, EventKind},
     tables::{
         self,
         record::{ManifestRecord, ObjectRecord, Stored, VersionBody},
@@ -94,9 +93,6 @@ impl Apply<'_> {
         self.put_age(&place, &record);
         place.counts.counters.bytes += append.size;
         self.put(Table::Current, tables::object(place.bucket, place.key), &record);
-        let etag = written.etag.clone();
-        let kind = EventKind::Created { by: Creation::Put, version_id: None, size, etag };
-        self.record_event(&place, kind)?;
         self.notify_of(&place, EventName::Put, &record)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))

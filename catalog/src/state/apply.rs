@@ -194,7 +194,6 @@ impl<'a> Apply<'a> {
         if let Command::AdvanceWriteEpoch { .. } = entry.command {
             self.recent.forget_before(WriteEpoch(self.group.write_epoch.0.saturating_sub(1)));
             self.forget_purged(limit)?;
-            self.cap_outbox(limit)?;
             self.forget_deleted(limit)?;
         }
         Ok(outcome)
@@ -350,9 +349,9 @@ impl<'a> Apply<'a> {
                 self.set_quota(*bucket, Quota { bytes, objects })
             }
             PartitionCommand::FencePg(fence) => self.fence_pg(fence),
-            PartitionCommand::SetEvents { bucket, recording } => self.set_events(*bucket, *recording),
-            PartitionCommand::SetOutboxLimits(limits) => self.set_outbox_limits(*limits),
-            PartitionCommand::TrimOutbox { through } => self.trim_outbox(*through),
+            PartitionCommand::SetEvents(retired)
+            | PartitionCommand::SetOutboxLimits(retired)
+            | PartitionCommand::TrimOutbox(retired) => match *retired {},
             PartitionCommand::ChangeVersion(change) => self.change_version(change),
             PartitionCommand::CrowdedWrite(write) => self.crowded_write(write),
             PartitionCommand::WalkReverse(step) => self.walk_reverse(step),

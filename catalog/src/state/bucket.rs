@@ -17,8 +17,8 @@ use super::{
 use crate::{
     command::{Done, Refusal},
     encoding::Extensions,
-    event::EventRecording,
     replication::ReplicationRefusal,
+    retired::EventRecording,
     tables::{
         self,
         record::{BucketRecord, PartRecord, PurgedRecord},

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     command::{CompleteUpload, Done, FEATURE_LEVEL_SETTINGS, Refusal},
-    event::Creation,
     planted::{Plant, planted},
     tables::{
         self,
@@ -25,6 +24,7 @@ use ashlar_kv::Table;
 use ashlar_types::{
     ChecksumAlgorithm, ChecksumKind, CompletedPart, ETag, ExtentSource, Manifest, ObjectChecksum, PartInfo,
     Seal, Sealer, ShardOwner, WriteCondition,
+    event::EventName,
     limits::{OBJECT_MAX_LEN, PART_MIN_LEN, PART_NUMBER_MAX, PUT_MAX_LEN},
 };
 use bytes::{Bytes, BytesMut};
@@ -117,7 +117,7 @@ impl Apply<'_> {
         let current = self.clear_slot(&place, current, &slot)?;
         let content = ManifestRecord { manifest, parts: infos, ..ManifestRecord::default() };
         self.put_content(&place, slot.sequence, &object, content, &inline.freeze())?;
-        let written = self.put_object(&mut place, current, &slot, object, Creation::CompleteUpload)?;
+        let written = self.put_object(&mut place, current, &slot, object, EventName::CompleteUpload)?;
         self.put_counters(*bucket, &place.counts);
         let completed = CompletedRecord { parts_digest, written };
         self.put(Table::Completed, row.clone(), &completed);

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
-    event::EventKind,
     planted::{Plant, planted},
     tables::record::VersionRecord,
 };
@@ -86,7 +85,6 @@ impl Apply<'_> {
                 if let Some(current) = current {
                     self.check_unlocked(&current, Bypass::Nothing)?;
                     self.drop_current(place, &current)?;
-                    self.record_event(place, EventKind::Deleted { version_id: None })?;
                     self.notify_of(place, EventName::Delete, &current)?;
                 }
             }
@@ -132,8 +130,6 @@ impl Apply<'_> {
         if is_current || !has_current {
             self.promote(place)?;
         }
-        let shown = (place.versioning != Versioning::Unversioned).then_some(version);
-        self.record_event(place, EventKind::Deleted { version_id: shown })?;
         self.notify_of(place, EventName::Delete, &found)?;
         Ok(deleted)
     }

@@ -1,4 +1,4 @@
-//! Rows for those who look after data rather than objects: rebuild, drain, sweep, explain, event readers.
+//! Rows for those who look after data rather than objects: rebuild, drain, sweep, explain.
 
 use super::{
     StateError, decode, for_each,
@@ -6,8 +6,7 @@ use super::{
     record, repair,
 };
 use crate::{
-    event::Event,
-    query::{ChunkAnswer, DueRow, FoundChunk, OutboxPage, OutboxRow, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, DueRow, FoundChunk, ReversePosition, ReverseRow},
     tables::{
         self,
         record::{BucketRecord, FenceRecord, RepairRecord, ReverseRecord},
@@ -83,18 +82,6 @@ impl Reader<'_> {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(sealed)
-    }
-
-    pub(super) fn outbox(&self, after: u64, limit: u32) -> Result<OutboxPage, StateError> {
-        let range = KeyRange {
-            from: tables::outbox(after.saturating_add(1)),
-            to: Some(vec![tables::replication::REPLICATION]),
-        };
-        let events = self.collect(Table::Outbox, &range, limit, |row, event: Event| {
-            Some(OutboxRow { number: tables::parse_outbox(row)?, event })
-        })?;
-        let outbox = self.group()?.outbox;
-        Ok(OutboxPage { events, trimmed: outbox.trimmed, last: outbox.last, lost: outbox.lost })
     }
 }
 

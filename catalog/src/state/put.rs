@@ -13,7 +13,6 @@ use super::{
 use crate::{
     command::{Done, PutVersion, Refusal, WrittenVersion},
     encoding::{Extensions, encode_row},
-    event::{Creation, EventKind, EventRecording},
     planted::{Plant, planted},
     query::Counters,
     tables::{
@@ -46,7 +45,6 @@ pub(super) struct KeyContext<'a> {
     /// For a split bucket, this group's part of it.
     pub(super) quota: Quota,
     pub(super) is_split: bool,
-    pub(super) events: EventRecording,
     /// A change may have an event notification.
     notifies: bool,
     /// A lifecycle rule makes the change.
@@ -85,7 +83,7 @@ impl Apply<'_> {
         record: &BucketRecord,
         key: &'k ObjectKey,
     ) -> Applied<KeyContext<'k>> {
-        let BucketRecord { versioning, events, .. } = *record;
+        let BucketRecord { versioning, .. } = *record;
         let keeps_ages = record.keeps_ages()?;
         let (counts, notifies) = (self.counters(bucket)?, self.notifies(record));
         Ok(KeyContext {
@@ -95,7 +93,6 @@ impl Apply<'_> {
             counts,
             quota: record.allowed()?,
             is_split: record.is_split(),
-            events,
             notifies,
             expires: false,
             keeps_ages,
@@ -165,7 +162,7 @@ impl Apply<'_> {
             ManifestRecord { manifest, ..ManifestRecord::default() },
             &inline,
         )?;
-        let written = self.put_object(&mut place, current, &slot, object, Creation::Put)?;
+        let written = self.put_object(&mut place, current, &slot, object, EventName::Put)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))
     }
@@ -177,7 +174,7 @@ impl Apply<'_> {
         current: Option<VersionRecord>,
         slot: &Slot,
         mut object: ObjectRecord,
-        by: Creation,
+        event: EventName,
     ) -> Applied<WrittenVersion> {
         object.metadata.lock = object.metadata.lock.committed(self.now());
         let (version_id, lineage) = (slot.version_id, object.metadata.lineage.take());
@@ -190,13 +187,7 @@ impl Apply<'_> {
         };
         let changed = lineage.map(|lineage| lineage.changed).unwrap_or_default();
         let record = self.insert(place, current, slot, VersionBody::Object(Box::new(object)), changed)?;
-        let WrittenVersion { version_id, size, etag, .. } = written.clone();
-        self.record_event(place, EventKind::Created { by, version_id, size, etag })?;
-        let name = match by {
-            Creation::Put => EventName::Put,
-            Creation::CompleteUpload => EventName::CompleteUpload,
-        };
-        self.notify_of(place, name, &record)?;
+        self.notify_of(place, event, &record)?;
         Ok(written)
     }
 
@@ -229,7 +220,6 @@ impl Apply<'_> {
     ) -> Applied<VersionId> {
         let body = VersionBody::DeleteMarker { owner: owner.to_owned() };
         let record = self.insert(place, current, slot, body, Changed::default())?;
-        self.record_event(place, EventKind::DeleteMarkerCreated { version_id: slot.version_id })?;
         self.notify_of(place, EventName::DeleteMarker, &record)?;
         Ok(slot.version_id)
     }

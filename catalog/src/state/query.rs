@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
             }
             Query::Fence { pg } => Answer::Fence(self.fence(*pg)?.map(Box::new)),
             Query::Due { limit } => Answer::Due(self.due(*limit)?),
-            Query::Outbox { after, limit } => Answer::Outbox(Box::new(self.outbox(*after, *limit)?)),
+            Query::Outbox(retired) => match *retired {},
             Query::Garbage { before, limit } => Answer::Garbage(self.garbage(*before, *limit)?),
             Query::Repairs { after, limit } => Answer::Repairs(
                 self.repairs_by_reason(*after, *limit)?.into_iter().map(|(_, row)| row).collect(),

@@ -21,7 +21,6 @@ mod map_changes;
 mod model;
 mod notify;
 mod objects;
-mod outbox;
 mod outcomes;
 mod owners;
 mod pages;

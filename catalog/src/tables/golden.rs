@@ -2,15 +2,15 @@
 
 use super::record::{
     AccessKeyRecord, BucketRecord, CompletedRecord, CounterRecord, DeletedUserRecord, FenceRecord,
-    GroupRecord, HoldRecord, ManifestRecord, ObjectRecord, OutboxState, PartRecord, PurgedRecord,
-    RepairRecord, ReverseRecord, SettingRecord, SettingsRecord, Stored, Superseded, TokenRecord, TokenUse,
-    UploadRecord, UserRecord, VersionBody, VersionRecord, WorkRecord,
+    GroupRecord, HoldRecord, ManifestRecord, ObjectRecord, PartRecord, PurgedRecord, RepairRecord,
+    ReverseRecord, SettingRecord, SettingsRecord, Stored, Superseded, TokenRecord, TokenUse, UploadRecord,
+    UserRecord, VersionBody, VersionRecord, WorkRecord,
 };
 use crate::{
     command::{Done, GarbageId, Outcome, Refusal, Walk, WrittenVersion},
     encoding::{Extensions, Row, decode_row, encode_row},
-    event::{Creation, Event, EventKind, EventRecording, OutboxLimits},
     query::{BucketPhase, BucketRow, Counters, RepairReason},
+    retired::{EventRecording, OutboxLimits, OutboxState},
 };
 use ashlar_types::{
     Acl, Blob, BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, Chunk, ChunkId,
@@ -85,7 +85,6 @@ fn keys() {
     key_is(&super::request(request), "0000000000000001 00000000000000000000000000000002 0000000000000003");
     key_is(&super::due_completed(WriteEpoch(4), b"row"), "01 0000000000000004 726f77");
     key_is(&super::due_purged(Timestamp(4), BUCKET), &format!("02 0000000000000004 {bucket}"));
-    key_is(&super::outbox(4), "0000000000000004");
     key_is(&super::directory_name(&BucketName::parse("abc").unwrap()), "00 616263");
     key_is(&super::directory_id(BUCKET), &format!("01 {bucket}"));
     key_is(&super::directory_settings(BUCKET), &format!("02 {bucket}"));
@@ -318,14 +317,6 @@ fn groups_and_buckets() {
         "0382020361626301 6f010003000001 0101ac02 00 01",
     );
     value_is(&PurgedRecord { purged: Timestamp(300) }, "03ac02");
-    let kind = EventKind::Created {
-        by: Creation::CompleteUpload,
-        version_id: Some(VersionId::Null),
-        size: 300,
-        etag: ETag::parse("e"),
-    };
-    let event = Event { bucket: BUCKET, key: key(), time: Timestamp(300), kind };
-    value_is(&event, "038202036b0079ac 0200010100ac020165");
     value_is(&Outcome::Ok(Done::WriteEpoch(WriteEpoch(2))), "03000902");
     value_is(&Outcome::Err(Refusal::NoSuchKey { delete_marker: None }), "03010800");
     value_is(

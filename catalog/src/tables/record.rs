@@ -3,13 +3,13 @@
 //!
 //! `Directory` holds a
 //! [`BucketRow`](crate::query::BucketRow) by name, a name by number and what was set for a bucket, `Identities` users, access
-//! keys and policies, `Map` the cluster map, `Null` and `Owners` a sequence, `Outbox` an [`Event`](crate::event::Event),
+//! keys and policies, `Map` the cluster map, `Null` and `Owners` a sequence,
 //! `Inline` bytes as they are, `Due` nothing.
 
 use crate::{
     command::{Command, FEATURE_LEVEL_FIRST, Outcome},
     encoding::{Extensions, Row, decode, encode, kept},
-    event::{EventRecording, OutboxLimits},
+    retired::{EventRecording, OutboxState},
     values::{Counters, RepairReason, Walk},
 };
 use ashlar_types::{
@@ -44,20 +44,6 @@ pub struct GroupRecord {
     pub revision: Revision,
     #[serde(skip)]
     pub kept: Extensions,
-}
-
-/// Which events are in `Outbox`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutboxState {
-    /// Number of the newest event; 0: there was none.
-    pub last: u64,
-    /// Those up to this one are gone.
-    pub trimmed: u64,
-    /// Of the rows that are there, keys included.
-    pub bytes: u64,
-    /// Dropped before they were trimmed.
-    pub lost: u64,
-    pub limits: OutboxLimits,
 }
 
 /// `Current` and `Versions`.

@@ -132,7 +132,6 @@ fn every_question_about_background_work_gets_its_own_answer() {
     assert_eq!(groups.partition(ask::Chunk { bucket, key: key("u"), owner, chunk }), None);
     assert_eq!(groups.partition(ask::Fence { pg }), None);
     assert!(groups.partition(ask::Due { limit }).is_empty());
-    assert_eq!(groups.partition(ask::Outbox { after: 0, limit }).lost, 0);
     assert!(groups.partition(ask::Ages { bucket }).is_some());
     let aged = Aging { awaited: false, from: Timestamp(0), until: end, after: None };
     assert_eq!(groups.partition(ask::Aged { bucket, aged, limit }).next, None);
