@@ -8,8 +8,8 @@ mod kept;
 pub use difference::MapDifference;
 
 use ashlar_types::{
-    ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Incarnation, Interval, MapEpoch, NodeId, PgId,
-    Profile, ProfileId, ReplicaId, StorageClass,
+    ClusterId, DriveId, DriveUuid, FEATURE_LEVEL_FIRST, FailureDomain, Feature, GroupId, Incarnation,
+    Interval, MapEpoch, MissingFeature, NodeId, PgId, Profile, ProfileId, ReplicaId, StorageClass,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -192,11 +192,20 @@ impl ClusterMap {
                 GroupId::SYSTEM,
                 Group { voters: vec![ReplicaId { node: id, incarnation: Incarnation(1) }], learners: vec![] },
             )]),
-            feature_level: 1,
+            feature_level: FEATURE_LEVEL_FIRST,
             read_grace_ms: READ_GRACE_MS,
             classes: Classes::default(),
             growth: Growth::default(),
         }
+    }
+
+    /// Whether all nodes understand the feature. A metadata group reaches the map's level a moment later.
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_enabled_at(self.feature_level)
+    }
+
+    pub fn require(&self, feature: Feature) -> Result<(), MissingFeature> {
+        feature.require(self.feature_level)
     }
 
     pub fn drive_node(&self, drive: DriveId) -> Option<(NodeId, &Node)> {

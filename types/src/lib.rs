@@ -11,6 +11,7 @@ pub mod condition;
 pub mod error;
 pub mod etag;
 pub mod event;
+mod feature;
 pub mod identity;
 pub mod ids;
 pub mod key;
@@ -38,6 +39,7 @@ pub use class::{Archived, RestoreTime, StorageClass};
 pub use condition::{EtagCondition, Existing, ReadCondition, WriteCondition};
 pub use error::{BodyError, ObjectError};
 pub use etag::{ETag, ETagPolicy, PieceTag};
+pub use feature::{FEATURE_LEVEL, FEATURE_LEVEL_FIRST, Feature, MissingFeature};
 pub use ids::{
     BlobId, BucketId, ChunkId, ClusterId, DriveId, DriveUuid, GroupId, Incarnation, Interval, MapEpoch,
     NodeId, PgId, ProfileId, ReplicaId, RequestId, Revision, Sequence, SessionId, ShardId, SlotIndex,
