@@ -33,9 +33,9 @@ use crate::{
 use ashlar_placement::{ClusterMap, Labels, MapDifference};
 use ashlar_types::{
     BlobId, BucketId, BucketName, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, Content, DriveId,
-    DriveUuid, ETag, ETagPolicy, GroupId, MapEpoch, MissingSlot, ObjectChecksum, ObjectKey, ObjectMetadata,
-    PieceTag, ProfileId, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp, UploadId,
-    VersionId, VersionUid, Versioning, WriteCondition, WriteEpoch,
+    DriveUuid, ETag, ETagPolicy, Feature, GroupId, MapEpoch, MissingSlot, ObjectChecksum, ObjectKey,
+    ObjectMetadata, PieceTag, ProfileId, ReplicaId, RequestId, ShardId, ShardOwner, StorageClass, Timestamp,
+    UploadId, VersionId, VersionUid, Versioning, WriteCondition, WriteEpoch,
     event::Cause,
     service::{BucketInfo, DeleteKey, ObjectChange, Quota, User},
 };
@@ -231,7 +231,7 @@ pub enum SystemCommand {
         expires: Timestamp,
     },
     /// Takes the name; the bucket can be used after `ActivateBucket`. Answers the bucket that has the name if it
-    /// belongs to the same owner. From [`FEATURE_LEVEL_OWNERS`] on refused with `NoSuchUser` where the owner is none.
+    /// belongs to the same owner. From [`Feature::BucketOwners`] on refused with `NoSuchUser` where the owner is none.
     ReserveBucket {
         name: BucketName,
         owner: String,
@@ -272,12 +272,12 @@ pub enum SystemCommand {
         name: String,
         document: Option<String>,
     },
-    /// Makes a user, or changes its names. What policies it has stays. From [`FEATURE_LEVEL_OWNERS`] on refused with
+    /// Makes a user, or changes its names. What policies it has stays. From [`Feature::BucketOwners`] on refused with
     /// `UserWasDeleted` where the id was a deleted user's.
     PutUser {
         user: User,
     },
-    /// With its access keys. From [`FEATURE_LEVEL_OWNERS`] on refused with `OwnsBucket` while the user has one, or one is
+    /// With its access keys. From [`Feature::BucketOwners`] on refused with `OwnsBucket` while the user has one, or one is
     /// being made for it.
     DeleteUser {
         id: String,
@@ -305,7 +305,7 @@ pub enum SystemCommand {
         value: Option<String>,
     },
     /// Creates a user with its first access key, or changes nothing. Refused with `UserExists`, `AccessKeyTaken`,
-    /// or `UserWasDeleted` unless `restore` is set. This and the following need [`FEATURE_LEVEL_GUARDS`].
+    /// or `UserWasDeleted` unless `restore` is set. This and the following need [`Feature::AtomicAdmin`].
     CreateUser {
         user: User,
         access_key: String,
@@ -377,7 +377,7 @@ pub enum SystemCommand {
         expected: String,
         config: String,
     },
-    /// `UpdateMap` without the unchanged entries. It needs [`FEATURE_LEVEL_GUARDS`] of the stored map, not of the group:
+    /// `UpdateMap` without the unchanged entries. It needs [`Feature::MapDifferences`] of the stored map, not of the group:
     /// the map has to stay changeable while the group's level lags.
     ChangeMap(Box<MapDifference>),
 }
@@ -385,7 +385,7 @@ pub enum SystemCommand {
 impl SystemCommand {
     /// Replaces `known` by `next`, in the smallest form that all nodes understand.
     pub fn replace_map(known: &ClusterMap, next: &ClusterMap) -> Self {
-        if known.feature_level >= FEATURE_LEVEL_GUARDS {
+        if known.has(Feature::MapDifferences) {
             Self::ChangeMap(Box::new(MapDifference::between(known, next)))
         } else {
             Self::UpdateMap { expected: known.epoch, map: Box::new(next.clone()) }
@@ -485,7 +485,7 @@ pub enum PartitionCommand {
     /// Adds to the end of a key's only version. Refused with `Conflict` if that is not as the writer saw it.
     AppendVersion(Box<AppendVersion>),
     /// A write some of whose shards stand crowded: does what the write does, and queues these slots to be moved.
-    /// Proposed once the cluster map has reached [`FEATURE_LEVEL_UPKEEP`], which all replicas understand then. A group
+    /// Proposed once the cluster map has reached [`Feature::Repair`], which all replicas understand then. A group
     /// that has not been raised yet does the write and leaves the rows out: the walk finds them.
     CrowdedWrite(Box<CrowdedWrite>),
     /// One step of the walk over what was written before crowded slots had rows.
@@ -499,7 +499,7 @@ pub enum PartitionCommand {
         blobs: Vec<BlobId>,
         for_ms: u64,
     },
-    /// `CreateUpload` that also says who asks for it. Proposed once the cluster map has reached [`FEATURE_LEVEL_OWNERS`],
+    /// `CreateUpload` that also says who asks for it. Proposed once the cluster map has reached [`Feature::UploadInitiators`],
     /// which all replicas understand then. A group that has not been raised yet creates the upload and leaves the name out.
     BeginUpload(Box<BeginUpload>),
     /// Many a `FillSlot`. Answers `Filled`.
@@ -536,7 +536,7 @@ pub enum PartitionCommand {
     KeepShards(Vec<(ShardId, DriveId)>),
     Notify(NotifyCommand),
     /// A command with the request that its events name. Proposed once the cluster map has reached
-    /// [`FEATURE_LEVEL_GUARDS`], which all replicas understand then.
+    /// [`Feature::Events`], which all replicas understand then.
     Caused {
         cause: Arc<Cause>,
         command: Box<Self>,

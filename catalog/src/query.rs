@@ -134,8 +134,7 @@ pub enum Query {
     },
     /// Partition group: what waits to be done, in numbers.
     Work,
-    /// Garbage rows not younger than `before`, oldest first, after one. To be asked from
-    /// [`FEATURE_LEVEL_UPKEEP`](crate::command::FEATURE_LEVEL_UPKEEP) of the cluster map on, like all below and `Work`.
+    /// Garbage rows not younger than `before`, oldest first, after one.
     GarbageAfter {
         before: Timestamp,
         after: Option<GarbageId>,
@@ -148,15 +147,13 @@ pub enum Query {
     },
     /// How far the walk over the reverse index has come.
     Walk,
-    /// Asks who began an upload. All replicas understand it once the cluster map has reached
-    /// [`FEATURE_LEVEL_OWNERS`](crate::command::FEATURE_LEVEL_OWNERS).
+    /// Asks who began an upload.
     Initiator {
         bucket: BucketId,
         key: ObjectKey,
         upload: UploadId,
     },
-    /// Group 0: settings that are not at their default. To be asked once the cluster map has reached
-    /// [`FEATURE_LEVEL_SETTINGS`](crate::command::FEATURE_LEVEL_SETTINGS), like all below.
+    /// Group 0: settings that are not at their default.
     Settings,
     /// Partition group: whether the versions of a bucket have rows by age.
     Ages {
@@ -183,8 +180,7 @@ pub enum Query {
     },
     /// The blobs that a transfer is about.
     Transferred(Transfer),
-    /// Partition group: the size of its garbage. To be asked once the cluster map has reached
-    /// [`FEATURE_LEVEL_GUARDS`](crate::command::FEATURE_LEVEL_GUARDS), like all below.
+    /// Partition group: the size of its garbage.
     GarbageSize,
     /// Partition group: where the good shards of the chunks with repair rows are.
     Layouts,

@@ -24,13 +24,13 @@ pub use standstill::Standstill;
 
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
-    command::{Command, Done, FEATURE_LEVEL_GUARDS, Outcome, PartitionCommand, Refusal, Scope},
+    command::{Command, Done, Outcome, PartitionCommand, Refusal, Scope},
     query::{Answer, Query},
     ranges::{Directory, RangeAnswer, RangeQuery},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Env, sync::ReadMostly};
-use ashlar_types::{BucketId, GroupId, RequestId};
+use ashlar_types::{BucketId, Feature, GroupId, RequestId};
 use async_trait::async_trait;
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -70,7 +70,7 @@ impl Router {
     }
 
     fn can_split(&self) -> bool {
-        self.direct.map().feature_level >= FEATURE_LEVEL_GUARDS
+        self.direct.map().has(Feature::SplitBuckets)
     }
 
     fn is_split(&self, bucket: BucketId) -> bool {

@@ -112,20 +112,20 @@ pub enum Refusal {
     },
     /// The state that the command relied on has changed.
     Conflict,
-    /// The first by name. From [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
+    /// The first by name. From [`Feature::BucketOwners`](ashlar_types::Feature::BucketOwners) on.
     OwnsBucket {
         bucket: BucketName,
     },
     /// Objects, grants and policies may still reference the id. From
-    /// [`FEATURE_LEVEL_OWNERS`](super::FEATURE_LEVEL_OWNERS) on.
+    /// [`Feature::BucketOwners`](ashlar_types::Feature::BucketOwners) on.
     UserWasDeleted,
     /// A retention or a legal hold protects the version. This and the following variants exist from
-    /// [`FEATURE_LEVEL_SETTINGS`](super::FEATURE_LEVEL_SETTINGS) on.
+    /// [`Feature::ObjectLock`](ashlar_types::Feature::ObjectLock) on.
     Locked,
     RetentionInPast,
     NotArchived,
     RestoreInProgress,
-    /// This and the following variants exist from [`FEATURE_LEVEL_GUARDS`](super::FEATURE_LEVEL_GUARDS) on.
+    /// This and the following variants exist from [`Feature::AtomicAdmin`](ashlar_types::Feature::AtomicAdmin) on.
     UserExists,
     NoSuchAccessKey,
     PolicyAttached,

@@ -10,13 +10,12 @@ use super::{
     overlay::Overlay,
 };
 use crate::{
-    command::{FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_SETTINGS},
     planted::{Plant, planted},
     tables::{self, record::CounterRecord},
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_placement::ClusterMap;
-use ashlar_types::{BucketId, GroupId, Sequence};
+use ashlar_types::{BucketId, Feature, GroupId, Sequence};
 
 /// A group that gives out a thousand numbers a second is there after 12 days.
 const JUMP: u64 = 1 << 30;
@@ -55,7 +54,7 @@ impl StateMachine {
             // The group reaches the level of its map a moment after the map, and a backup may lie in between.
             let level =
                 restart.map.as_ref().map_or(0, |map| map.feature_level).max(cached.group.feature_level);
-            for (name, value) in restart.settings.iter().filter(|_| level >= FEATURE_LEVEL_SETTINGS) {
+            for (name, value) in restart.settings.iter().filter(|_| Feature::Settings.is_enabled_at(level)) {
                 if let Err(Halt::Failed(error)) = apply.put_setting(name, Some(value)) {
                     return Err(error);
                 }
@@ -77,7 +76,7 @@ impl Apply<'_> {
             self.group.next_bucket += jump;
         }
         // Rows that only newer releases know come with their level.
-        if self.group.feature_level >= FEATURE_LEVEL_OWNERS {
+        if self.group.has(Feature::RecoveryMarks) {
             let last_node = map.and_then(|map| map.nodes.last_key_value()).map_or(0, |(id, _)| id.0);
             let last_drive = map.and_then(|map| map.drives.last_key_value()).map_or(0, |(id, _)| id.0);
             self.group.set_begun_anew(last_node + NODES, last_drive + DRIVES);

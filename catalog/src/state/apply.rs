@@ -9,10 +9,7 @@ use super::{
     record,
 };
 use crate::{
-    command::{
-        Command, Done, Entry, FEATURE_LEVEL, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_OWNERS,
-        FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal, SystemCommand,
-    },
+    command::{Command, Done, Entry, FEATURE_LEVEL, Outcome, PartitionCommand, Refusal, SystemCommand},
     encoding::{Row, encode_row},
     notify::Target,
     planted::{Plant, planted},
@@ -26,7 +23,7 @@ use ashlar_kv::{Batch, KeyRange, KvError, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::Arc;
 use ashlar_types::{
-    Blob, BucketId, Bypass, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause, service::Quota,
+    Blob, BucketId, Bypass, Feature, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause, service::Quota,
 };
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -220,11 +217,14 @@ impl<'a> Apply<'a> {
                 Err(StateError::FeatureLevel { level: *level }.into())
             }
             Command::SetFeatureLevel { level } => {
-                if (self.group.feature_level + 1..=*level).contains(&FEATURE_LEVEL_GUARDS) {
+                if !self.group.has(Feature::ChunkLayouts) && Feature::ChunkLayouts.is_enabled_at(*level) {
                     self.repeat_walk()?;
                 }
                 self.group.feature_level = self.group.feature_level.max(*level);
-                if *level >= FEATURE_LEVEL_UPKEEP && self.work.is_none() && self.id != GroupId::SYSTEM {
+                if Feature::WorkCounts.is_enabled_at(*level)
+                    && self.work.is_none()
+                    && self.id != GroupId::SYSTEM
+                {
                     self.begin_work()?;
                 }
                 Ok(Done::Nothing)
@@ -360,7 +360,7 @@ impl<'a> Apply<'a> {
     }
 
     fn remember(&mut self, request: RequestId, command: &Command, outcome: &Outcome) {
-        let row = if self.group.feature_level >= FEATURE_LEVEL_OWNERS {
+        let row = if self.group.has(Feature::RequestDigests) {
             encode_row(&OutcomeRecord::new(outcome.clone(), command))
         } else {
             encode_row(outcome)

@@ -12,7 +12,7 @@ use super::{
     quota::Growth,
 };
 use crate::{
-    command::{CompleteUpload, Done, FEATURE_LEVEL_SETTINGS, Refusal},
+    command::{CompleteUpload, Done, Refusal},
     planted::{Plant, planted},
     tables::{
         self,
@@ -22,8 +22,8 @@ use crate::{
 use ashlar_hashing::{combine_crc64nvme, multipart_etag};
 use ashlar_kv::Table;
 use ashlar_types::{
-    ChecksumAlgorithm, ChecksumKind, CompletedPart, ETag, ExtentSource, Manifest, ObjectChecksum, PartInfo,
-    Seal, Sealer, ShardOwner, WriteCondition,
+    ChecksumAlgorithm, ChecksumKind, CompletedPart, ETag, ExtentSource, Feature, Manifest, ObjectChecksum,
+    PartInfo, Seal, Sealer, ShardOwner, WriteCondition,
     event::EventName,
     limits::{OBJECT_MAX_LEN, PART_MIN_LEN, PART_NUMBER_MAX, PUT_MAX_LEN},
 };
@@ -64,7 +64,7 @@ impl Apply<'_> {
         let listed = listed(&complete.parts, &parts)?;
         let checksum = object_checksum(complete, &begun, &listed)?;
         // As S3: a client that names no sums has not seen whether its parts arrived whole.
-        if self.group.feature_level >= FEATURE_LEVEL_SETTINGS
+        if self.group.has(Feature::StrictComplete)
             && checksum.as_ref().is_some_and(|checksum| checksum.kind == ChecksumKind::Composite)
             && complete.parts.iter().any(|part| part.checksum.is_none())
         {

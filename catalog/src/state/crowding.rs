@@ -11,17 +11,14 @@ use super::{
     work::COUNTED_AT_ONCE,
 };
 use crate::{
-    command::{
-        ContentWrite, CrowdedChunk, CrowdedWrite, Done, FEATURE_LEVEL_GUARDS, FillSlot, Walk, WalkReverse,
-        WrittenSlot,
-    },
+    command::{ContentWrite, CrowdedChunk, CrowdedWrite, Done, FillSlot, Walk, WalkReverse, WrittenSlot},
     encoding::Extensions,
     planted::{Plant, planted},
     query::RepairReason,
     tables::{self, record::RepairRecord},
 };
 use ashlar_kv::Table;
-use ashlar_types::{BucketId, Chunk, ChunkId, DriveId, ObjectKey, ShardOwner, SlotIndex};
+use ashlar_types::{BucketId, Chunk, ChunkId, DriveId, Feature, ObjectKey, ShardOwner, SlotIndex};
 
 /// A slot to be moved, and what its chunk is a part of.
 struct Crowded<'a> {
@@ -93,7 +90,7 @@ impl Apply<'_> {
     fn report_crowded(&mut self, found: &CrowdedChunk) -> Result<(), StateError> {
         let CrowdedChunk { bucket, key, owner, chunk: id, slots } = found;
         let Some(mut named) = named(&self.tables, *bucket, key, *owner, id.blob)? else { return Ok(()) };
-        if self.group.feature_level >= FEATURE_LEVEL_GUARDS
+        if self.group.has(Feature::PagedManifests)
             && let Some(whole) = named.unpaged()
         {
             self.put_manifest(whole.row.clone(), whole.record.clone())?;

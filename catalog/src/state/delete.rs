@@ -7,12 +7,12 @@ use super::{
     ranges::may_write,
 };
 use crate::{
-    command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
+    command::{Done, Refusal},
     planted::{Plant, planted},
     tables::record::VersionRecord,
 };
 use ashlar_types::{
-    BucketId, Bypass, ETag, Existing, VersionId, Versioning, WriteCondition,
+    BucketId, Bypass, ETag, Existing, Feature, VersionId, Versioning, WriteCondition,
     condition::ConditionOutcome,
     event::EventName,
     service::{DeleteKey, Deleted},
@@ -69,10 +69,7 @@ impl Apply<'_> {
         };
         let holds = condition_holds(condition, current.as_ref().or(marker.as_ref()))?;
         // Of two clients that delete one lock file, only one may succeed.
-        if current.is_none()
-            && condition.if_match.is_some()
-            && self.group.feature_level >= FEATURE_LEVEL_GUARDS
-        {
+        if current.is_none() && condition.if_match.is_some() && self.group.has(Feature::StrictConditions) {
             return Err(Refusal::NoSuchKey { delete_marker: marker.map(|marker| marker.version_id) }.into());
         }
         if !holds {

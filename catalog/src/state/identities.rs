@@ -1,7 +1,7 @@
 //! Group 0: users, their access keys, the policies that operators give them, and settings of the cluster.
 //!
 //! Invariants: an access key belongs to a user that is there; a user has only policies that are there; from
-//! [`FEATURE_LEVEL_OWNERS`] on a user that is deleted owns no bucket, and gets none, and its id is given again only by
+//! [`Feature::BucketOwners`] on a user that is deleted owns no bucket, and gets none, and its id is given again only by
 //! [`SystemCommand::RestoreUser`](crate::command::SystemCommand::RestoreUser).
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     query::Reader,
 };
 use crate::{
-    command::{Done, FEATURE_LEVEL_OWNERS, NAME_LEN_MAX, Refusal},
+    command::{Done, NAME_LEN_MAX, Refusal},
     encoding::Extensions,
     planted::{Plant, planted},
     query::UserRow,
@@ -22,7 +22,10 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, Table};
-use ashlar_types::service::{AccessKey, PolicyDocument, User};
+use ashlar_types::{
+    Feature,
+    service::{AccessKey, PolicyDocument, User},
+};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Refuses a name that is too long for the key of a row. Callers ask before they write anything, and no earlier
@@ -208,7 +211,7 @@ impl Apply<'_> {
 
     /// Older releases, which may apply the same entries below this level, ask nothing of owners.
     pub(super) fn owners_are_users(&self) -> bool {
-        self.group.feature_level >= FEATURE_LEVEL_OWNERS && !planted(Plant::OwnerOutsideApply)
+        self.group.has(Feature::BucketOwners) && !planted(Plant::OwnerOutsideApply)
     }
 
     pub(super) fn user(&self, id: &str) -> Applied<UserRecord> {

@@ -6,14 +6,13 @@
 
 use super::{StateError, apply::Apply, copies::Copies, decode, record};
 use crate::{
-    command::FEATURE_LEVEL_GUARDS,
     encoding::{encode, encode_row},
     query::Span,
     tables::{self, record::ManifestRecord},
 };
 use ashlar_kv::{KvRead, Table};
 use ashlar_types::{
-    BlobId, ManifestEntry,
+    BlobId, Feature, ManifestEntry,
     seal::{TAG_LEN, opened_len},
 };
 use serde::{Deserialize, Serialize};
@@ -240,7 +239,7 @@ impl Apply<'_> {
         version: Vec<u8>,
         mut record: ManifestRecord,
     ) -> Result<(), StateError> {
-        let is_paged = self.group.feature_level >= FEATURE_LEVEL_GUARDS && record.is_long();
+        let is_paged = self.group.has(Feature::PagedManifests) && record.is_long();
         let pages = if is_paged { record.split()? } else { Vec::new() };
         self.replace_pages(&version, &pages)?;
         self.put(Table::Manifest, version, &record);

@@ -12,7 +12,7 @@ use super::{
     identities::row_key,
 };
 use crate::{
-    command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
+    command::{Done, Refusal},
     encoding::{Extensions, decode, encode},
     rights::{
         GROUPS_MAX, KeyState, PolicyNames, Provider, RightsChange, RightsRefusal, SERVICE_ACCOUNTS_MAX,
@@ -25,7 +25,7 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, Table::Identities};
 use ashlar_types::{
-    BucketId, Timestamp,
+    BucketId, Feature, Timestamp,
     identity::built_in_policy,
     service::{PolicyDocument, User},
 };
@@ -202,7 +202,7 @@ impl Apply<'_> {
     }
 
     pub(super) fn has_rights(&self) -> bool {
-        self.group.feature_level >= FEATURE_LEVEL_GUARDS
+        self.group.has(Feature::Rights)
     }
 
     /// Refuses a policy that is neither stored nor built in.

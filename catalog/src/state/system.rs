@@ -2,12 +2,12 @@
 
 use super::apply::{Applied, Apply};
 use crate::{
-    command::{Done, FEATURE_LEVEL_GUARDS, Refusal},
+    command::{Done, Refusal},
     tables,
 };
 use ashlar_kv::Table;
 use ashlar_placement::{ClusterMap, Group, MapDifference};
-use ashlar_types::{GroupId, MapEpoch, ReplicaId, Revision};
+use ashlar_types::{Feature, GroupId, MapEpoch, ReplicaId, Revision};
 
 impl Apply<'_> {
     /// Again with the map of the same cluster, it answers the epoch of now.
@@ -24,7 +24,7 @@ impl Apply<'_> {
     }
 
     pub(super) fn change_map(&mut self, difference: &MapDifference) -> Applied {
-        let known = self.current_map()?.filter(|known| known.feature_level >= FEATURE_LEVEL_GUARDS);
+        let known = self.current_map()?.filter(|known| known.has(Feature::MapDifferences));
         let next = difference.apply(known.clone().ok_or(Refusal::NotUnderstood)?);
         self.replace_map(known, difference.base, next)
     }

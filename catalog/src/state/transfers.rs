@@ -20,7 +20,7 @@ use super::{
     record,
 };
 use crate::{
-    command::{Done, FEATURE_LEVEL_GUARDS, Refusal, Transfer, TransferBlob, TransferKind},
+    command::{Done, Refusal, Transfer, TransferBlob, TransferKind},
     query::Transferred,
     tables::{
         self,
@@ -29,7 +29,8 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
 use ashlar_types::{
-    Archived, BucketId, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp, event::EventName,
+    Archived, BucketId, Feature, ManifestEntry, ObjectKey, Sequence, StorageClass, Timestamp,
+    event::EventName,
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -121,7 +122,7 @@ impl Apply<'_> {
             {
                 self.keep_former(&mut copies, std::mem::replace(entry, new.clone()));
             }
-            TransferKind::Restripe if self.group.feature_level >= FEATURE_LEVEL_GUARDS => {
+            TransferKind::Restripe if self.group.has(Feature::Restripe) => {
                 self.queue_release(transfer);
                 self.keep_former(&mut copies, std::mem::replace(entry, new.clone()));
             }

@@ -6,10 +6,7 @@ use super::{
     quota::Growth,
 };
 use crate::{
-    command::{
-        BeginUpload, CreateUpload, Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_OWNERS, FEATURE_LEVEL_SETTINGS,
-        PutPart, Refusal,
-    },
+    command::{BeginUpload, CreateUpload, Done, PutPart, Refusal},
     encoding::Extensions,
     planted::{Plant, planted},
     tables::{
@@ -19,13 +16,13 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_types::{
-    BucketId, ExtentSource, ObjectKey, ShardOwner, UploadId,
+    BucketId, ExtentSource, Feature, ObjectKey, ShardOwner, UploadId,
     limits::{PART_NUMBER_MAX, PUT_MAX_LEN},
 };
 
 impl Apply<'_> {
     pub(super) fn begin_upload(&mut self, begin: &BeginUpload) -> Applied {
-        let is_kept = self.group.feature_level >= FEATURE_LEVEL_OWNERS;
+        let is_kept = self.group.has(Feature::UploadInitiators);
         self.create_upload(&begin.create, is_kept.then_some(&begin.initiator))
     }
 
@@ -51,10 +48,10 @@ impl Apply<'_> {
         if let Some(initiator) = initiator {
             record = record.begun_by(initiator);
         }
-        if self.group.feature_level >= FEATURE_LEVEL_SETTINGS {
+        if self.group.has(Feature::StrictComplete) {
             record = record.begun_over(object_sequence(current.as_ref()));
         }
-        if self.group.feature_level >= FEATURE_LEVEL_GUARDS && current.is_some() {
+        if self.group.has(Feature::StrictConditions) && current.is_some() {
             record = record.begun_over_object();
         }
         self.put(Table::Uploads, tables::upload(place.bucket, place.key, upload), &record);

@@ -17,7 +17,7 @@ use super::{
     decode, for_each, record,
 };
 use crate::{
-    command::{FEATURE_LEVEL_GUARDS, GarbageId, Walk},
+    command::{GarbageId, Walk},
     query::{RepairReason, Work},
     tables::{
         self,
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
-use ashlar_types::{Chunk, ChunkId, SlotIndex};
+use ashlar_types::{Chunk, ChunkId, Feature, SlotIndex};
 use std::ops::ControlFlow;
 
 /// Rows of each table counted when the level is raised (all, in a group that is new or small), and with each step of the
@@ -187,7 +187,7 @@ impl Apply<'_> {
         };
         let before = if counts { Slots::of_chunk(&self.tables, &row)? } else { Slots::default() };
         // The walk indexes a chunk even if its rows are not counted yet.
-        let is_indexed = self.group.feature_level >= FEATURE_LEVEL_GUARDS
+        let is_indexed = self.group.has(Feature::ChunkLayouts)
             && (counts || self.work.as_ref().is_some_and(|work| work.repairs_uncounted.is_some()));
         if is_indexed
             && let Some(RepairRecord { bad_drive: Some(drive), .. }) = self.record(Table::Repair, &row)?
@@ -213,7 +213,7 @@ impl Apply<'_> {
             work.garbage_rows += 1;
         }
         if let Some(work) = &mut self.work
-            && self.group.feature_level >= FEATURE_LEVEL_GUARDS
+            && self.group.has(Feature::GarbageSizes)
         {
             work.add_garbage_size(id, blobs);
         }

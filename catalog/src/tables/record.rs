@@ -14,7 +14,7 @@ use crate::{
 };
 use ashlar_types::{
     Blob, BucketId, Checksum, ChecksumAlgorithm, ChecksumKind, Content, DriveId, DriveUuid, ETag,
-    ExtentSource, GroupId, Interval, Manifest, ManifestEntry, NodeId, ObjectChecksum, ObjectKey,
+    ExtentSource, Feature, GroupId, Interval, Manifest, ManifestEntry, NodeId, ObjectChecksum, ObjectKey,
     ObjectMetadata, PartInfo, PgId, PieceTag, Revision, Sequence, ShardOwner, SlotIndex, Timestamp, UploadId,
     UploadInfo, VersionId, VersionInfo, VersionUid, Versioning, WriteCondition, WriteEpoch,
     lineage::Lineage,
@@ -551,6 +551,11 @@ impl GroupRecord {
             feature_level: FEATURE_LEVEL_FIRST,
             ..Self::default()
         }
+    }
+
+    /// Whether the group's own log has reached the feature's level, so that all replicas apply it alike.
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_enabled_at(self.feature_level)
     }
 
     /// The group lost its history and began anew from one replica: shards that nobody names may belong to what was lost.

@@ -2,14 +2,12 @@
 
 use super::fixture::{BUCKET, GROUP, Group, blob, completion, if_absent, key, of_blob};
 use crate::{
-    command::{
-        Command, Done, Entry, FEATURE_LEVEL_SETTINGS, FillSlot, PartitionCommand, PutVersion, Refusal,
-    },
+    command::{Command, Done, Entry, FillSlot, PartitionCommand, PutVersion, Refusal},
     query::{Answer, Query},
 };
 use ashlar_types::{
-    Blob, BlobId, ChunkId, DriveId, Interval, MissingSlot, PgId, RequestId, SessionId, ShardOwner, SlotIndex,
-    Timestamp, Versioning, WriteCondition, WriteEpoch, limits::PART_MIN_LEN,
+    Blob, BlobId, ChunkId, DriveId, Feature, Interval, MissingSlot, PgId, RequestId, SessionId, ShardOwner,
+    SlotIndex, Timestamp, Versioning, WriteCondition, WriteEpoch, limits::PART_MIN_LEN,
 };
 
 const ACKED: &[&[bool]] = &[&[true, true, true]];
@@ -105,7 +103,7 @@ fn collect_oldest(group: &mut Group) {
 #[test]
 fn the_size_of_garbage_is_known_once_the_rows_of_older_levels_are_gone() {
     let mut group = Group::new(Versioning::Unversioned);
-    group.run_any(Command::SetFeatureLevel { level: FEATURE_LEVEL_SETTINGS }).unwrap();
+    group.run_any(Command::SetFeatureLevel { level: Feature::Settings.level() }).unwrap();
     group.put_blob("a", &blob(1, 10_000_000, ACKED));
     group.put_blob("a", &blob(2, 20_000, ACKED));
     assert_eq!(garbage_size(&group), None, "level 4 writes the rows that its release wrote");

@@ -2,7 +2,7 @@
 
 use super::fixture::Group;
 use crate::{
-    command::{Command, Done, FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
+    command::{Command, Done, Refusal, SystemCommand},
     encoding::encode,
 };
 use ashlar_placement::{
@@ -10,8 +10,8 @@ use ashlar_placement::{
     begin_moves_within,
 };
 use ashlar_types::{
-    ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Interval, MapEpoch, NodeId, PgId, Profile,
-    ProfileId,
+    ClusterId, DriveId, DriveUuid, FailureDomain, Feature, GroupId, Interval, MapEpoch, NodeId, PgId,
+    Profile, ProfileId,
 };
 
 /// 8+4 on twelve drives a node, with 96 slots on each drive.
@@ -20,7 +20,7 @@ fn cluster(nodes: u32) -> ClusterMap {
         Node { rpc: "rpc".into(), s3: "s3".into(), labels: Labels::default(), state: NodeState::Member };
     let (mut map, profile, drives) =
         (ClusterMap::forming(ClusterId(5), node.clone()), ProfileId(1), nodes * 12);
-    map.feature_level = FEATURE_LEVEL_GUARDS;
+    map.feature_level = Feature::MapDifferences.level();
     map.nodes = (1..=nodes).map(|id| (NodeId(id), node.clone())).collect();
     for id in 1..=drives {
         let (uuid, node) = (DriveUuid(id.into()), NodeId(id % nodes + 1));
@@ -56,7 +56,7 @@ fn a_difference_applies_only_to_its_base_and_only_from_level_5() {
     assert_eq!(group.run_any(change.clone()), Err(Refusal::MapChanged { epoch: next.epoch }));
     assert_eq!(group.state.map().as_deref(), Some(&next));
 
-    let old = ClusterMap { feature_level: FEATURE_LEVEL_GUARDS - 1, ..known };
+    let old = ClusterMap { feature_level: Feature::MapDifferences.level() - 1, ..known };
     assert!(matches!(SystemCommand::replace_map(&old, &next), SystemCommand::UpdateMap { .. }));
     assert_eq!(formed(&old).run_any(change), Err(Refusal::NotUnderstood));
 }

@@ -3,7 +3,7 @@
 
 use super::fixture::{BUCKET, GROUP, bucket_info, etag, if_absent, inline, key, metadata};
 use crate::{
-    command::{Command, Entry, FEATURE_LEVEL_OWNERS, Outcome, PartitionCommand, PutVersion, Refusal},
+    command::{Command, Entry, Outcome, PartitionCommand, PutVersion, Refusal},
     encoding::decode_row,
     query::{Answer, Query},
     state::{FLOOR_DISTANCE, StateMachine},
@@ -12,8 +12,8 @@ use crate::{
 use ashlar_kv::{Direction, KeyRange, KvRead, MemKv, Table};
 use ashlar_runtime::sync::Arc;
 use ashlar_types::{
-    ListEntry, RequestId, SessionId, Timestamp, VersionQuery, VersionUid, Versioning, WriteCondition,
-    WriteEpoch, service::DeleteKey,
+    Feature, ListEntry, RequestId, SessionId, Timestamp, VersionQuery, VersionUid, Versioning,
+    WriteCondition, WriteEpoch, service::DeleteKey,
 };
 use proptest::{collection::vec, prelude::*};
 use std::ops::ControlFlow;
@@ -251,7 +251,9 @@ fn step() -> impl Strategy<Value = Step> {
 
 #[test]
 fn a_request_id_that_comes_with_another_command_is_refused() {
-    for (level, refused) in [(FEATURE_LEVEL_OWNERS - 1, false), (FEATURE_LEVEL_OWNERS, true)] {
+    for (level, refused) in
+        [(Feature::RequestDigests.level() - 1, false), (Feature::RequestDigests.level(), true)]
+    {
         let mut replica = Replica::new();
         let stamp = Timestamp(0);
         replica.apply(Entry { request: None, stamp, command: Command::SetFeatureLevel { level } }).unwrap();

@@ -3,10 +3,10 @@
 
 use super::fixture::Group;
 use crate::{
-    command::{Command, Done, FEATURE_LEVEL_OWNERS, Outcome, Refusal, SystemCommand},
+    command::{Command, Done, Outcome, Refusal, SystemCommand},
     query::{Answer, BucketPhase, BucketRow, Query},
 };
-use ashlar_types::{BucketId, BucketName, GroupId, service::User};
+use ashlar_types::{BucketId, BucketName, Feature, GroupId, service::User};
 use proptest::{collection::vec, prelude::*};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ fn raise(group: &mut Group, level: u32) {
 
 fn raised() -> Group {
     let mut group = Group::empty(GroupId::SYSTEM);
-    raise(&mut group, FEATURE_LEVEL_OWNERS);
+    raise(&mut group, Feature::BucketOwners.level());
     group
 }
 
@@ -98,11 +98,11 @@ fn the_id_of_a_deleted_user_is_given_again_only_on_purpose() {
 #[test]
 fn below_the_level_nothing_is_asked_of_owners() {
     let mut group = Group::empty(GroupId::SYSTEM);
-    raise(&mut group, FEATURE_LEVEL_OWNERS - 1);
+    raise(&mut group, Feature::BucketOwners.level() - 1);
     let bucket = reserve(&mut group, "first", "me").unwrap();
     make(&mut group, "me").unwrap();
     assert_eq!(delete(&mut group, "me"), Ok(Done::Nothing));
-    raise(&mut group, FEATURE_LEVEL_OWNERS);
+    raise(&mut group, Feature::BucketOwners.level());
     // Whoever gets the id has the bucket again, and keeps it.
     make(&mut group, "me").unwrap();
     assert_eq!(reserve(&mut group, "first", "me"), Ok(bucket));
@@ -183,7 +183,7 @@ impl Model {
                 }
             }
             Step::Raise => {
-                raise(group, FEATURE_LEVEL_OWNERS);
+                raise(group, Feature::BucketOwners.level());
                 self.raised = true;
             }
         }

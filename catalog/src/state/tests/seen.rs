@@ -3,12 +3,12 @@
 use super::fixture::{BUCKET, Group, inline, key};
 use crate::{
     command::{
-        AgeStep, ChangeVersion, Command, Done, Expired, FEATURE_LEVEL_SETTINGS, PartitionCommand, Refusal,
-        SeenKey, SeenVersion, fingerprint,
+        AgeStep, ChangeVersion, Command, Done, Expired, PartitionCommand, Refusal, SeenKey, SeenVersion,
+        fingerprint,
     },
     query::{Aging, AgingVersion, Answer, Query, VersionAnswer},
 };
-use ashlar_types::{Timestamp, Versioning, service::ObjectChange};
+use ashlar_types::{Feature, Timestamp, Versioning, service::ObjectChange};
 
 fn aging(versioning: Versioning) -> Group {
     let mut group = Group::new(versioning);
@@ -111,7 +111,7 @@ fn old_versions_stay_when_a_newer_one_that_was_counted_is_gone() {
 #[test]
 fn the_command_needs_feature_level_5() {
     let mut group = Group::new(Versioning::Unversioned);
-    group.run_any(Command::SetFeatureLevel { level: FEATURE_LEVEL_SETTINGS }).unwrap();
+    group.run_any(Command::SetFeatureLevel { level: Feature::Lifecycle.level() }).unwrap();
     group.put("k");
     let seen = look(&group);
     assert_eq!(group.run(command(&[(&seen[0], Expired::Latest)], &[])), Err(Refusal::NotUnderstood));

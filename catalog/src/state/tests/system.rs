@@ -2,17 +2,15 @@
 
 use super::fixture::{Group, dump};
 use crate::{
-    command::{
-        Command, Done, Entry, FEATURE_LEVEL_SETTINGS, JoinDrive, JoinNode, Outcome, Refusal, SystemCommand,
-    },
+    command::{Command, Done, Entry, JoinDrive, JoinNode, Outcome, Refusal, SystemCommand},
     query::{Answer, BucketPhase, Query, UserRow},
     state::{FLOOR_DISTANCE, Restart, StateError},
 };
 use ashlar_kv::Table;
 use ashlar_placement::{self as placement, ClusterMap, Labels, Node, NodeState};
 use ashlar_types::{
-    BucketId, BucketName, ClusterId, DriveId, DriveUuid, ETagPolicy, GroupId, Incarnation, MapEpoch, NodeId,
-    ReplicaId, RequestId, Revision, SessionId, Timestamp, WriteEpoch,
+    BucketId, BucketName, ClusterId, DriveId, DriveUuid, ETagPolicy, Feature, GroupId, Incarnation, MapEpoch,
+    NodeId, ReplicaId, RequestId, Revision, SessionId, Timestamp, WriteEpoch,
     service::{BucketInfo, User},
 };
 
@@ -495,9 +493,9 @@ fn buckets_are_found_by_id_and_listed_in_pages() {
 
 #[test]
 fn a_restore_writes_its_settings_if_the_map_has_the_level_before_the_group() {
-    for (feature_level, written) in [(FEATURE_LEVEL_SETTINGS - 1, 0), (FEATURE_LEVEL_SETTINGS, 1)] {
+    for (feature_level, written) in [(Feature::Settings.level() - 1, 0), (Feature::Settings.level(), 1)] {
         let group = formed();
-        assert!(group.state.group_state().feature_level < FEATURE_LEVEL_SETTINGS);
+        assert!(!Feature::Settings.is_enabled_at(group.state.group_state().feature_level));
         let (map, settings) =
             (Some(ClusterMap { feature_level, ..map() }), vec![("hold".into(), "1".into())]);
         group.state.begin_anew(b"", Restart { map, settings, ..Restart::default() }).unwrap();

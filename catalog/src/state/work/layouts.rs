@@ -8,7 +8,6 @@
 //! `Missing` row, and the counts equal a recount of those layouts.
 
 use crate::{
-    command::FEATURE_LEVEL_GUARDS,
     query::{Layouts, RepairReason},
     state::{StateError, apply::Apply, decode, for_each, query::Reader},
     tables::{
@@ -18,7 +17,7 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_placement::ChunkLayout;
-use ashlar_types::{Chunk, ChunkId, SlotIndex};
+use ashlar_types::{Chunk, ChunkId, Feature, SlotIndex};
 use std::ops::ControlFlow;
 
 /// A rebuild of four nodes of 24 drives has fewer.
@@ -27,7 +26,7 @@ const LAYOUTS_MAX: usize = 20_000;
 impl Apply<'_> {
     /// Brings the counts and the index by drive up to date after the rows or the slots of a chunk have changed.
     pub(in crate::state) fn count_layout(&mut self, id: ChunkId, chunk: &Chunk) -> Result<(), StateError> {
-        if self.group.feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.group.has(Feature::ChunkLayouts) {
             return Ok(());
         }
         let range = KeyRange::prefix(tables::repairs(&tables::repair(id, SlotIndex(0))));
@@ -80,7 +79,7 @@ impl Reader<'_> {
             })?;
         }
         let counted: u64 = layouts.iter().map(|(_, chunks)| chunks).sum();
-        let is_raised = self.group()?.feature_level >= FEATURE_LEVEL_GUARDS;
+        let is_raised = self.group()?.has(Feature::ChunkLayouts);
         Ok((is_raised && work.exact && counted == work.repair_chunks).then_some(layouts))
     }
 }

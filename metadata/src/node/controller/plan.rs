@@ -17,9 +17,8 @@
 
 use super::views::Views;
 use crate::raft::status::{Condition, GroupStatus};
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{ClusterMap, Group, NodeState, Phase, plan_voters, voter_count, voters_of};
-use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
+use ashlar_types::{Feature, GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -176,11 +175,7 @@ impl Planner<'_> {
     fn wanted(&self) -> Option<(usize, bool)> {
         let standard = self.map.profiles.get(&self.map.default_profile?)?.m();
         // Older builds go by STANDARD, and would undo each other's changes with newer ones.
-        let m = if self.map.feature_level >= FEATURE_LEVEL_GUARDS {
-            self.map.largest_parity()?
-        } else {
-            standard
-        };
+        let m = if self.map.has(Feature::VotersByParity) { self.map.largest_parity()? } else { standard };
         let (nodes, count) = (self.map.nodes_in_service().count(), voters_of(self.map, m));
         Some((count, nodes > count && (count == 1 || voter_count(m, nodes + 1) > count)))
     }

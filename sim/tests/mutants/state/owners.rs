@@ -1,11 +1,11 @@
 //! What is new with feature level 3: a bucket comes before or after the delete of its owner, and is never left without it.
 
 use ashlar_catalog::{
-    command::{Command, Entry, FEATURE_LEVEL_OWNERS, Outcome, SystemCommand},
+    command::{Command, Entry, Outcome, SystemCommand},
     state::StateMachine,
 };
 use ashlar_kv::MemKv;
-use ashlar_types::{BucketName, GroupId, Timestamp, service::User};
+use ashlar_types::{BucketName, Feature, GroupId, Timestamp, service::User};
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn are_there() -> Result<(), String> {
@@ -28,7 +28,7 @@ pub(super) fn are_there() -> Result<(), String> {
         let user = User { id: "me".to_owned(), display_name: String::new(), email: String::new() };
         run(Command::System(SystemCommand::RestoreUser { user })).unwrap();
     };
-    run(Command::SetFeatureLevel { level: FEATURE_LEVEL_OWNERS }).unwrap();
+    run(Command::SetFeatureLevel { level: Feature::BucketOwners.level() }).unwrap();
     make();
     delete().unwrap();
     if reserve("late").is_ok() {

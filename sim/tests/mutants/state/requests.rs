@@ -1,11 +1,12 @@
 //! Requests that are not what their ids say: of a machine whose image runs twice, or of a history that a group has lost.
 
 use super::group::Group;
-use ashlar_catalog::command::{Command, FEATURE_LEVEL_OWNERS};
+use ashlar_catalog::command::Command;
+use ashlar_types::Feature;
 
 pub(super) fn are_known_by_their_commands() -> Result<(), String> {
     let mut group = Group::with_buckets();
-    group.run(Command::SetFeatureLevel { level: FEATURE_LEVEL_OWNERS }).unwrap();
+    group.run(Command::SetFeatureLevel { level: Feature::RequestDigests.level() }).unwrap();
     let request = group.request();
     group.apply(Some(request), Command::DigestMark { mark: 1 }).unwrap();
     let other = group.apply(Some(request), Command::DigestMark { mark: 2 });

@@ -5,10 +5,10 @@ use super::{
     group::Group,
 };
 use ashlar_catalog::{
-    command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand},
+    command::{Command, PartitionCommand},
     query::{Answer, Query, RepairReason},
 };
-use ashlar_types::{BlobId, ChunkId, DriveId, Interval, ShardId, SlotIndex};
+use ashlar_types::{BlobId, ChunkId, DriveId, Feature, Interval, ShardId, SlotIndex};
 
 const CROWDED: SlotIndex = SlotIndex(1);
 
@@ -37,7 +37,7 @@ pub(super) fn is_there_from_its_level_on() -> Result<(), String> {
     if !early.is_empty() {
         return Err(format!("rows that older releases do not know, below their level: {early:?}"));
     }
-    group.run(Command::SetFeatureLevel { level: FEATURE_LEVEL_UPKEEP }).unwrap();
+    group.run(Command::SetFeatureLevel { level: Feature::Repair.level() }).unwrap();
     write(&mut group, 2);
     let rows = queued(&group);
     if rows != [(RepairReason::Crowded, 2, CROWDED)] {
