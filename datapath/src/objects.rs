@@ -7,11 +7,11 @@ use crate::{
 };
 use ashlar_catalog::{
     ask,
-    command::{ChangeVersion, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
+    command::{ChangeVersion, Done, PartitionCommand},
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    Bypass, ListPage, ListQuery, ObjectError, VersionId, VersionInfo, VersionPage, VersionQuery,
+    Bypass, Feature, ListPage, ListQuery, ObjectError, VersionId, VersionInfo, VersionPage, VersionQuery,
     service::{BucketInfo, ChangeObject, DeleteKey, Deleted, ObjectChange},
 };
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl ObjectStore {
         let request = core.begin(bucket.group).await?;
         let (bucket_id, owner, salt) = (bucket.id, owner.to_owned(), core.env.rng.u128());
         // Where nothing can be locked yet, there is nothing to bypass.
-        let command = if bypass == Bypass::Governance && core.map().feature_level >= FEATURE_LEVEL_SETTINGS {
+        let command = if bypass == Bypass::Governance && core.map().has(Feature::ObjectLock) {
             PartitionCommand::DeleteBypassing { bucket: bucket_id, keys, owner, salt }
         } else {
             PartitionCommand::DeleteVersions { bucket: bucket_id, keys, owner, salt }

@@ -19,7 +19,7 @@ use crate::{
 use ashlar_catalog::{
     Ask, MetadataApi,
     ask::{self, Question},
-    command::{Command, Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, PartitionCommand},
+    command::{Command, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
     ranges::{RangeAnswer, RangeQuery},
 };
 use ashlar_erasure::Geometry;
@@ -31,7 +31,8 @@ use ashlar_runtime::{
     sync::{ReadMostly, lock},
 };
 use ashlar_types::{
-    Archived, BucketId, DriveId, GroupId, ObjectError, ProfileId, RequestId, StorageClass, limits::INLINE_MAX,
+    Archived, BucketId, DriveId, Feature, GroupId, ObjectError, ProfileId, RequestId, StorageClass,
+    limits::INLINE_MAX,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -269,7 +270,7 @@ impl Core {
         group: GroupId,
         query: RangeQuery,
     ) -> Result<RangeAnswer, ObjectError> {
-        if self.map().feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.map().has(Feature::SplitBuckets) {
             return Ok(RangeAnswer::Absent);
         }
         self.ask(group, ask::Ranges { query }).await
@@ -286,12 +287,10 @@ impl Core {
 
     /// Adds the request that this task works for, which the command's events name.
     pub(crate) fn with_cause(&self, command: PartitionCommand) -> Command {
-        Command::Partition(
-            match current_cause().filter(|_| self.map().feature_level >= FEATURE_LEVEL_GUARDS) {
-                Some(cause) => PartitionCommand::Caused { cause, command: Box::new(command) },
-                None => command,
-            },
-        )
+        Command::Partition(match current_cause().filter(|_| self.map().has(Feature::Events)) {
+            Some(cause) => PartitionCommand::Caused { cause, command: Box::new(command) },
+            None => command,
+        })
     }
 
     /// Proposes a command that carries no blobs.

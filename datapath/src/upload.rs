@@ -9,12 +9,12 @@ use crate::{
 };
 use ashlar_catalog::{
     ask,
-    command::{self, BeginUpload, Done, FEATURE_LEVEL_OWNERS, PartitionCommand, PutPart},
+    command::{self, BeginUpload, Done, PartitionCommand, PutPart},
 };
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    ChecksumAlgorithm, CustomerKey, ObjectError, ObjectKey, PartInfo, ShardOwner, UploadId, UploadInfo,
-    UploadPage, UploadQuery, VersionUid,
+    ChecksumAlgorithm, CustomerKey, Feature, ObjectError, ObjectKey, PartInfo, ShardOwner, UploadId,
+    UploadInfo, UploadPage, UploadQuery, VersionUid,
     service::{
         BucketInfo, CompleteUpload, CreateUpload, ListParts, PartPage, UploadPart, UploadPartCopy, Written,
         WrittenPart,
@@ -62,7 +62,7 @@ impl ObjectStore {
             checksum: create.checksum,
             condition: create.condition,
         };
-        let command = if core.map().feature_level >= FEATURE_LEVEL_OWNERS {
+        let command = if core.map().has(Feature::UploadInitiators) {
             let initiator = create.initiator;
             PartitionCommand::BeginUpload(Box::new(BeginUpload { create: upload, initiator }))
         } else {
@@ -75,7 +75,7 @@ impl ObjectStore {
     }
 
     /// The id of the user who began an upload. `None`: nobody knows any more, which is so of uploads that were begun before
-    /// [`FEATURE_LEVEL_OWNERS`] and whose objects will be the bucket owner's.
+    /// [`Feature::UploadInitiators`] and whose objects will be the bucket owner's.
     pub async fn initiator(
         &self,
         bucket: &BucketInfo,
@@ -88,7 +88,7 @@ impl ObjectStore {
         if owner != bucket.owner {
             return Ok(Some(owner));
         }
-        if core.map().feature_level < FEATURE_LEVEL_OWNERS {
+        if !core.map().has(Feature::UploadInitiators) {
             return Ok(None);
         }
         let query = ask::Initiator { bucket: bucket.id, key: key.clone(), upload };

@@ -3,11 +3,10 @@
 use crate::store::Core;
 use ashlar_catalog::{
     ask,
-    command::FEATURE_LEVEL_GUARDS,
     query::{ContentWanted, Excerpt, Span, VersionAnswer},
 };
 use ashlar_types::{
-    Content, ObjectError, ObjectKey, PartInfo, RangeRequest, VersionId, VersionInfo, Versioning,
+    Content, Feature, ObjectError, ObjectKey, PartInfo, RangeRequest, VersionId, VersionInfo, Versioning,
     service::BucketInfo,
 };
 
@@ -41,7 +40,7 @@ pub(crate) async fn find_span(
     version: Option<VersionId>,
     span: Option<Span>,
 ) -> Result<FoundVersion, ObjectError> {
-    match span.filter(|_| core.map().feature_level >= FEATURE_LEVEL_GUARDS) {
+    match span.filter(|_| core.map().has(Feature::PagedManifests)) {
         Some(span) => {
             found(*core.ask(bucket.group, ask::Excerpt { bucket: bucket.id, key, version, span }).await?)
         }

@@ -3,13 +3,12 @@
 use crate::member::Member;
 use ashlar_catalog::{
     Ask, ask,
-    command::FEATURE_LEVEL_GUARDS,
     query::{ReversePosition, ReverseRow},
 };
 use ashlar_datapath::{CensusAt, CountedChunk, query_error};
 use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
-use ashlar_types::{DriveId, GroupId, ObjectError, PgId};
+use ashlar_types::{DriveId, Feature, GroupId, ObjectError, PgId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -106,7 +105,7 @@ impl Census<'_> {
 
     /// Removes the chunks of old copies from a page of this group, and returns their number.
     pub async fn remove_old_copies(&self, group: GroupId, page: &mut Page) -> Result<usize, ObjectError> {
-        if page.found.is_empty() || self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        if page.found.is_empty() || !self.member.has(Feature::Restripe) {
             return Ok(0);
         }
         let row = |Affected { chunk, .. }: &Affected| ReverseRow {

@@ -25,7 +25,7 @@ use ashlar_metadata::{MetadataNode, ranges::Router};
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_rpc::Peers;
 use ashlar_runtime::{Env, TaskSet};
-use ashlar_types::{DriveId, GroupId, NodeId};
+use ashlar_types::{DriveId, Feature, GroupId, MissingFeature, NodeId};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, watch};
 
@@ -168,6 +168,15 @@ impl Member {
     /// When a node's certificate expires; `None`: it has not reported that.
     pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
         if node == self.identity.node { Some(self.renewal.outlook()) } else { self.health.certificate(node) }
+    }
+
+    /// Whether the cluster has the feature, by this node's map.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.map.borrow().has(feature)
+    }
+
+    pub fn require(&self, feature: Feature) -> Result<(), MissingFeature> {
+        self.map.borrow().require(feature)
     }
 
     /// The highest feature level that all members support; `None` if one has not reported it.

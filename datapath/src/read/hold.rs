@@ -6,9 +6,9 @@
 //! renewals and the hold of a dead gateway does not keep space for long. `garbage/early.rs` relies on these times.
 
 use crate::{store::Core, upkeep::garbage::HOLD_AFTER};
-use ashlar_catalog::command::{Command, FEATURE_LEVEL_UPKEEP, PartitionCommand, Refusal};
+use ashlar_catalog::command::{Command, PartitionCommand, Refusal};
 use ashlar_runtime::RngExt;
-use ashlar_types::{BlobId, GroupId};
+use ashlar_types::{BlobId, Feature, GroupId};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 /// A hold lasts this many times the pause before its renewal, and this many times the age of its read.
@@ -47,7 +47,7 @@ impl Hold {
             let age = self.core.now().saturating_sub(began);
             let time = (age * LOOKS).max(HOLD_FIRST).min(self.grace().max(HOLD_MIN));
             // Nodes of an older release could not read the command.
-            let can_hold = self.core.map().feature_level >= FEATURE_LEVEL_UPKEEP && !self.blobs.is_empty();
+            let can_hold = self.core.map().has(Feature::ReadHolds) && !self.blobs.is_empty();
             pause = if can_hold && self.renew(time).await { time / LOOKS } else { self.first_pause() };
         }
     }

@@ -4,11 +4,11 @@
 use crate::store::Core;
 use ashlar_catalog::{
     ask,
-    command::{FEATURE_LEVEL_GUARDS, Walk},
+    command::Walk,
     query::{ChunkAnswer, FoundChunk, PgPage, ReversePosition, ReverseRow},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_types::{GroupId, ObjectError, PgId};
+use ashlar_types::{Feature, GroupId, ObjectError, PgId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// Chunks of one step.
@@ -25,7 +25,7 @@ pub(super) async fn look_up(
     group: GroupId,
     rows: Vec<ReverseRow>,
 ) -> Result<Vec<Option<ChunkAnswer>>, ObjectError> {
-    if core.map().feature_level >= FEATURE_LEVEL_GUARDS && !rows.is_empty() {
+    if core.map().has(Feature::ChunkBatches) && !rows.is_empty() {
         return core.ask(group, ask::Chunks { rows }).await;
     }
     let found =
@@ -48,7 +48,7 @@ pub(super) async fn next_chunks(
         Walk::At { pg, after } => (pg, after),
         Walk::Ended => return Ok((Vec::new(), Walk::Ended)),
     };
-    let is_batched = map.feature_level >= FEATURE_LEVEL_GUARDS;
+    let is_batched = map.has(Feature::ChunkBatches);
     let most = if is_batched { QUERY_PGS } else { STEP_PGS };
     let mut pgs: Vec<PgId> =
         map.pgs.range(first..).map(|(pg, _)| *pg).filter(|pg| wanted(*pg)).take(most + 1).collect();

@@ -54,10 +54,9 @@ fn shares_a_drive(chunk: &Chunk) -> bool {
 mod tests {
     use super::*;
     use crate::upkeep::crowding::misplaced;
-    use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
     use ashlar_placement::{Drive, DriveState, Labels, Node, NodeState, PlacementGroup, Slot};
     use ashlar_types::{
-        BlobId, ChunkId, ClusterId, DriveUuid, FailureDomain, NodeId, PgId, Profile, ProfileId,
+        BlobId, ChunkId, ClusterId, DriveUuid, FailureDomain, Feature, NodeId, PgId, Profile, ProfileId,
     };
     use std::collections::BTreeSet;
 
@@ -70,7 +69,7 @@ mod tests {
         let (rpc, s3) = (String::new(), String::new());
         let node = Node { rpc, s3, labels: Labels::default(), state: NodeState::Member };
         let mut map = ClusterMap::forming(ClusterId(1), node);
-        map.feature_level = FEATURE_LEVEL_GUARDS;
+        map.feature_level = Feature::ChunkLayouts.level();
         map.profiles.insert(PROFILE, Profile::new(3, 2, FailureDomain::Drive).unwrap());
         for id in 0..DRIVES {
             let (uuid, state) = (DriveUuid(id.into()), DriveState::In);

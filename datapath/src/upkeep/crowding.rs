@@ -9,11 +9,11 @@ use super::chunks::next_chunks;
 use crate::store::ObjectStore;
 use ashlar_catalog::{
     ask,
-    command::{CrowdedChunk, FEATURE_LEVEL_GUARDS, PartitionCommand, Walk, WalkReverse},
+    command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
     query::{ChunkAnswer, FoundChunk, GroupState, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, crowded_slots, stranded_slots, stray_slots};
-use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, Profile, SlotIndex};
+use ashlar_types::{Chunk, DriveId, Feature, GroupId, ObjectError, Profile, SlotIndex};
 use std::collections::BTreeSet;
 
 /// How a step of the walk ended.
@@ -39,7 +39,7 @@ impl ObjectStore {
     }
 
     /// One bounded step of a group's walk. Only for groups that have reached
-    /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
+    /// [`Feature::Repair`].
     pub async fn walk_crowded(&self, group: GroupId) -> Result<WalkStep, ObjectError> {
         let core = &self.0;
         let state = core.ask(group, ask::Walk).await?;
@@ -61,7 +61,7 @@ fn judge(map: &ClusterMap, FoundChunk { row, found, is_unpaged }: FoundChunk) ->
     let ReverseRow { position: ReversePosition { owner, chunk }, bucket, key } = row;
     let slots = crowded(map, &found);
     // The group counts the layout of a chunk that the walk mentions, and indexes its rows by drive.
-    let is_uncounted = map.feature_level >= FEATURE_LEVEL_GUARDS && !found.repairs.is_empty();
+    let is_uncounted = map.has(Feature::ChunkLayouts) && !found.repairs.is_empty();
     (!slots.is_empty() || is_uncounted || is_unpaged).then_some(CrowdedChunk {
         bucket,
         key,
@@ -89,5 +89,5 @@ pub(crate) fn misplaced(map: &ClusterMap, profile: &Profile, chunk: &Chunk) -> B
 /// Slots whose shards are outside their placement group. From feature level 5 on they are moved back, so that the map
 /// and the repair rows together say where every shard is.
 pub(crate) fn strays<'a>(map: &'a ClusterMap, chunk: &'a Chunk) -> impl Iterator<Item = SlotIndex> + 'a {
-    stray_slots(map, chunk).filter(|_| map.feature_level >= FEATURE_LEVEL_GUARDS)
+    stray_slots(map, chunk).filter(|_| map.has(Feature::ChunkLayouts))
 }

@@ -42,7 +42,7 @@ impl Displaced {
 impl ObjectStore {
     /// Checks up to a few hundred chunks in the `wanted` placement groups, starting at `from`, and queues the
     /// shards that must move. Returns where the next step starts. Only for groups that have reached
-    /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
+    /// [`Feature::Repair`](ashlar_types::Feature::Repair).
     pub async fn queue_displaced(
         &self,
         group: GroupId,

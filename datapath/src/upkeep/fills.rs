@@ -6,11 +6,11 @@
 use crate::store::{Core, WRONG_OUTCOME};
 use ashlar_catalog::{
     ask,
-    command::{Done, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, PartitionCommand, WrittenSlot},
+    command::{Done, PartitionCommand, WrittenSlot},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::ClockExt;
-use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId};
+use ashlar_types::{DriveId, Feature, GroupId, MissingSlot, ObjectError, ShardId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -38,7 +38,7 @@ pub(crate) enum Place {
 
 impl Place {
     pub(crate) fn of(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> Self {
-        let is_own = map.feature_level < FEATURE_LEVEL_GUARDS || placed(map, slot) == Some(drive);
+        let is_own = !map.has(Feature::ChunkLayouts) || placed(map, slot) == Some(drive);
         if is_own { Self::Own } else { Self::Elsewhere }
     }
 }
@@ -56,7 +56,7 @@ pub(crate) async fn allow_return(
     group: GroupId,
     shards: Vec<(ShardId, DriveId)>,
 ) -> Result<(), ObjectError> {
-    if shards.is_empty() || core.map().feature_level < FEATURE_LEVEL_GUARDS {
+    if shards.is_empty() || !core.map().has(Feature::KeptShards) {
         return Ok(());
     }
     let left = core.ask(group, ask::LeftShards { shards }).await?;
@@ -71,7 +71,7 @@ pub(crate) async fn allow_return(
 pub(crate) async fn fill(core: &Core, group: GroupId, slots: &[WrittenSlot], place: Place) -> Vec<Filled> {
     let filled = if slots.is_empty() {
         Ok(Vec::new())
-    } else if core.map().feature_level >= FEATURE_LEVEL_SETTINGS {
+    } else if core.map().has(Feature::BatchedFills) {
         fill_together(core, group, slots, place).await
     } else {
         Ok(join_all(slots.iter().map(|slot| fill_one(core, group, slot))).await)

@@ -18,12 +18,14 @@ use crate::{
 };
 use ashlar_catalog::{
     ask,
-    command::{Command, FEATURE_LEVEL_UPKEEP, GarbageId, PartitionCommand},
+    command::{Command, GarbageId, PartitionCommand},
     query::{GarbagePage, GarbageRow},
 };
 use ashlar_placement::{ClusterMap, DriveState};
 use ashlar_runtime::{ClockExt, sync::lock};
-use ashlar_types::{Blob, Chunk, ChunkId, DriveId, GroupId, ObjectError, ShardId, SlotIndex, Timestamp};
+use ashlar_types::{
+    Blob, Chunk, ChunkId, DriveId, Feature, GroupId, ObjectError, ShardId, SlotIndex, Timestamp,
+};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,7 +35,7 @@ use std::{
 /// Shards of one delete call: a message and a flush of reasonable size.
 const DELETE_BATCH: usize = 1024;
 
-/// A release before [`FEATURE_LEVEL_UPKEEP`] answers with the oldest rows only, and never with more than this.
+/// A release before [`Feature::GarbagePages`] answers with the oldest rows only, and never with more than this.
 const OLDEST_MAX: u32 = 10_000;
 
 /// Passes after which skipped rows are tried again, whatever they were waiting for.
@@ -82,7 +84,7 @@ impl ObjectStore {
     fn pass_until(&self, group: GroupId, before: Timestamp) -> GarbagePass {
         let left = self.left_rows(group);
         // An older release always answers from the oldest row, so skipped rows are passed over one by one.
-        let after = if self.0.map().feature_level >= FEATURE_LEVEL_UPKEEP { left.through } else { None };
+        let after = if self.0.map().has(Feature::GarbagePages) { left.through } else { None };
         GarbagePass { group, before, left, after, checked: 0, is_done: false }
     }
 
@@ -144,7 +146,7 @@ impl ObjectStore {
     ) -> Result<GarbagePage, ObjectError> {
         let core = &self.0;
         let limit = core.settings.garbage_rows.max(1);
-        if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
+        if core.map().has(Feature::GarbagePages) {
             let query = ask::GarbageAfter { before, after, limit };
             return core.ask(group, query).await;
         }
@@ -187,7 +189,7 @@ impl ObjectStore {
     /// that the rows still become due and the holds of dead readers expire.
     async fn tick_if_waiting(&self, group: GroupId) -> Result<(), ObjectError> {
         let core = &self.0;
-        let is_waiting = if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
+        let is_waiting = if core.map().has(Feature::WorkCounts) {
             let work = core.ask(group, ask::Work).await?;
             work.garbage_rows > 0
         } else {

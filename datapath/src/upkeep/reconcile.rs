@@ -37,7 +37,7 @@ impl Compared {
 impl ObjectStore {
     /// Checks up to a few hundred chunks of a group, starting at `from`, and returns where the next step
     /// starts. Drives that do not respond are skipped. Only for groups that have reached
-    /// [`FEATURE_LEVEL_UPKEEP`](ashlar_catalog::command::FEATURE_LEVEL_UPKEEP).
+    /// [`Feature::Repair`](ashlar_types::Feature::Repair).
     pub async fn compare(&self, group: GroupId, from: Walk) -> Result<(Compared, Walk), ObjectError> {
         self.compare_some(group, from, None).await
     }

@@ -17,11 +17,11 @@ use crate::{
 };
 use ashlar_catalog::{
     ask,
-    command::{CrowdedChunk, FEATURE_LEVEL_UPKEEP, PartitionCommand, Walk, WalkReverse, WrittenSlot},
+    command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse, WrittenSlot},
     query::{ChunkAnswer, RepairReason, RepairRow, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, Slot};
-use ashlar_types::{Blob, DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
+use ashlar_types::{Blob, DriveId, Feature, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::{StreamExt, stream};
 use std::{collections::VecDeque, ops::RangeBounds, sync::Arc, time::Duration};
 use tokio::sync::OwnedSemaphorePermit;
@@ -290,7 +290,7 @@ pub(super) async fn page(
     after: Option<MissingSlot>,
     limit: u32,
 ) -> Result<Vec<(RepairReason, RepairRow)>, ObjectError> {
-    if core.map().feature_level >= FEATURE_LEVEL_UPKEEP {
+    if core.map().has(Feature::Repair) {
         let query = ask::RepairsByReason { after, limit };
         return core.ask(group, query).await;
     }

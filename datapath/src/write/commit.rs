@@ -11,9 +11,9 @@ use crate::{
 };
 use ashlar_catalog::{
     MetadataError,
-    command::{Done, FEATURE_LEVEL_UPKEEP, Outcome, PartitionCommand, Refusal},
+    command::{Done, Outcome, PartitionCommand, Refusal},
 };
-use ashlar_types::ObjectError;
+use ashlar_types::{Feature, ObjectError};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -32,11 +32,7 @@ pub(crate) async fn commit(
     };
     let map = core.map();
     // Nodes of an older release could not read it.
-    let command = if map.feature_level >= FEATURE_LEVEL_UPKEEP {
-        command.with_crowded(blob.crowded(&map))
-    } else {
-        command
-    };
+    let command = if map.has(Feature::Repair) { command.with_crowded(blob.crowded(&map)) } else { command };
     let command = core.with_cause(command);
     blob.proposed();
     let (done, result) = oneshot::channel();

@@ -1,10 +1,10 @@
 //! What nothing names any more goes away, and nothing else does.
 
 use crate::world::{Choice, GROUP, World, collect as collect_body, ms, profile, settle, world};
-use ashlar_catalog::command::{Command, FEATURE_LEVEL_SETTINGS, PartitionCommand};
+use ashlar_catalog::command::{Command, PartitionCommand};
 use ashlar_datapath::{EARLY_GRACE, HoldsTaken};
 use ashlar_placement::DriveState;
-use ashlar_types::{DriveId, service::Selection};
+use ashlar_types::{DriveId, Feature, service::Selection};
 use futures_util::{FutureExt, StreamExt};
 use std::{pin::pin, time::Duration};
 
@@ -198,7 +198,7 @@ async fn early_collection_leaves_what_was_deleted_during_its_wait_and_what_backu
 async fn the_full_grace_holds_while_a_node_of_the_release_before_may_run() {
     let world = world();
     world.metadata.raise_level();
-    world.metadata.set_map(|map| map.feature_level = FEATURE_LEVEL_SETTINGS);
+    world.metadata.set_map(|map| map.feature_level = Feature::EarlyGarbage.level() - 1);
     assert!(matches!(world.store.wait_for_holds(GROUP).now_or_never(), Some(Ok(None))));
 }
 

@@ -23,13 +23,12 @@ use crate::{
     },
     text::with_causes,
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement as placement;
 use ashlar_placement::{ClusterMap, Drive};
 use ashlar_runtime::{Disk, OpenMode, RngExt};
 use ashlar_storage::{DriveIdentity, DriveState, DriveStore, FormatOptions, OpenError};
-use ashlar_types::{DriveId, DriveUuid};
+use ashlar_types::{DriveId, DriveUuid, Feature};
 use serde::{Deserialize, Serialize};
 use std::{
     io,
@@ -215,7 +214,7 @@ impl Member {
         added.retain(|known| known.drive.uuid != identity.drive);
         added.push(AddedDrive {
             drive: IdentityDrive { uuid: identity.drive, id, path: Some(path.clone()) },
-            capacity: drive.capacity.filter(|_| self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS),
+            capacity: drive.capacity.filter(|_| self.has(Feature::DriveCapacity)),
         });
         save(&**disk, &self.data_dir, &added)?;
         let store =

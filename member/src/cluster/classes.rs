@@ -1,11 +1,10 @@
 //! Storage classes and drive labels in operator syntax: `class.GLACIER` is `8+2 on hdd`.
 
-use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS};
 use ashlar_placement::{
     ClusterMap, DriveState, TooFewDrives, assign_class, close_unused_profiles, label_drives, release_class,
     survives_a_domain,
 };
-use ashlar_types::{DriveId, FailureDomain, Profile, ProfileError, ProfileId, StorageClass};
+use ashlar_types::{DriveId, FailureDomain, Feature, Profile, ProfileError, ProfileId, StorageClass};
 
 /// Clears the profile of a class or the label of a drive.
 pub(crate) const NONE: &str = "none";
@@ -67,7 +66,7 @@ fn parse_label(text: &str) -> Result<Option<String>, ClassError> {
 /// The profile of STANDARD. Fails unless all nodes can read a map with classes.
 fn standard(map: &ClusterMap) -> Result<Profile, ClassError> {
     let profile = map.default_profile.and_then(|id| map.profiles.get(&id)).copied();
-    profile.filter(|_| map.feature_level >= FEATURE_LEVEL_SETTINGS).ok_or(ClassError::TooEarly)
+    profile.filter(|_| map.has(Feature::StorageClasses)).ok_or(ClassError::TooEarly)
 }
 
 pub(crate) fn set_class(map: &mut ClusterMap, class: StorageClass, value: &str) -> Result<(), ClassError> {
@@ -93,7 +92,7 @@ pub fn restripe(
 ) -> Result<(), ClassError> {
     let before = map.clone();
     let old = map.class_profile(class).or(map.default_profile).ok_or(ClassError::TooEarly)?;
-    if map.feature_level < FEATURE_LEVEL_GUARDS {
+    if !map.has(Feature::Restripe) {
         return Err(ClassError::OldLevel);
     }
     set_class(map, class, value)?;

@@ -1,11 +1,10 @@
 //! The failure domain and node labels in operator syntax, and the choice of a domain at bootstrap.
 
 use crate::{cluster::error::ChangeError, member::Member, size::show_size};
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_placement::{
     ClusterMap, Domain, NodeState, domain_members, label_nodes, set_failure_domain, usable_bytes,
 };
-use ashlar_types::{FailureDomain, NodeId, ProfileId, StorageClass};
+use ashlar_types::{FailureDomain, Feature, NodeId, ProfileId, StorageClass};
 use std::collections::BTreeMap;
 
 const LABEL_LEN_MAX: usize = 64;
@@ -26,7 +25,7 @@ pub fn set(map: &mut ClusterMap, level: FailureDomain) -> Result<(), ChangeError
     }
     match level {
         _ if level == map.failure_domain() => Ok(()),
-        _ if map.feature_level < FEATURE_LEVEL_GUARDS => Err(ChangeError::OldLevel),
+        _ if !map.has(Feature::FailureDomains) => Err(ChangeError::OldLevel),
         FailureDomain::Drive => Err(ChangeError::Invalid(
             "drives are the failure domain only in a cluster of one node: use node, rack or zone".into(),
         )),
@@ -48,7 +47,7 @@ pub(crate) fn choose(map: &mut ClusterMap) -> Option<String> {
             format!("only {} of the drives would be usable", size(usable(&wider)))
         } else if domain_members(map, level).values().any(|nodes| nodes.len() == 1) {
             format!("a node that is alone in its {level} would not be rebuilt automatically")
-        } else if map.feature_level < FEATURE_LEVEL_GUARDS {
+        } else if !map.has(Feature::FailureDomains) {
             "it needs `ashlar upgrade finalize`".to_owned()
         } else {
             *map = wider;
@@ -133,7 +132,7 @@ pub struct LabelChange {
 impl LabelChange {
     /// Returns whether a label has changed.
     pub fn apply(&self, map: &mut ClusterMap, nodes: &[NodeId]) -> Result<bool, ChangeError> {
-        if map.feature_level < FEATURE_LEVEL_GUARDS {
+        if !map.has(Feature::FailureDomains) {
             return Err(ChangeError::Invalid(
                 "labels can be changed by command after `ashlar cluster bootstrap` and `ashlar upgrade finalize`; \
                  until then, set `labels` in the node's configuration and restart it"

@@ -9,7 +9,7 @@ use crate::{
     member::Member,
     text::counted,
 };
-use ashlar_catalog::{ask, command::FEATURE_LEVEL_GUARDS};
+use ashlar_catalog::ask;
 use ashlar_placement::{
     ClusterMap, Phase,
     more_groups::{
@@ -17,7 +17,7 @@ use ashlar_placement::{
     },
     voters_of,
 };
-use ashlar_types::GroupId;
+use ashlar_types::{Feature, GroupId};
 
 pub const SETTING: &str = "metadata-groups";
 pub(super) const AUTO: &str = "auto";
@@ -46,7 +46,7 @@ pub(super) fn check(map: &ClusterMap, value: &str, caution: Caution) -> Result<(
     if count < present {
         return Err(format!("the cluster has {present} metadata groups, and groups cannot be removed"));
     }
-    if count > present && map.feature_level < FEATURE_LEVEL_GUARDS {
+    if count > present && !map.has(Feature::MoreGroups) {
         return Err(ChangeError::OldLevel.to_string());
     }
     let voters = voters_of(map, map.largest_parity().unwrap_or_default()) as u64;
@@ -68,7 +68,7 @@ impl Member {
 
     /// The number of metadata groups that are still to be opened.
     pub fn missing_groups(&self, map: &ClusterMap) -> u32 {
-        if map.phase != Phase::Ready || map.feature_level < FEATURE_LEVEL_GUARDS {
+        if map.phase != Phase::Ready || !map.has(Feature::MoreGroups) {
             return 0;
         }
         if let Some(count) = self.fixed_group_count() {
@@ -154,7 +154,7 @@ mod tests {
         map.groups.extend([1, 2].map(|id| (GroupId(id), Group { voters: vec![], learners: vec![] })));
         assert_eq!(check(&map, "2", Caution::Careful), Ok(()));
         assert!(check(&map, "3", Caution::Forced).unwrap_err().contains("finalize"));
-        map.feature_level = FEATURE_LEVEL_GUARDS;
+        map.feature_level = Feature::MoreGroups.level();
         assert!(check(&map, "1", Caution::Forced).unwrap_err().contains("cannot be removed"));
         assert!(check(&map, "65", Caution::Careful).unwrap_err().contains("--force"));
         assert_eq!(check(&map, "64", Caution::Careful).and(check(&map, "65", Caution::Forced)), Ok(()));

@@ -5,11 +5,10 @@
 
 use super::{error::ChangeError, upkeep::JOB_RECORD};
 use crate::member::Member;
-use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::DriveState;
 use ashlar_proto::admin::RestoreReport;
-use ashlar_types::{DriveId, GroupId};
+use ashlar_types::{DriveId, Feature, GroupId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// Its value is the id of the hold.
@@ -63,7 +62,7 @@ impl Member {
 
     pub fn restore_hold(&self) -> Hold {
         let map = self.map.borrow();
-        if map.feature_level < FEATURE_LEVEL_SETTINGS {
+        if !map.has(Feature::RestoreHold) {
             return Hold::No;
         }
         if self.upkeep.history() != Some(history_of(map.epoch)) {

@@ -5,16 +5,13 @@ use crate::{
     member::Member,
     ranges::Note,
 };
-use ashlar_catalog::{
-    command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, SystemCommand},
-    state::Restart,
-};
+use ashlar_catalog::{command::SystemCommand, state::Restart};
 use ashlar_metadata::node::{
     GroupStatus, LastEntry, Role,
     anew::{NoHistoryLeft, incarnation_at, new_history},
 };
 use ashlar_placement::{ClusterMap, Group};
-use ashlar_types::{GroupId, MapEpoch, NodeId, ReplicaId};
+use ashlar_types::{Feature, GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -93,7 +90,7 @@ impl Member {
         let seen = self.map.borrow().clone();
         let listed = seen.groups.get(&group).map_or(&[][..], |group| &group.voters);
         let is_one_of_few = listed.len() < 3 && listed.iter().any(|voter| voter.node == self.identity.node);
-        if group != GroupId::SYSTEM && is_one_of_few && seen.feature_level < FEATURE_LEVEL_GUARDS {
+        if group != GroupId::SYSTEM && is_one_of_few && !seen.has(Feature::SmallGroupRecovery) {
             return Err(RecoveryError::OldLevel(group));
         }
         audit();
@@ -108,7 +105,7 @@ impl Member {
         } else {
             let known = self.change_map(|_| Ok::<_, ChangeError>(())).await?;
             let incarnation = incarnation_at(MapEpoch(known.epoch.0 + 1));
-            if known.feature_level >= FEATURE_LEVEL_SETTINGS {
+            if known.has(Feature::RestoreHold) {
                 self.put_setting(hold::SETTING.into(), Some(incarnation.0.to_string())).await?;
             }
             let split = self.range_notes(Note::Split, group).into_keys().collect();
@@ -148,7 +145,7 @@ impl Member {
     }
 
     async fn list_alone(&self, group: GroupId, id: ReplicaId) -> Result<(), ChangeError> {
-        if group != GroupId::SYSTEM && self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS {
+        if group != GroupId::SYSTEM && self.has(Feature::SmallGroupRecovery) {
             return self.system(SystemCommand::ListRecovered { group, replica: id }).await.map(drop);
         }
         let change = |map: &mut ClusterMap| {

@@ -12,7 +12,7 @@ use crate::{
 };
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Slot, plan_moves};
 use ashlar_runtime::ClockExt;
-use ashlar_types::{DriveId, NodeId};
+use ashlar_types::{DriveId, Feature, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
 const MAP_WITHIN: Duration = Duration::from_secs(5);
@@ -144,7 +144,7 @@ pub fn retire(
     if what.is_out(map) {
         return if step == Step::Remove { Ok(Cost::default()) } else { Err(RetireError::Gone(what.name())) };
     }
-    if step != Step::Keep && map.feature_level < ashlar_catalog::command::FEATURE_LEVEL_UPKEEP {
+    if step != Step::Keep && !map.has(Feature::Repair) {
         return Err(RetireError::OldLevel);
     }
     let left: Vec<DriveId> =

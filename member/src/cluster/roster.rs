@@ -4,11 +4,10 @@
 //! restored map gets what it lacks from it: from the restoring node's roster at once, from the others' when they start.
 
 use super::identity::{IdentityDrive, write_durably};
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_runtime::{Disk, OpenMode};
-use ashlar_types::{ClusterId, DriveId, DriveUuid, MapEpoch, NodeId};
+use ashlar_types::{ClusterId, DriveId, DriveUuid, Feature, MapEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -173,7 +172,7 @@ impl Roster {
 
     /// The file exists from feature level 5 on.
     pub fn is_stored(&self) -> bool {
-        self.feature_level >= FEATURE_LEVEL_GUARDS
+        Feature::Roster.is_enabled_at(self.feature_level)
     }
 
     /// Durable on return.

@@ -7,13 +7,10 @@ use crate::cluster::{
     settings::duration::show_duration,
     upkeep::{LIST_BUCKETS, MAINTENANCE, Maintenance, USABLE},
 };
-use ashlar_catalog::{
-    Ask, ask,
-    command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_SETTINGS, SystemCommand},
-};
+use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_metadata::node::anew::history_of;
 use ashlar_runtime::{ClockExt, OpenMode};
-use ashlar_types::{GroupId, NodeId};
+use ashlar_types::{Feature, GroupId, NodeId};
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -37,9 +34,7 @@ impl Member {
     /// Stores the settings in which a new cluster differs from an upgraded one.
     async fn set_new_defaults(&self) -> Result<(), ChangeError> {
         let marker = self.data_dir.join(NEW_CLUSTER);
-        if self.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
-            || self.env.disk.open(&marker, OpenMode::Read).is_err()
-        {
+        if !self.has(Feature::NewClusterDefaults) || self.env.disk.open(&marker, OpenMode::Read).is_err() {
             return Ok(());
         }
         if !self.system_query(ask::Settings).await?.contains_key(LIST_BUCKETS) {
@@ -52,7 +47,7 @@ impl Member {
 
     /// Durable on return. `None`: the default.
     pub async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
-        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
+        if !self.has(Feature::Settings) {
             return Err(ChangeError::OldLevel);
         }
         // Otherwise the group would reach the map's level only a moment later.
@@ -65,12 +60,12 @@ impl Member {
     /// Until a starting node knows the setting, it encrypts if it can: an object wrongly stored unencrypted
     /// would stay so.
     pub fn encrypts_by_default(&self) -> bool {
-        let can = || self.store.has_keys() && self.map.borrow().feature_level >= FEATURE_LEVEL_SETTINGS;
+        let can = || self.store.has_keys() && self.has(Feature::Encryption);
         self.upkeep.encrypts_by_default().unwrap_or_else(can)
     }
 
     pub async fn refresh_upkeep(&self) {
-        if self.map.borrow().feature_level < FEATURE_LEVEL_SETTINGS {
+        if !self.has(Feature::Settings) {
             self.store.keep_all_shards(false);
             return;
         }

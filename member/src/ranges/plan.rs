@@ -3,11 +3,10 @@
 use crate::member::Member;
 use ashlar_catalog::{
     MetadataError,
-    command::FEATURE_LEVEL_GUARDS,
     ranges::{Directory, HomeCommand, KeySpan, Move, RANGES_MAX, RangeMap},
 };
 use ashlar_metadata::ranges::{RangeError, SplitBucket};
-use ashlar_types::{GroupId, NodeId, ObjectKey, service::BucketInfo};
+use ashlar_types::{Feature, GroupId, NodeId, ObjectKey, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -78,7 +77,7 @@ impl Member {
 
     /// Replaces the bucket's moves. Returns whether that changed anything.
     pub async fn plan_ranges(&self, bucket: &BucketInfo, layout: &Layout) -> Result<bool, SplitError> {
-        if self.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.has(Feature::SplitBuckets) {
             return Err(SplitError::OldLevel);
         }
         let ranges = self.ranges_of(bucket);

@@ -10,7 +10,6 @@ use crate::shards::{
     service::{READ_BATCH_UNITS, check_open},
     wire::{self as convert, PutFrame},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::{
@@ -24,7 +23,7 @@ use ashlar_rpc::{
 };
 use ashlar_runtime::{ClockExt, Env, TaskHandle};
 use ashlar_storage::{DriveStore, ShardUnit, ShardWriter, UnitRead};
-use ashlar_types::{DriveId, NodeId, ShardId, ShardMeta, ShardStat};
+use ashlar_types::{DriveId, Feature, NodeId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message as _;
@@ -215,7 +214,7 @@ impl ShardIo for ShardClient {
     }
 
     fn has_short_puts(&self) -> bool {
-        self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+        self.map.borrow().has(Feature::SmallShardCalls)
     }
 
     async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
@@ -234,7 +233,7 @@ impl ShardIo for ShardClient {
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError> {
         let is_remote = || matches!(self.drives.get(drive), Err(ShardError::NotMine));
-        if units.len() == 1 && is_remote() && self.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS {
+        if units.len() == 1 && is_remote() && self.map.borrow().has(Feature::SmallShardCalls) {
             return self.get_unit(drive, shard, units).await;
         }
         match self.route(drive, Size::Fetch)? {

@@ -6,7 +6,6 @@
 #[path = "../../../datapath/tests/contract/suite.rs"]
 mod suite;
 
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::shards::{
     client::ShardClient,
     drives::{Absence, AbsentDrive, Drives},
@@ -21,7 +20,7 @@ use ashlar_runtime::{
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
 };
 use ashlar_storage::{DriveIdentity, DriveOptions, DriveStore, FormatOptions, StoreError};
-use ashlar_types::{ClusterId, DriveId, DriveUuid, NodeId};
+use ashlar_types::{ClusterId, DriveId, DriveUuid, Feature, NodeId};
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 use suite::{Condition, Subject, check, write, written};
 use tokio::sync::watch;
@@ -53,7 +52,7 @@ async fn subject(place: Place, condition: Condition) -> Subject {
     map.nodes.insert(SERVER, node(listener.local_addr().unwrap().to_string()));
     let drive = Drive { uuid: DriveUuid(2), node: SERVER, capacity_bytes: 16 << 20, state: DriveState::In };
     map.drives.insert(DRIVE, drive);
-    map.feature_level = FEATURE_LEVEL_GUARDS;
+    map.feature_level = Feature::SmallShardCalls.level();
     let (map, watched) = watch::channel(Arc::new(map));
 
     let present = Drives::new(BTreeMap::from([(DRIVE, store.clone())]));

@@ -14,7 +14,7 @@
 //!  2. Every read of this release asks for its hold at the age of [`HOLD_AFTER`], and repeats a request that fails. It does
 //!     so at every feature level that has holds and whatever the space, so no gateway has to learn anything in time.
 //!     Reads of the release before wait for a quarter of the read grace. Nothing is collected early below
-//!     [`FEATURE_LEVEL_GUARDS`], and no node of that release runs at this level.
+//!     [`Feature::EarlyGarbage`], and no node of that release runs at this level.
 //!  3. The wait is counted in commits, not in time. While the group has no leader or no majority, no reader can take a hold,
 //!     and no tick counts either. A slow tick ends the attempt, because holds may have run out meanwhile.
 //!  4. Pages of garbage are read after the wait, and leave out every row with a blob that is held.
@@ -25,8 +25,7 @@
 
 use super::{GarbagePass, earlier, foreign};
 use crate::store::ObjectStore;
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
-use ashlar_types::{GroupId, ObjectError, Timestamp};
+use ashlar_types::{Feature, GroupId, ObjectError, Timestamp};
 use std::time::Duration;
 
 /// A read asks for its hold at this age, or after a quarter of the read grace if that is sooner.
@@ -62,7 +61,7 @@ impl ObjectStore {
     /// Takes at least [`EARLY_GRACE`]. `None`, at once: a node of the release before may run, so the full grace holds.
     /// Cancel-safe.
     pub async fn wait_for_holds(&self, group: GroupId) -> Result<Option<HoldsTaken>, ObjectError> {
-        if self.0.map().feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.0.map().has(Feature::EarlyGarbage) {
             return Ok(None);
         }
         self.tick(group, TICK_DEADLINE).await?;
