@@ -12,7 +12,7 @@ mod tests;
 
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
-    command::{Command, Done, FEATURE_LEVEL_GUARDS, PartitionCommand, SystemCommand},
+    command::{Command, Done, PartitionCommand, SystemCommand},
     query::{BucketPhase, BucketRow},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
@@ -23,7 +23,7 @@ use ashlar_runtime::{
 };
 use ashlar_s3api::backend::BucketPage;
 use ashlar_types::{
-    BucketId, BucketName, ETagPolicy, GroupId, ObjectError, Versioning,
+    BucketId, BucketName, ETagPolicy, Feature, GroupId, ObjectError, Versioning,
     service::{BucketInfo, BucketSettings, CreateBucket},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -48,7 +48,7 @@ impl Buckets {
 
     /// An active bucket, perhaps from this node's copy of the directory.
     pub async fn get(&self, name: &BucketName) -> Result<BucketInfo, ObjectError> {
-        if name.is_directory() && self.metadata.map().feature_level < FEATURE_LEVEL_GUARDS {
+        if name.is_directory() && !self.metadata.map().has(Feature::DirectoryBuckets) {
             return Err(ObjectError::NoSuchBucket);
         }
         let question = ask::Bucket { name: name.clone() };
@@ -88,7 +88,7 @@ impl Buckets {
 
     pub async fn list(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {
         let owner = page.owner.to_owned();
-        let rows = if self.metadata.map().feature_level >= FEATURE_LEVEL_GUARDS {
+        let rows = if self.metadata.map().has(Feature::BucketQueries) {
             let (prefix, after) = (page.prefix.to_owned(), page.after.to_owned());
             let limit = u32::try_from(page.limit).unwrap_or(u32::MAX);
             self.query(GroupId::SYSTEM, ask::BucketPage { owner, prefix, after, limit }).await?
@@ -116,7 +116,7 @@ impl Buckets {
     pub async fn create(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {
         let CreateBucket { name, owner, location, documents } = create;
         // Older releases cannot decode such a name.
-        if name.is_directory() && self.metadata.map().feature_level < FEATURE_LEVEL_GUARDS {
+        if name.is_directory() && !self.metadata.map().has(Feature::DirectoryBuckets) {
             return Err(ObjectError::Unavailable("names that end in --x-s3 need `ashlar upgrade finalize`"));
         }
         let group = self.choose_group(&name).await?;

@@ -3,7 +3,7 @@
 pub mod listing;
 
 use anyhow::{Context, bail, ensure};
-use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_GUARDS, notify::Target, rights::Secret};
+use ashlar_catalog::{Ask, ask, notify::Target, rights::Secret};
 use ashlar_datapath::query_error;
 use ashlar_member::{http_client::trust_pem, member::Member};
 use ashlar_proto::admin as wire;
@@ -13,7 +13,7 @@ use ashlar_s3api::{
     replication::plain::encoded,
 };
 use ashlar_s3client::{Client, Endpoint, Error, Signer};
-use ashlar_types::{BucketId, BucketName, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp};
+use ashlar_types::{BucketId, BucketName, Feature, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, Method, Request, Uri};
@@ -71,7 +71,7 @@ impl Remotes {
 
     /// Linearizable, sorted by name.
     pub async fn list(&self) -> Result<Vec<Arc<Remote>>, ObjectError> {
-        if self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.member.has(Feature::Remotes) {
             return Ok(Vec::new());
         }
         let stored =

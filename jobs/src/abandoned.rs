@@ -4,10 +4,10 @@
 //! with that drive. So each such move is recorded in a setting before the map changes, and scans include its placement
 //! group until one has covered it.
 
-use ashlar_catalog::{Ask, MetadataError, ask, command::FEATURE_LEVEL_GUARDS};
+use ashlar_catalog::{Ask, MetadataError, ask};
 use ashlar_member::{cluster::error::ChangeError, member::Member};
 use ashlar_placement::ClusterMap;
-use ashlar_types::{Interval, PgId};
+use ashlar_types::{Feature, Interval, PgId};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Followed by the placement group, a slash and its interval during the move.
@@ -18,7 +18,7 @@ pub(crate) type Abandoned = BTreeSet<(PgId, Interval)>;
 
 /// The moves that the next change of this map may give up.
 pub(crate) fn due(map: &ClusterMap) -> Abandoned {
-    let pgs = map.pgs.iter().filter(|_| map.feature_level >= FEATURE_LEVEL_GUARDS);
+    let pgs = map.pgs.iter().filter(|_| map.has(Feature::AbandonedMoves));
     pgs.filter(|(_, pg)| pg.slots.iter().filter_map(|slot| slot.next).any(|next| map.is_leaving(next)))
         .map(|(id, pg)| (*id, pg.interval))
         .collect()

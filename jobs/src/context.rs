@@ -12,7 +12,7 @@ use ashlar_gateway::gateway::Gateway;
 use ashlar_member::member::Member;
 use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_s3api::S3Service;
-use ashlar_types::{GroupId, ObjectError, service::BucketInfo};
+use ashlar_types::{Feature, GroupId, ObjectError, service::BucketInfo};
 use std::{
     sync::{Arc, OnceLock, Weak},
     time::Duration,
@@ -78,8 +78,8 @@ impl Context {
         lock(&self.sizes).clone()
     }
 
-    pub(crate) fn level(&self) -> u32 {
-        self.member.map.borrow().feature_level
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.member.has(feature)
     }
 
     /// By the monotonic clock.

@@ -5,9 +5,8 @@ use crate::{
     context::Context,
     runner::{Backlog, Batch, Job, JobError, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_storage::DriveStore;
-use ashlar_types::DriveId;
+use ashlar_types::{DriveId, Feature};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +21,7 @@ struct Upgrade(DriveId);
 impl Upgrade {
     fn waiting(&self, context: &Context) -> Option<DriveStore> {
         let store = context.member.drives.get(self.0).ok()?;
-        (context.level() >= FEATURE_LEVEL_GUARDS && !store.is_upgraded()).then_some(store)
+        (context.has(Feature::DriveIndex) && !store.is_upgraded()).then_some(store)
     }
 }
 

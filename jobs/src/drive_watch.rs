@@ -8,10 +8,9 @@ use crate::{
     drive_reconcile, records,
     runner::{Batch, Job, JobError, Pausing, Record, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_proto::node::DriveCondition;
 use ashlar_storage::RecoveryReport;
-use ashlar_types::DriveId;
+use ashlar_types::{DriveId, Feature};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,7 +58,7 @@ fn may_have_lost_shards(report: &RecoveryReport, next_record_before: u64) -> boo
 
 impl Job<Context> for Watch {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
-        if context.level() < FEATURE_LEVEL_GUARDS {
+        if !context.has(Feature::DriveWatch) {
             return Ok(Step::Idle { again: INTERVAL });
         }
         let (member, mut working) = (&context.member, Vec::new());

@@ -12,12 +12,12 @@ use crate::{
 use ashlar_catalog::{
     Ask,
     ask::{self, Question},
-    command::{Done, FEATURE_LEVEL_GUARDS},
+    command::Done,
     notify::{LISTENERS, NotifyCommand, Queue, Queues},
     query::Query,
 };
 use ashlar_member::member::Member;
-use ashlar_types::{GroupId, ObjectError};
+use ashlar_types::{Feature, GroupId, ObjectError};
 use delivery::Delivery;
 use metrics::counter;
 use std::{
@@ -86,7 +86,7 @@ fn limit(configured: u64, (present, held): (u64, u64), is_filling: bool, is_full
 
 impl Job<Context> for Events {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
-        let queues = if context.level() >= FEATURE_LEVEL_GUARDS {
+        let queues = if context.has(Feature::Events) {
             queues(&context.member, self.group)?
         } else {
             Queues::default()

@@ -15,10 +15,9 @@ use crate::{
     context::Context,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_datapath::{EARLY_GRACE, GarbagePass, HoldsTaken};
 use ashlar_runtime::TaskHandle;
-use ashlar_types::{GroupId, ObjectError};
+use ashlar_types::{Feature, GroupId, ObjectError};
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -110,7 +109,7 @@ impl Garbage {
         if has_garbage
             && is_short(context)
             && read_grace(context) > EARLY_GRACE
-            && context.level() >= FEATURE_LEVEL_GUARDS
+            && context.has(Feature::EarlyGarbage)
         {
             context.copies.ask_for_one();
             let ((sender, result), store) = (oneshot::channel(), member.store.clone());

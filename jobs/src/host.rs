@@ -6,11 +6,10 @@ use crate::{
     runner::{Host, JobError, Pause, Record, Scope, Spec, State},
     scrub,
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::shards::drives::Drives;
 use ashlar_proto::{admin as wire, node::DriveCondition};
 use ashlar_runtime::Env;
-use ashlar_types::{DriveId, GroupId};
+use ashlar_types::{DriveId, Feature, GroupId};
 use async_trait::async_trait;
 use std::time::Duration;
 
@@ -53,7 +52,7 @@ impl Host for Context {
     }
 
     fn stores(&self, job: &Spec<Self>) -> bool {
-        job.name == scrub::NAME || self.level() >= FEATURE_LEVEL_GUARDS
+        job.name == scrub::NAME || self.has(Feature::JobRecords)
     }
 
     async fn load(&self, job: &Spec<Self>, instance: u32) -> Result<Option<Record>, JobError> {

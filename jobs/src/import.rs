@@ -10,11 +10,10 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Record, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::{
-    command::FEATURE_LEVEL_GUARDS,
     import::{ImportAnswer, ImportCommand, Phase},
     replication::{ReplicationAnswer, ReplicationQuery},
 };
-use ashlar_types::GroupId;
+use ashlar_types::{Feature, GroupId};
 use run::RunTask;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +42,7 @@ struct Imports {
 impl Job<Context> for Imports {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let mut records = Vec::new();
-        if context.level() >= FEATURE_LEVEL_GUARDS
+        if context.has(Feature::Import)
             && let ReplicationAnswer::Import(ImportAnswer::Records(found)) =
                 read(&context.member, self.group, ReplicationQuery::Imports)?
         {

@@ -4,7 +4,6 @@ use crate::{
     context::Context,
     runner::{Batch, Job, JobError, Pausing, Record, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_member::{
     config::VaultConfig,
     key_state::{USED, unlock},
@@ -12,6 +11,7 @@ use ashlar_member::{
     store_keys::{self, KeyFileError},
     text::with_causes,
 };
+use ashlar_types::Feature;
 use std::{path::Path, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -94,10 +94,7 @@ impl Job<Context> for Keys {
             self.check_vault(context, path).await;
         }
         // So that every node warns of a missing key backup, also after a restart.
-        if keyring.is_needed()
-            && member.upkeep.get(USED).is_none()
-            && context.level() >= FEATURE_LEVEL_SETTINGS
-        {
+        if keyring.is_needed() && member.upkeep.get(USED).is_none() && context.has(Feature::Settings) {
             member.put_setting(USED.to_owned(), Some("yes".to_owned())).await?;
             batch.done = 1;
         }

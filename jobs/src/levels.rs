@@ -10,9 +10,8 @@ use crate::{
     older_maps::OlderMaps,
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_UPKEEP;
 use ashlar_member::member::Member;
-use ashlar_types::{GroupId, MapEpoch, ObjectError};
+use ashlar_types::{Feature, GroupId, MapEpoch, ObjectError};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Between two checks. A group that is raised and scanned is not asked again while this node leads it.
@@ -58,7 +57,7 @@ impl Job<Context> for Levels {
             }
         }
         self.left = 0;
-        if level >= FEATURE_LEVEL_UPKEEP {
+        if Feature::Repair.is_enabled_at(level) {
             self.older_maps.since(self.first_map.get_or_insert((level, map.epoch)).1, context.now());
             for group in led.into_iter().filter(|group| *group != GroupId::SYSTEM) {
                 if self.raised.contains(&(group, level)) && !self.scanned.contains(&group) {

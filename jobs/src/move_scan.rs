@@ -4,13 +4,13 @@
 //! index may be incomplete, it reads all placement groups instead. Groups are scanned side by side.
 
 use crate::{abandoned::Abandoned, context::Context, reconcile};
-use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, Walk};
+use ashlar_catalog::command::Walk;
 use ashlar_datapath::{
     Displaced,
     planted::{Plant, planted},
 };
 use ashlar_member::cluster::hold::Hold;
-use ashlar_types::{DriveId, GroupId, Interval, ObjectError, PgId, ShardId};
+use ashlar_types::{DriveId, Feature, GroupId, Interval, ObjectError, PgId, ShardId};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -51,7 +51,8 @@ async fn is_indexed(context: &Context, group: GroupId) -> bool {
     let member = &context.member;
     // The level is read before the walk, because reaching it begins the walk again.
     let Ok(state) = member.store.group_state(group).await else { return false };
-    context.level().min(state.feature_level) >= FEATURE_LEVEL_GUARDS
+    context.has(Feature::ChunkLayouts)
+        && Feature::ChunkLayouts.is_enabled_at(state.feature_level)
         && member.restore_hold() == Hold::No
         && reconcile::is_current(context, group, &state)
         && member.store.is_walked(group).await == Ok(true)

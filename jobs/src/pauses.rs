@@ -4,12 +4,11 @@ use crate::{
     context::Context,
     runner::{Pause, Pausing, Spec},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::cluster::{
     error::ChangeError,
     hold::{Hold, UNTIL_CONFIRMED},
 };
-use ashlar_types::Timestamp;
+use ashlar_types::{Feature, Timestamp};
 use std::time::Duration;
 
 /// Followed by the job's name. The value is the end in milliseconds since 1970, or 0 for none.
@@ -59,7 +58,7 @@ pub(crate) fn of(context: &Context, job: &Spec<Context>) -> Pause {
             Hold::No => {}
         }
     }
-    if job.pausing == Pausing::Never || context.level() < FEATURE_LEVEL_GUARDS {
+    if job.pausing == Pausing::Never || !context.has(Feature::JobPauses) {
         return Pause::No;
     }
     if !member.upkeep.is_known() {
@@ -107,7 +106,7 @@ pub async fn resume(context: &Context, job: &Spec<Context>) -> Result<(), PauseE
 }
 
 async fn put(context: &Context, job: &Spec<Context>, value: Option<String>) -> Result<(), PauseError> {
-    if context.level() < FEATURE_LEVEL_GUARDS {
+    if !context.has(Feature::JobPauses) {
         return Err(PauseError::OldLevel);
     }
     Ok(context.member.put_setting(format!("{SETTING}{}", job.name), value).await?)

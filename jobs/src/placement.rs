@@ -19,9 +19,7 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Record, Scope, Spec, Step, Urgency},
     space,
 };
-use ashlar_catalog::command::{
-    Command, FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP, FencePg, PartitionCommand, SupersededSlot, Walk,
-};
+use ashlar_catalog::command::{Command, FencePg, PartitionCommand, SupersededSlot, Walk};
 use ashlar_member::{
     cluster::{error::ChangeError, hold::Hold},
     member::Member,
@@ -31,7 +29,7 @@ use ashlar_placement::{
     ClusterMap, DriveState, Moves, Phase, Space, add_placement_groups, begin_moves_within, end_moves,
     is_placed_on, widen_domains,
 };
-use ashlar_types::{DriveId, FailureDomain, GroupId, Interval, MapEpoch, PgId, SlotIndex};
+use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, Interval, MapEpoch, PgId, SlotIndex};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -117,10 +115,10 @@ impl Inputs {
     fn begin_moves(&self, map: &mut ClusterMap) {
         // Groups of an older level have no rows for shards that move.
         if map.phase == Phase::Ready
-            && map.feature_level >= FEATURE_LEVEL_UPKEEP
+            && map.has(Feature::Repair)
             && abandoned::due(map).is_subset(&self.abandoned)
         {
-            if map.feature_level >= FEATURE_LEVEL_GUARDS && self.moves == Moves::All {
+            if map.has(Feature::MorePlacementGroups) && self.moves == Moves::All {
                 add_placement_groups(map);
             }
             begin_moves_within(map, &self.space, self.moves);
@@ -237,7 +235,7 @@ async fn store_position(context: &Context, position: Position) -> Result<(), Job
 
 impl Scan {
     async fn store_if_due(&mut self, context: &Context) {
-        if context.now() >= self.stored + STORE_INTERVAL && context.level() >= FEATURE_LEVEL_GUARDS {
+        if context.now() >= self.stored + STORE_INTERVAL && context.has(Feature::JobRecords) {
             self.stored = context.now();
             if let Err(error) =
                 store_position(context, Some((self.wanted.map.epoch, self.parts.positions()))).await
@@ -304,7 +302,7 @@ impl Placement {
             self.leaving = leaving;
         }
         let to_empty: BTreeSet<DriveId> = self.leaving.difference(&self.empty).copied().collect();
-        if map.feature_level < FEATURE_LEVEL_UPKEEP || (moving.is_empty() && to_empty.is_empty()) {
+        if !map.has(Feature::Repair) || (moving.is_empty() && to_empty.is_empty()) {
             return Ok(None);
         }
         let groups: Vec<GroupId> =
@@ -367,7 +365,7 @@ impl Placement {
     /// Marks the drives that have been silent for `out-after` as lost, and those that are back as in use.
     async fn count_lost(&mut self, context: &Context) -> Result<(), ChangeError> {
         let (map, now) = (Arc::clone(&context.member.map.borrow()), context.member.env.clock.monotonic());
-        if map.feature_level < FEATURE_LEVEL_UPKEEP {
+        if !map.has(Feature::Repair) {
             return Ok(());
         }
         let (wall, out_after) = (

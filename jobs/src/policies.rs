@@ -4,9 +4,9 @@ use crate::{
     context::Context,
     runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step},
 };
-use ashlar_catalog::command::FEATURE_LEVEL_OWNERS;
 use ashlar_gateway::policy_check;
 use ashlar_member::cluster::earlier_policies::State;
+use ashlar_types::Feature;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ impl Job<Context> for Policies {
         if matches!(policies.state(), State::Counting(_)) {
             // Read first: otherwise a policy that an older node accepts during the count may be missed.
             let level = member.understood(&member.map.borrow());
-            let is_final = level.is_some_and(|level| level >= FEATURE_LEVEL_OWNERS);
+            let is_final = level.is_some_and(|level| Feature::AdminPolicies.is_enabled_at(level));
             let count = policy_check::stored(&context.gateway).await?;
             batch.done = count as u64;
             // The operator may have been faster.

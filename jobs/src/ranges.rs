@@ -11,12 +11,12 @@ use crate::{
     drive_reconcile, pauses, reconcile,
     runner::{Backlog, Batch, Job, JobError, Pacing, Pause, Record, Scope, Spec, Step},
 };
-use ashlar_catalog::{command::FEATURE_LEVEL_GUARDS, ranges::Directory};
+use ashlar_catalog::ranges::Directory;
 use ashlar_member::{
     cluster::hold::UNTIL_CONFIRMED,
     ranges::{Note, Progress},
 };
-use ashlar_types::{BucketId, GroupId, ObjectError, service::BucketInfo};
+use ashlar_types::{BucketId, Feature, GroupId, ObjectError, service::BucketInfo};
 use slice_size::SliceSize;
 use std::{collections::BTreeMap, time::Duration};
 use watch::Watch;
@@ -72,7 +72,7 @@ struct Waiting {
 
 impl Job<Context> for Splits {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
-        if context.level() < FEATURE_LEVEL_GUARDS {
+        if !context.has(Feature::SplitBuckets) {
             return Ok(Step::Idle { again: INTERVAL });
         }
         let (member, buckets) = (&context.member, buckets_of(context, self.home)?);

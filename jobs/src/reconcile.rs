@@ -8,11 +8,11 @@ use crate::{
     records,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Schedule, Scope, Spec, Step},
 };
-use ashlar_catalog::command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP, Walk};
+use ashlar_catalog::command::Walk;
 use ashlar_catalog::query::GroupState;
 use ashlar_datapath::EPOCHS_OF_ONE_HISTORY;
 use ashlar_member::config::Times;
-use ashlar_types::GroupId;
+use ashlar_types::{Feature, GroupId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ impl Job<Context> for Reconcile {
         if position.at == Walk::Begin {
             self.returns = context.conditions().returns;
         }
-        if context.level() < FEATURE_LEVEL_UPKEEP {
+        if !context.has(Feature::Repair) {
             return Ok(Step::Idle { again: GAP });
         }
         if position.at == Walk::Begin {
@@ -122,7 +122,7 @@ impl Job<Context> for Reconcile {
     }
 
     fn is_triggered(&mut self, context: &Context) -> bool {
-        if context.level() >= FEATURE_LEVEL_GUARDS {
+        if context.has(Feature::DriveWatch) {
             self.returns = context.conditions().returns;
         }
         // After a restore, keys do not leave the group until it is reconciled.

@@ -10,12 +10,11 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Record, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::{
-    command::FEATURE_LEVEL_GUARDS,
     query::{Answer, Query},
     replication::{LaneState, ReplicationAnswer, ReplicationQuery},
 };
 use ashlar_member::member::Member;
-use ashlar_types::{BucketId, GroupId, lineage::LaneId};
+use ashlar_types::{BucketId, Feature, GroupId, lineage::LaneId};
 use lane::LaneTask;
 use metrics::{Gauge, gauge};
 use std::{collections::BTreeMap, time::Duration};
@@ -90,7 +89,7 @@ impl Drop for Gauges {
 impl Job<Context> for Replication {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (member, all) = (&context.member, ReplicationQuery::Lanes(None));
-        let is_used = context.level() >= FEATURE_LEVEL_GUARDS
+        let is_used = context.has(Feature::Replication)
             && read(member, self.group, all.clone())? != ReplicationAnswer::Lanes(Vec::new());
         if is_used && context.now() >= self.next_tick {
             context.gateway.advance_clock(self.group).await?;

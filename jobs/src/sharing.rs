@@ -6,7 +6,7 @@
 
 use crate::{context::Context, transfer_work};
 use ashlar_catalog::{
-    command::{FEATURE_LEVEL_GUARDS, Transfer},
+    command::Transfer,
     encoding::{decode, encode},
     import::Progress,
     query::{RepairReason, RepairRow},
@@ -21,7 +21,7 @@ use ashlar_member::member::Member;
 use ashlar_placement::NodeState;
 use ashlar_proto::node::{WorkReply, WorkRequest, job_service_client::JobServiceClient, work_request};
 use ashlar_rpc::{Class, Target};
-use ashlar_types::{GroupId, NodeId};
+use ashlar_types::{Feature, GroupId, NodeId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 use tonic::Status;
@@ -54,7 +54,7 @@ pub(crate) struct Shared {
 pub(crate) fn workers(member: &Member) -> Vec<NodeId> {
     let map = member.map.borrow().clone();
     let others = map.nodes.iter().filter(|(id, node)| {
-        let is_other = **id != member.identity.node && map.feature_level >= FEATURE_LEVEL_GUARDS;
+        let is_other = **id != member.identity.node && map.has(Feature::SharedRepair);
         is_other && node.state == NodeState::Member && member.health.is_up(**id)
     });
     std::iter::once(member.identity.node).chain(others.map(|(id, _)| *id)).collect()

@@ -10,7 +10,7 @@ use crate::{
 };
 use ashlar_catalog::{
     Ask, ask,
-    command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
+    command::{Command, PartitionCommand},
     encoding::{decode, encode},
 };
 use ashlar_member::member::Member;
@@ -18,7 +18,7 @@ use ashlar_placement::ClusterMap;
 use ashlar_proto::node::{SizesReply, SizesRequest, job_service_client::JobServiceClient};
 use ashlar_rpc::{Class, Target};
 use ashlar_runtime::{ClockExt, sync::lock};
-use ashlar_types::{GroupId, PgId};
+use ashlar_types::{Feature, GroupId, PgId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ struct Count {
 impl Job<Context> for Count {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let member = &context.member;
-        if context.level() < FEATURE_LEVEL_GUARDS {
+        if !context.has(Feature::PgSizes) {
             return Ok(Step::Idle { again: SOON });
         }
         if self.is_done != Some(true) {
@@ -88,7 +88,7 @@ struct Collect {
 impl Job<Context> for Collect {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (member, began) = (&context.member, context.now());
-        if context.level() < FEATURE_LEVEL_GUARDS {
+        if !context.has(Feature::PgSizes) {
             return Ok(Step::Idle { again: SOON });
         }
         let is_restriping = member.map.borrow().closed_profiles().next().is_some();

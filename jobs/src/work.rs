@@ -8,17 +8,13 @@ use crate::{
     context::Context,
     runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::{
-    Ask, ask,
-    command::{FEATURE_LEVEL_GUARDS, FEATURE_LEVEL_UPKEEP},
-    query::Work,
-};
+use ashlar_catalog::{Ask, ask, query::Work};
 use ashlar_member::{
     member::Member,
     shards::work::{none, sum},
 };
 use ashlar_placement::Exposure;
-use ashlar_types::{GroupId, NodeId};
+use ashlar_types::{Feature, GroupId, NodeId};
 use metrics::gauge;
 use recent::RecentCounts;
 use std::{collections::BTreeMap, time::Duration};
@@ -45,7 +41,7 @@ impl Job<Context> for Counts {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let member = &context.member;
         // Older builds do not know the query, and a replica of theirs may be asked until the level is raised.
-        if context.level() < FEATURE_LEVEL_UPKEEP {
+        if !context.has(Feature::WorkCounts) {
             record(member.identity.node, &Work::default());
             return Ok(Step::Idle { again: INTERVAL });
         }
@@ -92,7 +88,7 @@ impl Job<Context> for Counts {
 
 /// The margin of the group's chunks that have repair rows; `None`: not known.
 pub async fn exposure(member: &Member, group: GroupId) -> Option<Exposure> {
-    if member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+    if !member.has(Feature::ChunkLayouts) {
         return None;
     }
     let layouts = member.metadata.ask(group, ask::Layouts, DEADLINE).await.ok()??;
@@ -103,7 +99,7 @@ pub async fn exposure(member: &Member, group: GroupId) -> Option<Exposure> {
 /// Space on drives that the garbage of a group takes; `None`: not known.
 async fn garbage_bytes(member: &Member, group: GroupId) -> Option<u64> {
     let map = member.map.borrow().clone();
-    if map.feature_level < FEATURE_LEVEL_GUARDS {
+    if !map.has(Feature::GarbageSizes) {
         return None;
     }
     let sizes = member.metadata.ask(group, ask::GarbageSize, DEADLINE).await.ok()??;

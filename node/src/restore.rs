@@ -5,7 +5,6 @@
 
 mod identity;
 
-use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_gateway::audit::{AuditLog, OPERATOR};
 use ashlar_member::{
     backup::{BackupError, Manifest},
@@ -19,7 +18,7 @@ use ashlar_metadata::{
     },
 };
 use ashlar_runtime::{Disk, Env};
-use ashlar_types::{GroupId, MapEpoch, NodeId, Timestamp};
+use ashlar_types::{Feature, GroupId, MapEpoch, NodeId, Timestamp};
 use serde_json::json;
 use std::{
     io,
@@ -122,7 +121,7 @@ pub async fn restore(
     let map =
         anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies, since)
             .await?;
-    let is_held = map.feature_level >= FEATURE_LEVEL_SETTINGS;
+    let is_held = map.has(Feature::RestoreHold);
     AuditLog::open(Arc::clone(&env.disk), Arc::clone(&env.clock), data_dir, identity.node)
         .map_err(unusable)?
         .write(OPERATOR, json!({ "RestoreMetadata": { "made_ms": manifest.made_ms } }));

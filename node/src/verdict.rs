@@ -16,11 +16,11 @@ pub use seen::{GroupSeen, Seen};
 pub(crate) use warnings::CLASS_UNWRITABLE;
 
 use crate::compose::running::Running;
-use ashlar_catalog::{command::FEATURE_LEVEL_UPKEEP, query::Work};
+use ashlar_catalog::query::Work;
 use ashlar_member::{text::counted, warning::Warning};
 use ashlar_placement::{Margin, Phase};
 use ashlar_proto::admin::RestoreReport;
-use ashlar_types::FailureDomain;
+use ashlar_types::{FailureDomain, Feature};
 use availability::Availability;
 
 /// Urgency, in ascending order.
@@ -91,7 +91,7 @@ pub fn judge(seen: &Seen) -> Verdict {
     let sure = availability.sure_margin(seen);
     let is_available = availability.unreadable == 0 && availability.leaderless == 0 && sure.is_some();
     // Feature level 1 counts nothing, so the margin of the map is all that it can ever state.
-    let sure = sure.filter(|_| is_counted || map.feature_level < FEATURE_LEVEL_UPKEEP);
+    let sure = sure.filter(|_| is_counted || !map.has(Feature::WorkCounts));
     let Margin { domains: margin, drives: drive_margin } = sure.unwrap_or(Margin { domains: 0, drives: 0 });
     let writes = availability.taking >= availability.needed
         && availability.leaderless == 0

@@ -3,13 +3,13 @@
 use super::{AuditLog, map, redact};
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
-    command::{Command, FEATURE_LEVEL_GUARDS, Outcome, SystemCommand},
+    command::{Command, Outcome, SystemCommand},
     query::{Answer, Query},
 };
 use ashlar_metadata::ranges::Router;
 use ashlar_placement::ClusterMap;
 use ashlar_s3api::actor::actor;
-use ashlar_types::{BucketId, GroupId, RequestId};
+use ashlar_types::{BucketId, Feature, GroupId, RequestId};
 use async_trait::async_trait;
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -52,7 +52,7 @@ impl Audited {
     async fn name_bucket(&self, change: &mut serde_json::Value) {
         let Some(bucket) = redact::bucket(change) else { return };
         let Some(id) = bucket.as_u64().map(BucketId) else { return };
-        let row = if self.inner.map().feature_level >= FEATURE_LEVEL_GUARDS {
+        let row = if self.inner.map().has(Feature::BucketQueries) {
             self.inner.ask_local(ask::BucketById { bucket: id }, DEADLINE).await
         } else {
             let rows = self.inner.ask_local(ask::BucketRows, DEADLINE).await;

@@ -11,7 +11,6 @@ use anyhow::{Context, bail};
 use ashlar_catalog::{
     Ask,
     ask::{self, Question},
-    command::FEATURE_LEVEL_GUARDS,
     notify::Target,
     query::Query,
 };
@@ -20,7 +19,7 @@ use ashlar_member::member::Member;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{ClockExt, Env, RngExt, sync::lock};
 use ashlar_s3api::events::{Dialect, TargetInfo};
-use ashlar_types::{GroupId, ObjectError};
+use ashlar_types::{Feature, GroupId, ObjectError};
 use bytes::Bytes;
 use std::{
     sync::{Arc, Mutex, OnceLock},
@@ -51,7 +50,7 @@ impl Targets {
 
     /// Linearizable, sorted by name.
     pub async fn list(&self) -> Result<Vec<Arc<Registered>>, ObjectError> {
-        if self.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+        if !self.member.has(Feature::Events) {
             return Ok(Vec::new());
         }
         let stored =

@@ -4,14 +4,14 @@ use super::{attempts::Attempts, oidc::KeySets};
 use crate::audit::AuditLog;
 use ashlar_catalog::{
     Ask, ask,
-    command::{FEATURE_LEVEL_GUARDS, SystemCommand},
+    command::SystemCommand,
     rights::{
         KeyRights, PolicyNames, Provider, RightsAnswer, RightsChange, RightsQuery, RightsRefusal, UserRights,
     },
 };
 use ashlar_datapath::query_error;
 use ashlar_member::{cluster::error::ChangeError, member::Member};
-use ashlar_types::{GroupId, ObjectError, identity::Login};
+use ashlar_types::{Feature, GroupId, ObjectError, identity::Login};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
@@ -48,7 +48,7 @@ impl Identities {
 
     /// Whether the cluster's feature level has groups, sessions and providers.
     pub fn are_enabled(&self) -> bool {
-        self.member.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
+        self.member.has(Feature::Rights)
     }
 
     /// Returns whether anything changed. In force on this node on return.

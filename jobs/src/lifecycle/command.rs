@@ -1,14 +1,15 @@
 //! Builds the command that expires or transitions a batch of versions.
 
 use super::Over;
-use ashlar_catalog::command::{AgeStep, FEATURE_LEVEL_GUARDS, SeenKey, SeenVersion};
+use ashlar_catalog::command::{AgeStep, SeenKey, SeenVersion};
+use ashlar_types::Feature;
 
 /// The answer to the step has one result for each of `versions`, in their order.
 ///
 /// Below feature level 5 the command names a version and nothing that the rules relied on, so a change between the
 /// read and the apply goes unnoticed.
 pub(super) fn step(versions: &[Over], feature_level: u32, salt: u128) -> AgeStep {
-    if feature_level < FEATURE_LEVEL_GUARDS {
+    if !Feature::GuardedExpiry.is_enabled_at(feature_level) {
         let versions = versions.iter().map(|over| over.expiry.clone()).collect();
         return AgeStep::Expire { versions, looked: Vec::new(), salt };
     }

@@ -10,11 +10,11 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Pacing, Scope, Spec, Step},
     waiting_rules::{NAMED_MAX, Waiting},
 };
-use ashlar_catalog::{Ask, ask, command::FEATURE_LEVEL_SETTINGS, query::BucketPhase};
+use ashlar_catalog::{Ask, ask, query::BucketPhase};
 use ashlar_datapath::{NOT_OWNER, query_error};
 use ashlar_member::config::Times;
 use ashlar_s3api::expiry::ExpiryRules;
-use ashlar_types::{BucketId, GroupId, ObjectError, Revision, Timestamp, service::BucketInfo};
+use ashlar_types::{BucketId, Feature, GroupId, ObjectError, Revision, Timestamp, service::BucketInfo};
 use metrics::histogram;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -58,7 +58,7 @@ struct Pass {
 impl Job<Context> for Lifecycle {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let again = interval(&context.member.times);
-        if context.level() < FEATURE_LEVEL_SETTINGS {
+        if !context.has(Feature::Lifecycle) {
             return Ok(Step::Idle { again });
         }
         let mut pass = match self.pass.take() {

@@ -4,14 +4,14 @@ use super::{DOCUMENT, Over, now, over, query};
 use crate::context::Context;
 use ashlar_catalog::{
     ask,
-    command::{FEATURE_LEVEL_GUARDS, Refusal, SystemCommand},
+    command::{Refusal, SystemCommand},
     query::Ages,
 };
 use ashlar_datapath::object_error;
 use ashlar_gateway::position;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::expiry::ExpiryRules;
-use ashlar_types::{BucketName, ListEntry, ObjectError, ObjectKey};
+use ashlar_types::{BucketName, Feature, ListEntry, ObjectError, ObjectKey};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Of one call, so that its caller can say how far it is.
@@ -107,7 +107,7 @@ pub async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError
     let info = context.gateway.buckets.get(name).await?;
     let kept = kept(context, name).await?;
     let document = ExpiryRules::begun(&kept);
-    if context.member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+    if !context.member.has(Feature::AtomicAdmin) {
         context.gateway.buckets.set_document(&info, DOCUMENT, Some(document)).await?;
         return Ok(());
     }

@@ -6,14 +6,14 @@ use crate::{
 };
 use ashlar_catalog::{
     Ask, ask,
-    command::{Command, FEATURE_LEVEL_GUARDS, PartitionCommand},
+    command::{Command, PartitionCommand},
     query::{BucketPhase, BucketStats, Counters},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_member::cluster::{credentials::root_user, error::ChangeError, upkeep::NewBuckets};
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    BucketName, ETagPolicy, ObjectError,
+    BucketName, ETagPolicy, Feature, ObjectError,
     service::{BucketInfo, CreateBucket, Quota},
 };
 use std::time::Duration;
@@ -158,7 +158,7 @@ pub(crate) async fn change_quota(
     bytes: Option<Option<u64>>,
     objects: Option<Option<u64>>,
 ) -> Result<(), ObjectError> {
-    if running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+    if !running.has(Feature::AtomicAdmin) {
         let known = stats(running, name).await?;
         let (bytes, objects) = (bytes.unwrap_or(known.quota_bytes), objects.unwrap_or(known.quota_objects));
         return set_quota(running, name, Quota { bytes, objects }).await;

@@ -4,7 +4,6 @@ use crate::{
     admin::{AdminService, check_lasting},
     verdict::verdict,
 };
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::{
     cluster::{
         added_drives::AddDriveError,
@@ -15,7 +14,7 @@ use ashlar_member::{
     text::with_causes,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::{DriveId, NodeId};
+use ashlar_types::{DriveId, Feature, NodeId};
 use std::path::PathBuf;
 use tonic::Status;
 
@@ -92,7 +91,7 @@ pub(super) async fn add(
     // After a restart the configured capacity applies, so the drive must be formatted for it.
     let configured = admin.shared.config.drives.iter().find(|drive| drive.path == path);
     let configured = configured.and_then(|drive| drive.capacity);
-    if capacity_bytes.is_some() && running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+    if capacity_bytes.is_some() && !running.has(Feature::DriveCapacity) {
         return Err(ChangeError::OldLevel.into());
     }
     if capacity_bytes.is_some_and(|bytes| bytes < CAPACITY_MIN) {

@@ -2,7 +2,6 @@
 
 use super::refused;
 use crate::compose::running::Running;
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_jobs::{
     cluster,
     context::Context,
@@ -11,7 +10,7 @@ use ashlar_jobs::{
     runner::{Host, Pause, Spec},
 };
 use ashlar_proto::{admin as wire, node::JobReportRequest};
-use ashlar_types::BucketName;
+use ashlar_types::{BucketName, Feature};
 use std::time::Duration;
 use tonic::Status;
 
@@ -71,7 +70,7 @@ pub(super) async fn rewrap_page(
 }
 
 pub(super) async fn rewrap_all(running: &Running, start: bool) -> Result<wire::RewrapAllReply, Status> {
-    if running.map.borrow().feature_level < FEATURE_LEVEL_GUARDS {
+    if !running.has(Feature::RewrapJob) {
         // The command line then pages through `RewrapKeys`, as it does with an older node.
         return Err(Status::unimplemented(
             "the rewrap job needs feature level 5: run `ashlar upgrade finalize`",

@@ -4,7 +4,7 @@ mod changes;
 
 use super::restripe::{NODE_BYTES_PER_SECOND, counted, grace_seconds};
 use crate::compose::running::Running;
-use ashlar_catalog::{ask, command::FEATURE_LEVEL_GUARDS};
+use ashlar_catalog::ask;
 use ashlar_jobs::{
     restripe::room::{self, BUDGET_PERCENT, FULL_PERCENT},
     totals::Sizes,
@@ -17,7 +17,7 @@ use ashlar_placement::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_runtime::Pool;
-use ashlar_types::{DriveId, StorageClass};
+use ashlar_types::{DriveId, Feature, StorageClass};
 use std::collections::BTreeSet;
 use tonic::Status;
 
@@ -31,7 +31,7 @@ pub(super) async fn plan(
             "the cluster is not bootstrapped; plan a new one with --nodes",
         ));
     }
-    if map.feature_level < FEATURE_LEVEL_GUARDS {
+    if !map.has(Feature::Plan) {
         return Err(ChangeError::OldLevel.into());
     }
     let down = map.placeable().filter(|(id, _)| !running.health.answers(&map, *id)).count();

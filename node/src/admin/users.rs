@@ -14,10 +14,7 @@ use crate::{
     admin::limits::checked,
     compose::{running::Running, shared::Shared},
 };
-use ashlar_catalog::{
-    ask,
-    command::{FEATURE_LEVEL_OWNERS, SystemCommand},
-};
+use ashlar_catalog::{ask, command::SystemCommand};
 use ashlar_gateway::{
     policy_check,
     users::{Deleted, syntax},
@@ -33,6 +30,7 @@ use ashlar_s3api::{
     policy::{Policy, PolicyOf, names_listening},
 };
 use ashlar_types::{
+    Feature,
     identity::BUILT_IN_POLICIES,
     service::{AccessKey, User},
 };
@@ -185,7 +183,7 @@ impl IdentityServiceTrait for IdentityService {
         let (policy, warnings) = Policy::review(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
         // An older build cannot parse the policy and would deny its user everything.
-        if policy.names_administration() && running.map.borrow().feature_level < FEATURE_LEVEL_OWNERS {
+        if policy.names_administration() && !running.has(Feature::AdminPolicies) {
             return Err(Status::failed_precondition(
                 "policies with admin: actions need all nodes to run this build: run \
                  `ashlar upgrade finalize` first",

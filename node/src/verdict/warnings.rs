@@ -1,11 +1,10 @@
 //! The warnings of `ashlar status`, each with its remedy.
 
 use super::{Availability, Seen, Warning};
-use ashlar_catalog::command::FEATURE_LEVEL_GUARDS;
 use ashlar_member::cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT};
 use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::counted};
 use ashlar_placement::{DriveState, NodeState, domain_members};
-use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId};
+use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, NodeId};
 use std::collections::BTreeMap;
 
 /// The most urgent first.
@@ -247,7 +246,7 @@ fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
                 "the store is full: {full} drives are full, {taking} accept new shards, a write needs \
                  {needed}"
             ),
-            if seen.map.feature_level >= FEATURE_LEVEL_GUARDS {
+            if seen.map.has(Feature::EarlyGarbage) {
                 "delete objects, add drives with `ashlar drive add`, or add nodes; deleted data is freed \
                  within a minute, unless a download or a metadata backup from within the `read-grace` \
                  needs it"
