@@ -19,7 +19,7 @@ use std::sync::Arc;
 impl ObjectStore {
     /// Refuses where versions cannot be locked yet: nodes of the release before would delete them.
     pub fn check_locks(&self) -> Result<(), ObjectError> {
-        self.0.check_finalized("Object locks")
+        Ok(self.0.map().require(Feature::ObjectLock)?)
     }
 
     /// Whether it can encrypt where no client brings a key.
@@ -83,7 +83,7 @@ impl ObjectStore {
         let ChangeObject { bucket, key, version, seen, change } = change;
         let core = &self.0;
         if matches!(change, ObjectChange::Retention { .. } | ObjectChange::LegalHold(_)) {
-            core.check_finalized("Object locks")?;
+            core.map().require(Feature::ObjectLock)?;
         }
         let request = core.begin(bucket.group).await?;
         let change = ChangeVersion { bucket: bucket.id, key, version, seen, change };

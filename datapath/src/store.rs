@@ -19,7 +19,7 @@ use crate::{
 use ashlar_catalog::{
     Ask, MetadataApi,
     ask::{self, Question},
-    command::{Command, Done, FEATURE_LEVEL_SETTINGS, PartitionCommand},
+    command::{Command, Done, PartitionCommand},
     ranges::{RangeAnswer, RangeQuery},
 };
 use ashlar_erasure::Geometry;
@@ -210,14 +210,6 @@ impl Core {
     /// The state that a new version of a class begins with.
     pub(crate) fn archived(&self, class: StorageClass) -> Option<Archived> {
         self.map().is_archive(class).then_some(Archived::Stored)
-    }
-
-    /// Refuses what nodes of the release before could not read, or would not heed.
-    pub(crate) fn check_finalized(&self, what: &'static str) -> Result<(), ObjectError> {
-        if self.map().feature_level < FEATURE_LEVEL_SETTINGS {
-            return Err(ObjectError::NotBeforeFinalized(what));
-        }
-        Ok(())
     }
 
     pub(crate) fn now(&self) -> Duration {

@@ -43,14 +43,14 @@ impl ObjectStore {
             check_kept(core, algorithm)?;
         }
         if !create.metadata.lock.is_unset() {
-            core.check_finalized("Object locks")?;
+            core.map().require(Feature::ObjectLock)?;
         }
         let mut metadata = create.metadata;
         (metadata.archived, metadata.lineage) = (core.archived(metadata.class()), None);
         let data_key = DataKey::new(&*core.env.rng, &core.settings.keyring, &create.seal)?;
         metadata.seal = data_key.map(|(_, seal)| seal);
         if metadata.seal.is_some() {
-            core.check_finalized("Encrypted objects")?;
+            core.map().require(Feature::Encryption)?;
         }
         let request = core.begin(bucket.group).await?;
         let upload = command::CreateUpload {

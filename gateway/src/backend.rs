@@ -11,8 +11,8 @@ use ashlar_s3api::{
     sts::{Grant, SessionRequest, TokenService},
 };
 use ashlar_types::{
-    BucketName, Bypass, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, SealWith, UploadId, UploadInfo,
-    UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    BucketName, Bypass, FEATURE_LEVEL_FIRST, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, SealWith,
+    UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
     identity::Credentials,
     service::{
         BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
@@ -109,8 +109,8 @@ impl backend::Buckets for NodeBackend {
         self.gateway().is_ok_and(|gateway| gateway.member.upkeep.lists_usable_buckets())
     }
 
-    fn is_finalized(&self) -> bool {
-        self.gateway().is_ok_and(|gateway| gateway.has_guards())
+    fn feature_level(&self) -> u32 {
+        self.gateway().map_or(FEATURE_LEVEL_FIRST, |gateway| gateway.member.map.borrow().feature_level)
     }
 
     async fn list_buckets(&self, page: backend::BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {

@@ -7,14 +7,13 @@ pub mod allow;
 pub mod syntax;
 
 use crate::gateway::Gateway;
-use ashlar_catalog::{
-    ask,
-    command::{FEATURE_LEVEL_GUARDS, SystemCommand},
-    query::UserRow,
-};
+use ashlar_catalog::{ask, command::SystemCommand, query::UserRow};
 use ashlar_member::cluster::{credentials::access_key, error::ChangeError};
 use ashlar_s3api::backend::BucketPage;
-use ashlar_types::service::{AccessKey, User};
+use ashlar_types::{
+    Feature,
+    service::{AccessKey, User},
+};
 
 /// The handling of a new user that has the id of a deleted one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +68,7 @@ impl Gateway {
         }
         let key = access_key(&*self.member.env.rng, user.clone(), access, secret);
         let (id, secret, restore) = (key.id.clone(), key.secret.clone(), deleted == Deleted::Restored);
-        if self.has_guards() {
+        if self.member.has(Feature::AtomicAdmin) {
             self.member.system(SystemCommand::CreateUser { user, access_key: id, secret, restore }).await?;
             return Ok(key);
         }
@@ -108,7 +107,7 @@ impl Gateway {
         };
         let key = access_key(&*self.member.env.rng, user.clone(), access, secret);
         let (id, secret) = (key.id.clone(), key.secret.clone());
-        if self.has_guards() {
+        if self.member.has(Feature::AtomicAdmin) {
             self.member.system(SystemCommand::AddAccessKey { user: change, access_key: id, secret }).await?;
             return Ok(key);
         }
@@ -149,7 +148,7 @@ impl Gateway {
     }
 
     pub async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
-        if self.has_guards() {
+        if self.member.has(Feature::AtomicAdmin) {
             return self.member.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
         }
         self.stored_key(&id).await?.ok_or(ChangeError::NO_SUCH_ACCESS_KEY)?;
@@ -158,14 +157,16 @@ impl Gateway {
 
     pub async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
-            if self.has_guards() && ashlar_types::identity::built_in_policy(&name).is_some() {
+            if self.member.has(Feature::BuiltInPolicies)
+                && ashlar_types::identity::built_in_policy(&name).is_some()
+            {
                 return Err(ChangeError::Identities("a built-in policy cannot be deleted"));
             }
             return Err(ChangeError::NotFound(
                 "no such policy; `ashlar policy list` shows the existing policies",
             ));
         }
-        let command = if self.has_guards() {
+        let command = if self.member.has(Feature::AtomicAdmin) {
             SystemCommand::RemovePolicy { name }
         } else {
             SystemCommand::DeletePolicy { name }
@@ -175,15 +176,13 @@ impl Gateway {
 
     /// Fails with `PolicyAttached` if the user has it already.
     pub async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
-        if self.has_guards() {
+        if self.member.has(Feature::AtomicAdmin) {
             // Built-in policies exist once group 0 has the level too.
             self.member.raise_level(ashlar_types::GroupId::SYSTEM).await?;
             return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
         if ashlar_types::identity::built_in_policy(&policy).is_some() && !self.has_policy(&policy).await? {
-            return Err(ChangeError::Identities(
-                "no such policy; built-in policies exist after `ashlar upgrade finalize`",
-            ));
+            self.member.require(Feature::BuiltInPolicies)?;
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
@@ -195,7 +194,7 @@ impl Gateway {
     }
 
     pub async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
-        if self.has_guards() {
+        if self.member.has(Feature::AtomicAdmin) {
             return self.member.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
         }
         let _turn = self.changing_users.lock().await;
@@ -207,10 +206,6 @@ impl Gateway {
         self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
-    pub fn has_guards(&self) -> bool {
-        self.member.map.borrow().feature_level >= FEATURE_LEVEL_GUARDS
-    }
-
     pub async fn has_policy(&self, name: &str) -> Result<bool, ChangeError> {
         let policies = self.member.system_query(ask::Policies).await?;
         Ok(policies.iter().any(|policy| policy.name == name))
@@ -220,7 +215,7 @@ impl Gateway {
         if id.is_empty() {
             return Ok(None);
         }
-        if !self.has_guards() {
+        if !self.member.has(Feature::Rights) {
             return self.member.system_query(ask::AccessKey { id: id.to_owned() }).await;
         }
         Ok(self.identities.key(id).await?.map(|key| AccessKey {

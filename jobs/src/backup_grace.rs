@@ -83,7 +83,7 @@ impl BackupGrace {
 pub async fn note_backup(member: &Member, began: Timestamp) {
     match member.put_setting(NEWEST.to_owned(), Some(began.0.to_string())).await {
         // Below the feature level of settings there are no transitions.
-        Ok(()) | Err(ChangeError::OldLevel) => {}
+        Ok(()) | Err(ChangeError::OldLevel(_)) => {}
         Err(error) => {
             tracing::warn!(%error, "the backup is complete, but its time was not recorded; `backup-grace` counts from the previous one")
         }

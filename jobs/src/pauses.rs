@@ -8,7 +8,7 @@ use ashlar_member::cluster::{
     error::ChangeError,
     hold::{Hold, UNTIL_CONFIRMED},
 };
-use ashlar_types::{Feature, Timestamp};
+use ashlar_types::{Feature, MissingFeature, Timestamp};
 use std::time::Duration;
 
 /// Followed by the job's name. The value is the end in milliseconds since 1970, or 0 for none.
@@ -43,8 +43,8 @@ pub enum PauseError {
     Held(&'static str),
     #[error("job {0} is not paused")]
     NotPaused(&'static str),
-    #[error("pausing jobs needs feature level 5: run `ashlar upgrade finalize` once all nodes are upgraded")]
-    OldLevel,
+    #[error(transparent)]
+    OldLevel(#[from] MissingFeature),
     #[error(transparent)]
     Change(#[from] ChangeError),
 }
@@ -106,9 +106,7 @@ pub async fn resume(context: &Context, job: &Spec<Context>) -> Result<(), PauseE
 }
 
 async fn put(context: &Context, job: &Spec<Context>, value: Option<String>) -> Result<(), PauseError> {
-    if !context.has(Feature::JobPauses) {
-        return Err(PauseError::OldLevel);
-    }
+    context.member.require(Feature::JobPauses)?;
     Ok(context.member.put_setting(format!("{SETTING}{}", job.name), value).await?)
 }
 

@@ -103,8 +103,8 @@ pub trait Buckets: Send + Sync + 'static {
     /// Whether ListBuckets also shows the buckets that a user's policies let the user list.
     fn lists_usable_buckets(&self) -> bool;
 
-    /// Whether the cluster has feature level 5, so that every node understands what only this release stores.
-    fn is_finalized(&self) -> bool;
+    /// The feature level of the cluster.
+    fn feature_level(&self) -> u32;
 
     /// Answers the bucket that the owner has by this name, with nothing changed, if there is one.
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError>;

@@ -75,6 +75,7 @@ use crate::{
     },
     table::Operation,
 };
+use ashlar_types::Feature;
 use bucket_document as document;
 use http::{Method, StatusCode};
 
@@ -151,7 +152,7 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::PutReplica => Box::pin(replication::receive(call)).await,
         Operation::GetBucketWebsite => document::get::<Website>(&call),
         Operation::PutBucketWebsite => {
-            call.shared.check_finalized("Websites")?;
+            call.shared.require(Feature::Websites)?;
             document::put::<Website>(call, StatusCode::OK).await
         }
         Operation::DeleteBucketWebsite => document::delete::<Website>(call).await,

@@ -204,8 +204,8 @@ impl Policy {
         document::review(text, of)
     }
 
-    /// Whether only releases of feature level 5 can read it, apart from its methods of administration.
-    pub fn needs_level_5(&self) -> bool {
+    /// Whether some of its actions or resources match nothing here.
+    pub fn has_foreign_elements(&self) -> bool {
         self.statements.iter().any(|statement| !statement.foreign.is_empty())
     }
 

@@ -3,7 +3,7 @@
 use crate::{
     backend::Backend,
     config::S3Config,
-    error::{ErrorCode, S3Error, S3Result},
+    error::{ErrorCode, S3Result},
     events::EventService,
     policy::Policy,
     quota::Unlimited,
@@ -12,7 +12,7 @@ use crate::{
 };
 use ashlar_hashing::Lanes;
 use ashlar_runtime::Env;
-use ashlar_types::{Revision, service::BucketInfo};
+use ashlar_types::{Feature, MissingFeature, Revision, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -70,21 +70,17 @@ impl Shared {
     }
 
     /// Refuses what nodes of an older release would not understand.
-    pub(crate) fn check_finalized(&self, what: &str) -> S3Result<()> {
-        if self.backend.is_finalized() {
-            return Ok(());
-        }
-        let why = format!("{what} can be used after the operator has run `ashlar upgrade finalize`.");
-        Err(S3Error::new(ErrorCode::NotImplemented).message(why))
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), MissingFeature> {
+        feature.require(self.backend.feature_level())
     }
 
     pub(crate) fn events(&self) -> S3Result<&dyn EventService> {
-        self.check_finalized("Event notifications and Object Lambda")?;
+        self.require(Feature::Events)?;
         self.config.events.as_deref().ok_or_else(|| ErrorCode::NotImplemented.into())
     }
 
     pub(crate) fn replication(&self) -> S3Result<&dyn ReplicationService> {
-        self.check_finalized("Replication")?;
+        self.require(Feature::Replication)?;
         self.config.replication.as_deref().ok_or_else(|| ErrorCode::NotImplemented.into())
     }
 

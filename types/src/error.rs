@@ -1,6 +1,9 @@
 //! How the object service refuses. One variant for each thing that a caller does differently.
 
-use crate::{checksum::ChecksumAlgorithm, class::StorageClass, time::Timestamp, version::VersionId};
+use crate::{
+    checksum::ChecksumAlgorithm, class::StorageClass, feature::MissingFeature, time::Timestamp,
+    version::VersionId,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ObjectError {
@@ -94,8 +97,8 @@ pub enum ObjectError {
     #[error("{0}")]
     Replication(&'static str),
     /// Nodes of the release before could not read what this would write.
-    #[error("{0} are there once the upgrade of the cluster is finalized")]
-    NotBeforeFinalized(&'static str),
+    #[error(transparent)]
+    NotBeforeFinalized(#[from] MissingFeature),
     #[error("the requested range is outside the object")]
     InvalidRange,
     #[error("part {part_number} is not a part of the object")]

@@ -2,9 +2,8 @@
 
 use super::digester::Digests;
 use crate::store::Core;
-use ashlar_catalog::command::FEATURE_LEVEL_SETTINGS;
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, ETagPolicy, ObjectChecksum, ObjectError,
+    Checksum, ChecksumAlgorithm, ChecksumKind, ETagPolicy, Feature, ObjectChecksum, ObjectError,
     service::{DeclaredChecksum, ExpectedChecksum},
 };
 
@@ -80,8 +79,8 @@ impl Expected {
 
 /// Nodes of earlier releases cannot read records with the algorithms that came later.
 pub(crate) fn check_kept(core: &Core, algorithm: ChecksumAlgorithm) -> Result<(), ObjectError> {
-    if algorithm > ChecksumAlgorithm::Sha256 && core.map().feature_level < FEATURE_LEVEL_SETTINGS {
-        return Err(ObjectError::NotBeforeFinalized("Checksums of this algorithm"));
+    if algorithm > ChecksumAlgorithm::Sha256 {
+        core.map().require(Feature::MoreChecksums)?;
     }
     Ok(())
 }

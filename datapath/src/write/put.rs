@@ -15,7 +15,7 @@ use crate::{
 use ashlar_catalog::command::{Done, PartitionCommand, PutVersion, WrittenVersion};
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    ChecksumAlgorithm, ObjectError, ObjectKey, ObjectMetadata, SealWith, ShardOwner, VersionUid,
+    ChecksumAlgorithm, Feature, ObjectError, ObjectKey, ObjectMetadata, SealWith, ShardOwner, VersionUid,
     WriteCondition,
     service::{BucketInfo, PutObject, Written},
 };
@@ -75,12 +75,12 @@ pub(crate) async fn put_version(
     let NewVersion { key, mut metadata, seal, condition } = new;
     check_kept(core, expected.algorithm())?;
     if !metadata.lock.is_unset() {
-        core.check_finalized("Object locks")?;
+        core.map().require(Feature::ObjectLock)?;
     }
     // Metadata of a copy can be the source's, which had another key.
     let (data_key, sealed) = DataKey::new(&*core.env.rng, &core.settings.keyring, &seal)?.unzip();
     if sealed.is_some() {
-        core.check_finalized("Encrypted objects")?;
+        core.map().require(Feature::Encryption)?;
     }
     (metadata.seal, metadata.lineage) = (sealed, None);
     metadata.archived = core.archived(metadata.class());

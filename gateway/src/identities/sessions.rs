@@ -17,7 +17,7 @@ use ashlar_s3api::{
     http_date,
     sts::{Grant, Proof, Session, SessionRequest},
 };
-use ashlar_types::{Timestamp, identity::CredentialKind};
+use ashlar_types::{Feature, Timestamp, identity::CredentialKind};
 use serde_json::json;
 
 /// Session policies in one token. Each makes every request longer.
@@ -39,10 +39,7 @@ pub(super) fn not_changed(error: ChangeError) -> S3Error {
 
 impl Identities {
     pub async fn issue(&self, request: SessionRequest) -> S3Result<Grant> {
-        if !self.are_enabled() {
-            let why = "Temporary credentials need feature level 5: run `ashlar upgrade finalize`.";
-            return Err(S3Error::new(ErrorCode::NotImplemented).message(why));
-        }
+        self.member.require(Feature::Sessions)?;
         let SessionRequest { proof, policy, duration, client } = request;
         let env = &self.member.env;
         let (parent, kind, web_identity) = match &proof {

@@ -53,9 +53,7 @@ impl Identities {
 
     /// Returns whether anything changed. In force on this node on return.
     pub async fn change(&self, change: RightsChange) -> Result<bool, ChangeError> {
-        if !self.are_enabled() {
-            return Err(ChangeError::OldLevel);
-        }
+        self.member.require(Feature::Rights)?;
         self.member.raise_level(GroupId::SYSTEM).await?;
         match self.member.system(SystemCommand::Rights(change)).await {
             Err(ChangeError::Rights(RightsRefusal::Unchanged)) => Ok(false),

@@ -4,7 +4,9 @@ use ashlar_placement::{
     ClusterMap, DriveState, TooFewDrives, assign_class, close_unused_profiles, label_drives, release_class,
     survives_a_domain,
 };
-use ashlar_types::{DriveId, FailureDomain, Feature, Profile, ProfileError, ProfileId, StorageClass};
+use ashlar_types::{
+    DriveId, FailureDomain, Feature, MissingFeature, Profile, ProfileError, ProfileId, StorageClass,
+};
 
 /// Clears the profile of a class or the label of a drive.
 pub(crate) const NONE: &str = "none";
@@ -14,11 +16,8 @@ const PROFILES_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClassError {
-    #[error(
-        "storage classes and labels are not available yet: run `ashlar cluster bootstrap`, or \
-         `ashlar upgrade finalize` after an upgrade"
-    )]
-    TooEarly,
+    #[error("storage classes and labels are not available yet: run `ashlar cluster bootstrap`")]
+    NotBootstrapped,
     #[error("{0}; write `4+2 on LABEL` to use the drives with that label")]
     Profile(#[from] ProfileError),
     #[error("`{0}` is not a valid label: use a letter followed by up to 31 letters, digits, `-` and `_`")]
@@ -31,8 +30,8 @@ pub enum ClassError {
     Fragile(String, FailureDomain),
     #[error("a cluster can have at most {PROFILES_MAX} profiles: reuse one that `ashlar status` lists")]
     TooMany,
-    #[error("re-striping needs feature level 5: run `ashlar upgrade finalize` once all nodes are upgraded")]
-    OldLevel,
+    #[error(transparent)]
+    OldLevel(#[from] MissingFeature),
     #[error(
         "{profile} cannot be retired while storage class {class} uses it too: give that class a profile first with \
          `ashlar cluster set class.{class} K+M`"
@@ -66,7 +65,9 @@ fn parse_label(text: &str) -> Result<Option<String>, ClassError> {
 /// The profile of STANDARD. Fails unless all nodes can read a map with classes.
 fn standard(map: &ClusterMap) -> Result<Profile, ClassError> {
     let profile = map.default_profile.and_then(|id| map.profiles.get(&id)).copied();
-    profile.filter(|_| map.has(Feature::StorageClasses)).ok_or(ClassError::TooEarly)
+    let profile = profile.ok_or(ClassError::NotBootstrapped)?;
+    map.require(Feature::StorageClasses)?;
+    Ok(profile)
 }
 
 pub(crate) fn set_class(map: &mut ClusterMap, class: StorageClass, value: &str) -> Result<(), ClassError> {
@@ -91,12 +92,10 @@ pub fn restripe(
     force: bool,
 ) -> Result<(), ClassError> {
     let before = map.clone();
-    let old = map.class_profile(class).or(map.default_profile).ok_or(ClassError::TooEarly)?;
-    if !map.has(Feature::Restripe) {
-        return Err(ClassError::OldLevel);
-    }
+    let old = map.class_profile(class).or(map.default_profile).ok_or(ClassError::NotBootstrapped)?;
+    map.require(Feature::Restripe)?;
     set_class(map, class, value)?;
-    let new = map.class_profile(class).or(map.default_profile).ok_or(ClassError::TooEarly)?;
+    let new = map.class_profile(class).or(map.default_profile).ok_or(ClassError::NotBootstrapped)?;
     if let Some(other) = map.classes_of(old).next().filter(|_| old != new) {
         if before.class_profile(class).is_none() {
             return Err(ClassError::NoProfile(class.name()));

@@ -23,9 +23,11 @@ pub fn set(map: &mut ClusterMap, level: FailureDomain) -> Result<(), ChangeError
             "the cluster is not bootstrapped: use `ashlar cluster bootstrap --failure-domain`".into(),
         ));
     }
+    if level == map.failure_domain() {
+        return Ok(());
+    }
+    map.require(Feature::FailureDomains)?;
     match level {
-        _ if level == map.failure_domain() => Ok(()),
-        _ if !map.has(Feature::FailureDomains) => Err(ChangeError::OldLevel),
         FailureDomain::Drive => Err(ChangeError::Invalid(
             "drives are the failure domain only in a cluster of one node: use node, rack or zone".into(),
         )),
@@ -132,12 +134,11 @@ pub struct LabelChange {
 impl LabelChange {
     /// Returns whether a label has changed.
     pub fn apply(&self, map: &mut ClusterMap, nodes: &[NodeId]) -> Result<bool, ChangeError> {
-        if !map.has(Feature::FailureDomains) {
-            return Err(ChangeError::Invalid(
-                "labels can be changed by command after `ashlar cluster bootstrap` and `ashlar upgrade finalize`; \
-                 until then, set `labels` in the node's configuration and restart it"
-                    .into(),
-            ));
+        if let Err(missing) = map.require(Feature::FailureDomains) {
+            return Err(ChangeError::Invalid(format!(
+                "{missing}, or `ashlar cluster bootstrap` in a new cluster. Until then, set `labels` in the \
+                 node's configuration and restart it"
+            )));
         }
         let (mut labels, mut has_changed) = (BTreeMap::new(), false);
         for id in nodes {

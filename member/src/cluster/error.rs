@@ -7,7 +7,7 @@ use crate::{
     tls::TlsError,
 };
 use ashlar_catalog::{command::TooLong, rights::RightsRefusal};
-use ashlar_types::{BucketName, ClusterId, ObjectError};
+use ashlar_types::{BucketName, ClusterId, MissingFeature, ObjectError};
 use tonic::Status;
 
 #[derive(Debug, thiserror::Error)]
@@ -29,11 +29,8 @@ pub enum ChangeError {
     NoDrives,
     #[error("the cluster map changed while the command ran; run the command again")]
     MapChanged,
-    #[error(
-        "the cluster's feature level does not support this yet: run `ashlar upgrade finalize` \
-         once all nodes are upgraded"
-    )]
-    OldLevel,
+    #[error(transparent)]
+    OldLevel(#[from] MissingFeature),
     #[error("maintenance can last at most {0}; the data of a node that is down for longer must be rebuilt")]
     TooLong(String),
     #[error(
@@ -118,7 +115,7 @@ impl From<ChangeError> for Status {
             | ChangeError::TooFewDrives { .. }
             | ChangeError::NoDrives
             | ChangeError::MapChanged
-            | ChangeError::OldLevel
+            | ChangeError::OldLevel(_)
             | ChangeError::TooLong(_)
             | ChangeError::Refused { .. }
             | ChangeError::BadToken

@@ -46,8 +46,8 @@ pub(super) fn check(map: &ClusterMap, value: &str, caution: Caution) -> Result<(
     if count < present {
         return Err(format!("the cluster has {present} metadata groups, and groups cannot be removed"));
     }
-    if count > present && !map.has(Feature::MoreGroups) {
-        return Err(ChangeError::OldLevel.to_string());
+    if count > present {
+        map.require(Feature::MoreGroups).map_err(|missing| missing.to_string())?;
     }
     let voters = voters_of(map, map.largest_parity().unwrap_or_default()) as u64;
     let replicas = (u64::from(count) * voters).div_ceil(map.member_count().max(1).into());

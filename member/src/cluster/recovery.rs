@@ -11,7 +11,7 @@ use ashlar_metadata::node::{
     anew::{NoHistoryLeft, incarnation_at, new_history},
 };
 use ashlar_placement::{ClusterMap, Group};
-use ashlar_types::{Feature, GroupId, MapEpoch, NodeId, ReplicaId};
+use ashlar_types::{Feature, GroupId, MapEpoch, MissingFeature, NodeId, ReplicaId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -29,11 +29,8 @@ pub enum RecoveryError {
     NotHere(GroupId),
     #[error("node {node} has a newer replica of metadata group {group}; recover the group there")]
     NotNewest { group: GroupId, node: NodeId },
-    #[error(
-        "recovering metadata group {0} from one of fewer than three voters needs feature level 5: remove the lost \
-         nodes, then run `ashlar upgrade finalize`"
-    )]
-    OldLevel(GroupId),
+    #[error("cannot recover metadata group {group} yet; remove the lost nodes first: {missing}")]
+    OldLevel { group: GroupId, missing: MissingFeature },
     #[error(transparent)]
     History(#[from] NoHistoryLeft),
     #[error("cannot recover the group from this node's replica")]
@@ -90,8 +87,9 @@ impl Member {
         let seen = self.map.borrow().clone();
         let listed = seen.groups.get(&group).map_or(&[][..], |group| &group.voters);
         let is_one_of_few = listed.len() < 3 && listed.iter().any(|voter| voter.node == self.identity.node);
-        if group != GroupId::SYSTEM && is_one_of_few && !seen.has(Feature::SmallGroupRecovery) {
-            return Err(RecoveryError::OldLevel(group));
+        if group != GroupId::SYSTEM && is_one_of_few {
+            seen.require(Feature::SmallGroupRecovery)
+                .map_err(|missing| RecoveryError::OldLevel { group, missing })?;
         }
         audit();
         let id = if group == GroupId::SYSTEM {

@@ -12,7 +12,7 @@ use crate::{
 };
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Slot, plan_moves};
 use ashlar_runtime::ClockExt;
-use ashlar_types::{DriveId, Feature, NodeId};
+use ashlar_types::{DriveId, Feature, MissingFeature, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
 const MAP_WITHIN: Duration = Duration::from_secs(5);
@@ -97,11 +97,8 @@ pub enum RetireError {
          free. Add drives or nodes first"
     )]
     NoRoom { what: String, bytes: u64, free: u64 },
-    #[error(
-        "the cluster's feature level does not support moving shards; run `ashlar upgrade finalize` once \
-         all nodes are upgraded"
-    )]
-    OldLevel,
+    #[error(transparent)]
+    OldLevel(#[from] MissingFeature),
     #[error(transparent)]
     Map(#[from] ChangeError),
 }
@@ -144,8 +141,8 @@ pub fn retire(
     if what.is_out(map) {
         return if step == Step::Remove { Ok(Cost::default()) } else { Err(RetireError::Gone(what.name())) };
     }
-    if step != Step::Keep && !map.has(Feature::Repair) {
-        return Err(RetireError::OldLevel);
+    if step != Step::Keep {
+        map.require(Feature::Repair)?;
     }
     let left: Vec<DriveId> =
         drives.into_iter().filter(|id| map.drives[id].state != DriveState::Out).collect();
@@ -408,7 +405,7 @@ pub(super) mod tests {
         let mut old = cluster(6, 2);
         old.feature_level = 1;
         let error = retire(&mut old, Retired::Drive(DriveId(1)), Step::Drain, there).unwrap_err();
-        assert!(matches!(error, RetireError::OldLevel), "{error}");
+        assert!(matches!(error, RetireError::OldLevel(_)), "{error}");
         let error = retire(&mut old, Retired::Drive(DriveId(99)), Step::Drain, there).unwrap_err();
         assert!(matches!(error, RetireError::Unknown(_)), "{error}");
     }

@@ -21,9 +21,9 @@ use crate::{
     member::Member,
     size::parse_size,
 };
-use ashlar_catalog::{command::FEATURE_LEVEL_GUARDS, notify::QUEUE_BYTES_DEFAULT};
+use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
-use ashlar_types::{BucketName, DriveId, FailureDomain, StorageClass, limits::INLINE_MAX};
+use ashlar_types::{BucketName, DriveId, FailureDomain, Feature, StorageClass, limits::INLINE_MAX};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
 
@@ -429,10 +429,11 @@ fn check_supported(member: &Member, spec: &Spec, value: &str, caution: Caution) 
     if spec.key == group_count::SETTING {
         return group_count::check(&member.map.borrow(), value, caution).map_err(SettingError::Refused);
     }
-    if [inline::SETTING, LIST_BUCKETS].contains(&spec.key)
-        && member.map.borrow().feature_level < FEATURE_LEVEL_GUARDS
-    {
-        return Err(ChangeError::OldLevel.into());
+    if spec.key == inline::SETTING {
+        member.require(Feature::InlineLimit).map_err(ChangeError::from)?;
+    }
+    if spec.key == LIST_BUCKETS {
+        member.require(Feature::ListUsableBuckets).map_err(ChangeError::from)?;
     }
     if (spec.key, value) == (DEFAULT_ENCRYPTION, AES256) && !member.store.has_keys() {
         return Err(SettingError::Refused(

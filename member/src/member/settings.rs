@@ -47,9 +47,7 @@ impl Member {
 
     /// Durable on return. `None`: the default.
     pub async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
-        if !self.has(Feature::Settings) {
-            return Err(ChangeError::OldLevel);
-        }
+        self.require(Feature::Settings)?;
         // Otherwise the group would reach the map's level only a moment later.
         self.raise_level(GroupId::SYSTEM).await?;
         self.system(SystemCommand::PutSetting { name, value }).await?;

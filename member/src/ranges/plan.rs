@@ -6,7 +6,7 @@ use ashlar_catalog::{
     ranges::{Directory, HomeCommand, KeySpan, Move, RANGES_MAX, RangeMap},
 };
 use ashlar_metadata::ranges::{RangeError, SplitBucket};
-use ashlar_types::{Feature, GroupId, NodeId, ObjectKey, service::BucketInfo};
+use ashlar_types::{Feature, GroupId, MissingFeature, NodeId, ObjectKey, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -28,10 +28,8 @@ pub enum Layout {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SplitError {
-    #[error(
-        "splitting a bucket needs feature level 5: run `ashlar upgrade finalize` once all nodes are upgraded"
-    )]
-    OldLevel,
+    #[error(transparent)]
+    OldLevel(#[from] MissingFeature),
     #[error("a bucket can be split into 2 to {RANGES_MAX} ranges; `ashlar bucket merge` makes it one")]
     Count,
     #[error(
@@ -77,9 +75,7 @@ impl Member {
 
     /// Replaces the bucket's moves. Returns whether that changed anything.
     pub async fn plan_ranges(&self, bucket: &BucketInfo, layout: &Layout) -> Result<bool, SplitError> {
-        if !self.has(Feature::SplitBuckets) {
-            return Err(SplitError::OldLevel);
-        }
+        self.require(Feature::SplitBuckets)?;
         let ranges = self.ranges_of(bucket);
         loop {
             let whole =

@@ -11,6 +11,7 @@ use crate::compose::running::Running;
 use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError, settings::preview};
 use ashlar_placement::Phase;
 use ashlar_proto::admin::{self as wire, identity_service_server::IdentityService as _};
+use ashlar_types::Feature;
 use document::{Bucket, Document};
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
@@ -50,9 +51,7 @@ pub(super) async fn apply(
     if running.map.borrow().phase == Phase::Forming {
         return Err(Status::failed_precondition("run `ashlar cluster bootstrap` first"));
     }
-    if !running.gateway.has_guards() {
-        return Err(ChangeError::OldLevel.into());
-    }
+    running.require(Feature::Apply).map_err(ChangeError::from)?;
     let mut plan = Plan { running, admin, identities, steps: Vec::new(), warnings: Vec::new() };
     plan.settings(document.settings)?;
     let policies = plan.policies(document.policies).await?;

@@ -55,7 +55,7 @@ pub(super) async fn retire(
         | RetireError::Held
         | RetireError::NoPlace { .. }
         | RetireError::NoRoom { .. }
-        | RetireError::OldLevel => Status::failed_precondition(error.to_string()),
+        | RetireError::OldLevel(_) => Status::failed_precondition(error.to_string()),
     })?;
     // What is removed is absent already, and what is drained stays readable: the margin does not change.
     let now = verdict(running);
@@ -91,8 +91,8 @@ pub(super) async fn add(
     // After a restart the configured capacity applies, so the drive must be formatted for it.
     let configured = admin.shared.config.drives.iter().find(|drive| drive.path == path);
     let configured = configured.and_then(|drive| drive.capacity);
-    if capacity_bytes.is_some() && !running.has(Feature::DriveCapacity) {
-        return Err(ChangeError::OldLevel.into());
+    if capacity_bytes.is_some() {
+        running.require(Feature::DriveCapacity).map_err(ChangeError::from)?;
     }
     if capacity_bytes.is_some_and(|bytes| bytes < CAPACITY_MIN) {
         return Err(Status::invalid_argument(

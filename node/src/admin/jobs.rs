@@ -70,11 +70,9 @@ pub(super) async fn rewrap_page(
 }
 
 pub(super) async fn rewrap_all(running: &Running, start: bool) -> Result<wire::RewrapAllReply, Status> {
-    if !running.has(Feature::RewrapJob) {
+    if let Err(missing) = running.require(Feature::RewrapJob) {
         // The command line then pages through `RewrapKeys`, as it does with an older node.
-        return Err(Status::unimplemented(
-            "the rewrap job needs feature level 5: run `ashlar upgrade finalize`",
-        ));
+        return Err(Status::unimplemented(missing.to_string()));
     }
     check_not_paused(running, find(running, rewrap::NAME)?).await?;
     if start {
@@ -119,9 +117,10 @@ fn not_paused(error: PauseError) -> Status {
     match error {
         PauseError::Change(error) => error.into(),
         PauseError::TooLong(_) => Status::invalid_argument(error.to_string()),
-        PauseError::Essential(_) | PauseError::Held(_) | PauseError::NotPaused(_) | PauseError::OldLevel => {
-            Status::failed_precondition(error.to_string())
-        }
+        PauseError::Essential(_)
+        | PauseError::Held(_)
+        | PauseError::NotPaused(_)
+        | PauseError::OldLevel(_) => Status::failed_precondition(error.to_string()),
     }
 }
 

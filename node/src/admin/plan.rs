@@ -31,9 +31,7 @@ pub(super) async fn plan(
             "the cluster is not bootstrapped; plan a new one with --nodes",
         ));
     }
-    if !map.has(Feature::Plan) {
-        return Err(ChangeError::OldLevel.into());
-    }
+    map.require(Feature::Plan).map_err(ChangeError::from)?;
     let down = map.placeable().filter(|(id, _)| !running.health.answers(&map, *id)).count();
     let (sizes, grace) = (counted(running).await?, grace_seconds(running, &map));
     // Planning a large cluster takes seconds.

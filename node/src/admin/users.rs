@@ -158,8 +158,9 @@ impl IdentityServiceTrait for IdentityService {
         let running = self.running()?;
         let policies = running.system_query(ask::Policies).await?;
         let is_offered = |name: &str| policies.iter().all(|stored| stored.name != name);
-        let built_in =
-            BUILT_IN_POLICIES.iter().filter(|(name, _)| running.gateway.has_guards() && is_offered(name));
+        let built_in = BUILT_IN_POLICIES
+            .iter()
+            .filter(|(name, _)| running.has(Feature::BuiltInPolicies) && is_offered(name));
         let built_in = built_in
             .map(|(name, text)| wire::Policy { name: (*name).into(), document: (*text).into() })
             .collect();
@@ -183,29 +184,26 @@ impl IdentityServiceTrait for IdentityService {
         let (policy, warnings) = Policy::review(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
         // An older build cannot parse the policy and would deny its user everything.
-        if policy.names_administration() && !running.has(Feature::AdminPolicies) {
-            return Err(Status::failed_precondition(
-                "policies with admin: actions need all nodes to run this build: run \
-                 `ashlar upgrade finalize` first",
-            ));
+        if policy.names_administration() {
+            running.require(Feature::AdminPolicies).map_err(ChangeError::from)?;
         }
         let older: Vec<&str> =
             METHODS.iter().copied().filter(|method| !SINCE_LEVEL_5.contains(method)).collect();
-        if !running.gateway.has_guards() && policy.names_methods_beyond(&older) {
-            return Err(Status::failed_precondition(format!(
-                "older builds cannot read a policy that names {}: run `ashlar upgrade finalize` first",
-                SINCE_LEVEL_5.join(", ")
-            )));
+        if let Err(missing) = running.require(Feature::MoreAdminActions)
+            && policy.names_methods_beyond(&older)
+        {
+            let newer = SINCE_LEVEL_5.join(", ");
+            return Err(Status::failed_precondition(format!("{missing}. These actions are {newer}")));
         }
-        if !running.gateway.has_guards() && names_listening(&document) {
-            return Err(Status::failed_precondition(
-                "older builds cannot read a policy that names s3:ListenBucketNotification: run `ashlar upgrade finalize` first",
-            ));
+        if names_listening(&document) {
+            running.require(Feature::Events).map_err(ChangeError::from)?;
         }
-        if !running.gateway.has_guards() && policy.needs_level_5() {
+        if let Err(missing) = running.require(Feature::ForeignPolicyElements)
+            && policy.has_foreign_elements()
+        {
+            let warnings = warnings.join("; ");
             return Err(Status::failed_precondition(format!(
-                "older builds cannot read this policy: {}. Remove that, or run `ashlar upgrade finalize` first",
-                warnings.join("; ")
+                "{warnings}. Remove that, or upgrade: {missing}"
             )));
         }
         running.system(SystemCommand::PutPolicy { name, text: document }).await?;

@@ -3,6 +3,7 @@
 use super::{Admin, parse_duration, print_json, print_warnings, restripe::Restripe, s3_uri};
 use ashlar_member::cluster::{group_count, settings::FAILURE_DOMAIN, upkeep::AUDIT_BUCKET};
 use ashlar_proto::admin as wire;
+use ashlar_types::Feature;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 
@@ -183,7 +184,7 @@ impl Bootstrap {
         for warning in &reply.warnings {
             println!("warning: {warning}");
         }
-        if reply.feature_level <= 1 {
+        if !Feature::Repair.is_enabled_at(reply.feature_level) {
             println!("\nNext: run `ashlar upgrade finalize`. Repair, encryption and object lock need it.");
         }
         Ok(())

@@ -6,8 +6,8 @@ use ashlar_s3api::{
     health::{Check, Question},
 };
 use ashlar_types::{
-    BucketId, BucketName, Bypass, ByteRange, ETag, ETagPolicy, GroupId, ListEntry, ListPage, ListQuery,
-    ObjectError, ObjectKey, ObjectMetadata, Revision, Timestamp, UploadId, UploadInfo, UploadPage,
+    BucketId, BucketName, Bypass, ByteRange, ETag, ETagPolicy, FEATURE_LEVEL, GroupId, ListEntry, ListPage,
+    ListQuery, ObjectError, ObjectKey, ObjectMetadata, Revision, Timestamp, UploadId, UploadInfo, UploadPage,
     UploadQuery, VersionId, VersionInfo, VersionPage, VersionQuery, VersionUid, Versioning,
     service::{
         AccessKey, BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject,
@@ -118,8 +118,8 @@ impl Buckets for Nothing {
         false
     }
 
-    fn is_finalized(&self) -> bool {
-        true
+    fn feature_level(&self) -> u32 {
+        FEATURE_LEVEL
     }
 
     async fn bucket(&self, name: &BucketName) -> Result<BucketInfo> {

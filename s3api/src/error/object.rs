@@ -2,7 +2,7 @@
 
 use super::{ErrorCode, S3Error};
 use crate::{headers::plain, http_date};
-use ashlar_types::{BodyError, ETag, ObjectError, VersionId, limits::PART_MIN_LEN};
+use ashlar_types::{BodyError, ETag, MissingFeature, ObjectError, VersionId, limits::PART_MIN_LEN};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header};
 
@@ -65,9 +65,7 @@ impl From<ObjectError> for S3Error {
             ObjectError::RetentionInPast => {
                 Self::new(ErrorCode::InvalidArgument).message("The retain until date must be in the future!")
             }
-            ObjectError::NotBeforeFinalized(_) => {
-                Self::new(ErrorCode::NotImplemented).message(error.to_string())
-            }
+            ObjectError::NotBeforeFinalized(missing) => missing.into(),
             ObjectError::NoSuchUpload => Self::new(ErrorCode::NoSuchUpload),
             ObjectError::InvalidPart { part_number } => {
                 Self::new(ErrorCode::InvalidPart).element("PartNumber", part_number.to_string())
@@ -110,6 +108,12 @@ impl From<ObjectError> for S3Error {
             ObjectError::Unreadable => Self::new(ErrorCode::ServiceUnavailable),
             ObjectError::Internal(_) => Self::new(ErrorCode::InternalError),
         }
+    }
+}
+
+impl From<MissingFeature> for S3Error {
+    fn from(missing: MissingFeature) -> Self {
+        Self::new(ErrorCode::NotImplemented).message(missing.to_string())
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     target::control,
     xml::XmlWriter,
 };
-use ashlar_types::Acl;
+use ashlar_types::{Acl, Feature};
 use http::{HeaderValue, StatusCode};
 
 /// The error for a bucket without the document.
@@ -116,7 +116,7 @@ pub(super) fn get_encryption(call: &Call<'_>) -> S3Result<Answer> {
 pub(super) async fn put_encryption(mut call: Call<'_>) -> S3Result<Answer> {
     let encryption = Encryption::read(&call.xml(Digest::Optional).await?)?;
     if encryption.blocks_customer_keys == Some(true) || encryption.default.is_none() {
-        call.shared.check_finalized("BlockedEncryptionTypes")?;
+        call.shared.require(Feature::BlockedEncryptionTypes)?;
     }
     if let Some(default) = &encryption.default {
         call.shared.backend.check_keys(default)?;

@@ -9,6 +9,7 @@ use crate::{
     settings::{Ownership, POLICY},
     xml::XmlWriter,
 };
+use ashlar_types::Feature;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 
@@ -40,12 +41,14 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
         Policy::review(text, of)
     };
     let (policy, warnings) = policy.map_err(|error| malformed(error.to_string()))?;
-    if policy.needs_level_5() && !call.shared.backend.is_finalized() {
+    if policy.has_foreign_elements()
+        && let Err(missing) = call.shared.require(Feature::ForeignPolicyElements)
+    {
         let warnings = warnings.join("; ");
-        return Err(malformed(format!("{warnings}. Remove that, or run `ashlar upgrade finalize` first")));
+        return Err(malformed(format!("{warnings}. Remove that, or upgrade: {missing}")));
     }
     if crate::policy::names_listening(text) {
-        call.shared.check_finalized("s3:ListenBucketNotification")?;
+        call.shared.require(Feature::Events)?;
     }
     if !is_unchecked {
         for id in policy.users() {

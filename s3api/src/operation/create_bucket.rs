@@ -15,7 +15,7 @@ use crate::{
     settings::{self, BucketTags, Document, ObjectLock, Ownership, public_access_block, tagging},
     xml::Element,
 };
-use ashlar_types::{ObjectError, Versioning, service::CreateBucket};
+use ashlar_types::{Feature, ObjectError, Versioning, service::CreateBucket};
 use http::{StatusCode, header};
 use std::collections::BTreeMap;
 
@@ -34,10 +34,11 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         );
     }
     let name = call.bucket_name();
-    if name.is_directory() && !call.shared.backend.is_finalized() {
-        let why = "Bucket names that end in --x-s3 need `ashlar upgrade finalize`.";
+    if name.is_directory()
+        && let Err(missing) = call.shared.require(Feature::DirectoryBuckets)
+    {
         return Err(S3Error::new(ErrorCode::InvalidBucketName)
-            .message(why)
+            .message(missing.to_string())
             .element("BucketName", name.as_str()));
     }
     let mut documents = documents(&call).await?;

@@ -14,8 +14,8 @@ use ashlar_s3api::{
     health::{Check, Question},
 };
 use ashlar_types::{
-    BodyFrame, BucketId, BucketName, Checksum, ETagPolicy, GroupId, ObjectError, PartInfo, Revision,
-    Sequence, Timestamp, UploadId, UploadInfo, VersionId, VersionInfo, Versioning, WriteCondition,
+    BodyFrame, BucketId, BucketName, Checksum, ETagPolicy, FEATURE_LEVEL, GroupId, ObjectError, PartInfo,
+    Revision, Sequence, Timestamp, UploadId, UploadInfo, VersionId, VersionInfo, Versioning, WriteCondition,
     identity::Credentials,
     service::{
         AccessKey, BucketInfo, BucketSettings, CreateBucket, ExpectedChecksum, Payload, PolicyDocument, User,
@@ -344,8 +344,8 @@ impl Buckets for Memory {
         self.lists_usable_buckets.load(Ordering::Relaxed)
     }
 
-    fn is_finalized(&self) -> bool {
-        true
+    fn feature_level(&self) -> u32 {
+        FEATURE_LEVEL
     }
 
     async fn list_buckets(&self, page: BucketPage<'_>) -> Result<Vec<BucketInfo>, ObjectError> {

@@ -9,7 +9,7 @@ use ashlar_s3api::{
     explain::{Example, explain},
     policy::Known,
 };
-use ashlar_types::{ObjectError, service::BucketSettings};
+use ashlar_types::{Feature, ObjectError, service::BucketSettings};
 use tonic::Status;
 
 impl IdentityService {
@@ -20,8 +20,8 @@ impl IdentityService {
         let wire::ExplainPolicyRequest { user, access_key, action, resource, source_ip, without_tls } =
             request;
         let (running, identities) = (self.running()?, self.identities()?);
+        running.require(Feature::Rights).map_err(ChangeError::from)?;
         let found = match (user.is_empty(), access_key.is_empty()) {
-            _ if !identities.are_enabled() => return Err(ChangeError::OldLevel.into()),
             (false, true) => identities.rights_of(&user).await,
             (true, false) => identities.credentials(&access_key, None).await.map(Some),
             _ => return Err(Status::invalid_argument("give exactly one of `user` and `access_key`")),

@@ -10,7 +10,9 @@ use ashlar_datapath::object_error;
 use ashlar_gateway::{gateway::Gateway, remotes::Remote, replication::Failure};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, GroupId, ObjectError, replication::Destination, service::BucketInfo};
+use ashlar_types::{
+    BucketName, Feature, GroupId, ObjectError, replication::Destination, service::BucketInfo,
+};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -45,10 +47,11 @@ pub(super) fn destination(text: &str) -> Result<Destination, Status> {
 }
 
 impl IdentityService {
-    /// Refuses below feature level 5.
+    /// Refuses unless the cluster has [`Feature::Remotes`].
     pub(super) fn gateway(&self) -> Result<&Gateway, Status> {
-        let gateway = &self.running()?.gateway;
-        if gateway.has_guards() { Ok(gateway) } else { Err(ChangeError::OldLevel.into()) }
+        let running = self.running()?;
+        running.require(Feature::Remotes).map_err(ChangeError::from)?;
+        Ok(&running.gateway)
     }
 
     pub(super) async fn source(&self, bucket: &str) -> Result<BucketInfo, Status> {

@@ -11,7 +11,7 @@ use ashlar_gateway::events::{config, targets::Registered};
 use ashlar_member::{cluster::error::ChangeError, text::with_causes};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::events::test_message;
-use ashlar_types::GroupId;
+use ashlar_types::{Feature, GroupId};
 use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tonic::Status;
@@ -59,9 +59,7 @@ impl IdentityService {
         let (running, has_secret) = (self.running()?, !secret.is_empty());
         let stored =
             config::to_stored(target.unwrap_or_default(), secret).map_err(Status::invalid_argument)?;
-        if !running.gateway.has_guards() {
-            return Err(ChangeError::OldLevel.into());
-        }
+        running.require(Feature::Events).map_err(ChangeError::from)?;
         running.raise_level(GroupId::SYSTEM).await.map_err(ChangeError::from)?;
         let (target, ashlar_catalog::notify::Target { name, config, secret }) =
             (Registered::new(stored.clone()), stored);
