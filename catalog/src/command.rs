@@ -4,6 +4,7 @@
 //! no randomness, so salts, ids and stamps come with the command.
 
 mod ages;
+mod gate;
 #[cfg(test)]
 pub(crate) mod golden;
 mod limits;
@@ -74,54 +75,7 @@ pub enum Command {
     },
 }
 
-/// The level that groups begin with.
-pub const FEATURE_LEVEL_FIRST: u32 = 1;
-/// Adds rows for slots that stand crowded, counts of what waits to be done, and holds of blobs that are being read.
-pub const FEATURE_LEVEL_UPKEEP: u32 = 2;
-/// Buckets belong to users that are there: neither is one reserved for somebody else, nor a user deleted that has one. And
-/// uploads keep who began them.
-pub const FEATURE_LEVEL_OWNERS: u32 = 3;
-/// Adds settings of the cluster that are not in its map, and slots that are filled many at a time. And a conditional Complete is
-/// refused with `Conflict` where the key was written or deleted since the upload was begun, and one of a COMPOSITE upload that does
-/// not name the parts' checksums with `InvalidChecksum`; objects may have checksums of the algorithms from SHA-512 on, and locks, and
-/// expire; storage classes have profiles.
-pub const FEATURE_LEVEL_SETTINGS: u32 = 4;
-/// Commands carry what their proposer relied on, and apply checks it. Readers hold their blobs early, so that a store that
-/// is short of space can collect garbage before the read grace ends. Every shard outside its placement group has a repair
-/// row, and the layouts of chunks with such rows are counted.
-pub const FEATURE_LEVEL_GUARDS: u32 = 5;
-/// The highest level that this release understands.
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_GUARDS;
-
 impl Command {
-    /// From which level of its group on the command is understood by all replicas. A new command is given the level
-    /// that its release adds.
-    pub fn feature_level(&self) -> u32 {
-        match self {
-            Self::Partition(command) => command.feature_level(),
-            // What it takes to get anywhere.
-            Self::Nothing | Self::AdvanceWriteEpoch { .. } | Self::SetFeatureLevel { .. } => 0,
-            Self::System(
-                SystemCommand::CreateUser { .. }
-                | SystemCommand::AddAccessKey { .. }
-                | SystemCommand::RemoveAccessKey { .. }
-                | SystemCommand::RemovePolicy { .. }
-                | SystemCommand::AttachPolicy { .. }
-                | SystemCommand::DetachPolicy { .. }
-                | SystemCommand::ReplaceBucketDocument { .. }
-                | SystemCommand::ListRecovered { .. }
-                | SystemCommand::Rights(_)
-                | SystemCommand::PutTarget { .. }
-                | SystemCommand::DeleteTarget { .. }
-                | SystemCommand::PutRemote { .. }
-                | SystemCommand::DeleteRemote { .. }
-                | SystemCommand::ChangeRemote { .. },
-            ) => FEATURE_LEVEL_GUARDS,
-            Self::System(SystemCommand::PutSetting { .. }) => FEATURE_LEVEL_SETTINGS,
-            Self::System(_) | Self::DigestMark { .. } => 1,
-        }
-    }
-
     /// Whether it brings new objects, uploads or buckets. All else goes on where space is short: most of it frees some.
     pub fn adds(&self) -> bool {
         if let Self::Partition(command) = self {
@@ -142,39 +96,6 @@ impl Command {
 }
 
 impl PartitionCommand {
-    #[allow(clippy::wildcard_enum_match_arm, reason = "all other commands are of the first level")]
-    fn feature_level(&self) -> u32 {
-        match self.without_cause() {
-            Self::WalkReverse(_) | Self::HoldBlobs { .. } => FEATURE_LEVEL_UPKEEP,
-            Self::Age { step: AgeStep::ExpireSeen { .. }, .. }
-            | Self::ChangeQuota { .. }
-            | Self::FillMisplaced(_)
-            | Self::KeepShards(_)
-            | Self::Notify(_)
-            | Self::CountSizes
-            | Self::RefuseProfile(_)
-            | Self::Home { .. }
-            | Self::Share { .. }
-            | Self::ForAllRanges(_)
-            | Self::PauseSlices { .. }
-            | Self::Replication { .. } => FEATURE_LEVEL_GUARDS,
-            Self::FillSlots(_)
-            | Self::DeleteBypassing { .. }
-            | Self::Age { .. }
-            | Self::TransferBlob(_)
-            | Self::EndTransfer { .. } => FEATURE_LEVEL_SETTINGS,
-            Self::ChangeVersion(change) => match change.change {
-                ObjectChange::Acl(_) | ObjectChange::Tags(_) => 1,
-                ObjectChange::Retention { .. }
-                | ObjectChange::LegalHold(_)
-                | ObjectChange::Seal(_)
-                | ObjectChange::Restore(_) => FEATURE_LEVEL_SETTINGS,
-            },
-            // A write with crowded slots and the begin of an upload too: see there.
-            _ => 1,
-        }
-    }
-
     pub fn without_cause(&self) -> &Self {
         if let Self::Caused { command, .. } = self { command.without_cause() } else { self }
     }
@@ -305,7 +226,7 @@ pub enum SystemCommand {
         value: Option<String>,
     },
     /// Creates a user with its first access key, or changes nothing. Refused with `UserExists`, `AccessKeyTaken`,
-    /// or `UserWasDeleted` unless `restore` is set. This and the following need [`Feature::AtomicAdmin`].
+    /// or `UserWasDeleted` unless `restore` is set.
     CreateUser {
         user: User,
         access_key: String,

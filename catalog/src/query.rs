@@ -1,6 +1,7 @@
 //! Questions to a group's tables, and their answers. Each is answered from one snapshot.
 
 mod answer;
+mod gate;
 #[cfg(test)]
 mod golden;
 

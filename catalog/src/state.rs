@@ -87,7 +87,7 @@ use self::{
 };
 
 use crate::{
-    command::{Entry, FEATURE_LEVEL, Outcome},
+    command::{Entry, Outcome},
     encoding::{self, DecodeError, Row},
     query::{Answer, GroupState, Query},
     tables::{
@@ -98,7 +98,7 @@ use crate::{
 use ashlar_kv::{Kv, KvError, KvRead, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::{self, Arc, Mutex, RwLock, lock};
-use ashlar_types::GroupId;
+use ashlar_types::{FEATURE_LEVEL, GroupId};
 use bytes::Bytes;
 
 /// One replica's tables. All methods may be called from any thread; applying is serialised.

@@ -19,13 +19,13 @@ use crate::{
     sizing::Sizing,
     tls::{Outlook, Renewal},
 };
-use ashlar_catalog::{Ask, MetadataApi, ask, command::FEATURE_LEVEL};
+use ashlar_catalog::{Ask, MetadataApi, ask};
 use ashlar_datapath::{ObjectStore, ShardError};
 use ashlar_metadata::{MetadataNode, ranges::Router};
 use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
 use ashlar_rpc::Peers;
 use ashlar_runtime::{Env, TaskSet};
-use ashlar_types::{DriveId, Feature, GroupId, MissingFeature, NodeId};
+use ashlar_types::{DriveId, FEATURE_LEVEL, Feature, GroupId, MissingFeature, NodeId};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, watch};
 

@@ -4,15 +4,15 @@
 
 use anyhow::{Result, bail, ensure};
 use ashlar_catalog::{
-    command::{Command, CompleteUpload, CreateUpload, Done, Entry, FEATURE_LEVEL, PartitionCommand, PutPart},
+    command::{Command, CompleteUpload, CreateUpload, Done, Entry, PartitionCommand, PutPart},
     state::StateMachine,
 };
 use ashlar_kv::{FjallMemory, FjallOptions};
 use ashlar_runtime::{Clock, RealClock, sync::Arc};
 use ashlar_types::{
-    Blob, BlobId, BucketId, BucketName, Chunk, CompletedPart, Content, DriveId, ExtentSource, GroupId,
-    Interval, Manifest, ManifestEntry, ObjectKey, PgId, PieceTag, ProfileId, Revision, Timestamp, VersionUid,
-    WriteEpoch, limits::PART_MIN_LEN, service::BucketInfo,
+    Blob, BlobId, BucketId, BucketName, Chunk, CompletedPart, Content, DriveId, ExtentSource, FEATURE_LEVEL,
+    GroupId, Interval, Manifest, ManifestEntry, ObjectKey, PgId, PieceTag, ProfileId, Revision, Timestamp,
+    VersionUid, WriteEpoch, limits::PART_MIN_LEN, service::BucketInfo,
 };
 use std::io::Write;
 

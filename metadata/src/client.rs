@@ -14,12 +14,12 @@ use crate::node::MetadataNode;
 use ashlar_catalog::{
     Ask as _, MetadataApi, MetadataError,
     ask::GroupState,
-    command::{Command, FEATURE_LEVEL_FIRST, Outcome, Refusal},
+    command::{Command, Outcome, Refusal},
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{ClockExt, Env, RngExt, sync::ReadMostly};
-use ashlar_types::{GroupId, NodeId, RequestId, SessionId, WriteEpoch};
+use ashlar_types::{FEATURE_LEVEL_FIRST, GroupId, NodeId, RequestId, SessionId, WriteEpoch};
 use async_trait::async_trait;
 use attempt::{Ask, AskPropose, AskQuery};
 use std::{

@@ -42,7 +42,6 @@ use crate::{
     },
 };
 use ashlar_catalog::{
-    command::FEATURE_LEVEL,
     planted::{Plant, planted},
     state::StateMachine,
 };
@@ -54,7 +53,7 @@ use ashlar_runtime::{
     Env, Pool, TaskHandle, TaskSet,
     sync::{Mutex, ReadMostly, lock},
 };
-use ashlar_types::{ClusterId, GroupId, MapEpoch, NodeId, ReplicaId};
+use ashlar_types::{ClusterId, FEATURE_LEVEL, GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::BoxFuture;
 use std::{
     collections::{BTreeMap, BTreeSet},

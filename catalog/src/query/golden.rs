@@ -4,7 +4,8 @@ use super::*;
 use crate::command::{Looked, Walk};
 use crate::encoding::{DecodeError, FORMAT_VERSION, decode, encode};
 use ashlar_types::{
-    BlobId, Chunk, Interval, ProfileId, SlotIndex, StorageClass, VersionUid, WriteEpoch, service::Quota,
+    BlobId, Chunk, Feature, Interval, ProfileId, SlotIndex, StorageClass, VersionUid, WriteEpoch,
+    service::Quota,
 };
 use std::collections::BTreeMap;
 
@@ -303,6 +304,22 @@ fn every_question_has_its_bytes() {
     let beyond = decode::<Query>(&[FORMAT_VERSION, 61]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
+}
+
+/// Queries are only appended, so each level has a fixed range of numbers.
+#[test]
+fn every_query_has_the_level_of_the_release_that_added_it() {
+    for (query, _) in questions() {
+        let added = match encode(&query)[1] {
+            0..=26 => None,
+            27..=30 => Some(2),
+            31 => Some(3),
+            32..=37 => Some(4),
+            38..=60 => Some(5),
+            _ => Some(6),
+        };
+        assert_eq!(query.feature().map(Feature::level), added, "{query:?}");
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::{
     record,
 };
 use crate::{
-    command::{Command, Done, Entry, FEATURE_LEVEL, Outcome, PartitionCommand, Refusal, SystemCommand},
+    command::{Command, Done, Entry, Outcome, PartitionCommand, Refusal, SystemCommand},
     encoding::{Row, encode_row},
     notify::Target,
     planted::{Plant, planted},
@@ -23,7 +23,8 @@ use ashlar_kv::{Batch, KeyRange, KvError, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::Arc;
 use ashlar_types::{
-    Blob, BucketId, Bypass, Feature, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause, service::Quota,
+    Blob, BucketId, Bypass, FEATURE_LEVEL, Feature, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause,
+    service::Quota,
 };
 use std::{collections::BTreeMap, ops::ControlFlow};
 

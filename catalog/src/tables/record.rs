@@ -7,16 +7,17 @@
 //! `Inline` bytes as they are, `Due` nothing.
 
 use crate::{
-    command::{Command, FEATURE_LEVEL_FIRST, Outcome},
+    command::{Command, Outcome},
     encoding::{Extensions, Row, decode, encode, kept},
     retired::{EventRecording, OutboxState},
     values::{Counters, RepairReason, Walk},
 };
 use ashlar_types::{
     Blob, BucketId, Checksum, ChecksumAlgorithm, ChecksumKind, Content, DriveId, DriveUuid, ETag,
-    ExtentSource, Feature, GroupId, Interval, Manifest, ManifestEntry, NodeId, ObjectChecksum, ObjectKey,
-    ObjectMetadata, PartInfo, PgId, PieceTag, Revision, Sequence, ShardOwner, SlotIndex, Timestamp, UploadId,
-    UploadInfo, VersionId, VersionInfo, VersionUid, Versioning, WriteCondition, WriteEpoch,
+    ExtentSource, FEATURE_LEVEL_FIRST, Feature, GroupId, Interval, Manifest, ManifestEntry, NodeId,
+    ObjectChecksum, ObjectKey, ObjectMetadata, PartInfo, PgId, PieceTag, Revision, Sequence, ShardOwner,
+    SlotIndex, Timestamp, UploadId, UploadInfo, VersionId, VersionInfo, VersionUid, Versioning,
+    WriteCondition, WriteEpoch,
     lineage::Lineage,
     service::{BucketInfo, BucketSettings, PolicyDocument, Quota, User},
 };

@@ -4,13 +4,13 @@ use crate::cluster::WATCHDOG;
 use ashlar_catalog::{
     MetadataApi, MetadataError,
     ask::Question,
-    command::{Command, Done, Entry, FEATURE_LEVEL, Outcome, PartitionCommand},
+    command::{Command, Done, Entry, Outcome, PartitionCommand},
     query::{Answer, Query},
     state::StateMachine,
 };
 use ashlar_kv::MemKv;
 use ashlar_placement::ClusterMap;
-use ashlar_types::{GroupId, RequestId, SessionId, Timestamp};
+use ashlar_types::{FEATURE_LEVEL, GroupId, RequestId, SessionId, Timestamp};
 use async_trait::async_trait;
 use std::{
     sync::{Arc, Mutex},

@@ -12,7 +12,6 @@ use crate::{
     store_keys::{KeyReport, NodeKeys},
     tls::Renewal,
 };
-use ashlar_catalog::command::FEATURE_LEVEL;
 use ashlar_datapath::Keyring;
 use ashlar_metadata::MetadataNode;
 use ashlar_placement::ClusterMap;
@@ -20,7 +19,7 @@ use ashlar_proto::node::{
     Certificate, DriveHealth, GroupView, PingReply, PingRequest,
     node_service_server::NodeService as NodeServiceTrait,
 };
-use ashlar_types::NodeId;
+use ashlar_types::{FEATURE_LEVEL, NodeId};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};

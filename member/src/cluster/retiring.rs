@@ -317,7 +317,7 @@ pub(super) mod tests {
             map.drives.insert(DriveId(id + 1), drive);
         }
         settle(&mut map, &Choices::default()).unwrap();
-        map.feature_level = ashlar_catalog::command::FEATURE_LEVEL;
+        map.feature_level = ashlar_types::FEATURE_LEVEL;
         map
     }
 

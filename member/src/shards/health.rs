@@ -14,12 +14,12 @@ use crate::{
     store_keys::NodeKeys,
     tls::Outlook,
 };
-use ashlar_catalog::{command::FEATURE_LEVEL_FIRST, query::Work};
+use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Exposure};
 use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
 use ashlar_rpc::{Class, Peers, Target};
 use ashlar_runtime::{ClockExt, Env, sync};
-use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId, Timestamp};
+use ashlar_types::{DriveId, FEATURE_LEVEL_FIRST, GroupId, NodeId, ReplicaId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, RwLock},

@@ -10,10 +10,7 @@
 //!    scanned before its versions. Nothing else moves a key: a copy gets a new one.
 
 use crate::{admin::refused, compose::running::Running};
-use ashlar_catalog::{
-    ask,
-    command::{Command, FEATURE_LEVEL_FIRST},
-};
+use ashlar_catalog::{ask, command::Command};
 use ashlar_datapath::{object_error, propose_error};
 use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
 use ashlar_member::{
@@ -22,8 +19,8 @@ use ashlar_member::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    BucketId, GroupId, ListEntry, ObjectError, ObjectKey, ObjectMetadata, UploadId, UploadQuery,
-    service::BucketInfo,
+    BucketId, FEATURE_LEVEL_FIRST, GroupId, ListEntry, ObjectError, ObjectKey, ObjectMetadata, UploadId,
+    UploadQuery, service::BucketInfo,
 };
 use futures_util::future::try_join_all;
 use std::{fmt, time::Duration};

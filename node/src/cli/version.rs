@@ -1,7 +1,7 @@
 //! `ashlar version`: which build this program is. `packaging/build` derives the package version from it.
 
 use super::print_json;
-use ashlar_catalog::command::FEATURE_LEVEL;
+use ashlar_types::FEATURE_LEVEL;
 use clap::Args;
 use serde::Serialize;
 

@@ -319,7 +319,7 @@ impl Group {
     }
 
     pub(super) fn raise(&mut self) {
-        let level = crate::command::FEATURE_LEVEL;
+        let level = ashlar_types::FEATURE_LEVEL;
         assert_eq!(self.run_any(Command::SetFeatureLevel { level }), Ok(Done::Nothing));
     }
 

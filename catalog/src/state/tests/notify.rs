@@ -2,12 +2,12 @@
 
 use super::fixture::{BUCKET, Group, if_absent, inline};
 use crate::{
-    command::{Command, Done, FEATURE_LEVEL, PartitionCommand, Refusal},
+    command::{Command, Done, PartitionCommand, Refusal},
     notify::{LISTENERS, NotifyCommand, Queues},
     query::{Answer, Query},
 };
 use ashlar_types::{
-    Versioning,
+    FEATURE_LEVEL, Versioning,
     event::{EventName, EventRule},
 };
 

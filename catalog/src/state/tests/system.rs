@@ -409,7 +409,7 @@ fn commands_above_the_level_of_the_group_are_refused() {
 #[test]
 fn a_replica_stops_where_its_group_goes_beyond_it() {
     let mut group = formed();
-    let level = crate::command::FEATURE_LEVEL + 1;
+    let level = ashlar_types::FEATURE_LEVEL + 1;
     let before = dump(&group.kv);
     let entry = Entry {
         request: Some(group.request()),

@@ -2,14 +2,15 @@
 
 use ashlar_catalog::{
     MetadataApi, MetadataError,
-    command::{Command, Entry, FEATURE_LEVEL, Outcome, PartitionCommand},
+    command::{Command, Entry, Outcome, PartitionCommand},
     query::{Answer, Query},
     state::{Restart, StateMachine},
 };
 use ashlar_kv::MemKv;
 use ashlar_placement::{ClusterMap, Group, Labels, Node, NodeState};
 use ashlar_types::{
-    BucketId, BucketName, ClusterId, GroupId, RequestId, SessionId, Timestamp, service::BucketInfo,
+    BucketId, BucketName, ClusterId, FEATURE_LEVEL, GroupId, RequestId, SessionId, Timestamp,
+    service::BucketInfo,
 };
 use async_trait::async_trait;
 use std::{
