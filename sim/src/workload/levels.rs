@@ -7,10 +7,10 @@ use super::caller::{Caller, Pace};
 use crate::Settings;
 use ashlar_catalog::{
     ask,
-    command::{Command, FEATURE_LEVEL, SystemCommand},
+    command::{Command, SystemCommand},
 };
 use ashlar_runtime::sync::lock;
-use ashlar_types::{GroupId, MapEpoch};
+use ashlar_types::{FEATURE_LEVEL, GroupId, MapEpoch};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 /// What the map and the groups begin with.
