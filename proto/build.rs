@@ -1,5 +1,5 @@
-//! Compiles `proto/*.proto` with a compiler written in Rust, so that no `protoc` has to be installed, and lists the methods
-//! of administration, which are also served as JSON.
+//! Compiles `proto/*.proto` with a compiler written in Rust, so that no `protoc` has to be installed. The admin services
+//! get their traits and dispatch from here: tonic would generate a server and a client for each of their methods.
 
 use heck::ToSnakeCase;
 use prost_types::FileDescriptorSet;
@@ -13,9 +13,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     files.retain(|path| path.extension().is_some_and(|extension| extension == "proto"));
     files.sort();
     println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(&files, ["proto"])?;
+    let mut descriptors = protox::compile(&files, ["proto"])?;
     let calls = PathBuf::from(env::var("OUT_DIR")?).join("admin_calls.rs");
     fs::write(calls, admin_calls(&descriptors)?)?;
+    descriptors.file.iter_mut().filter(|file| file.package() == ADMIN).for_each(|file| file.service.clear());
     tonic_prost_build::configure()
         .bytes(".")
         // What the command line prints with `--json`, and what `POST /-/admin/METHOD` takes and gives.
@@ -27,40 +28,51 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// For each method: its request as a `Call`, its name in `METHODS`, and an arm of `answer_json`. For each service:
-/// the implementation for a trait object, which `server` serves.
+/// For each method: its request as a `Call`, and its name in `METHODS`. For each service: a trait, and `Dispatch` for
+/// its trait object.
 fn admin_calls(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn Error>> {
-    let (mut impls, mut names, mut arms) = (String::new(), String::new(), String::new());
+    let (mut code, mut names) = (String::new(), String::new());
     let files = descriptors.file.iter().filter(|file| file.package() == ADMIN);
     for service in files.flat_map(|file| &file.service) {
         let trait_name = service.name();
-        let module = trait_name.to_snake_case();
-        let mut forwards = String::new();
+        let module = format!("{}_server", trait_name.to_snake_case());
+        let (mut functions, mut arms) = (String::new(), String::new());
         for method in &service.method {
             let message = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
             let (request, reply) = (message(method.input_type()), message(method.output_type()));
             let (name, function) = (method.name(), method.name().to_snake_case());
-            writeln!(impls, "call!({request}, {reply}, \"{name}\", \"/{ADMIN}.{trait_name}/{name}\");")?;
-            writeln!(names, "    \"{name}\",")?;
+            writeln!(code, r#"call!({request}, {reply}, "{name}", "/{ADMIN}.{trait_name}/{name}");"#)?;
+            writeln!(names, r#"    "{name}","#)?;
+            writeln!(
+                functions,
+                "        async fn {function}(&self, request: tonic::Request<super::{request}>) \
+                 -> Result<tonic::Response<super::{reply}>, tonic::Status>;"
+            )?;
             writeln!(
                 arms,
-                "        \"{name}\" => crate::json::answer(document, |request| {module}.{function}(request)).await,"
-            )?;
-            writeln!(
-                forwards,
-                "    async fn {function}(&self, request: tonic::Request<{request}>) \
-                 -> Result<tonic::Response<{reply}>, tonic::Status> {{ (**self).{function}(request).await }}"
+                r#"            "{name}" => encoding.decode(request).map(|request| encoding.encode(self.{function}(request))),"#
             )?;
         }
-        let path = format!("{module}_server::{trait_name}");
-        writeln!(impls, "#[tonic::async_trait]\nimpl {path} for Box<dyn {path}> {{\n{forwards}}}")?;
+        writeln!(
+            code,
+            r#"pub mod {module} {{
+    #[tonic::async_trait]
+    pub trait {trait_name}: Send + Sync + 'static {{
+{functions}    }}
+}}
+
+impl crate::admin_server::Dispatch for dyn {module}::{trait_name} {{
+    const NAME: &'static str = "{ADMIN}.{trait_name}";
+
+    fn dispatch(&self, method: &str, encoding: crate::admin_server::Encoding, request: &[u8])
+        -> Option<Result<crate::admin_server::Answering<'_>, tonic::Status>>
+    {{
+        Some(match method {{
+{arms}            _ => return None,
+        }})
+    }}
+}}"#
+        )?;
     }
-    Ok(format!(
-        "{impls}\n/// All methods, of both services.\npub const METHODS: &[&str] = &[\n{names}];\n\n\
-         /// Answers a method by its name, with JSON for JSON. `None`: there is no such method.\n\
-         pub fn answer_json<'a>(\n    admin_service: &'a dyn admin_service_server::AdminService,\n    \
-         identity_service: &'a dyn identity_service_server::IdentityService,\n    method: &'a str,\n    \
-         document: &'a [u8],\n) -> crate::json::Answering<'a> {{\n    \
-         Box::pin(async move {{ Some(match method {{\n{arms}        _ => return None,\n    }}) }})\n}}\n"
-    ))
+    Ok(format!("{code}\n/// All methods, of both services.\npub const METHODS: &[&str] = &[\n{names}];\n"))
 }

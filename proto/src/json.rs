@@ -1,35 +1,31 @@
-//! Administration in JSON: a request as a document, its answer as one.
+//! Admin requests in JSON.
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use std::pin::Pin;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-/// The answer to a method in JSON; `None`: there is no such method.
-pub type Answering<'a> = Pin<Box<dyn Future<Output = Option<Result<Vec<u8>, Status>>> + Send + 'a>>;
-
-/// Reads the request, has it answered, and writes the answer. Fields that the request does not have are refused: a
-/// misspelt one would be dropped, and something else done than what was asked for.
-pub(crate) async fn answer<Q, R>(
-    document: &[u8],
-    call: impl AsyncFnOnce(Request<Q>) -> Result<Response<R>, Status>,
-) -> Result<Vec<u8>, Status>
-where
-    Q: Serialize + DeserializeOwned,
-    R: Serialize,
-{
-    let reply = call(Request::new(read(document)?)).await?.into_inner();
-    serde_json::to_vec(&reply).map_err(|error| Status::internal(error.to_string()))
+/// Parses a request. Fields that it does not have are refused: a misspelt one would be dropped, and the call would do
+/// something other than what was asked for.
+pub(crate) fn read<Q: Serialize + DeserializeOwned>(document: &[u8]) -> Result<Q, Status> {
+    let document = if document.trim_ascii().is_empty() { b"{}" } else { document };
+    let request: Q = serde_json::from_value(parse(document)?).map_err(invalid)?;
+    refuse_unknown_fields(document, serde_json::to_value(&request))?;
+    Ok(request)
 }
 
-fn read<Q: Serialize + DeserializeOwned>(document: &[u8]) -> Result<Q, Status> {
-    let wrong =
-        |error: serde_json::Error| Status::invalid_argument(format!("the JSON is not right: {error}"));
-    let document = if document.trim_ascii().is_empty() { b"{}" } else { document };
-    let given: Value = serde_json::from_slice(document).map_err(wrong)?;
-    let request: Q = serde_json::from_value(given.clone()).map_err(wrong)?;
-    let known = serde_json::to_value(&request).map_err(wrong)?;
-    let (Value::Object(given), Value::Object(known)) = (given, known) else {
+// The functions below are not generic, so that they are compiled once and not for each request type.
+
+fn parse(document: &[u8]) -> Result<Value, Status> {
+    serde_json::from_slice(document).map_err(invalid)
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
+fn invalid(error: serde_json::Error) -> Status {
+    Status::invalid_argument(format!("the JSON is not right: {error}"))
+}
+
+fn refuse_unknown_fields(document: &[u8], known: serde_json::Result<Value>) -> Result<(), Status> {
+    let (Value::Object(given), Value::Object(known)) = (parse(document)?, known.map_err(invalid)?) else {
         return Err(Status::invalid_argument("the JSON is not right: an object is expected"));
     };
     match given.keys().find(|field| !known.contains_key(*field)) {
@@ -40,7 +36,7 @@ fn read<Q: Serialize + DeserializeOwned>(document: &[u8]) -> Result<Q, Status> {
                 fields.join(", ")
             )))
         }
-        None => Ok(request),
+        None => Ok(()),
     }
 }
 

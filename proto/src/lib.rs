@@ -5,7 +5,8 @@
 #[macro_use]
 mod admin_call;
 pub mod admin_server;
-pub mod json;
+pub mod encoded;
+mod json;
 
 #[allow(
     clippy::all,
@@ -60,7 +61,6 @@ pub mod node {
     clippy::unwrap_used,
     clippy::allow_attributes_without_reason,
     clippy::wildcard_enum_match_arm,
-    clippy::large_futures,
     unreachable_pub,
     reason = "generated"
 )]

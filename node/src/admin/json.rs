@@ -5,7 +5,7 @@ use crate::{
     compose::shared::Shared,
 };
 use ashlar_member::cluster::credentials::ROOT_USER;
-use ashlar_proto::admin as wire;
+use ashlar_proto::{admin as wire, admin_server::answer_json};
 use ashlar_s3api::administration::{Administration, Caller, Refusal, Signer};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl Administration for JsonCalls {
     ) -> Result<Vec<u8>, Refusal> {
         let identities =
             IdentityService { shared: Arc::clone(&self.admin.shared), caller, signer: Some(signer) };
-        match wire::answer_json(&self.admin, &identities, method, &document).await {
+        match answer_json(&self.admin, &identities, method, &document).await {
             Some(answer) => answer.map_err(refusal),
             None => Err(refusal(Status::unimplemented(format!(
                 "there is no method {method}; the methods are: {}",

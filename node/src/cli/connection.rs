@@ -4,7 +4,6 @@
 //! volume. If that node does not respond, the command fails. Falling back to the next could change the
 //! wrong cluster.
 
-mod encoded;
 mod keys;
 mod remote;
 mod url;
@@ -13,10 +12,10 @@ use crate::compose::node::ADMIN_SOCKET;
 use anyhow::{Context, anyhow, bail};
 use ashlar_member::text_file;
 use ashlar_proto::admin::{Call, StatusRequest};
+use ashlar_proto::encoded::Encoded;
 use ashlar_runtime::{Connection, Net, RealNet};
 use bytes::Bytes;
 use clap::Args;
-use encoded::Encoded;
 use futures_util::future::LocalBoxFuture;
 use hyper_util::rt::TokioIo;
 pub(super) use keys::find as keys;
