@@ -10,11 +10,9 @@ use ashlar_catalog::{
     command::{Command, SystemCommand},
 };
 use ashlar_runtime::sync::lock;
-use ashlar_types::{FEATURE_LEVEL, GroupId, MapEpoch};
+use ashlar_types::{FEATURE_LEVEL, FEATURE_LEVEL_FIRST, GroupId, MapEpoch};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-/// What the map and the groups begin with.
-const FIRST: u32 = 1;
 const POLL: Duration = Duration::from_millis(500);
 
 pub(crate) struct Levels {
@@ -35,11 +33,11 @@ impl Levels {
 
     /// The group is at least at this level.
     fn of(&self, group: GroupId) -> u32 {
-        lock(&self.reached).get(&group).copied().unwrap_or(FIRST)
+        lock(&self.reached).get(&group).copied().unwrap_or(FEATURE_LEVEL_FIRST)
     }
 
     pub(crate) fn is_raised(&self, group: GroupId) -> bool {
-        self.of(group) > FIRST
+        self.of(group) > FEATURE_LEVEL_FIRST
     }
 
     pub(crate) fn is_highest(&self, group: GroupId) -> bool {
@@ -48,8 +46,8 @@ impl Levels {
 
     /// The level that the cluster should have at this time of the run.
     fn due(&self, now: Duration) -> u32 {
-        let is_due = |level: &u32| self.step.is_none_or(|step| now >= step * (level - FIRST));
-        (FIRST..=FEATURE_LEVEL).rfind(is_due).unwrap_or(FIRST)
+        let is_due = |level: &u32| self.step.is_none_or(|step| now >= step * (level - FEATURE_LEVEL_FIRST));
+        (FEATURE_LEVEL_FIRST..=FEATURE_LEVEL).rfind(is_due).unwrap_or(FEATURE_LEVEL_FIRST)
     }
 }
 
