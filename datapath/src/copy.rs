@@ -23,6 +23,7 @@ pub(crate) struct OpenSource {
 }
 
 impl ObjectStore {
+    #[ashlar_runtime::boxed]
     pub async fn copy_object(&self, copy: CopyObject) -> Result<Copied, ObjectError> {
         let core = &self.0;
         let source = open_source(core, copy.source, None).await?;

@@ -79,6 +79,7 @@ pub enum SlotState {
 }
 
 impl ObjectStore {
+    #[ashlar_runtime::boxed]
     pub async fn explain(
         &self,
         bucket: &BucketInfo,

@@ -32,6 +32,7 @@ impl ObjectStore {
     }
 
     /// Has the key of a version encrypted with the store's newest one. `false`: it is already, or is none of the store's.
+    #[ashlar_runtime::boxed]
     pub async fn rewrap(&self, bucket: &Arc<BucketInfo>, info: &VersionInfo) -> Result<bool, ObjectError> {
         let Some(seal) = &info.metadata.seal else { return Ok(false) };
         let core = &self.0;
@@ -56,6 +57,7 @@ impl ObjectStore {
     }
 
     /// At most 1000 keys, one result each, in order. Not atomic. `owner` owns the delete markers made.
+    #[ashlar_runtime::boxed]
     pub async fn delete_objects(
         &self,
         bucket: &BucketInfo,
@@ -79,6 +81,7 @@ impl ObjectStore {
     }
 
     /// Answers the id of the version changed, if the bucket shows ids.
+    #[ashlar_runtime::boxed]
     pub async fn change_object(&self, change: ChangeObject) -> Result<Option<VersionId>, ObjectError> {
         let ChangeObject { bucket, key, version, seen, change } = change;
         let core = &self.0;

@@ -133,6 +133,7 @@ impl ObjectStore {
     }
 
     /// [`sent_len`] bytes.
+    #[ashlar_runtime::boxed]
     pub async fn read_piece(
         &self,
         bucket: &BucketInfo,
@@ -141,7 +142,7 @@ impl ObjectStore {
     ) -> Result<ReadStream, ObjectError> {
         let (core, Outgoing { info, content, parts }) = (&self.0, version);
         if piece.size == 0 {
-            return Ok(Box::pin(futures_util::stream::empty()));
+            return Ok(Box::pin(futures_util::stream::empty()) as ReadStream);
         }
         let manifest = Manifest { entries: version.entries(piece.number).to_vec() };
         let content = Content { manifest, inline: content.inline.clone() };
@@ -241,6 +242,7 @@ impl ObjectStore {
     }
 
     /// Completing the upload verifies the CRC of all parts.
+    #[ashlar_runtime::boxed]
     pub async fn put_replica_part(
         &self,
         upload: (&BucketInfo, &ObjectKey, UploadId),
@@ -251,6 +253,7 @@ impl ObjectStore {
     }
 
     /// A part whose tag and checksum are not known yet. Returns its tag and its CRC-64/NVME.
+    #[ashlar_runtime::boxed]
     pub async fn put_imported_part(
         &self,
         upload: (&BucketInfo, &ObjectKey, UploadId),

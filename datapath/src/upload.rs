@@ -37,6 +37,7 @@ enum Keep {
 }
 
 impl ObjectStore {
+    #[ashlar_runtime::boxed]
     pub async fn create_upload(&self, create: CreateUpload) -> Result<UploadInfo, ObjectError> {
         let (core, bucket) = (&self.0, create.bucket);
         if let Some((algorithm, _)) = create.checksum {
@@ -76,6 +77,7 @@ impl ObjectStore {
 
     /// The id of the user who began an upload. `None`: nobody knows any more, which is so of uploads that were begun before
     /// [`Feature::UploadInitiators`] and whose objects will be the bucket owner's.
+    #[ashlar_runtime::boxed]
     pub async fn initiator(
         &self,
         bucket: &BucketInfo,
@@ -95,6 +97,7 @@ impl ObjectStore {
         core.ask(bucket.group, query).await
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn upload_part(&self, part: UploadPart) -> Result<WrittenPart, ObjectError> {
         let (core, bucket) = (&self.0, part.bucket);
         let upload = find_upload(core, &bucket, &part.key, part.upload).await?;
@@ -110,6 +113,7 @@ impl ObjectStore {
         Ok(WrittenPart { info, sealer: upload.metadata.seal.map(|seal| seal.by) })
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn upload_part_copy(&self, part: UploadPartCopy) -> Result<WrittenPart, ObjectError> {
         let (core, bucket) = (&self.0, part.bucket);
         let upload = find_upload(core, &bucket, &part.key, part.upload).await?;
@@ -122,6 +126,7 @@ impl ObjectStore {
         Ok(WrittenPart { info, sealer: upload.metadata.seal.map(|seal| seal.by) })
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn complete_upload(&self, complete: CompleteUpload) -> Result<Written, ObjectError> {
         let (core, bucket) = (&self.0, complete.bucket);
         let request = core.begin(bucket.group).await?;
@@ -142,6 +147,7 @@ impl ObjectStore {
         Ok(written_version(*written))
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn abort_upload(
         &self,
         bucket: &BucketInfo,

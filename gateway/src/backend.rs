@@ -166,7 +166,7 @@ impl backend::Buckets for NodeBackend {
         let bucket = buckets.get(name).await?;
         // A starting node would otherwise encrypt as a precaution, which a replication destination may refuse.
         if !member.upkeep.is_known() && member.encrypts_by_default() {
-            Box::pin(member.refresh_upkeep()).await;
+            member.refresh_upkeep().await;
         }
         Ok(bucket)
     }

@@ -154,6 +154,7 @@ impl ClosedLog {
     }
 
     /// Stores the file as an object in the target bucket, and deletes it.
+    #[ashlar_runtime::boxed]
     pub async fn deliver(self, env: &Env, service: &Arc<S3Service>) -> anyhow::Result<()> {
         let Self { path, source, id, first, unique } = self;
         let unreadable = || format!("cannot read {}", path.display());

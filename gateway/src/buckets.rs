@@ -113,6 +113,7 @@ impl Buckets {
 
     /// Reserves the name, creates the bucket in a group, activates the name. Each step can be repeated, by
     /// this gateway or, if it dies, by a background job.
+    #[ashlar_runtime::boxed]
     pub async fn create(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {
         let CreateBucket { name, owner, location, documents } = create;
         // Older releases cannot decode such a name.
@@ -139,6 +140,7 @@ impl Buckets {
 
     /// Seals the bucket, frees the name, purges the rows. Once it is sealed, a background job finishes the
     /// rest if this call does not.
+    #[ashlar_runtime::boxed]
     pub async fn delete(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         // Sealing is idempotent. Without this check, deleting an already deleted bucket would succeed
         // although another bucket has its name now.
@@ -179,6 +181,7 @@ impl Buckets {
     }
 
     /// Linearizable read from the bucket's group, which also proves that the bucket exists.
+    #[ashlar_runtime::boxed]
     pub async fn versioning(&self, info: &BucketInfo) -> Result<Versioning, ObjectError> {
         if let Some(state) = self.query(info.group, ask::BucketState { bucket: info.id }).await?
             && !state.sealed
@@ -188,6 +191,7 @@ impl Buckets {
         self.settle(info, Err(ObjectError::NoSuchBucket)).await
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn set_versioning(&self, info: &BucketInfo, versioning: Versioning) -> Result<(), ObjectError> {
         let command = PartitionCommand::SetVersioning { bucket: info.id, versioning };
         let result = self.propose(info.group, Command::Partition(command)).await;
@@ -195,6 +199,7 @@ impl Buckets {
     }
 
     /// Applies to later writes; other nodes follow within moments.
+    #[ashlar_runtime::boxed]
     pub async fn set_etag_policy(
         &self,
         name: &BucketName,
@@ -223,6 +228,7 @@ impl Buckets {
     }
 
     /// In force on this node on return; other nodes follow within moments.
+    #[ashlar_runtime::boxed]
     pub async fn set_document(
         &self,
         info: &BucketInfo,
@@ -238,6 +244,7 @@ impl Buckets {
     }
 
     /// Finishes creates whose gateway died between two steps, and abandons those that are too old.
+    #[ashlar_runtime::boxed]
     pub async fn finish_reserved(&self) -> Result<(), ObjectError> {
         let rows = self.query(GroupId::SYSTEM, ask::BucketRows).await?;
         for row in rows.iter().filter(|row| row.phase == BucketPhase::Reserved) {
@@ -259,6 +266,7 @@ impl Buckets {
     }
 
     /// Finishes deletes in a group whose gateway died after it had sealed the bucket.
+    #[ashlar_runtime::boxed]
     pub async fn finish_sealed(&self, group: GroupId) -> Result<(), ObjectError> {
         for info in self.query(group, ask::SealedBuckets).await? {
             self.free_name(&info).await?;

@@ -32,6 +32,7 @@ enum Position {
 }
 
 /// The findings after a position, which is empty or `next` of a page.
+#[ashlar_runtime::boxed]
 pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesReply, ChangeError> {
     // A position from another build cannot be parsed; the check then starts over.
     let after: Option<Position> = serde_json::from_str(after).ok();
@@ -88,6 +89,7 @@ pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesR
 }
 
 /// How many policies there are, of users and of buckets.
+#[ashlar_runtime::boxed]
 pub async fn stored(gateway: &Gateway) -> Result<usize, ChangeError> {
     let mut count = documents(gateway).await?.len();
     for info in buckets(gateway).await?.values() {

@@ -151,6 +151,7 @@ impl Remote {
     }
 
     /// Tries the keys. Returns the kind of store that answers, and whether the keys may list buckets.
+    #[ashlar_runtime::boxed]
     pub async fn identify(&self) -> Result<(&'static str, bool), Error> {
         let (server, lists) = match self
             .client

@@ -26,6 +26,7 @@ pub enum Deleted {
 
 impl Gateway {
     /// A key for a user, who is created if there is none of this id.
+    #[ashlar_runtime::boxed]
     pub async fn create_user(
         &self,
         user: User,
@@ -40,6 +41,7 @@ impl Gateway {
     }
 
     /// Fails with `UserExists` if the id is taken. An empty display name becomes the id.
+    #[ashlar_runtime::boxed]
     pub async fn create_new_user(
         &self,
         mut user: User,
@@ -83,6 +85,7 @@ impl Gateway {
     }
 
     /// Names of `user` that are empty stay as they are.
+    #[ashlar_runtime::boxed]
     pub async fn add_access_key(
         &self,
         user: User,
@@ -131,6 +134,7 @@ impl Gateway {
 
     /// Refuses to delete a user who owns buckets, since nobody could use them afterwards. At a high enough
     /// feature level group 0 enforces that when it applies the command; below it, this is the only check.
+    #[ashlar_runtime::boxed]
     pub async fn delete_user(&self, id: &str) -> Result<(), ChangeError> {
         if self.user(id).await?.is_none() {
             return Err(ChangeError::NotFound("no such user; `ashlar user list` shows the existing users"));
@@ -147,6 +151,7 @@ impl Gateway {
         self.member.system(SystemCommand::DeleteUser { id: id.to_owned() }).await.map(|_| ())
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn delete_access_key(&self, id: String) -> Result<(), ChangeError> {
         if self.member.has(Feature::AtomicAdmin) {
             return self.member.system(SystemCommand::RemoveAccessKey { id }).await.map(|_| ());
@@ -155,6 +160,7 @@ impl Gateway {
         self.member.system(SystemCommand::DeleteAccessKey { id }).await.map(|_| ())
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn delete_policy(&self, name: String) -> Result<(), ChangeError> {
         if !self.has_policy(&name).await? {
             if self.member.has(Feature::BuiltInPolicies)
@@ -175,6 +181,7 @@ impl Gateway {
     }
 
     /// Fails with `PolicyAttached` if the user has it already.
+    #[ashlar_runtime::boxed]
     pub async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.member.has(Feature::AtomicAdmin) {
             // Built-in policies exist once group 0 has the level too.
@@ -193,6 +200,7 @@ impl Gateway {
         self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn detach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
         if self.member.has(Feature::AtomicAdmin) {
             return self.member.system(SystemCommand::DetachPolicy { user, policy }).await.map(|_| ());
@@ -211,6 +219,7 @@ impl Gateway {
         Ok(policies.iter().any(|policy| policy.name == name))
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, ChangeError> {
         if id.is_empty() {
             return Ok(None);

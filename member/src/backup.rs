@@ -141,6 +141,7 @@ impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
 
 impl Member {
     /// Everything that was acknowledged before the call is in the backup when it returns.
+    #[ashlar_runtime::boxed]
     pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<Made, BackupError> {
         let disk = Arc::clone(&self.env.disk);
         let cluster = self.identity.cluster.to_string();

@@ -50,6 +50,7 @@ impl Endpoint {
     }
 
     /// The same with any method and headers, and for any status.
+    #[ashlar_runtime::boxed]
     pub async fn fetch(
         url: &str,
         request: Builder,

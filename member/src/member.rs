@@ -86,6 +86,7 @@ impl Member {
 
     /// Waits until the cluster is bootstrapped and every group answers this node. The caller sets the
     /// deadline.
+    #[ashlar_runtime::boxed]
     pub async fn wait_until_ready(&self) {
         let mut map = self.map.clone();
         // An error means that the node is being stopped, which ends the wait as well.
@@ -156,6 +157,7 @@ impl Member {
 
     /// Stops serving, hands over leadership, then closes the drives, so that no acknowledged write is in
     /// flight.
+    #[ashlar_runtime::boxed]
     pub async fn shutdown(&self) {
         let _ = self.stop.send(true);
         self.metadata_node.shutdown().await;

@@ -412,6 +412,7 @@ impl MetadataNode {
     }
 
     /// Stops following the map, then every replica, in order.
+    #[ashlar_runtime::boxed]
     pub async fn shutdown(&self) {
         self.stop(Stop::Orderly).await;
     }

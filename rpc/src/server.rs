@@ -39,6 +39,7 @@ pub enum BindError {
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Listens on `host:port`, loopback only, for connections in the clear.
+#[ashlar_runtime::boxed]
 pub async fn bind(env: &Env, address: &str) -> Result<Box<dyn Listener>, BindError> {
     let address = resolve(address).await?;
     if !address.ip().is_loopback() {
@@ -48,6 +49,7 @@ pub async fn bind(env: &Env, address: &str) -> Result<Box<dyn Listener>, BindErr
 }
 
 /// Listens on `host:port` as this identity does: on any address, if its connections are secured.
+#[ashlar_runtime::boxed]
 pub async fn bind_for(
     env: &Env,
     address: &str,

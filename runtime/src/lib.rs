@@ -15,6 +15,11 @@ pub mod rng;
 pub mod sync;
 pub mod task;
 
+/// Boxes the future of an `async fn`, at the cost of one allocation for each call.
+///
+/// For functions that other crates call. An unboxed future is compiled again, with everything that it awaits, in each
+/// crate that awaits it. A boxed one is compiled once, in its own crate.
+pub use async_recursion::async_recursion as boxed;
 pub use budget::{ByteBudget, Reservation};
 pub use buf::{AlignedBuf, BufPool, PooledBuf};
 pub use clock::{Clock, ClockExt, Elapsed, RealClock};

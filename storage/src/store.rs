@@ -116,6 +116,7 @@ impl DriveStore {
 
     /// Takes the directory for this process and brings the index up to date with the log. Cancel-safe: the directory
     /// is free again once the work in progress ended.
+    #[ashlar_runtime::boxed]
     pub async fn open(
         env: &Env,
         dir: &Path,

@@ -51,6 +51,7 @@ pub(crate) async fn body(
 impl ObjectStore {
     /// Answers after the first bytes are verified, so that an object that cannot be read is an error and not a broken
     /// answer.
+    #[ashlar_runtime::boxed]
     pub async fn get_object(&self, get: GetObject) -> Result<ObjectRead, ObjectError> {
         let core = &self.0;
         let needs_parts = matches!(get.selection, Selection::Part(_) | Selection::Parts);

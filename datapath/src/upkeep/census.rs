@@ -48,6 +48,7 @@ struct Wanted {
 
 impl ObjectStore {
     /// Up to a few hundred chunks of a group, and where the next ones are; `None`: there are no more.
+    #[ashlar_runtime::boxed]
     pub async fn census(
         &self,
         group: GroupId,

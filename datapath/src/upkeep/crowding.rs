@@ -40,6 +40,7 @@ impl ObjectStore {
 
     /// One bounded step of a group's walk. Only for groups that have reached
     /// [`Feature::Repair`].
+    #[ashlar_runtime::boxed]
     pub async fn walk_crowded(&self, group: GroupId) -> Result<WalkStep, ObjectError> {
         let core = &self.0;
         let state = core.ask(group, ask::Walk).await?;

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 impl ObjectStore {
     /// Queues the shard for repair. `false`: no object references it on this drive, or it is already queued.
+    #[ashlar_runtime::boxed]
     pub async fn report_damaged(&self, drive: DriveId, shard: ShardMeta) -> Result<bool, ObjectError> {
         let core: &Core = &self.0;
         let ShardMeta { id, pg, interval, group, owner, bucket, key, .. } = shard;
@@ -33,6 +34,7 @@ impl ObjectStore {
     /// Queues shards that are too damaged to identify their object, and returns how many were found. Only
     /// placement groups with a slot on the drive are searched; reconciliation finds a shard that was handed
     /// off to this drive from another.
+    #[ashlar_runtime::boxed]
     pub async fn report_undescribed(
         &self,
         drive: DriveId,

@@ -57,6 +57,7 @@ impl ObjectStore {
 
     /// The same for the chunks that the index by drive lists: all that have a shard on a drive outside their placement
     /// group, once the group is walked. Only from feature level 5 on. `None`: there are no more.
+    #[ashlar_runtime::boxed]
     pub async fn queue_displaced_on(
         &self,
         group: GroupId,

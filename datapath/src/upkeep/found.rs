@@ -27,6 +27,7 @@ pub enum Found {
 
 impl ObjectStore {
     /// Has the shard's object reference this copy, if the one that it references is not available.
+    #[ashlar_runtime::boxed]
     pub async fn relocate(&self, drive: DriveId, shard: &ShardStat) -> Result<Found, ObjectError> {
         let core = &self.0;
         let ShardMeta { id, group, owner, bucket, key, .. } = shard.meta.clone();

@@ -98,6 +98,7 @@ impl ObjectStore {
 
     /// The next page of a pass. Returns how many rows were completed. Rows whose drives do not respond remain,
     /// and do not delay the others.
+    #[ashlar_runtime::boxed]
     pub async fn collect_page(&self, pass: &mut GarbagePass) -> Result<usize, ObjectError> {
         let (group, before, mut done) = (pass.group, pass.before, 0);
         // A pass with a shorter grace may have gone further than this one goes.

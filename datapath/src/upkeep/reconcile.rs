@@ -38,6 +38,7 @@ impl ObjectStore {
     /// Checks up to a few hundred chunks of a group, starting at `from`, and returns where the next step
     /// starts. Drives that do not respond are skipped. Only for groups that have reached
     /// [`Feature::Repair`](ashlar_types::Feature::Repair).
+    #[ashlar_runtime::boxed]
     pub async fn compare(&self, group: GroupId, from: Walk) -> Result<(Compared, Walk), ObjectError> {
         self.compare_some(group, from, None).await
     }

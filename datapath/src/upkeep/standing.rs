@@ -55,6 +55,7 @@ impl Floors {
 impl ObjectStore {
     /// Must be read before the shards are checked. Groups that do not respond are left out, so all their
     /// shards count as young.
+    #[ashlar_runtime::boxed]
     pub async fn floors(&self) -> Result<Floors, ObjectError> {
         let core = &self.0;
         let (mut groups, mut split) = (BTreeMap::new(), BTreeSet::new());
@@ -74,6 +75,7 @@ impl ObjectStore {
 
     /// [`Self::standing`] for a range of a drive's shards, with one query for each group. Only those that it does not
     /// show as referenced are checked one by one.
+    #[ashlar_runtime::boxed]
     pub async fn standings(
         &self,
         drive: DriveId,
@@ -107,6 +109,7 @@ impl ObjectStore {
     }
 
     /// Decides whether any object needs this drive's copy of a shard.
+    #[ashlar_runtime::boxed]
     pub async fn standing(
         &self,
         drive: DriveId,

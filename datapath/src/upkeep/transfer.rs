@@ -38,6 +38,7 @@ impl ObjectStore {
 
     /// Performs the transfer, removes its row, and returns the bytes written. `ConditionalConflict`: the
     /// version changed in the meantime, and the row remains to be tried again.
+    #[ashlar_runtime::boxed]
     pub async fn transfer(&self, group: GroupId, transfer: &Transfer) -> Result<u64, ObjectError> {
         let core = &self.0;
         let Transferred { class, entries } = core.ask(group, ask::Transferred(transfer.clone())).await?;

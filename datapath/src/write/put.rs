@@ -22,6 +22,7 @@ use ashlar_types::{
 use std::sync::Arc;
 
 impl ObjectStore {
+    #[ashlar_runtime::boxed]
     pub async fn put_object(&self, put: PutObject) -> Result<Written, ObjectError> {
         match put.append_at {
             // Rare, and larger: the others need not carry it.

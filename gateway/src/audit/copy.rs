@@ -18,6 +18,7 @@ pub(super) const UNWANTED_MAX: u64 = 2 * PIECE as u64;
 
 impl AuditLog {
     /// Stores the oldest unsent lines as one object, if an audit bucket is set. Returns their bytes.
+    #[ashlar_runtime::boxed]
     pub async fn copy_to_bucket(&self, member: &Member, service: &Arc<S3Service>) -> anyhow::Result<u64> {
         let Some(bucket) = audit_bucket(member) else {
             trim(&self.unsent).context("cannot drop old lines from `audit.unsent`")?;

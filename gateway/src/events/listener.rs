@@ -75,9 +75,7 @@ impl Listener {
         let ranges = member.router.bucket(*home, bucket, DEADLINE);
         for group in ranges.members().await.map_err(query_error)? {
             if self.groups.iter().all(|(followed, _)| *followed != group) {
-                Box::pin(ranges.finish_changes())
-                    .await
-                    .map_err(|error| query_error(error.into_unavailable()))?;
+                ranges.finish_changes().await.map_err(|error| query_error(error.into_unavailable()))?;
                 let first = ask::Queued { queue: LISTENERS.to_owned(), after: 0, limit: 0 };
                 self.groups.push((
                     group,

@@ -50,6 +50,7 @@ impl Identities {
     }
 
     /// With the client and its scopes in the query.
+    #[ashlar_runtime::boxed]
     pub async fn authorization_url(&self, provider: &str) -> anyhow::Result<String> {
         let Client { id, oidc, ca, .. } = self.client(provider).await?;
         let url = discover(&oidc, &ca, "authorization_endpoint").await?;
@@ -62,6 +63,7 @@ impl Identities {
     }
 
     /// Sends a form with an authorization code to the provider. Returns the ID token, which is not verified yet.
+    #[ashlar_runtime::boxed]
     pub async fn redeem(&self, provider: &str, mut form: String) -> anyhow::Result<String> {
         let Client { id, secret, oidc, ca } = self.client(provider).await?;
         let mut request = Request::builder()
@@ -97,6 +99,7 @@ impl Identities {
     }
 
     /// With the user, or the code of the error. A wrong key is not logged: it may be a secret in the wrong field.
+    #[ashlar_runtime::boxed]
     pub async fn end_sign_in(&self, key: &str, client: Option<IpAddr>, result: Result<&str, &str>) {
         match result {
             Ok(user) => {

@@ -110,6 +110,7 @@ impl Identities {
     }
 
     /// Whether the provider can be reached with this configuration.
+    #[ashlar_runtime::boxed]
     pub async fn probe(&self, config: &wire::Provider, bind_password: &str) -> anyhow::Result<()> {
         if let Some(oidc) = &config.oidc {
             fetch_keys(oidc, &config.ca).await?;
@@ -123,6 +124,7 @@ impl Identities {
     }
 
     /// What a token or an LDAP user would get from this provider. Changes nothing.
+    #[ashlar_runtime::boxed]
     pub async fn try_login(
         &self,
         provider: Provider,

@@ -38,6 +38,7 @@ pub(super) fn not_changed(error: ChangeError) -> S3Error {
 }
 
 impl Identities {
+    #[ashlar_runtime::boxed]
     pub async fn issue(&self, request: SessionRequest) -> S3Result<Grant> {
         self.member.require(Feature::Sessions)?;
         let SessionRequest { proof, policy, duration, client } = request;

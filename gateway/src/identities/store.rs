@@ -52,6 +52,7 @@ impl Identities {
     }
 
     /// Returns whether anything changed. In force on this node on return.
+    #[ashlar_runtime::boxed]
     pub async fn change(&self, change: RightsChange) -> Result<bool, ChangeError> {
         self.member.require(Feature::Rights)?;
         self.member.raise_level(GroupId::SYSTEM).await?;

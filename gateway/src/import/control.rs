@@ -94,6 +94,7 @@ impl Gateway {
     }
 
     /// Checks both sides and changes nothing. The result is the plan of a dry run.
+    #[ashlar_runtime::boxed]
     pub async fn plan_import(
         &self,
         mut options: Options,
@@ -164,6 +165,7 @@ impl Gateway {
     }
 
     /// Creates the bucket if needed, and begins a run.
+    #[ashlar_runtime::boxed]
     pub async fn start_import(&self, plan: Plan, owner: Option<&str>) -> Result<BucketInfo, Failure> {
         let bucket = match plan.bucket {
             Some(bucket) => bucket,
@@ -186,6 +188,7 @@ impl Gateway {
     }
 
     /// The plan of a run that has begun.
+    #[ashlar_runtime::boxed]
     pub async fn resume_import(&self, bucket: &BucketInfo, import: &Import) -> Result<Plan, Failure> {
         let (options, bucket) = (
             import.options.clone(),
@@ -200,6 +203,7 @@ impl Gateway {
     }
 
     /// Aborts the multipart uploads that runs up to this one have left.
+    #[ashlar_runtime::boxed]
     pub async fn abort_import_uploads(&self, bucket: &BucketInfo, run: u64) -> Result<(), ObjectError> {
         let mut query = UploadQuery { max_entries: 1000, ..UploadQuery::default() };
         loop {

@@ -312,7 +312,7 @@ impl Copying<'_> {
         let version =
             store.outgoing(bucket, self.key, own_id(self.listed)).await?.ok_or(ObjectError::NoSuchVersion)?;
         for piece in version.pieces()? {
-            let mut body = Box::pin(store.read_piece(bucket, &version, &piece)).await?;
+            let mut body = store.read_piece(bucket, &version, &piece).await?;
             while let Some(bytes) = body.try_next().await? {
                 digest = extended(digest, &bytes);
             }

@@ -70,6 +70,7 @@ fn check_key(id: &str, secret: &str) -> Result<(), ChangeError> {
 }
 
 impl Gateway {
+    #[ashlar_runtime::boxed]
     pub async fn import_identities(
         &self,
         request: &wire::ImportIdentitiesRequest,

@@ -41,6 +41,7 @@ type Remark = Option<(ExceptionKind, String)>;
 
 impl Plan {
     /// The last step of a run.
+    #[ashlar_runtime::boxed]
     pub async fn import_settings(&self, gateway: &Gateway) -> Result<Progress, Failure> {
         let mut progress =
             Progress { to: Position { phase: Phase::Done, after: String::new() }, ..Progress::default() };

@@ -34,6 +34,7 @@ pub struct Listed {
 pub type Marker = (String, Option<String>);
 
 impl Remote {
+    #[ashlar_runtime::boxed]
     pub async fn document(&self, target: &str) -> Result<Element, Error> {
         let mut reply = self.client.retrying(Method::GET, target, HeaderMap::new(), Bytes::new()).await?;
         let limits = xml::Limits { len_bytes_max: DOCUMENT_LEN_MAX, ..xml::Limits::default() };
@@ -41,6 +42,7 @@ impl Remote {
     }
 
     /// A page by key, the newest first, and the marker of the next. `more` are further parameters, each after a `&`.
+    #[ashlar_runtime::boxed]
     pub async fn versions(
         &self,
         bucket: &str,
@@ -84,6 +86,7 @@ impl Remote {
     }
 
     /// The size and the CRC-64/NVME of a version's content.
+    #[ashlar_runtime::boxed]
     pub async fn digest(
         &self,
         bucket: &BucketName,

@@ -53,6 +53,7 @@ fn delivery(info: &VersionInfo, lane: LaneId) -> Option<&Delivery> {
 }
 
 impl Batch {
+    #[ashlar_runtime::boxed]
     pub async fn send(&self, gateway: &Gateway) -> Sent {
         let removed = async {
             loop {

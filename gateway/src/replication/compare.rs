@@ -65,6 +65,7 @@ fn difference(kind: &str, key: &str, version: String, detail: &str) -> wire::Dif
 
 impl Gateway {
     /// The keys after `after`. With a lane, versions that its rules leave out are only counted.
+    #[ashlar_runtime::boxed]
     pub async fn compare(
         &self,
         bucket: &BucketInfo,
@@ -269,7 +270,7 @@ impl Link<'_> {
             key_of_bytes: OpenWith::Request(None),
         };
         let mut digest = (0, 0);
-        if let Some(mut body) = Box::pin(self.gateway.member.store.get_object(get)).await?.body {
+        if let Some(mut body) = self.gateway.member.store.get_object(get).await?.body {
             while let Some(bytes) = body.try_next().await? {
                 digest = extended(digest, &bytes);
             }

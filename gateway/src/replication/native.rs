@@ -88,8 +88,7 @@ impl Link<'_> {
     }
 
     async fn send_piece(&self, version: &Outgoing, piece: &Piece, message: Message) -> Result<(), Failure> {
-        let bytes =
-            Box::pin(self.gateway.member.store.read_piece(self.source.bucket(), version, piece)).await?;
+        let bytes = self.gateway.member.store.read_piece(self.source.bucket(), version, piece).await?;
         self.exchange(&version.info.key, message, Some((bytes, sent_len(piece)))).await.map(drop)
     }
 }

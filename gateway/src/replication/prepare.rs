@@ -17,6 +17,7 @@ const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></Ver
 
 impl Gateway {
     /// Returns what it has changed, in words.
+    #[ashlar_runtime::boxed]
     pub async fn prepare_destination(
         &self,
         bucket: &BucketInfo,

@@ -69,7 +69,7 @@ impl Gateway {
                     .map(Receipt::Upload);
             }
             Message::Part(upload, piece) => {
-                Box::pin(store.put_replica_part((&bucket, &key, upload), &piece, body)).await?
+                store.put_replica_part((&bucket, &key, upload), &piece, body).await?
             }
             Message::Complete(upload, parts) => {
                 store.replica_upload(&bucket, &key, upload).await?;

@@ -84,6 +84,7 @@ impl Gateway {
     }
 
     /// Says what keeps these rules from sending to a destination.
+    #[ashlar_runtime::boxed]
     pub async fn probe(&self, bucket: &BucketInfo, rules: &Rules, to: &Destination) -> Result<(), Failure> {
         let probing = Box::pin(async { Link::open(self, bucket, rules, to).await?.probe().await });
         let probed = self.member.env.clock.timeout(PROBE_TIME_MAX, probing).await;
@@ -91,6 +92,7 @@ impl Gateway {
     }
 
     /// A destination that the bucket has already may be down, so that another one can be added or removed meanwhile.
+    #[ashlar_runtime::boxed]
     pub async fn configure_replication(
         &self,
         bucket: &BucketInfo,

@@ -169,6 +169,7 @@ pub fn with_added(
 impl Member {
     /// Adds an empty directory as a drive. With `same_device` it may share its device with something else.
     /// The drive that it `replaces` starts to drain.
+    #[ashlar_runtime::boxed]
     pub async fn add_drive(
         &self,
         drive: DriveConfig,
@@ -300,6 +301,7 @@ impl Member {
 }
 
 /// Adds the new directories of the configuration as soon as the cluster can assign them ids.
+#[ashlar_runtime::boxed]
 pub async fn take(node: Weak<Member>, drives: Vec<DriveConfig>) {
     for drive in drives {
         while let Some(member) = node.upgrade() {

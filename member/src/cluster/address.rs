@@ -35,6 +35,7 @@ pub struct Advertised {
 
 /// Runs until the node stops or finds another machine with its identity, which it reports through
 /// `superseded`.
+#[ashlar_runtime::boxed]
 pub async fn announce(
     member: Weak<Member>,
     advertised: Advertised,

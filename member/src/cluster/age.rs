@@ -95,6 +95,7 @@ pub fn set_aside(disk: &dyn Disk, data_dir: &Path, metadata: &Path) -> io::Resul
 }
 
 /// Starts this node's replicas, from scratch if their directory was rolled back.
+#[ashlar_runtime::boxed]
 pub async fn start(
     data_dir: &Path,
     drives: Vec<PathBuf>,

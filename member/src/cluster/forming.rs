@@ -55,6 +55,7 @@ impl Member {
     }
 
     /// Sets profile, placement groups, metadata groups and voters in one map change.
+    #[ashlar_runtime::boxed]
     pub async fn bootstrap(&self, choices: &Choices) -> Result<Settled, ChangeError> {
         let map = self.metadata.ask(GroupId::SYSTEM, ask::Map, STEP_DEADLINE).await.map_err(query_error)?;
         let mut map = *map.ok_or(ChangeError::Unformed)?;

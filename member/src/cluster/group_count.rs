@@ -117,6 +117,7 @@ impl Member {
     }
 
     /// Fixes the present number if `auto` would raise it, and returns whether it did.
+    #[ashlar_runtime::boxed]
     pub async fn keep_group_count(&self) -> Result<bool, ChangeError> {
         let map = self.system_query(ask::Map).await?.ok_or(ChangeError::Unformed)?;
         let would_grow = wanted_group_count(&map, 0) > map.group_count();

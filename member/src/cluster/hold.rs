@@ -127,6 +127,7 @@ impl Member {
     }
 
     /// Ends the hold. Without `force`, only when all drives and groups were checked.
+    #[ashlar_runtime::boxed]
     pub async fn confirm_restore(&self, force: bool) -> Result<RestoreReport, ChangeError> {
         self.refresh_upkeep().await;
         let report =

@@ -48,6 +48,7 @@ pub struct Survivors {
 }
 
 impl Member {
+    #[ashlar_runtime::boxed]
     pub async fn survivors(&self, group: GroupId) -> Result<Survivors, RecoveryError> {
         let listed =
             self.map.borrow().groups.get(&group).map(|group| [&group.voters[..], &group.learners].concat());

@@ -249,6 +249,7 @@ impl Member {
     }
 
     /// Returns the cost of a step, and applies the step unless it is a preview.
+    #[ashlar_runtime::boxed]
     pub async fn retire(&self, what: Retired, step: Step, consent: Consent) -> Result<Cost, RetireError> {
         if step == Step::Drain && self.is_held().await {
             return Err(RetireError::Held);

@@ -19,6 +19,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops.
+#[ashlar_runtime::boxed]
 pub async fn seek(member: Weak<Member>, addresses: Vec<String>) {
     while let Some(node) = member.upgrade() {
         let map = node.map.borrow().clone();

@@ -377,6 +377,7 @@ async fn change_classes(
 }
 
 /// Changes a setting and returns its new state. The key is case-insensitive, and `_` equals `-`.
+#[ashlar_runtime::boxed]
 pub async fn set(member: &Member, key: &str, value: &str, caution: Caution) -> Result<Setting, SettingError> {
     if let Some(class) = find_class(key) {
         let map = change_classes(member, caution, |map| classes::set_class(map, class, value)).await?;

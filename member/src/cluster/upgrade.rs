@@ -63,6 +63,7 @@ impl Member {
 
     /// Raises the cluster to the highest level that all members support, and returns it. Afterwards no node
     /// can be downgraded to a build without that level.
+    #[ashlar_runtime::boxed]
     pub async fn raise_feature_level(&self) -> Result<u32, UpgradeError> {
         let target = self.feature_levels().await.target()?;
         let map = self

@@ -45,6 +45,7 @@ pub struct Erasure {
 }
 
 impl Survey {
+    #[ashlar_runtime::boxed]
     pub async fn take(member: &Member, ask: Ask) -> Self {
         let map = member.map.borrow().clone();
         let members = map.nodes.iter().filter(|(id, _)| !crate::cluster::removed::is_removed(&map, **id));

@@ -46,6 +46,7 @@ impl Member {
     }
 
     /// Durable on return. `None`: the default.
+    #[ashlar_runtime::boxed]
     pub async fn put_setting(&self, name: String, value: Option<String>) -> Result<(), ChangeError> {
         self.require(Feature::Settings)?;
         // Otherwise the group would reach the map's level only a moment later.
@@ -62,6 +63,7 @@ impl Member {
         self.upkeep.encrypts_by_default().unwrap_or_else(can)
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn refresh_upkeep(&self) {
         if !self.has(Feature::Settings) {
             self.store.keep_all_shards(false);

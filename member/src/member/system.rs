@@ -16,6 +16,7 @@ const QUERY_DEADLINE: Duration = Duration::from_secs(10);
 
 impl Member {
     /// Proposes one command to group 0.
+    #[ashlar_runtime::boxed]
     pub async fn propose_system(&self, command: SystemCommand) -> Result<Outcome, ObjectError> {
         // A leader of an older release does not check this, and would panic with all other replicas.
         if command.check_lengths().is_err() {
@@ -30,6 +31,7 @@ impl Member {
     }
 
     /// The same, with refusals as errors for operators.
+    #[ashlar_runtime::boxed]
     pub async fn system(&self, command: SystemCommand) -> Result<Done, ChangeError> {
         command.check_lengths()?;
         match self.propose_system(command).await? {
@@ -61,6 +63,7 @@ impl Member {
     }
 
     /// Raises a group to the feature level in the map. Each group's leader calls this.
+    #[ashlar_runtime::boxed]
     pub async fn raise_level(&self, group: GroupId) -> Result<(), ObjectError> {
         let level = self.map.borrow().feature_level;
         let state = self.metadata.ask(group, ask::GroupState, QUERY_DEADLINE).await.map_err(query_error)?;

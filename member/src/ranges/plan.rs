@@ -74,6 +74,7 @@ impl Member {
     }
 
     /// Replaces the bucket's moves. Returns whether that changed anything.
+    #[ashlar_runtime::boxed]
     pub async fn plan_ranges(&self, bucket: &BucketInfo, layout: &Layout) -> Result<bool, SplitError> {
         self.require(Feature::SplitBuckets)?;
         let ranges = self.ranges_of(bucket);

@@ -160,6 +160,7 @@ impl ShardClient {
     }
 
     /// The shard's description and location, whether or not its bytes verify.
+    #[ashlar_runtime::boxed]
     pub async fn locate(
         &self,
         drive: DriveId,

@@ -164,6 +164,7 @@ impl Drives {
 
     /// Opens every drive that it can, all at the same time. A damaged drive is skipped: its data exists on other drives, and the
     /// cluster needs this node's metadata and remaining drives.
+    #[ashlar_runtime::boxed]
     pub async fn open(config: &Config, env: &Env, found: Recognised) -> Result<Self, StartError> {
         let Recognised { present, mut absent, new: _ } = found;
         // An empty directory may be on another device than the drive that belongs there.

@@ -382,6 +382,7 @@ impl Health {
     }
 
     /// Pings all peers in the map until the task is aborted.
+    #[ashlar_runtime::boxed]
     pub async fn watch(self, env: Env, peers: Peers, mut map: watch::Receiver<Arc<ClusterMap>>) {
         loop {
             let known = Arc::clone(&map.borrow_and_update());

@@ -133,6 +133,7 @@ impl LogStore {
     }
 
     /// Makes durable what is queued and lets go of the replica, which may be opened again. Every later call fails.
+    #[ashlar_runtime::boxed]
     pub async fn close(&self) {
         let tasks = [&self.0.mover, &self.0.purger].map(|task| lock(task).take());
         for task in tasks.into_iter().flatten() {

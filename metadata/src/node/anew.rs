@@ -89,6 +89,7 @@ pub(super) fn is_of_older_history(map: &ClusterMap, group: GroupId, id: ReplicaI
 impl MetadataNode {
     /// Makes the replica here the only member of its group, under an incarnation that the map does not list yet. It stays
     /// closed until `open_anew`.
+    #[ashlar_runtime::boxed]
     pub async fn begin_anew(
         &self,
         group: GroupId,
@@ -134,6 +135,7 @@ impl MetadataNode {
     }
 
     /// Opens what `begin_anew` left closed.
+    #[ashlar_runtime::boxed]
     pub async fn open_anew(&self, group: GroupId, id: ReplicaId) -> Result<(), ReplicaError> {
         let _changing = self.changing.lock().await;
         self.open(group, id).await?;

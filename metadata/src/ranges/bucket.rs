@@ -211,6 +211,7 @@ impl SplitBucket<'_> {
     }
 
     /// Sends the home's settings and floor to all other members. One that is down keeps them from no other.
+    #[ashlar_runtime::boxed]
     pub async fn update_members(&self) -> Result<(), RangeError> {
         let RangeAnswer::Update(update, mut members) =
             self.ask(self.home, RangeQuery::Update(self.id)).await?
@@ -227,6 +228,7 @@ impl SplitBucket<'_> {
     }
 
     /// Afterwards, all members have the settings that the home had before.
+    #[ashlar_runtime::boxed]
     pub async fn finish_changes(&self) -> Result<(), RangeError> {
         match self.live_directory().await? {
             Some(directory) if directory.synced_revision < directory.revision => self.update_members().await,

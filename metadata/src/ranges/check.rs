@@ -14,6 +14,7 @@ const DROPPED_AT_ONCE: u32 = 1000;
 
 impl SplitBucket<'_> {
     /// Whether a member was restored or recovered since the last check. Members that do not respond are skipped.
+    #[ashlar_runtime::boxed]
     pub async fn needs_check(&self, directory: &Directory) -> Result<bool, MetadataError> {
         let members = Vec::from_iter(directory.members.keys().copied());
         let states = join_all(Vec::from_iter(members.iter().map(|group| self.state(*group)))).await;
@@ -36,6 +37,7 @@ impl SplitBucket<'_> {
 
     /// Needs every group of the cluster, because the home may have forgotten members. `abandoned`: lost ranges that
     /// continue empty in the home.
+    #[ashlar_runtime::boxed]
     pub async fn check(&self, abandoned: &[KeySpan]) -> Result<(), RangeError> {
         let generation = self.tell_home(HomeCommand::BeginCheck).await?;
         let groups = Vec::from_iter(

@@ -26,6 +26,7 @@ pub struct ScanLease {
 
 impl Router {
     /// Pauses the slices of all buckets, or of those with one home.
+    #[ashlar_runtime::boxed]
     pub async fn begin_scan(&self, home: Option<GroupId>) -> ScanLease {
         let clock = &self.env.clock;
         let lease = ScanLease { home, holder: self.env.rng.u64(), renewed: clock.wall(), changes: None };

@@ -32,6 +32,7 @@ pub enum Progress {
 
 impl SplitBucket<'_> {
     /// Moves the next slice of the first move, with about so many rows.
+    #[ashlar_runtime::boxed]
     pub async fn move_slice(&self, directory: &Directory, rows: u32) -> Result<Progress, RangeError> {
         if let Some(slice) = &directory.slice {
             return self.finish_slice(directory.generation, slice, rows).await;
@@ -94,6 +95,7 @@ impl SplitBucket<'_> {
         Ok(())
     }
 
+    #[ashlar_runtime::boxed]
     pub async fn finish_slice(
         &self,
         generation: u64,

@@ -56,6 +56,7 @@ impl SplitBucket<'_> {
     }
 
     /// The home's lanes, each summed over all members.
+    #[ashlar_runtime::boxed]
     pub async fn lanes(&self) -> Result<Vec<LaneState>, MetadataError> {
         let query = Query::Replication { query: ReplicationQuery::Lanes(Some(self.id)) };
         let lanes_of = |answer| match ask::Replication::unpack(answer) {

@@ -81,7 +81,7 @@ pub(super) async fn split(
     if !request.stop && running.is_held().await {
         return Err(Status::failed_precondition(format!("no keys are moved {UNTIL_CONFIRMED}")));
     }
-    let changed = Box::pin(running.plan_ranges(&info, &layout)).await.map_err(|error| {
+    let changed = running.plan_ranges(&info, &layout).await.map_err(|error| {
         let is_transient = matches!(error, SplitError::Range(_) | SplitError::Metadata(_));
         if is_transient {
             Status::unavailable(error.to_string())

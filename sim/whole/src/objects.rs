@@ -27,7 +27,7 @@ pub(crate) async fn put(
         payload: Payload { body, len: Some(len as u64), content_md5: None, checksum: None },
         seal: Default::default(),
     };
-    Box::pin(running.store.put_object(put)).await.map(drop)
+    running.store.put_object(put).await.map(drop)
 }
 
 pub(crate) async fn get(
@@ -52,7 +52,7 @@ pub(crate) async fn open(
         head: false,
         key_of_bytes: Default::default(),
     };
-    Ok(Box::pin(running.store.get_object(get)).await?.body.expect("no head was asked for"))
+    Ok(running.store.get_object(get).await?.body.expect("no head was asked for"))
 }
 
 pub(crate) async fn read(mut body: ReadStream) -> Result<Vec<u8>, ObjectError> {

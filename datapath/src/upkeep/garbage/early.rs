@@ -60,6 +60,7 @@ impl HoldsTaken {
 impl ObjectStore {
     /// Takes at least [`EARLY_GRACE`]. `None`, at once: a node of the release before may run, so the full grace holds.
     /// Cancel-safe.
+    #[ashlar_runtime::boxed]
     pub async fn wait_for_holds(&self, group: GroupId) -> Result<Option<HoldsTaken>, ObjectError> {
         if !self.0.map().has(Feature::EarlyGarbage) {
             return Ok(None);

@@ -88,7 +88,7 @@ async fn upload_slowly(running: Arc<Running>, bucket: Arc<BucketInfo>) -> bool {
         payload: Payload { body: Box::pin(body), len, content_md5: None, checksum: None },
         seal: Default::default(),
     };
-    Box::pin(running.store.put_object(put)).await.is_ok()
+    running.store.put_object(put).await.is_ok()
 }
 
 /// What the maps of one history have had.

@@ -88,7 +88,7 @@ impl Client {
             if directory.moves.is_empty() && directory.is_settled() {
                 return Ok(());
             }
-            match Box::pin(self.ranges().move_slice(&directory, SLICE_ROWS)).await {
+            match self.ranges().move_slice(&directory, SLICE_ROWS).await {
                 Ok(_) | Err(RangeError::Refused(..)) => self.sleep(10).await,
                 Err(error) => return Err(error.into()),
             }
