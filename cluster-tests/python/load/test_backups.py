@@ -1,101 +1,93 @@
-"""Programs that keep things: restic and a Veeam-like job in buckets with locks, Terraform's encrypted state, archives by the AWS CLI."""
-
-from __future__ import annotations
+"""Backup programs in buckets with object locks, Terraform's encrypted state, and an archive with the AWS CLI."""
 
 import base64
 import datetime
+import filecmp
 import hashlib
 import os
-import pathlib
-import shutil
-import subprocess
-from collections.abc import Callable
-from typing import Any
 
-from botocore.exceptions import ClientError
+import pytest
+from harness.dev import running_dev
+from harness.processes import run
+from harness.s3 import error
+from harness.tools import tool
+from harness.wait import until
 
-from large import boto3_client, environment
-from store import Failed, Store, until
+from load.programs import default_client, environment
+
+pytestmark = pytest.mark.release(part="backups")
 
 PROGRAM_SECONDS = 300
 RESTORE_SECONDS = 120
 
 
-def check(holds: object, otherwise: str) -> None:
-    if not holds:
-        raise Failed(otherwise)
+@pytest.fixture
+def store(ashlar, folder, resources):
+    return resources.enter_context(running_dev(ashlar, folder))
 
 
-def refusal(call: Callable[..., Any], **arguments: Any) -> str:
-    """Code and message with which a call is refused; empty if it succeeds."""
-    try:
-        call(**arguments)
-    except ClientError as error:
-        return str(error)
-    return ""
+def program(store, name, *first_words, **variables):
+    """A function that runs the program with further words, and returns its output."""
+    command, variables = [tool(name), *first_words], environment(store) | variables
+    return lambda *words: run(*command, *words, env=variables, input="", timeout=PROGRAM_SECONDS).stdout
 
 
-def program(variables: dict[str, str], *words: str | pathlib.Path, typed: str = "") -> str:
-    """The output of a program that has to succeed."""
-    done = subprocess.run(words, env=variables, input=typed, capture_output=True, text=True, timeout=PROGRAM_SECONDS, check=False)
-    check(done.returncode == 0, f"{' '.join(map(str, words))}: {done.stderr or done.stdout}")
-    return done.stdout
-
-
-def restic(store: Store, folder: pathlib.Path) -> None:
-    """A repository that an intruder has emptied comes back from its locked versions."""
-    client = boto3_client(store)
+def test_an_emptied_restic_repository_is_restored_from_its_locked_versions(store, folder):
+    repository = f"s3:{store.url()}/restic"
+    restic = program(store, "restic", "--no-cache", RESTIC_REPOSITORY=repository, RESTIC_PASSWORD="of the test")
+    client, file = default_client(store), folder / "papers"
     client.create_bucket(Bucket="restic", ObjectLockEnabledForBucket=True)
-    rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
-    client.put_object_lock_configuration(Bucket="restic", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule})
-    variables = {**environment(store), "RESTIC_REPOSITORY": f"s3:{store.url}/restic", "RESTIC_PASSWORD": "of the test"}
-    file = folder / "papers"
-    program(variables, "restic", "--no-cache", "init")
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    client.put_object_lock_configuration(Bucket="restic", ObjectLockConfiguration=lock)
+    restic("init")
     for _ in range(2):
         file.write_bytes(os.urandom(40 << 20))
-        program(variables, "restic", "--no-cache", "backup", file)
-    program(variables, "restic", "--no-cache", "forget", "--keep-last", "1", "--prune")
+        restic("backup", file)
+    restic("forget", "--keep-last", "1", "--prune")
     keys = [entry["Key"] for entry in client.list_objects_v2(Bucket="restic")["Contents"]]
     markers = {key: client.delete_object(Bucket="restic", Key=key)["VersionId"] for key in keys}
     for version in client.list_object_versions(Bucket="restic")["Versions"]:
         named = {"Bucket": "restic", "Key": version["Key"], "VersionId": version["VersionId"]}
-        check("AccessDenied" in refusal(client.delete_object, BypassGovernanceRetention=True, **named), f"{named} is gone")
+        assert error(client.delete_object, BypassGovernanceRetention=True, **named) == "AccessDenied", named
     for key, marker in markers.items():
         client.delete_object(Bucket="restic", Key=key, VersionId=marker)
-    program(variables, "restic", "--no-cache", "check", "--read-data")
-    program(variables, "restic", "--no-cache", "restore", "latest", "--target", folder / "back")
-    check(next((folder / "back").rglob("papers")).read_bytes() == file.read_bytes(), "restic restored other bytes")
+    restic("check", "--read-data")
+    restic("restore", "latest", "--target", folder / "back")
+    assert filecmp.cmp(next((folder / "back").rglob("papers")), file, shallow=False)
 
 
-def block_job(store: Store, _: pathlib.Path) -> None:
-    """Locks each block as it is written, prolongs those that the next backup uses again, and deletes by version what has run out."""
-    client = boto3_client(store)
+def test_a_block_job_deletes_only_the_blocks_whose_locks_have_ended(store):
+    """Like Veeam, it locks each block when writing it, and extends the locks of those that the next backup reuses."""
+    client = default_client(store)
     client.create_bucket(Bucket="blocks", ObjectLockEnabledForBucket=True)
-    check(client.get_bucket_versioning(Bucket="blocks")["Status"] == "Enabled", "a bucket with locks has no versions")
+    assert client.get_bucket_versioning(Bucket="blocks")["Status"] == "Enabled"
     soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=20)
     body = os.urandom(1 << 20)
-    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": soon}
-    md5 = base64.b64encode(hashlib.md5(body).digest()).decode()
-    blocks = []
-    for key in (f"Backup/job/blocks/{number}.blk" for number in range(40)):
-        blocks.append({"Key": key, "VersionId": client.put_object(Bucket="blocks", Key=key, Body=body, ContentMD5=md5, **lock)["VersionId"]})
-    reused = blocks[::2]
-    for block in reused:
+    content = {"Body": body, "ContentMD5": base64.b64encode(hashlib.md5(body).digest()).decode()}
+    content |= {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": soon}
+    keys = [f"Backup/job/blocks/{number}.blk" for number in range(40)]
+    blocks = [
+        {"Key": key, "VersionId": client.put_object(Bucket="blocks", Key=key, **content)["VersionId"]} for key in keys
+    ]
+    for block in blocks[::2]:
         later = {"Mode": "COMPLIANCE", "RetainUntilDate": soon + datetime.timedelta(days=10)}
         client.put_object_retention(Bucket="blocks", Retention=later, **block)
-        shortened = refusal(client.put_object_retention, Bucket="blocks", Retention={**later, "RetainUntilDate": soon}, **block)
-        check("AccessDenied" in shortened, "a retention was shortened")
+        shorter = later | {"RetainUntilDate": soon}
+        assert error(client.put_object_retention, Bucket="blocks", Retention=shorter, **block) == "AccessDenied"
 
-    def kept() -> list[str]:
-        return [error["Key"] for error in client.delete_objects(Bucket="blocks", Delete={"Objects": blocks}).get("Errors", [])]
+    def not_deleted():
+        reply = client.delete_objects(Bucket="blocks", Delete={"Objects": blocks})
+        return [refused["Key"] for refused in reply.get("Errors", [])]
 
-    check(len(kept()) == len(blocks), "a block was deleted before its time")
-    until("the locks that were not prolonged to end", 60, lambda: kept() == [block["Key"] for block in reused])
-    check(all(client.get_object(Bucket="blocks", **block)["Body"].read() == body for block in reused), "a block has changed")
+    assert not_deleted() == keys
+    until("the locks that were not extended to end", not_deleted, 60, equals=keys[::2], interval=0.2)
+    changed = [block for block in blocks[::2] if client.get_object(Bucket="blocks", **block)["Body"].read() != body]
+    assert changed == []
 
 
-def terraform(store: Store, folder: pathlib.Path) -> None:
-    client = boto3_client(store)
+def test_terraform_keeps_its_state_encrypted(store, folder):
+    terraform = program(store, "terraform", f"-chdir={folder}", CHECKPOINT_DISABLE="1")
+    client = default_client(store)
     client.create_bucket(Bucket="state")
     (folder / "main.tf").write_text(f"""
         terraform {{
@@ -105,7 +97,7 @@ def terraform(store: Store, folder: pathlib.Path) -> None:
             encrypt                     = true
             use_lockfile                = true
             use_path_style              = true
-            endpoints                   = {{ s3 = "{store.url}" }}
+            endpoints                   = {{ s3 = "{store.url()}" }}
             skip_credentials_validation = true
             skip_requesting_account_id  = true
             skip_metadata_api_check     = true
@@ -113,35 +105,25 @@ def terraform(store: Store, folder: pathlib.Path) -> None:
         }}
         output "kept" {{ value = "a secret" }}
     """)
-    variables = {**environment(store), "CHECKPOINT_DISABLE": "1"}
-    program(variables, "terraform", f"-chdir={folder}", "init")
-    program(variables, "terraform", f"-chdir={folder}", "apply", "-auto-approve")
-    check(program(variables, "terraform", f"-chdir={folder}", "output", "-raw", "kept") == "a secret", "the state is another")
-    check(client.head_object(Bucket="state", Key="main.tfstate").get("ServerSideEncryption") == "AES256", "the state lies open")
+    terraform("init")
+    terraform("apply", "-auto-approve")
+    assert terraform("output", "-raw", "kept") == "a secret"
+    assert client.head_object(Bucket="state", Key="main.tfstate").get("ServerSideEncryption") == "AES256"
 
 
-def archive(store: Store, folder: pathlib.Path) -> None:
-    """An encrypted upload in parts goes into an archive and comes back."""
-    client, variables = boto3_client(store), environment(store)
-    store.say("cluster", "set", "class.DEEP_ARCHIVE", "5+1")
+def test_an_encrypted_multipart_upload_is_archived_and_restored(store, folder):
+    aws, client = program(store, "aws"), default_client(store)
+    store.cli("cluster", "set", "class.DEEP_ARCHIVE", "5+1")
     client.create_bucket(Bucket="cold")
     (folder / "film").write_bytes(os.urandom(100 << 20))
-    program(variables, "aws", "s3", "cp", folder / "film", "s3://cold/", "--storage-class", "DEEP_ARCHIVE", "--sse")
-    check({chunk["k"] for chunk in store.say("explain", "cold", "film")["chunks"]} == {5}, "a part has another profile")
-    check("InvalidObjectState" in refusal(client.get_object, Bucket="cold", Key="film"), "it is read without a restore")
-    program(variables, "aws", "s3api", "restore-object", "--bucket", "cold", "--key", "film", "--restore-request", "Days=1")
-    until("the restore", RESTORE_SECONDS, lambda: "expiry-date" in client.head_object(Bucket="cold", Key="film")["Restore"])
-    program(variables, "aws", "s3", "cp", "s3://cold/film", folder / "back")
-    check((folder / "back").read_bytes() == (folder / "film").read_bytes(), "other bytes were restored")
+    aws("s3", "cp", folder / "film", "s3://cold/", "--storage-class", "DEEP_ARCHIVE", "--sse")
+    assert {chunk["k"] for chunk in store.cli("explain", "cold", "film")["chunks"]} == {5}
+    assert error(client.get_object, Bucket="cold", Key="film") == "InvalidObjectState"
+    aws("s3api", "restore-object", "--bucket", "cold", "--key", "film", "--restore-request", "Days=1")
 
+    def restore():
+        return client.head_object(Bucket="cold", Key="film")["Restore"]
 
-def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
-    words = ["dev", "--dir", str(folder / "backups"), "--listen", f"127.0.0.1:{port}"]
-    with Store(ashlar, folder, [*words, "--access-key", Store.access_key, "--secret-key", Store.secret_key]) as store:
-        for story, needs in [(restic, "restic"), (block_job, None), (terraform, "terraform"), (archive, "aws")]:
-            if needs and not shutil.which(needs):
-                print(f"SKIP {story.__name__}: {needs} is not installed", flush=True)
-                continue
-            (folder / story.__name__).mkdir()
-            story(store, folder / story.__name__)
-            print(f"ok {story.__name__}", flush=True)
+    until("the restore", restore, RESTORE_SECONDS, accept=lambda header: "expiry-date" in header)
+    aws("s3", "cp", "s3://cold/film", folder / "back")
+    assert filecmp.cmp(folder / "back", folder / "film", shallow=False)

@@ -1,31 +1,27 @@
-"""Keys that a real Vault keeps: a node waits for it, keys are rotated under load, and no file of the node has a client's bytes."""
-
-from __future__ import annotations
+"""Keys that a real Vault seals: a node waits for Vault, keys are rotated under load, and no file has plaintext."""
 
 import base64
-import concurrent.futures
-import contextlib
 import hashlib
 import os
-import pathlib
-import shutil
-import subprocess
 import threading
 import urllib.request
-from collections.abc import Iterator
-from typing import Any
+from concurrent.futures import ThreadPoolExecutor
 
-from botocore.config import Config
+import pytest
+from harness.processes import process, run
+from harness.s3 import error
+from harness.tools import tool
+from harness.wait import until
 
-from backups import check, program, refusal
-from large import boto3_client
-from store import READY_SECONDS, Store, until
+from load.programs import default_client
+
+pytestmark = pytest.mark.release(part="keys")
 
 BUCKET = "secrets"
-CANARY = b"a canary that no drive may hear "
-# With the metadata, in the log of a drive, and in its extents.
+CANARY = b"a canary that no file may hold. "
+# Stored with the metadata, in the log of a drive, and in its extents.
 LENGTHS = [1000, 100_000, 1_000_000]
-WAYS: dict[str, dict[str, Any]] = {
+WAYS = {
     "store": {"ServerSideEncryption": "AES256"},
     "named": {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "photos"},
     "client": {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32},
@@ -39,150 +35,159 @@ FORMS = {
         "x-amz-server-side-encryption-customer-key-md5": base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode(),
     },
 }
+SMALL_OBJECTS = 10_000
 WRITERS = 4
+READY_SECONDS = 60
 
 
-@contextlib.contextmanager
-def vault(folder: pathlib.Path, port: int) -> Iterator[dict[str, str]]:
-    """Runs a Vault with TLS and a transit key; gives the variables of its operator."""
+@pytest.fixture
+def operator(folder, free_ports, resources):
+    """Starts a Vault with TLS and a transit key. Returns a function that runs a command as its operator."""
     variables = {name: value for name, value in os.environ.items() if not name.startswith("VAULT_")}
-    words = ["vault", "server", "-dev-tls", f"-dev-tls-cert-dir={folder}", f"-dev-listen-address=127.0.0.1:{port}"]
-    words += ["-dev-root-token-id=root", "-dev-no-store-token"]
-    with open(folder / "vault.log", "wb") as log, subprocess.Popen(words, env=variables, stdout=log, stderr=log) as server:
-        try:
-            until("Vault to start", READY_SECONDS, lambda: "Root Token" in (folder / "vault.log").read_text())
-            variables |= {"VAULT_ADDR": f"https://127.0.0.1:{port}", "VAULT_TOKEN": "root", "VAULT_CACERT": f"{folder}/vault-ca.pem"}
-            program(variables, "vault", "secrets", "enable", "transit")
-            program(variables, "vault", "write", "-f", "transit/keys/ashlar")
-            program(variables, "vault", "policy", "write", "node", "-", typed='path "transit/decrypt/ashlar" { capabilities = ["update"] }')
-            yield variables
-        finally:
-            server.terminate()
+    # Vault also listens on the port after its own.
+    address, log = f"127.0.0.1:{free_ports(2)}", folder / "vault.log"
+    command = [tool("vault"), "server", "-dev-tls", f"-dev-tls-cert-dir={folder}", f"-dev-listen-address={address}"]
+    resources.enter_context(process([*command, "-dev-root-token-id=root", "-dev-no-store-token"], log, env=variables))
+    until("Vault to start", lambda: "Root Token" in log.read_text(), READY_SECONDS)
+    variables |= {"VAULT_ADDR": f"https://{address}", "VAULT_TOKEN": "root", "VAULT_CACERT": f"{folder}/vault-ca.pem"}
+
+    def operate(*words, typed=""):
+        return run(*words, env=variables, input=typed, timeout=300).stdout
+
+    operate("vault", "secrets", "enable", "transit")
+    operate("vault", "write", "-f", "transit/keys/ashlar")
+    operate(
+        "vault", "policy", "write", "node", "-", typed='path "transit/decrypt/ashlar" { capabilities = ["update"] }'
+    )
+    return operate
 
 
-def post(client: Any, key: str, body: bytes, fields: dict[str, str]) -> None:
+def post(client, key, body, fields):
     form = client.generate_presigned_post(BUCKET, key, dict(fields), [{name: value} for name, value in fields.items()])
     parts = [(name, value.encode()) for name, value in form["fields"].items()] + [("file", body)]
-    sent = b"".join(f'--part\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n'.encode() + value + b"\r\n" for name, value in parts)
+    head = '--part\r\nContent-Disposition: form-data; name="{}"\r\n\r\n'
+    sent = b"".join(head.format(name).encode() + value + b"\r\n" for name, value in parts)
     headers = {"Content-Type": "multipart/form-data; boundary=part"}
     urllib.request.urlopen(urllib.request.Request(form["url"], sent + b"--part--\r\n", headers)).close()
 
 
-def write_every_way(client: Any) -> dict[str, bytes]:
-    """Puts, appends, copies, forms, parts and copied parts, with each kind of key."""
-    written: dict[str, bytes] = {}
-    for way, asked in WAYS.items():
-        brought = asked if way == "client" else {}
-        of_source = {f"CopySource{name}": value for name, value in brought.items()}
+def write_every_way(client):
+    """Puts, appends, copies, forms, parts and copied parts, with each kind of key. Returns the content of each key."""
+
+    def begin(key, encryption):
+        upload = {"Bucket": BUCKET, "Key": key}
+        return upload | {"UploadId": client.create_multipart_upload(**upload, **encryption)["UploadId"]}
+
+    def complete(upload, part):
+        client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}, **upload)
+
+    written = {}
+    for way, encryption in WAYS.items():
+        own_key = encryption if way == "client" else {}
         for length in LENGTHS:
             key, body = f"{way}/{length}", CANARY * (length // len(CANARY))
-            client.put_object(Bucket=BUCKET, Key=key, Body=body, **asked)
-            client.put_object(Bucket=BUCKET, Key=key, Body=body, WriteOffsetBytes=len(body), **asked)
-            client.copy_object(Bucket=BUCKET, Key=f"{key}/copy", CopySource=f"{BUCKET}/{key}", **asked, **of_source)
-            upload = {"Bucket": BUCKET, "Key": f"{key}/parts"}
-            upload["UploadId"] = client.create_multipart_upload(**upload, **asked)["UploadId"]
-            etag = client.upload_part(PartNumber=1, Body=body, **upload, **brought)["ETag"]
-            client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]}, **upload)
-            client.put_object(Bucket=BUCKET, Key=f"{key}/parts", Body=body, WriteOffsetBytes=len(body), **asked)
-            upload = {"Bucket": BUCKET, "Key": f"{key}/copied-parts"}
-            upload["UploadId"] = client.create_multipart_upload(**upload, **asked)["UploadId"]
-            copied = client.upload_part_copy(PartNumber=1, CopySource=f"{BUCKET}/{key}", **upload, **brought, **of_source)
-            client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": copied["CopyPartResult"]["ETag"]}]}, **upload)
+            source = {"CopySource": f"{BUCKET}/{key}"} | {f"CopySource{name}": value for name, value in own_key.items()}
+            client.put_object(Bucket=BUCKET, Key=key, Body=body, **encryption)
+            client.put_object(Bucket=BUCKET, Key=key, Body=body, WriteOffsetBytes=len(body), **encryption)
+            client.copy_object(Bucket=BUCKET, Key=f"{key}/copy", **encryption, **source)
+            upload = begin(f"{key}/parts", encryption)
+            complete(upload, client.upload_part(PartNumber=1, Body=body, **upload, **own_key))
+            client.put_object(Bucket=BUCKET, Key=f"{key}/parts", Body=body, WriteOffsetBytes=len(body), **encryption)
+            upload = begin(f"{key}/copied-parts", encryption)
+            complete(upload, client.upload_part_copy(PartNumber=1, **upload, **own_key, **source)["CopyPartResult"])
             post(client, f"{key}/form", 2 * body, FORMS[way])
             written |= {key + end: 2 * body for end in ("", "/copy", "/parts", "/copied-parts", "/form")}
     return written
 
 
-def read_all(client: Any, written: dict[str, bytes]) -> None:
+def read_all(client, written):
     for key, body in written.items():
-        brought = WAYS["client"] if key.startswith("client/") else {}
-        check(client.get_object(Bucket=BUCKET, Key=key, **brought)["Body"].read() == body, f"{key} has other bytes")
+        own_key = WAYS["client"] if key.startswith("client/") else {}
+        assert client.get_object(Bucket=BUCKET, Key=key, **own_key)["Body"].read() == body, key
 
 
-def unlocked(store: Store) -> Any:
-    """A client that tries once, when the node has its keys and serves."""
-    client = boto3_client(store, Config(retries={"total_max_attempts": 1}))
-    until("the keys", READY_SECONDS, lambda: not refusal(client.put_object, Bucket=BUCKET, Key="probe", **WAYS["store"]))
+def unlocked(store):
+    """Waits until the node has its keys and serves. Returns a client that does not retry."""
+    client, probe = store.s3(), {"Bucket": BUCKET, "Key": "probe", **WAYS["store"]}
+    until("an encrypted write", lambda: error(client.put_object, **probe), READY_SECONDS, equals=None, interval=0.2)
     return client
 
 
-def rewrap_under_load(store: Store, written: dict[str, bytes]) -> int:
-    """Writers replace and read objects meanwhile; none of their requests may fail."""
-    client, over = unlocked(store), threading.Event()
+def wait_for_warning(store, text):
+    def warnings():
+        return str(store.cli("status")["warnings"])
 
-    def load(keys: list[str]) -> None:
-        while not over.is_set():
+    until(f"a warning with {text!r}", warnings, READY_SECONDS, accept=lambda found: text in found, interval=0.2)
+
+
+def rewrap_under_load(store, written):
+    """Writers replace and read objects meanwhile. None of their requests may fail."""
+    client, stop = unlocked(store), threading.Event()
+
+    def load(keys):
+        while not stop.is_set():
             for replaced, read in zip(keys[::2], keys[1::2], strict=False):
                 written[replaced] = CANARY + os.urandom(30_000)
                 client.put_object(Bucket=BUCKET, Key=replaced, Body=written[replaced], **WAYS["store"])
                 read_all(client, {read: written[read]})
 
     many = [key for key in written if key.startswith("many/")]
-    with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
+    with ThreadPoolExecutor(WRITERS) as pool:
         loads = [pool.submit(load, many[number::WRITERS]) for number in range(WRITERS)]
         try:
-            rewrapped = int(store.say("key", "rewrap")["rewrapped"])
+            print(f"{store.cli('key', 'rewrap')['rewrapped']} of {len(written)} objects were rewrapped")
         finally:
-            over.set()
+            stop.set()
         for done in loads:
             done.result()
-    return rewrapped
 
 
-def heard(folder: pathlib.Path) -> list[str]:
-    return [str(path) for path in folder.rglob("*") if path.is_file() and CANARY in path.read_bytes()]
+def restart(store):
+    """Stops the node cleanly and starts it, so that it reads its key file again."""
+    store.stop()
+    store.restart(0)
+    until("the node to take commands", lambda: store.run("status").stdout, READY_SECONDS)
 
 
-def configure(folder: pathlib.Path, port: int) -> list[str]:
-    drives = ", ".join(f'{{ path = "{folder}/drive-{number}", capacity = "1 GiB" }}' for number in range(2))
-    (folder / "node.toml").write_text(
-        f'data_dir = "{folder}/data"\ndrives = [{drives}]\ns3_listen = "127.0.0.1:{port + 1}"\n'
-        f'rpc_listen = "127.0.0.1:{port + 2}"\nmetrics_listen = "127.0.0.1:{port + 3}"\nkey_file = "{folder}/keys"\n'
-        f'vault = {{ token_file = "{folder}/token", ca_file = "{folder}/vault-ca.pem" }}\ns3 = {{ customer_keys_over_http = true }}\n'
-    )
-    return ["server", "--config", str(folder / "node.toml")]
+def files_with_canary(*folders):
+    return [path for folder in folders for path in folder.rglob("*") if path.is_file() and CANARY in path.read_bytes()]
 
 
-def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
-    if not shutil.which("vault"):
-        print("SKIP keys: vault is not installed", flush=True)
-        return
-    folder /= "keys"
-    folder.mkdir()
-    keys, server = folder / "keys", configure(folder, port)
-    with vault(folder, port + 5) as operator:
-        program(operator, ashlar, "key", "new", keys)
-        first = keys.read_text().strip()
-        program(operator, ashlar, "key", "seal", keys, "--vault", "transit/ashlar")
-        program(operator, ashlar, "key", "new", keys, "--name", "photos")
-        check(first not in keys.read_text(), "the key lies open")
-        (folder / "token").write_text("revoked\n")
-        with Store(ashlar, folder, server) as store:
-            store.say("cluster", "init", "--access-key", store.access_key, "--secret-key", store.secret_key)
-            store.say("cluster", "bootstrap", "--groups", "1")
-            store.say("upgrade", "finalize")
-            boto3_client(store).create_bucket(Bucket=BUCKET)
-            until("status to name Vault's refusal", READY_SECONDS, lambda: "permission denied" in str(store.say("status")["warnings"]))
-            (folder / "token").write_text(program(operator, "vault", "token", "create", "-policy=node", "-field=token") + "\r\n")
-            client = unlocked(store)
-            written = write_every_way(client)
-            for key in (f"many/{number}" for number in range(10_000)):
-                written[key] = CANARY
-                client.put_object(Bucket=BUCKET, Key=key, Body=CANARY, **WAYS["store"])
-            program(operator, ashlar, "key", "backup", folder / "copy", "--admin", store.admin)
-        program(operator, ashlar, "key", "seal", folder / "copy", typed="correct horse battery\n")
-        program(operator, "vault", "write", "-f", "transit/keys/ashlar/rotate")
-        program(operator, ashlar, "key", "new", keys)
-        program(operator, ashlar, "key", "promote", keys)
-        with Store(ashlar, folder, server) as store:
-            until("status to ask for a backup of the new key", READY_SECONDS, lambda: "key backup" in str(store.say("status")["warnings"]))
-            rewrapped = rewrap_under_load(store, written)
-            program(operator, ashlar, "key", "erase", keys, "--yes", "--admin", store.admin)
-        with Store(ashlar, folder, server) as store:
-            client = unlocked(store)
-            program(operator, "vault", "operator", "seal")
-            read_all(client, written)
-            check(not (files := heard(folder)), f"the canary stands in {files}")
-            client.put_object(Bucket=BUCKET, Key="plain", Body=CANARY)
-            check(heard(folder), "the search finds no canary that lies open")
-    print(f"ok keys: {rewrapped} of {len(written)} objects were rewrapped under load, and all are read without the old key", flush=True)
+def test_keys_in_vault_are_rotated_under_load_and_no_file_has_plaintext(ashlar, folder, operator, new_cluster):
+    keys, token = folder / "keys", folder / "token"
+    operator(ashlar, "key", "new", keys)
+    plain_key = keys.read_text().strip()
+    operator(ashlar, "key", "seal", keys, "--vault", "transit/ashlar")
+    operator(ashlar, "key", "new", keys, "--name", "photos")
+    assert plain_key not in keys.read_text()
+
+    token.write_text("revoked\n")
+    settings = f'key_file = "{keys}"\ns3 = {{ customer_keys_over_http = true }}\n'
+    settings += f'vault = {{ token_file = "{token}", ca_file = "{folder}/vault-ca.pem" }}\n'
+    store = new_cluster(nodes=1, settings=settings, bootstrap=("--groups", "1"))
+    default_client(store).create_bucket(Bucket=BUCKET)
+    wait_for_warning(store, "permission denied")
+    token.write_text(operator("vault", "token", "create", "-policy=node", "-field=token") + "\r\n")
+    client = unlocked(store)
+    written = write_every_way(client)
+    for key in (f"many/{number}" for number in range(SMALL_OBJECTS)):
+        written[key] = CANARY
+        client.put_object(Bucket=BUCKET, Key=key, Body=CANARY, **WAYS["store"])
+    operator(ashlar, "key", "backup", folder / "copy", "--admin", store.admin_socket())
+    operator(ashlar, "key", "seal", folder / "copy", typed="correct horse battery\n")
+
+    operator("vault", "write", "-f", "transit/keys/ashlar/rotate")
+    operator(ashlar, "key", "new", keys)
+    operator(ashlar, "key", "promote", keys)
+    restart(store)
+    wait_for_warning(store, "key backup")
+    rewrap_under_load(store, written)
+    operator(ashlar, "key", "erase", keys, "--yes", "--admin", store.admin_socket())
+
+    restart(store)
+    client = unlocked(store)
+    operator("vault", "operator", "seal")
+    read_all(client, written)
+    assert files_with_canary(folder, store.folder) == []
+    client.put_object(Bucket=BUCKET, Key="plain", Body=CANARY)
+    assert files_with_canary(store.folder), "the search does not find an unencrypted canary"

@@ -1,143 +1,88 @@
-"""Large files, many at once, by the programs that people have, at their defaults."""
+"""Many large files at once, from common clients at their defaults."""
 
-from __future__ import annotations
-
-import concurrent.futures
 import os
-import pathlib
-import shutil
-import subprocess
 import time
-from collections.abc import Callable
-from typing import Any
+from concurrent.futures import ThreadPoolExecutor
 
-import boto3
-from botocore.config import Config
+import pytest
+from harness.dev import running_dev
+from harness.metrics import server_errors
+from harness.processes import run
+from harness.tools import tool
+from harness.wait import until
 
-from store import Failed, Store, until
+from load.programs import default_client, environment
+from load.slots import wait_for_all_slots
 
-# Files at once, and the length of each.
-LOADS = [(1, 256 << 20), (4, 256 << 20), (16, 256 << 20), (64, 64 << 20)]
-PIECE = 1 << 20
+pytestmark = pytest.mark.release(part="large")
+
+# The number of concurrent files, and the MiB of each.
+LOADS = {1: 256, 4: 256, 16: 256, 64: 64}
+BUCKET = "large"
 UPLOAD_SECONDS = 900
 EMPTY_SECONDS = 120
 
 
-def files(folder: pathlib.Path, count: int, length: int) -> list[pathlib.Path]:
-    """So many names of one file with random bytes."""
-    made = folder / f"{count}x{length >> 20}"
-    made.mkdir()
-    first = made / "000.bin"
-    with open(first, "wb") as file:
-        file.writelines(os.urandom(PIECE) for _ in range(length // PIECE))
-    others = [made / f"{number:03}.bin" for number in range(1, count)]
+def make_files(folder, count, mib):
+    """Hard links to one file with random bytes."""
+    folder.mkdir()
+    first, *others = paths = [folder / f"{number:03}.bin" for number in range(count)]
+    with first.open("wb") as file:
+        file.writelines(os.urandom(1 << 20) for _ in range(mib))
     for other in others:
-        os.link(first, other)
-    return [first, *others]
+        other.hardlink_to(first)
+    return paths
 
 
-def boto3_client(store: Store, config: Config | None = None) -> Any:
-    """Its methods are made at run time, so there is no type to name."""
-    return boto3.client(
-        "s3",
-        endpoint_url=store.url,
-        region_name="us-east-1",
-        aws_access_key_id=store.access_key,
-        aws_secret_access_key=store.secret_key,
-        config=config,
-    )
+def concurrently(work, items):
+    with ThreadPoolExecutor(len(items)) as pool:
+        list(pool.map(work, items))
 
 
-def by_boto3(store: Store, bucket: str, paths: list[pathlib.Path]) -> None:
-    def upload(path: pathlib.Path) -> None:
-        boto3_client(store).upload_file(str(path), bucket, path.name)
-
-    with concurrent.futures.ThreadPoolExecutor(len(paths)) as pool:
-        for done in [pool.submit(upload, path) for path in paths]:
-            done.result()
+def program(store, name, *words):
+    run(tool(name), *words, env=environment(store), timeout=UPLOAD_SECONDS)
 
 
-def environment(store: Store) -> dict[str, str]:
-    # Whatever a person has set for AWS is about another store; rclone does not even start with some of it.
-    own = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
-    return {
-        **own,
-        "AWS_ACCESS_KEY_ID": store.access_key,
-        "AWS_SECRET_ACCESS_KEY": store.secret_key,
-        "AWS_DEFAULT_REGION": "us-east-1",
-        "AWS_ENDPOINT_URL": store.url,
-        "S3_ENDPOINT_URL": store.url,
-        "RCLONE_CONFIG_STORE_TYPE": "s3",
-        "RCLONE_CONFIG_STORE_PROVIDER": "Other",
-        "RCLONE_CONFIG_STORE_ENV_AUTH": "true",
-        "RCLONE_CONFIG_STORE_ENDPOINT": store.url,
-    }
+def by_boto3(store, paths):
+    clients = {path: default_client(store) for path in paths}
+    concurrently(lambda path: clients[path].upload_file(str(path), BUCKET, path.name), paths)
 
 
-def by_commands(store: Store, commands: list[list[str]]) -> None:
-    """All at once."""
-    running = [
-        subprocess.Popen(command, env=environment(store), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-        for command in commands
-    ]
-    for process, command in zip(running, commands, strict=True):
-        _, errors = process.communicate(timeout=UPLOAD_SECONDS)
-        if process.returncode != 0:
-            raise Failed(f"{' '.join(command)}: {errors.strip()[-500:]}")
-
-
-def by_aws(store: Store, bucket: str, paths: list[pathlib.Path]) -> None:
-    """One process a file, as a shell script with `&` has it; beyond 16 one for the folder, as the machine is small."""
+def by_aws(store, paths):
+    """One process for each file, as in a shell script. More than 16 would not fit a small machine."""
     if len(paths) > 16:
-        return by_commands(store, [["aws", "s3", "cp", "--recursive", str(paths[0].parent), f"s3://{bucket}/"]])
-    return by_commands(store, [["aws", "s3", "cp", str(path), f"s3://{bucket}/{path.name}"] for path in paths])
+        program(store, "aws", "s3", "cp", "--recursive", paths[0].parent, f"s3://{BUCKET}/")
+    else:
+        concurrently(lambda path: program(store, "aws", "s3", "cp", path, f"s3://{BUCKET}/{path.name}"), paths)
 
 
-def by_rclone(store: Store, bucket: str, paths: list[pathlib.Path]) -> None:
-    transfers = ["--transfers", str(len(paths))]
-    by_commands(store, [["rclone", "copy", *transfers, str(paths[0].parent), f"store:{bucket}"]])
+def by_rclone(store, paths):
+    program(store, "rclone", "copy", "--transfers", len(paths), paths[0].parent, f"store:{BUCKET}")
 
 
-def by_s5cmd(store: Store, bucket: str, paths: list[pathlib.Path]) -> None:
-    by_commands(store, [["s5cmd", "cp", f"{paths[0].parent}/*", f"s3://{bucket}/"]])
+def by_s5cmd(store, paths):
+    program(store, "s5cmd", "cp", f"{paths[0].parent}/*", f"s3://{BUCKET}/")
 
 
-Upload = Callable[[Store, str, list[pathlib.Path]], None]
-CLIENTS: dict[str, Upload] = {"boto3": by_boto3, "aws": by_aws, "rclone": by_rclone, "s5cmd": by_s5cmd}
+@pytest.mark.parametrize("upload", [by_boto3, by_aws, by_rclone, by_s5cmd])
+def test_concurrent_large_files_are_stored_whole_without_a_server_error(ashlar, folder, resources, upload):
+    """All loads go to one store, so that the later ones reuse the space that the earlier ones freed."""
+    store = resources.enter_context(running_dev(ashlar, folder, "--read-grace", "1s"))
+    client = default_client(store)
 
+    def shards():
+        return sum(int(drive["shards"]) for drive in store.cli("status")["drives"])
 
-def run(ashlar: pathlib.Path, folder: pathlib.Path, port: int) -> None:
-    words = ["dev", "--dir", str(folder / "large"), "--listen", f"127.0.0.1:{port}", "--read-grace", "1s"]
-    keys = ["--access-key", Store.access_key, "--secret-key", Store.secret_key]
-    with Store(ashlar, folder, words + keys) as store:
-        for count, length in LOADS:
-            paths = files(folder, count, length)
-            for name, upload in CLIENTS.items():
-                if name != "boto3" and shutil.which(name) is None:
-                    print(f"SKIP {name}: it is not installed", flush=True)
-                    continue
-                load(store, f"{name}-{count}", paths, upload)
-            shutil.rmtree(paths[0].parent)
-
-
-def load(store: Store, bucket: str, paths: list[pathlib.Path], upload: Upload) -> None:
-    client = boto3_client(store)
-    client.create_bucket(Bucket=bucket)
-    refused, began = store.refused(), time.monotonic()
-    upload(store, bucket, paths)
-    took = time.monotonic() - began
-    refused = store.refused() - refused
-    if refused:
-        raise Failed(f"{bucket}: {refused} requests were answered with 5xx")
-    keys = [path.name for path in paths]
-    store.check_whole(bucket, keys)
-    size = sum(path.stat().st_size for path in paths) >> 20
-    print(f"ok {bucket}: {size} MiB, {size / took:.0f} MiB/s, no 5xx, every slot in order", flush=True)
-    for key in keys:
-        client.delete_object(Bucket=bucket, Key=key)
-    client.delete_bucket(Bucket=bucket)
-    until("deleted files to leave the drives", EMPTY_SECONDS, lambda: not shards(store))
-
-
-def shards(store: Store) -> int:
-    return sum(int(drive["shards"]) for drive in store.say("status")["drives"])
+    for count, mib in LOADS.items():
+        paths = make_files(folder / f"{count}-files", count, mib)
+        client.create_bucket(Bucket=BUCKET)
+        errors, began = server_errors(store.metrics_url()), time.monotonic()
+        upload(store, paths)
+        print(f"{count} files of {mib} MiB: {count * mib / (time.monotonic() - began):.0f} MiB/s")
+        assert server_errors(store.metrics_url()) == errors
+        wait_for_all_slots(store, BUCKET, [path.name for path in paths])
+        for path in paths:
+            client.delete_object(Bucket=BUCKET, Key=path.name)
+            path.unlink()
+        client.delete_bucket(Bucket=BUCKET)
+        until("the shards of deleted files to leave the drives", shards, EMPTY_SECONDS, equals=0, interval=0.2)
