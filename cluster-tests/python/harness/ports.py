@@ -1,12 +1,12 @@
 """TCP ports on loopback that stay reserved while a server is down.
 
-The range is below those of the Rust stories (`cluster-tests/src/ports.rs`) and of outgoing connections, and above the
-last port that browsers refuse. A lock file for each port excludes other pytest processes.
+They are outside the range of the Rust stories (`cluster-tests/src/ports.rs`) and Linux's default range for outgoing
+connections, and above the last port that browsers refuse. A lock file for each port excludes other pytest processes.
 """
 
 import contextlib
 import fcntl
-import secrets
+import random
 import socket
 import tempfile
 from pathlib import Path
@@ -14,6 +14,9 @@ from pathlib import Path
 import pytest
 
 PORTS = range(10_100, 12_000)
+SMALL_BLOCK = 50
+# Small blocks in random places would leave no room for large ones.
+LARGE_BLOCKS = range(61_000, 65_536)
 
 
 def listens(port):
@@ -26,10 +29,10 @@ def reserved_ports(count=1):
     """Yields the first of `count` consecutive free ports."""
     locks = Path(tempfile.gettempdir()) / "ashlar-test-ports"
     locks.mkdir(exist_ok=True)
-    # A random place makes it unlikely that a late request for a stopped server reaches a new one. It is in the lower
-    # half, to keep room for large blocks.
-    starts, skipped = PORTS[: len(PORTS) - count + 1], secrets.randbelow(len(PORTS) // 2)
-    for first in [*starts[skipped:], *starts[:skipped]]:
+    ports = PORTS if count <= SMALL_BLOCK else LARGE_BLOCKS
+    # A random place makes it unlikely that a late request for a stopped server reaches a new one.
+    starts = ports[: len(ports) - count + 1 : count]
+    for first in random.SystemRandom().sample(starts, len(starts)):
         with contextlib.ExitStack() as held:
             try:
                 for port in range(first, first + count):
@@ -39,4 +42,4 @@ def reserved_ports(count=1):
                 continue
             yield first
             return
-    pytest.fail(f"no {count} consecutive ports are free in {PORTS}")
+    pytest.fail(f"no {count} consecutive ports are free in {ports}")
