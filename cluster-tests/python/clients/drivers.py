@@ -1,57 +1,42 @@
-"""How each client says: make a bucket, put, list, get, copy, sync, delete, remove the bucket.
+"""How each client makes a bucket, puts, lists, gets, copies, syncs and deletes. `test_clients.py` checks the results.
 
-Owns command lines and the clients' own configuration. Does not judge what came out (see `run`). Every call goes to the next
-node of the cluster, so what one node was told is asked of another.
+Every call goes to the next node, so what one node has stored is read through another.
 """
+
 import itertools
 import json
-import os
-import pathlib
 import re
-import signal
-import subprocess
-import typing
 
-# Far more than any step takes, also of a server without optimisation on a busy machine.
+import boto3
+from harness.processes import run
+
+# Far more than any step takes, even with a debug build on a busy machine.
 STEP_SECONDS = 300
 PART_MIB = 8
 
 
-class Failed(Exception):
-    """A client that ended otherwise than it should, or an answer that is not the expected one."""
-
-
-def command(*words: object, cwd: pathlib.Path | None = None, env: dict[str, str] | None = None, text: str = "") -> str:
-    """What it wrote to standard output, given `text` on its input. Ends all that it started if it takes too long."""
-    line = [str(word) for word in words]
-    process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                               cwd=cwd, env=env, start_new_session=True)
-    try:
-        output, errors = process.communicate(text.encode(), timeout=STEP_SECONDS)
-    except BaseException as error:
-        os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
-        if isinstance(error, subprocess.TimeoutExpired):
-            raise Failed(f"no end after {STEP_SECONDS} s: {' '.join(line)}") from None
-        raise
-    if process.returncode != 0:
-        text = (errors + output).decode(errors="replace").strip()
-        raise Failed(f"exit status {process.returncode} of {' '.join(line)}: {text[-2000:]}")
-    return output.decode()
+def command(*words, text="", **options):
+    """The output of a command that gets `text` as its input."""
+    __tracebackhide__ = True
+    return run(*words, input=text, timeout=STEP_SECONDS, encoding="utf-8", errors="replace", **options).stdout
 
 
 class Driver:
-    """A client, with the store that it talks to."""
+    """A client, with the store that it uses."""
 
-    def __init__(self, store: typing.Any, home: pathlib.Path):
+    # What must be installed.
+    programs = ()
+    module = None
+
+    def __init__(self, store, keys, home):
         self.home = home
         self.bucket = f"{type(self).__name__.lower()}-bucket"
-        self.access_key, self.secret_key = store.access_key, store.secret_key
-        self.endpoints = itertools.cycle(store.endpoints)
-        # Where the endpoints speak TLS. Clients that look at SSL_CERT_FILE have it from there.
+        self.access_key, self.secret_key, _ = keys
+        self.endpoints = itertools.cycle(node["s3"] for node in store.nodes)
+        # Only with TLS. Clients that read SSL_CERT_FILE get it from there.
         self.certificate = store.certificate
 
-    def endpoint(self) -> str:
+    def endpoint(self):
         return next(self.endpoints)
 
     def url(self, key=""):
@@ -60,6 +45,7 @@ class Driver:
 
 class AwsCli(Driver):
     name = "AWS CLI"
+    programs = ("aws",)
 
     def version(self):
         return re.match(r"aws-cli/(\S+)", command("aws", "--version"))[1]
@@ -98,6 +84,7 @@ class AwsCli(Driver):
 
 class Rclone(Driver):
     name = "rclone"
+    programs = ("rclone",)
 
     def version(self):
         return re.match(r"rclone v(\S+)", command("rclone", "version"))[1]
@@ -112,7 +99,7 @@ region = us-east-1
 access_key_id = {self.access_key}
 secret_access_key = {self.secret_key}
 """)
-        # Else it sends up to 200 MiB in one piece.
+        # Otherwise it sends up to 200 MiB in one piece.
         parts = ["--s3-upload-cutoff", f"{PART_MIB}M", "--s3-chunk-size", f"{PART_MIB}M"]
         return command("rclone", "--config", config, "--retries", 1, *parts, *words)
 
@@ -149,6 +136,7 @@ secret_access_key = {self.secret_key}
 
 class S3cmd(Driver):
     name = "s3cmd"
+    programs = ("s3cmd",)
 
     def version(self):
         return command("s3cmd", "--version").split()[-1]
@@ -196,6 +184,7 @@ secret_key = {self.secret_key}
 
 class S5cmd(Driver):
     name = "s5cmd"
+    programs = ("s5cmd",)
 
     def version(self):
         return command("s5cmd", "version").split("-")[0].strip().removeprefix("v")
@@ -207,7 +196,7 @@ class S5cmd(Driver):
         self.s5cmd("mb", self.url())
 
     def put(self, path, key):
-        # Else it sends up to 50 MiB in one piece.
+        # Otherwise it sends up to 50 MiB in one piece.
         self.s5cmd("cp", "--part-size", PART_MIB, path, self.url(key))
 
     def list(self):
@@ -263,14 +252,17 @@ class Boto3(Library):
     name = "boto3"
 
     def version(self):
-        import boto3
         return boto3.__version__
 
     def client(self):
-        import boto3
-        return boto3.client("s3", endpoint_url=self.endpoint(), region_name="us-east-1",
-                            aws_access_key_id=self.access_key, aws_secret_access_key=self.secret_key,
-                            verify=self.certificate and str(self.certificate))
+        return boto3.client(
+            "s3",
+            endpoint_url=self.endpoint(),
+            region_name="us-east-1",
+            aws_access_key_id=self.access_key,
+            aws_secret_access_key=self.secret_key,
+            verify=self.certificate and str(self.certificate),
+        )
 
     def make(self):
         self.client().create_bucket(Bucket=self.bucket)
@@ -279,8 +271,11 @@ class Boto3(Library):
         self.client().upload_file(str(path), self.bucket, key)
 
     def list(self, prefix=""):
-        pages = self.client().get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix=prefix,
-                                                                        PaginationConfig={"PageSize": 7})
+        pages = (
+            self.client()
+            .get_paginator("list_objects_v2")
+            .paginate(Bucket=self.bucket, Prefix=prefix, PaginationConfig={"PageSize": 7})
+        )
         return {entry["Key"] for page in pages for entry in page.get("Contents", [])}
 
     def get(self, key, path):
@@ -300,8 +295,7 @@ class Boto3(Library):
         if keys:
             objects = {"Objects": [{"Key": key} for key in keys]}
             answer = self.client().delete_objects(Bucket=self.bucket, Delete=objects)
-            if answer.get("Errors"):
-                raise Failed(f"not deleted: {answer['Errors']}")
+            assert answer.get("Errors", []) == []
 
     def remove(self):
         self.client().delete_bucket(Bucket=self.bucket)
@@ -309,13 +303,16 @@ class Boto3(Library):
 
 class Minio(Library):
     name = "minio-py"
+    module = "minio"
 
     def version(self):
         import minio
+
         return minio.__version__
 
     def client(self):
         import minio
+
         scheme, host = self.endpoint().split("://")
         return minio.Minio(host, access_key=self.access_key, secret_key=self.secret_key, secure=scheme == "https")
 
@@ -333,13 +330,14 @@ class Minio(Library):
 
     def copy(self, key, to):
         from minio.commonconfig import CopySource
+
         self.client().copy_object(self.bucket, to, CopySource(self.bucket, key))
 
     def delete_keys(self, keys):
         from minio.deleteobjects import DeleteObject
+
         errors = list(self.client().remove_objects(self.bucket, [DeleteObject(key) for key in keys]))
-        if errors:
-            raise Failed(f"not deleted: {errors}")
+        assert errors == []
 
     def remove(self):
         self.client().remove_bucket(self.bucket)
@@ -347,7 +345,9 @@ class Minio(Library):
 
 class Restic(Driver):
     """Makes the bucket itself, and has no command that removes it."""
+
     name = "restic"
+    programs = ("restic",)
 
     def version(self):
         return command("restic", "version").split()[1]
@@ -371,9 +371,8 @@ class Restic(Driver):
         self.restic("restore", "latest", "--target", folder)
 
     def forget(self):
-        """All but the latest, with their data."""
+        """Removes all snapshots but the latest, with their data."""
         self.restic("forget", "--keep-last", 1, "--prune")
 
 
-ALL = {driver.name.lower().replace(" ", "-"): driver
-       for driver in (AwsCli, Boto3, Rclone, S3cmd, S5cmd, Minio, Restic)}
+ALL = [AwsCli, Boto3, Rclone, S3cmd, S5cmd, Minio]

@@ -16,7 +16,7 @@ def get(url: str) -> bytes:
 
 
 def put(url: str, content: bytes) -> None:
-    """Says no type: Signature Version 2 covers it, also where there is none."""
+    """Sends no Content-Type: Signature Version 2 signs that header, even if it is absent."""
     _ask("PUT", url, content)
 
 

@@ -1,7 +1,7 @@
-"""SDKs of other languages, and obstore: what `drivers.py` does for the rest.
+"""Drivers for the SDKs of other languages, and for obstore.
 
-Each SDK has a program in the folder of its name, which is built here. It reads a command a line in JSON, writes the answer to
-each, and ends at the first that fails.
+Each SDK has a program in the folder of its name, which is built here. It reads one JSON command from each
+line, writes the answer to each, and exits at the first that fails.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import shutil
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from drivers import Library, command
+from clients.drivers import Library, command
 
 if TYPE_CHECKING:
     from obstore.store import S3Store
 
-# Builds need the proxies and caches of who calls, which `run` keeps from the clients.
+# Builds need the proxies and caches of the user, which the test hides from the clients.
 CALLER = dict(os.environ)
 # The tree takes several pages.
 PAGE_SIZE = 7
@@ -27,7 +27,7 @@ URL_LIFE = datetime.timedelta(minutes=5)
 
 
 class Program(Library):
-    """An SDK that a program speaks for."""
+    """An SDK that is driven through a program."""
 
     name: ClassVar[str]
     folder: ClassVar[str]
@@ -94,6 +94,7 @@ class FormProgram(Program):
 
 class GoV2(FormProgram):
     name = folder = "aws-sdk-go-v2"
+    programs = ("go",)
     build = "go build -o program ."
     start = "./program"
 
@@ -102,6 +103,7 @@ class Java(Program):
     """Has a format of its own for the certificates that it trusts."""
 
     folder = "aws-sdk-java"
+    programs = ("mvn", "java", "keytool")
     build = "mvn --batch-mode --quiet compile dependency:copy-dependencies"
     trust = "-Djavax.net.ssl.trustStore=trust -Djavax.net.ssl.trustStorePassword=changeit"
     java = f"java {trust} -cp target/classes:target/dependency/*"
@@ -126,6 +128,7 @@ class JavaV2(Java):
 
 class JavaScriptV3(FormProgram):
     name = folder = "aws-sdk-js-v3"
+    programs = ("npm", "node")
     build = "npm ci --no-audit --no-fund"
     start = "node main.js"
 
@@ -133,7 +136,7 @@ class JavaScriptV3(FormProgram):
 class Obstore(Library):
     """Has nothing that makes or removes a bucket."""
 
-    name = "obstore"
+    name = module = "obstore"
 
     def version(self) -> str:
         import obstore
@@ -175,4 +178,4 @@ class Obstore(Library):
         return [obstore.sign(self.client(), method, key, URL_LIFE) for key in keys]
 
 
-ALL = {driver.name: driver for driver in (GoV2, JavaV1, JavaV2, JavaScriptV3, Obstore)}
+ALL = [GoV2, JavaV1, JavaV2, JavaScriptV3, Obstore]

@@ -1,4 +1,4 @@
-module ashlar/cluster-tests/clients/aws-sdk-go-v2
+module ashlar/cluster-tests/python/clients/aws-sdk-go-v2
 
 go 1.24
 
