@@ -9,8 +9,11 @@ import urllib.request
 
 import pytest
 
+from bench.goals import Figure
 from harness.s3 import error, policy
 from harness.wait import until
+
+MANY_KEYS = 1_000_000
 
 
 def drop(page, path):
@@ -152,21 +155,26 @@ def test_settings(cluster):
 
 @pytest.mark.release(part="console")
 @pytest.mark.timed
-def test_million_keys(new_cluster):
+def test_million_keys(new_cluster, check_figures):
     cluster = new_cluster()
     s3 = cluster.s3()
     s3.create_bucket(Bucket="million")
-    for first in range(0, 1_000_000, 5000):
+    for first in range(0, MANY_KEYS, 5000):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             for number in range(first, first + 5000):
                 tar.addfile(tarfile.TarInfo(f"folder/{number:07}"))
         s3.put_object(Bucket="million", Key="tar", Body=archive.getvalue(), Metadata={"snowball-auto-extract": "true"})
-    assert cluster.cli("bucket", "info", "million")["objects"] == 1_000_000
-    top, folder = "objects?bucket=million", "objects?bucket=million&prefix=folder/"
+    assert cluster.cli("bucket", "info", "million")["objects"] == MANY_KEYS
+    pages = {
+        "overview": ("overview", "Nodes up"),
+        "bucket": ("objects?bucket=million", "folder/"),
+        "folder": ("objects?bucket=million&prefix=folder/", "0000099"),
+    }
+    figures = []
     with cluster.person() as ann:
-        for link, text in (("overview", "Nodes up"), (top, "folder/"), (folder, "0000099")):
+        for name, (link, text) in pages.items():
             slowest = max(int(ann.page.goto(link).headers["server-timing"].split("=")[1]) for _ in range(5))
             ann.sees(text)
-            print(f"{link}: at most {slowest} ms")
-            assert slowest < 300
+            figures.append(Figure(f"console_{name}_ms", slowest, "<", 300))
+    check_figures(*figures)

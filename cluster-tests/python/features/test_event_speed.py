@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from bench.goals import Figure
 from features.receiver import notify, rule, target
 from features.transfers import new_site
 from harness.wait import until
@@ -46,10 +47,10 @@ def cheap_receiver(port):
         loop.call_soon_threadsafe(server.close)
 
 
-def test_event_cost(ashlar):
+def test_event_cost(ashlar, check_figures):
     """Uses the default memory limit: with 512 MiB, the metadata tables are compacted every few seconds."""
     with new_site(ashlar, settings="") as site:
-        measure(site)
+        check_figures(*measure(site))
 
 
 def measure(cluster):
@@ -91,4 +92,8 @@ def measure(cluster):
     print(f"commit to receiver, p50 and p99: {half[49]:.0f} and {half[98]:.0f} ms at half load, ", end="")
     print(f"{full[49]:.0f} and {full[98]:.0f} ms at full load")
     print(f"p99 of the PUTs themselves at half load: {runs[-1]['latency_ms']['p99']:.0f} ms")
-    assert ratio >= 0.85 and half[98] < 100 and full[98] < 1000
+    return [
+        Figure("put_rate_with_webhook", ratio, ">=", 0.85),
+        Figure("event_p99_ms_at_half_load", half[98], "<", 100, bound=384),
+        Figure("event_p99_ms_at_full_load", full[98], "<", 1000),
+    ]

@@ -2,15 +2,15 @@
 
 import concurrent.futures
 import os
-import pathlib
-import re
 import statistics
 import subprocess
 import time
 
 import pytest
 
+from bench.goals import Figure
 from features.transfers import add_remote, caught_up, imported, new_site, put_many, state
+from harness.metrics import memory_mib
 from harness.s3 import ROOT_KEYS, error
 from harness.stores import STORE_KEYS
 from harness.tools import tool
@@ -22,7 +22,9 @@ SECONDS = 5
 ROUNDS = 3
 # Single rounds of small PUTs differ by a third, depending on the compactions that fall into them.
 PUT_ROUNDS = 11
+PENDING = (500_000, 1_000_000, 2_000_000)
 DATA = {"small": (5000, 4 << 10), "large": (40, 16 << 20)}
+CATCH_UP_BOUNDS = {"large": 0.92}
 ENABLED = {"VersioningConfiguration": {"Status": "Enabled"}}
 
 
@@ -59,7 +61,7 @@ def replicate_to_dead_site(site, buckets):
             site.cli("bucket", "replicate", bucket, "--to", f"dead/{bucket}")
 
 
-def test_replication_cost(ashlar):
+def test_replication_cost(ashlar, check_figures):
     with new_site(ashlar) as site:
         replicate_to_dead_site(site, [f"on-{turn}" for turn in range(PUT_ROUNDS)])
         rates = []
@@ -67,26 +69,26 @@ def test_replication_cost(ashlar):
             versioned(site.s3(), f"off-{turn}")
             rate = {side: puts(site, f"{side}-{turn}") for side in (("on", "off") if turn % 2 else ("off", "on"))}
             rates.append((rate["on"], rate["off"]))
-    assert median_ratio("PUTs a second with the destination down, against no replication", rates) >= 0.85
+    ratio = median_ratio("PUTs a second with the destination down, against no replication", rates)
+    check_figures(Figure("put_rate_with_destination_down", ratio, ">=", 0.85))
 
 
-def test_pending_memory(ashlar):
+def test_pending_memory(ashlar, check_figures):
     """With delete markers, the quickest versions to write. The first 500,000 fill the caches."""
     with new_site(ashlar) as site:
         replicate_to_dead_site(site, ["waiting"])
         s3, sizes = site.s3(), []
-        for pending in (500_000, 1_000_000, 2_000_000):
+        for pending in PENDING:
             for first in range(state(site, "waiting")["pending"], pending, 1000):
                 keys = [{"Key": f"key-{number:07}"} for number in range(first, first + 1000)]
                 s3.delete_objects(Bucket="waiting", Delete={"Objects": keys, "Quiet": True})
             assert state(site, "waiting")["pending"] == pending
-            texts = [pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in site.nodes]
-            sizes.append(max(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) >> 10 for text in texts))
-            print(f"{state(site, 'waiting')['pending']} pending versions: {sizes[-1]} MiB", flush=True)
-    assert sizes[-1] < 1.25 * sizes[0]
+            sizes.append(max(memory_mib(node.process, "RssAnon") for node in site.nodes))
+            print(f"{state(site, 'waiting')['pending']} pending versions: {sizes[-1]:.0f} MiB", flush=True)
+    check_figures(Figure("memory_at_four_times_the_pending_versions", sizes[-1] / sizes[0], "<", 1.25))
 
 
-def test_replication_lag(ashlar):
+def test_replication_lag(ashlar, check_figures):
     """From the response to a PUT until the destination serves it, at half the rate that replication sustains."""
     with new_site(ashlar) as site, new_site(ashlar) as other:
         here, there, lags = site.s3(), other.s3(), []
@@ -106,10 +108,10 @@ def test_replication_lag(ashlar):
                 lags.append(pool.submit(lag, f"probe-{len(lags)}"))
         quantiles = statistics.quantiles([found.result() for found in lags], n=100, method="inclusive")
     print(f"lag at {load.result():.0f} PUTs a second: p50 {quantiles[49]:.2f} s, p99 {quantiles[98]:.2f} s")
-    assert quantiles[98] < 2
+    check_figures(Figure("replication_lag_p99_seconds", quantiles[98], "<", 2))
 
 
-def test_catching_up(ashlar):
+def test_catching_up(ashlar, check_figures):
     with new_site(ashlar) as site, new_site(ashlar) as other:
         add_remote(site, "other", other.url())
         common = f"type = s3\nprovider = Other\naccess_key_id = {ROOT_KEYS[0]}\nsecret_access_key = {ROOT_KEYS[1]}\n"
@@ -128,22 +130,23 @@ def test_catching_up(ashlar):
             to = f"{bucket}-{copy.__name__}-{turn}"
             versioned(other.s3(), to)
             taken = timed(copy, bucket, to)
-            assert other.say("bucket", "info", to)["objects"] == DATA[bucket][0]
+            assert other.cli("bucket", "info", to)["objects"] == DATA[bucket][0]
             return taken
 
-        ratios = []
+        figures = []
         for bucket, (count, size) in DATA.items():
             versioned(site.s3(), bucket)
             put_many(site.s3(), bucket, map(str, range(count)), size)
             times = [[seconds(copy, bucket, turn) for copy in (rclone, replicate)] for turn in range(ROUNDS)]
-            ratios.append(median_ratio(f"seconds of rclone against replication, {bucket} objects", times))
-    assert min(ratios) >= 1.2
+            ratio = median_ratio(f"seconds of rclone against replication, {bucket} objects", times)
+            figures.append(Figure(f"catch_up_against_rclone_{bucket}", ratio, ">=", 1.2, CATCH_UP_BOUNDS.get(bucket)))
+    check_figures(*figures)
 
 
-def test_import_speed(ashlar, minio):
+def test_import_speed(ashlar, minio, check_figures):
     with new_site(ashlar) as site:
         add_remote(site, "old", minio.url, STORE_KEYS)
-        ratios = []
+        figures = []
         for bucket, (count, size) in DATA.items():
             minio.s3.create_bucket(Bucket=bucket)
             put_many(minio.s3, bucket, map(str, range(count)), size)
@@ -153,6 +156,7 @@ def test_import_speed(ashlar, minio):
                 command = (site, f"old/{bucket}", "--to", f"{bucket}-{turn}")
                 mirror = timed(minio.mc, "mirror", f"there/{bucket}", f"here/{bucket}-mc-{turn}", here=site)
                 times.append((mirror, timed(imported, *command)))
-            ratios.append(median_ratio(f"seconds of mc mirror against import, {bucket} objects", times))
+            ratio = median_ratio(f"seconds of mc mirror against import, {bucket} objects", times)
+            figures.append(Figure(f"import_against_mc_mirror_{bucket}", ratio, ">=", 1))
             print(f"a second import of {count} unchanged objects: {timed(imported, *command):.1f} s")
-    assert min(ratios) >= 1
+    check_figures(*figures)

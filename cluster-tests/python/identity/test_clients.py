@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 import urllib3
 
+from bench.goals import Figure
 from harness import ROOT, s3
+from harness.metrics import cpu_seconds
 from harness.processes import run, server
 from harness.s3 import ROOT_KEYS, error, keys_of, policy
 from harness.tools import tool, unavailable
@@ -142,27 +144,24 @@ def test_keycloak(cluster):
 
 
 @pytest.mark.timed
-def test_token_cost(cluster):
+def test_token_cost(cluster, check_figures):
     """Server CPU for a 4 KiB GET with a session token and a session policy, against one with a key."""
     session = keys_of(cluster.client("sts", ROOT_KEYS).assume_role(**ROLE, Policy=policy(("Allow", "s3:*", "*"))))
-
-    def ticks():
-        stats = [Path(f"/proc/{node.process.pid}/stat").read_text().split() for node in cluster.nodes]
-        return sum(int(stat[13]) + int(stat[14]) for stat in stats)
+    processes = [node.process for node in cluster.nodes]
 
     def cost(keys):
         words = ["--mix", "get", "--size", "4KiB", "--clients", "32", "--objects", "32"]
         words += ["--time", "3s", "--warm-up", "0s"]
-        before = ticks()
+        before = cpu_seconds(*processes)
         report = run(
             cluster.program, "bench", "--json", "--endpoint", cluster.url(), *words, env=s3.environment(keys)
         ).stdout
         (operation,) = json.loads(report)["runs"][0]["operations"]
         assert not operation["errors"]
-        return (ticks() - before) / operation["requests"]
+        return (cpu_seconds(*processes) - before) / operation["requests"]
 
     ratios = sorted(cost(session) / cost(ROOT_KEYS) for _ in range(5))
     print(
         f"a request with a token costs {ratios[2]:.2f} times one with a key; rounds {ratios[0]:.2f} to {ratios[4]:.2f}"
     )
-    assert ratios[2] <= 1.1
+    check_figures(Figure("get_cpu_with_session_token", ratios[2], "<=", 1.1))
