@@ -1,22 +1,11 @@
-"""What a cluster at feature level 4 or higher does besides plain objects, tried through every node of a mixed cluster.
+"""Encryption, object lock, users and policies, tried through every node of a mixed cluster of level 4 or higher."""
 
-Encryption, object lock, users and policies. Each node is asked with its own command line.
-"""
-
-from __future__ import annotations
-
-import json
 import random
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any
 
-import boto3
-from botocore.exceptions import ClientError
-
-from store import Failed, Store
-
-if TYPE_CHECKING:
-    from upgrade import Cluster
+from harness.processes import run
+from harness.s3 import error, keys_of, policy
+from harness.wait import until
 
 BUCKET = "protected"
 KMS_KEY = "photos"
@@ -29,77 +18,64 @@ ENCRYPTIONS = {
 }
 
 
-def is_denied(request: Any, **arguments: Any) -> bool:
-    try:
-        request(**arguments)
-    except ClientError as error:
-        if error.response["ResponseMetadata"]["HTTPStatusCode"] != 403:
-            raise Failed(f"{arguments}: {error}") from None
-        return True
-    return False
+def add_keys(cluster):
+    """For a cluster that is not formed yet."""
+    for name in ([], ["--name", KMS_KEY]):
+        run(cluster.program, "key", "new", cluster.folder / "keys", *name)
+    cluster.common_settings += f'key_file = "{cluster.folder}/keys"\ns3.customer_keys_over_http = true\n'
 
 
 class Protected:
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, load):
+        self.load, self.cluster = load, load.cluster
         self.rounds = 0
         # The name of each version, the arguments of a read of it, and its body.
-        self.versions: list[tuple[dict[str, str], dict[str, str], bytes]] = []
-        cluster.ask(lambda s3: s3.create_bucket(Bucket=BUCKET, ObjectLockEnabledForBucket=True))
-        statement = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/*"}
-        document = cluster.folder / "readers.json"
-        document.write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
-        cluster.stores[1].say("policy", "put", "readers", str(document))
+        self.versions = []
+        load.ask(lambda s3: s3.create_bucket(Bucket=BUCKET, ObjectLockEnabledForBucket=True))
+        document = self.cluster.file("readers.json", policy(("Allow", "s3:GetObject", f"{BUCKET}/*")))
+        self.cluster.cli("policy", "put", "readers", document)
 
-    def go_on(self) -> None:
+    def go_on(self):
         """Writes through each node, and reads this round and the one before through each. All nodes have to be up."""
         self.rounds += 1
-        for node in self.cluster.stores:
+        nodes = self.cluster.running()
+        for node in nodes:
             for kind in ENCRYPTIONS:
                 self.write(node, kind)
-        nodes = list(self.cluster.stores)
         for node, other in zip(nodes, nodes[1:] + nodes[:1], strict=True):
             for version in self.versions[-2 * len(nodes) * len(ENCRYPTIONS) :]:
                 self.read(node, *version)
-            self.grant(node, self.cluster.stores[other])
+            self.grant(node, other)
 
-    def check_all(self) -> None:
+    def check_all(self):
         for version in self.versions:
-            self.read(random.choice(list(self.cluster.stores)), *version)
+            self.read(random.choice(self.cluster.running()), *version)
 
-    def write(self, node: int, kind: str) -> None:
+    def write(self, node, kind):
         writing, reading = ENCRYPTIONS[kind]
         name = {"Bucket": BUCKET, "Key": f"{self.rounds}/{node}/{kind}"}
         lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": datetime.now(UTC) + timedelta(days=1)}
         body = random.randbytes(random.choice([1000, 100_000]))
-        answer, _ = self.cluster.ask(lambda s3: s3.put_object(**name, Body=body, **writing, **lock), node)
+        answer, _ = self.load.ask(lambda s3: s3.put_object(**name, Body=body, **writing, **lock), node)
         self.versions.append((name | {"VersionId": answer["VersionId"]}, reading, body))
 
-    def read(self, node: int, name: dict[str, str], reading: dict[str, str], body: bytes) -> None:
-        if not is_denied(self.cluster.clients[node].delete_object, **name):
-            raise Failed(f"node {node} has deleted the locked {name}")
-        found, _ = self.cluster.ask(lambda s3: s3.get_object(**name, **reading)["Body"].read(), node)
-        if found != body:
-            raise Failed(f"node {node} reads other bytes of {name}")
+    def read(self, node, name, reading, body):
+        assert error(self.load.clients[node].delete_object, **name) == "AccessDenied", f"node {node}: {name}"
+        found, _ = self.load.ask(lambda s3: s3.get_object(**name, **reading)["Body"].read(), node)
+        assert found == body, f"node {node}: {name}"
 
-    def grant(self, node: int, other: Store) -> None:
+    def grant(self, node, other):
         """A right that is given and taken at one node is in force at another."""
-        store, user = self.cluster.stores[node], f"user-{self.rounds}-{node}"
-        keys = store.say("user", "create", "--id", user)
-        access, secret = keys["access_key"], keys["secret_key"]
-        s3 = boto3.client(
-            "s3", "us-east-1", endpoint_url=other.url, aws_access_key_id=access, aws_secret_access_key=secret
-        )
-        name = {"Bucket": BUCKET, "Key": "1/1/sse-s3"}
-        for words, denied in [
-            (["policy", "attach", "readers", "--user", user], False),
-            (["policy", "detach", "readers", "--user", user], True),
-            (["policy", "attach", "readers", "--user", user], False),
-            (["user", "key", "delete", access], True),
+        user = f"user-{self.rounds}-{node}"
+        keys = keys_of(self.cluster.cli("user", "create", "--id", user, node=node))
+        head = self.cluster.s3(keys, other).head_object
+        for words, code in [
+            (["policy", "attach", "readers", "--user", user], None),
+            (["policy", "detach", "readers", "--user", user], "403"),
+            (["policy", "attach", "readers", "--user", user], None),
+            (["user", "key", "delete", keys[0]], "403"),
         ]:
-            store.say(*words)
-            self.cluster.until(
-                f"`{' '.join(words)}` at node {node} to be in force",
-                lambda denied=denied: is_denied(s3.head_object, **name) == denied,
-            )
-        store.say("user", "delete", user)
+            self.cluster.cli(*words, node=node)
+            what = f"the error of a read at node {other} after `{' '.join(words)}` at node {node}"
+            until(what, lambda: error(head, Bucket=BUCKET, Key="1/0/sse-s3"), equals=code)
+        self.cluster.cli("user", "delete", user, node=node)

@@ -1,162 +1,133 @@
-"""Under load, a node of the last release grows to nine in three racks, is re-striped and split, and loses a rack."""
+"""Under load, a node of an old release grows to nine in three racks, is re-striped and split, and loses a rack."""
 
-from __future__ import annotations
+import pytest
+from harness.metrics import metric
+from harness.releases import released_build
 
-import contextlib
-import random
-import time
-from datetime import UTC, datetime
+from upgrades.load import BUCKET, Load, Upload
+from upgrades.mixed import MixedCluster
+from upgrades.protected import Protected, add_keys
 
-from protected import Protected
-from store import Failed, until
-from upgrade import BUCKET, LAST_RELEASE, PART, Cluster, Load, Record, Upload, released_build, sound, up, walked
-
-LIMIT_SECONDS = 1500
+# Its cluster has none of the features that growth needs, until it is upgraded.
+RELEASE = "e9e1db3"
+STEP_SECONDS = 600
+# The ids of the nodes.
 RACKS = {"r1": [1, 2, 3], "r2": [4, 5, 6], "r3": [7, 8, 9]}
 
 
-def expect_refusal(reason, action):
-    try:
-        action()
-    except Failed as error:
-        if reason not in str(error):
-            raise
-    else:
-        raise Failed(f"no refusal with `{reason}`")
+def wait_until_safe(cluster):
+    def is_safe(verdict):
+        return verdict["level"] == "safe" and verdict["domain"] == "rack" and verdict["margin"] >= 1
+
+    cluster.wait("a margin of one rack", lambda: cluster.cli("status")["verdict"], STEP_SECONDS, accept=is_safe)
 
 
-def until_safe(cluster, domain):
-    def look():
-        verdict = cluster.stores[1].say("status")["verdict"]
-        return verdict["level"] == "safe" and verdict["domain"] == domain and verdict["margin"] >= 1
-
-    cluster.until(f"the cluster to survive the loss of a {domain}", look)
+def start(cluster, node):
+    cluster.start(node)
+    cluster.until("a node does not start", cluster.is_listening)
 
 
-def grow(cluster, ashlar):
-    first, settings = cluster.stores[1], cluster.settings
+def grow(cluster):
     cluster.drives = 2
-    for node in range(2, 9):
-        cluster.start(node, ashlar)
-        cluster.join(cluster.stores[node])
-    expect_refusal("needs a rack label", lambda: first.say("cluster", "set", "failure-domain", "rack"))
-    for rack, nodes in RACKS.items():
-        first.say("node", "label", *(str(node) for node in nodes if node != 9), f"rack={rack}")
-    first.say("cluster", "set", "failure-domain", "rack")
+    for node in range(1, 8):
+        start(cluster, node)
+        cluster.cli(*cluster.join_command(), node=node)
+    cluster.refused("needs a rack label", "cluster", "set", "failure-domain", "rack")
+    for rack, ids in RACKS.items():
+        cluster.cli("node", "label", *(id for id in ids if id != 9), f"rack={rack}")
+    cluster.cli("cluster", "set", "failure-domain", "rack")
 
-    cluster.start(9, ashlar)
-    expect_refusal("rack", lambda: cluster.join(cluster.stores[9]))
-    cluster.stores[9].__exit__()
-    cluster.settings = settings + 'labels = { rack = "r3" }\n'
-    cluster.start(9, ashlar)
-    cluster.join(cluster.stores[9])
-    cluster.settings = settings
-    cluster.wait()
-    for node in range(2, 10):
-        cluster.connect(node)
-    cluster.until("two metadata groups for each node", lambda: len(first.say("group", "list")["loads"]) == 18)
-    until_safe(cluster, "rack")
+    start(cluster, 8)
+    cluster.refused("rack", *cluster.join_command(), node=8)
+    cluster.halt(8)
+    cluster.nodes.pop()
+    cluster.common_settings += 'labels = { rack = "r3" }\n'
+    start(cluster, 8)
+    cluster.cli(*cluster.join_command(), node=8)
+    cluster.settle()
 
 
 def restripe(cluster, load, upload):
-    first = cluster.stores[1]
-    preview = first.say("cluster", "restripe", "6+3", "--dry-run")
-    if not 0 < preview["space_after_bytes"] < preview["space_before_bytes"] or first.say("status")["restripe"]:
-        raise Failed(f"the preview is {preview}")
-    planned = first.say("plan", "--profile", "6+3")["after"]
-    first.say("cluster", "set", "backup-grace", "1s", "--force")
-    first.say("jobs", "pause", "restripe")
-    first.say("cluster", "restripe", "6+3", "--yes")
+    cli = cluster.cli
+    preview = cli("cluster", "restripe", "6+3", "--dry-run")
+    assert 0 < preview["space_after_bytes"] < preview["space_before_bytes"]
+    assert not cli("status")["restripe"]
+    planned = cli("plan", "--profile", "6+3")["after"]
+    cli("cluster", "set", "backup-grace", "1s", "--force")
+    cli("jobs", "pause", "restripe")
+    cli("cluster", "restripe", "6+3", "--yes")
     load.go_on()
-    if moved := sum(store.metric("ashlar_transfer_bytes_total") for store in cluster.stores.values()):
-        raise Failed(f"the paused job has re-encoded {moved} bytes")
-    first.say("jobs", "resume", "restripe")
+    moved = sum(metric(cluster.metrics_url(node), "ashlar_transfer_bytes_total") for node in cluster.running())
+    assert moved == 0, "the paused job has re-encoded objects"
+    cli("jobs", "resume", "restripe")
 
-    def error():
-        return next(job["last_error"] for job in first.say("jobs")["jobs"] if job["name"] == "restripe")
+    def obstacle():
+        return next(job["last_error"] for job in cli("jobs")["jobs"] if job["name"] == "restripe")
 
-    cluster.until("the open upload to be named as the obstacle", lambda: "unfinished uploads" in error())
-    upload.add(random.randbytes(PART))
-    record = Record()
-    upload.complete(record)
-    load.ledger["long"] = record
-    cluster.until("the old profile to be retired", lambda: not first.say("status")["restripe"])
-    if widths := {len(chunk["slots"]) for chunk in first.say("explain", BUCKET, "long")["chunks"]} - {9}:
-        raise Failed(f"chunks with {widths} slots are left")
-    until_safe(cluster, "rack")
-    reached = first.say("plan", "--profile", "6+3")["before"]
-    if any(reached[fact] != planned[fact] for fact in ("profile", "margin", "domain", "usable_bytes")):
-        raise Failed(f"the plan was {planned}, and the result is {reached}")
+    cluster.wait("the open upload to be named", obstacle, STEP_SECONDS, accept=lambda it: "unfinished uploads" in it)
+    upload.add()
+    upload.complete()
+    cluster.wait("the old profile to go", lambda: cli("status")["restripe"], STEP_SECONDS, accept=lambda it: not it)
+    assert {len(chunk["slots"]) for chunk in cli("explain", BUCKET, "long")["chunks"]} == {9}
+    wait_until_safe(cluster)
+    reached = cli("plan", "--profile", "6+3")["before"]
+    for fact in ("profile", "margin", "domain", "usable_bytes"):
+        assert reached[fact] == planned[fact], fact
 
 
 def split(cluster):
-    first = cluster.stores[1]
-    first.say("bucket", "split", BUCKET, "--into", "9")
-    cluster.until("the keys to move", lambda: not first.say("bucket", "info", BUCKET)["layout"]["moves_left"])
-    ranges = first.say("bucket", "info", BUCKET)["layout"]["ranges"]
-    if len({found["group"] for found in ranges}) != 9:
-        raise Failed(f"the ranges are {ranges}")
+    def layout():
+        return cluster.cli("bucket", "info", BUCKET)["layout"]
+
+    cluster.cli("bucket", "split", BUCKET, "--into", "9")
+    moved = cluster.wait("the keys to move", layout, STEP_SECONDS, accept=lambda it: not it["moves_left"])
+    assert len({found["group"] for found in moved["ranges"]}) == 9
 
 
-@contextlib.contextmanager
-def rack_down(cluster, ashlar, rack):
-    first = cluster.stores[1]
-    first.say("upgrade", "check", "--rack", rack, "--wait", "2min")
-    cluster.period += 1
-    began = datetime.now(UTC)
-    killed = [cluster.stores.pop(node) for node in RACKS[rack]]
-    for store in killed:
-        store.process.kill()
-    for store in killed:
-        store.process.wait()
-    until("the rack to be missed", 60, lambda: up(first) == set(cluster.stores))
-    yield
-    for node in RACKS[rack]:
-        cluster.start(node, ashlar)
-    cluster.wait()
-    cluster.restarts.append((began, datetime.now(UTC)))
-    cluster.period += 1
+def lose_rack(cluster, load, rack):
+    cluster.cli("upgrade", "check", "--rack", rack, "--wait", "2min")
+    nodes = [id - 1 for id in RACKS[rack]]
+    with load.outage():
+        for node in nodes:
+            cluster.nodes[node].process.kill()
+        for node in nodes:
+            cluster.nodes[node].process.wait()
+        cluster.settle()
+        load.go_on()
+        load.check()
+        assert "domain-down" in {warning["code"] for warning in cluster.cli("status")["verdict"]["warnings"]}
+        cluster.resume(cluster.program, *nodes)
 
 
-def run(ashlar, folder, port):
-    began = time.monotonic()
-    released = released_build(folder, LAST_RELEASE)
-    with Cluster(folder / "growth", port) as cluster:
-        cluster.end, cluster.drives = began + LIMIT_SECONDS, 4
-        cluster.make_keys(released)
-        cluster.form(released, [1])
-        cluster.stores[1].say("upgrade", "finalize")
-        walked(cluster)
-        protected = Protected(cluster)
-        protected.go_on()
-        cluster.ask(lambda s3: s3.create_bucket(Bucket=BUCKET))
-        with Load(cluster) as load:
-            upload = Upload(cluster, "long")
-            upload.add(random.randbytes(PART))
-            load.go_on()
-            cluster.restart(1, ashlar, lambda: None)
-            cluster.stores[1].say("upgrade", "finalize")
-            cluster.stores[1].say("key", "backup", str(cluster.folder / "keys-backup"))
-            cluster.stores[1].say("cluster", "set", "background", "fast")
-            grow(cluster, ashlar)
-            print(f"three racks after {time.monotonic() - began:.0f} s", flush=True)
-            restripe(cluster, load, upload)
-            print(f"re-striped after {time.monotonic() - began:.0f} s", flush=True)
-            split(cluster)
-            with rack_down(cluster, ashlar, "r2"):
-                load.go_on()
-                load.check()
-                warnings = cluster.stores[1].say("status")["verdict"]["warnings"]
-                if "domain-down" not in {warning["code"] for warning in warnings}:
-                    raise Failed("`status` does not name the rack that is down")
-            load.finish()
-            until_safe(cluster, "rack")
-            load.check()
-        protected.check_all()
-        sound(cluster)
-        if cluster.refusals:
-            raise Failed(f"{len(cluster.refusals)} requests failed with all nodes up, first {cluster.refusals[0]}")
-    print(
-        f"ok growth: {load.writes} writes, {len(load.ledger)} keys as acknowledged, {time.monotonic() - began:.0f} s",
-        flush=True,
-    )
+@pytest.mark.release(part="growth")
+def test_one_node_grows_to_three_racks_under_load(ashlar, folder, resources):
+    cluster = MixedCluster(released_build(folder, RELEASE), RELEASE, nodes=1, drives=4, capacity="4 GiB")
+    cluster.port = cluster.free_ports(3 * 9)
+    add_keys(cluster)
+    resources.enter_context(cluster)
+    cluster.wait_for_verdict()
+    load = Load(cluster)
+    protected = Protected(load)
+    protected.go_on()
+    with load:
+        upload = Upload(load, "long")
+        upload.add()
+        load.go_on()
+        with load.outage():
+            cluster.halt(0)
+            cluster.resume(ashlar, 0)
+        cluster.cli("upgrade", "finalize")
+        cluster.cli("key", "backup", cluster.folder / "keys-backup")
+        cluster.cli("cluster", "set", "background", "fast")
+        grow(cluster)
+        load.connect()
+        cluster.wait("two groups a node", lambda: len(cluster.cli("group", "list")["loads"]), STEP_SECONDS, equals=18)
+        wait_until_safe(cluster)
+        restripe(cluster, load, upload)
+        split(cluster)
+        lose_rack(cluster, load, "r2")
+    wait_until_safe(cluster)
+    load.check()
+    protected.check_all()
+    cluster.check_sound()
+    assert load.refusals == []

@@ -1,0 +1,1 @@
+"""Released builds and this one: their stores, mixed clusters and rolling upgrades."""

@@ -1,0 +1,104 @@
+"""A cluster of a released build becomes one of this build, node by node and under load, and loses nothing."""
+
+import json
+import os
+
+import pytest
+from features.receiver import receiver
+from harness.processes import run
+from harness.releases import ALL_RELEASES, FIRST_RELEASE, LAST_RELEASE, released_build
+
+from upgrades.level5 import Level5
+from upgrades.load import Load, Upload
+from upgrades.mixed import MixedCluster
+from upgrades.protected import Protected, add_keys
+
+# Shards that a write did not wait for are finished within moments; others need a repair.
+NEXT_SECONDS = 5
+# Each leader has its replicas compared when it has led for ten minutes; they have a few seconds to answer.
+MARK_MS = 620_000
+MARK_SECONDS = 900
+
+RELEASES = [
+    LAST_RELEASE,
+    *(pytest.param(release, marks=pytest.mark.release(part="upgrade")) for release in ALL_RELEASES[1:-1]),
+    pytest.param(FIRST_RELEASE, marks=pytest.mark.release(part="upgrade-first")),
+]
+
+
+def version(program):
+    return json.loads(run(program, "version", "--json").stdout)
+
+
+def expect_next(ashlar, cluster, node, command="next"):
+    """The command names the node, and says yes or which objects, written while another was away, are in the way."""
+    words = ["upgrade", command, "--wait", f"{NEXT_SECONDS}s", "--json", "--admin", cluster.admin_socket()]
+    done = run(ashlar, *words, check=False)
+    assert done.stdout, done
+    answer = json.loads(done.stdout)
+    assert answer["node"] == (None if node is None else node + 1)
+    assert answer["may_stop"] or answer["objects"], answer
+
+
+def wait_for_marks(cluster):
+    def shortest():
+        replicas = cluster.cli("group", "list")["replicas"]
+        led = {replica["group"]: replica["leading_ms"] for replica in replicas if replica["role"] == "leader"}
+        return min(led.get(replica["group"], 0) for replica in replicas)
+
+    cluster.wait("every group to have been led for ten minutes", shortest, MARK_SECONDS, accept=lambda ms: ms > MARK_MS)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_rolling_upgrade_under_load_loses_nothing(ashlar, folder, resources, release):
+    released = released_build(folder, release)
+    is_first = release == FIRST_RELEASE
+    cluster = MixedCluster(released, release, capacity="4 GiB")
+    if not is_first:
+        add_keys(cluster)
+    resources.enter_context(cluster)
+    level = 1 if is_first else cluster.level()
+    if not is_first:
+        cluster.wait_for_verdict()
+
+    with Load(cluster) as load:
+        # It begins with the released build and ends when no node can go back to it.
+        upload = Upload(load, "long")
+        upload.add()
+        features = [] if is_first else [Protected(load)]
+        if level >= 5:
+            features.append(Level5(load, resources.enter_context(receiver())))
+
+        def go_on():
+            load.check()
+            for feature in features:
+                feature.go_on()
+
+        for node, build in [(0, ashlar), (1, ashlar), (1, released), (1, ashlar), (2, ashlar)]:
+            go_on()
+            if build == ashlar:
+                # While all nodes report the same build, none is next: the operator chooses the first.
+                expect_next(ashlar, cluster, node, "check" if node == 0 and not is_first else "next")
+            with load.outage():
+                cluster.halt(node)
+                cluster.settle()
+                load.go_on()
+                cluster.resume(build, node)
+            upload.add()
+        go_on()
+        expect_next(ashlar, cluster, None)
+        assert cluster.level() == level
+        cluster.cli("upgrade", "finalize")
+        assert cluster.level() == version(ashlar)["feature_level"]
+        cluster.wait_for_verdict()
+        go_on()
+        upload.complete()
+
+    for feature in features:
+        feature.check_all()
+    for node in cluster.running():
+        load.check(node)
+    if os.environ.get("ASHLAR_MARKS"):
+        wait_for_marks(cluster)
+    cluster.check_sound()
+    assert load.refusals == []
