@@ -48,6 +48,8 @@ struct Story {
 #[derive(Debug, Default)]
 struct Report {
     cuts: u64,
+    /// The cuts after which the drive opened from an index in runs, as a new cluster's drives do.
+    indexed: u64,
     counts: Counts,
     lost: Vec<String>,
 }
@@ -97,6 +99,8 @@ async fn nothing_is_lost(name: &str, file_system: FileSystem) {
         }
         assert!(report.lost.is_empty(), "lost at cut {cut} ({kind:?}): {:#?}", report.lost);
     }
+    // Only the first cut can come before the first checkpoint.
+    assert!(report.indexed + 1 >= report.cuts, "the index was not on the drive: {report:?}");
     report.print(name);
 }
 
@@ -195,6 +199,7 @@ impl Story {
                 return;
             }
         };
+        report.indexed += u64::from(store.is_upgraded());
         let damaged = store.damaged();
         if !damaged.is_empty() || store.state() != DriveState::Ok {
             report.lost.push(format!("damaged {damaged:?}, {:?}", store.state()));
@@ -222,10 +227,10 @@ impl Story {
 impl Report {
     fn print(&self, name: &str) {
         let Counts { acked_puts, acked_deletes, seen, in_doubt } = self.counts;
-        let (cuts, lost) = (self.cuts, self.lost.len());
+        let (cuts, indexed, lost) = (self.cuts, self.indexed, self.lost.len());
         say(&format!(
-            "{name}: {cuts} cuts, {acked_puts} puts and {acked_deletes} deletes acknowledged, {seen} reads, \
-             {in_doubt} in doubt, {lost} lost"
+            "{name}: {cuts} cuts, {indexed} with the index on the drive, {acked_puts} puts and {acked_deletes} \
+             deletes acknowledged, {seen} reads, {in_doubt} in doubt, {lost} lost"
         ));
     }
 }
