@@ -13,6 +13,9 @@ from harness.wait import until
 SETTLE_SECONDS = 120
 # Each look starts a program.
 LOOK_SECONDS = 0.2
+# Re-striping pauses for up to 5 s between the parts of an object. With a shorter grace, it can find the shards of a
+# deleted object gone, and logs them as unreadable.
+READ_GRACE = "10s"
 # The Raft library reports errors of its own when a node stops in order.
 TROUBLE = re.compile(r"^\S+ +ERROR ashlar.*|^thread .* panicked .*", re.MULTILINE)
 # What a node says of a read that it refuses.
@@ -47,7 +50,7 @@ class MixedCluster(Cluster):
         self.cli("cluster", "init", "--access-key", ROOT_KEYS[0], "--secret-key", ROOT_KEYS[1])
         for number in range(1, nodes):
             self.cli(*self.join_command(), node=number)
-        self.cli("cluster", "bootstrap", "--groups", self.groups, "--read-grace", "3s")
+        self.cli("cluster", "bootstrap", "--groups", self.groups, "--read-grace", READ_GRACE)
         self.settle()
         if self.release != FIRST_RELEASE:
             self.cli("upgrade", "finalize")
@@ -114,7 +117,8 @@ class MixedCluster(Cluster):
         assert groups["silent_nodes"] == []
         for node in self.nodes:
             troubles = TROUBLE.findall((node.folder / "log").read_text(errors="replace"))
-            assert [line for line in troubles if not self.is_of_outage(line)] == [], f"node {node.number}"
+            unexpected = [line for line in troubles if not self.is_of_outage(line)]
+            assert unexpected == [], f"node {node.number}; the outages were {self.outages}"
 
     def is_of_outage(self, line):
         """A request may fail while a node restarts, and a read that does is in the log."""
