@@ -1,0 +1,1 @@
+"""ceph/s3-tests, and the figures that the manual gives for it."""
