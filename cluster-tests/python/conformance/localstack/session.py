@@ -1,37 +1,29 @@
-#!/usr/bin/env python3
-"""Runs the website and notification tests of localstack/localstack, unchanged, against an `ashlar dev` of its own.
+"""Runs the website and notification tests of localstack/localstack, unchanged. `test_localstack.py` starts this.
 
-    LOCALSTACK=CHECKOUT ASHLAR_BIN=BINARY cluster-tests/python/conformance/localstack/session.py [PYTEST-ARGUMENTS]
+    session.py CHECKOUT ASHLAR READY-FILE WEBHOOK-PORT [PYTEST-ARGUMENTS]
 
-CHECKOUT is a whole checkout of localstack/localstack at 8b9a79f05, kept outside this project. The `python3` on the PATH
-needs boto3, localstack-snapshot 0.4.0, pytest, requests and xmltodict. PORT (default 19000) is the first of 400
-loopback ports. Responses and events are compared with the snapshots that were recorded from AWS, including the fields
-that localstack skips for itself.
+It needs a process of its own, because it replaces imports and name resolution. Responses and events are compared with
+the snapshots that were recorded from AWS, including the fields that localstack skips for itself.
 
 The exit code is 1 unless the tests in expected.py fail exactly as listed there and all others pass.
 """
 
 import collections
-import contextlib
 import json
 import os
 import pathlib
 import socket
 import subprocess
 import sys
-import tempfile
-import time
 import types
 
-sys.dont_write_bytecode = True
-
-import boto3  # noqa: E402
-import checkout  # noqa: E402
-import expected  # noqa: E402
-import pytest  # noqa: E402
-import services  # noqa: E402
-from botocore.config import Config  # noqa: E402
-from botocore.exceptions import ClientError  # noqa: E402
+import boto3
+import checkout
+import expected
+import pytest
+import services
+from botocore.config import Config
+from botocore.exceptions import ClientError
 
 # Each group has its tests below tests/aws/services/s3, and their number.
 GROUPS = {
@@ -78,37 +70,8 @@ class Store:
         return boto3.client("s3", region, endpoint_url=self.node["s3"], config=config, **keys)
 
 
-@contextlib.contextmanager
-def running(ashlar, folder, port):
-    ready, log = folder / "ready.json", folder / "log"
-    command = [ashlar, "dev", "--dir", folder / "store", "--listen", f"127.0.0.1:{port}", "--ready-file", ready]
-    (folder / "store").mkdir()
-    subprocess.run([ashlar, "key", "new", folder / "store/keys"], capture_output=True, check=True)
-    with log.open("wb") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output)
-    try:
-        deadline = time.monotonic() + 120
-        while not ready.exists():
-            if process.poll() is not None or time.monotonic() > deadline:
-                sys.exit(f"{log.read_text()}ashlar dev did not start")
-            time.sleep(0.1)
-        yield Store(ashlar, json.loads(ready.read_text()))
-    finally:
-        process.terminate()
-        process.wait()
-
-
 def isolate():
-    """Keeps the tests from all other hosts, from the caller's AWS settings, and from rewriting snapshots."""
-    for name in list(os.environ):
-        if name.startswith(("AWS_", "SNAPSHOT_")) or name.lower().endswith("_proxy"):
-            del os.environ[name]
-    os.environ.update(
-        AWS_EC2_METADATA_DISABLED="true",
-        AWS_CONFIG_FILE=os.devnull,
-        AWS_SHARED_CREDENTIALS_FILE=os.devnull,
-        PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
-    )
+    """Keeps the tests from all other hosts."""
     resolve = socket.getaddrinfo
 
     def loopback_only(host, *arguments, **options):
@@ -184,18 +147,10 @@ class Results:
         return good
 
 
-def main():
-    source = pathlib.Path(os.environ.get("LOCALSTACK", "")).resolve()
-    if "ASHLAR_BIN" not in os.environ or not (source / "tests/aws/conftest.py").exists():
-        print(__doc__, file=sys.stderr)
-        return 2
-    port = int(os.environ.get("PORT", "19000"))
+def main(source, ashlar, ready, port, *arguments):
     isolate()
-    with (
-        tempfile.TemporaryDirectory(prefix="ashlar-localstack-") as folder,
-        running(os.path.abspath(os.environ["ASHLAR_BIN"]), pathlib.Path(folder), port) as store,
-        services.Receiver(port + 399, store) as receiver,
-    ):
+    source, store = pathlib.Path(source), Store(ashlar, json.loads(pathlib.Path(ready).read_text()))
+    with services.Receiver(int(port), store) as receiver:
         checkout.install(source, "localhost", int(store.node["website"].rpartition(":")[2]))
         shared = types.ModuleType("shared")
         shared.store = pytest.fixture(name="store")(lambda: store)
@@ -206,11 +161,11 @@ def main():
         options = ["-q", "--tb=no", "-rN", "--disable-warnings", "--noconftest", "--import-mode=importlib"]
         options += ["-c", os.devnull, "--rootdir", str(source), "-p", "no:cacheprovider", "-p", "plugin"]
         tests = [f"{source}/tests/aws/services/s3/{tests}" for tests, _ in GROUPS.values()]
-        code = pytest.main([*options, *sys.argv[1:], *tests], [shared, results])
+        code = pytest.main([*options, *arguments, *tests], [shared, results])
         receiver.shutdown()
     finished = code in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
-    return 0 if results.show(complete=not sys.argv[1:]) and finished else 1
+    return 0 if results.show(complete=not arguments) and finished else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(*sys.argv[1:]))
