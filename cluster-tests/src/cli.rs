@@ -2,7 +2,7 @@
 
 use crate::binary;
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     ffi::OsStr,
     path::Path,
@@ -97,4 +97,15 @@ pub async fn until_verdict(socket: &Path, what: &str, is_wanted: impl Fn(&Value)
         Ok(if is_wanted(&verdict) { Probe::Done(verdict) } else { Probe::NotYet(verdict.to_string()) })
     })
     .await
+}
+
+/// Waits until the drives and groups have been searched after a restore, and returns the report.
+pub async fn restore_report(socket: &Path) -> Result<Value> {
+    let is_complete = |verdict: &Value| {
+        let report = &verdict["restore"];
+        verdict["level"] == "restored"
+            && report["drives_left"] == json!([])
+            && report["groups_left"] == json!([])
+    };
+    Ok(until_verdict(socket, "the report of the restore", is_complete).await?["restore"].take())
 }

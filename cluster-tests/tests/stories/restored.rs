@@ -42,14 +42,19 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let restored = cli::run(restore).await?;
     ensure!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     let again = cli::run(restore).await?;
-    ensure!(!again.status.success(), "metadata was replaced unasked");
+    ensure!(!again.status.success(), "metadata was replaced without a flag that allows it");
 
     cluster.restart(&[1]).await?;
     check_whole(&cluster.client(1), BUCKET, "small", small).await?;
     cluster.restart(&[2, 3]).await?;
     cluster.until_grown(3, 3).await?;
+    let report = cli::restore_report(&cluster.node(1).admin()).await?;
+    ensure!(report["readable_objects"] == 2 && report["later_shards"] == 4, "{report}");
     client::put_now(&cluster.client(3), BUCKET, "after", large).await?;
-    // Shards of "later" are kept until a person gives up the hope for a newer backup.
+    let socket = cluster.node(1).admin();
+    cli::refused(&socket, &["check", "--delete-before-restore", "--yes"], "ashlar restore confirm").await?;
+    cli::admin(&socket, &["restore", "confirm"]).await?;
+    // Even then, the shards of "later" are kept for a newer backup until the operator deletes them.
     for id in cluster.ids() {
         let check = async |flags: &[&str]| {
             let socket = cluster.node(id).admin();
@@ -62,7 +67,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         ensure!(told.contains("nothing was changed"), "{told}");
         let deleted = check(&["--delete-before-restore", "--yes"]).await?;
         let told = String::from_utf8_lossy(&deleted.stdout).into_owned();
-        ensure!(told.contains("orphan shards"), "{told}");
+        ensure!(told.contains("orphan shards"), "{deleted:?}");
         ensure!(check(&[]).await?.status.success(), "node {id} still has shards from before the restore");
     }
     for id in cluster.ids() {

@@ -10,7 +10,7 @@ use ashlar_cluster_tests::{
     files::copy_tree,
     story::Story,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{fs, path::Path};
 
 const BUCKET: &str = "kept";
@@ -70,15 +70,8 @@ async fn restore(cluster: &mut Cluster, backup: &Path) -> Result<Value> {
         cluster.node_mut(id).spawn()?;
         cluster.node_mut(id).wait_ready().await?;
     }
-    let is_checked = |verdict: &Value| {
-        let report = &verdict["restore"];
-        verdict["level"] == "restored"
-            && report["drives_left"] == json!([])
-            && report["groups_left"] == json!([])
-    };
-    let report =
-        cli::until_verdict(&cluster.node(2).admin(), "the report", is_checked).await?["restore"].take();
-    cli::until_verdict(&cluster.node(1).admin(), "the report on another node", is_checked).await?;
+    let report = cli::restore_report(&cluster.node(2).admin()).await?;
+    cli::restore_report(&cluster.node(1).admin()).await.context("on another node")?;
     ensure!(report["unreadable_objects"] == 0, "{report}");
     Ok(report)
 }
