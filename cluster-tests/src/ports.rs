@@ -34,10 +34,11 @@ impl Port {
     /// which derives the ports of its nodes from one.
     pub fn block(followers: u16) -> Result<Self> {
         static NEXT: AtomicU16 = AtomicU16::new(0);
-        let highest = ephemeral_begin().saturating_sub(followers);
-        if highest <= LOWEST {
+        let highest = ephemeral_begin();
+        if highest <= LOWEST + followers {
             bail!("no ports between {LOWEST} and the ephemeral range; see net.ipv4.ip_local_port_range");
         }
+        // Only a block's first port is locked. Blocks of one process stay apart because all sizes share this span.
         let span = highest - LOWEST;
         // Test processes begin apart from each other, so that they seldom try the same one.
         let begin = u16::try_from(std::process::id() % u32::from(span)).expect("below a u16");
@@ -45,7 +46,8 @@ impl Port {
             let step = NEXT.fetch_add(followers + 1, Ordering::Relaxed);
             let offset = (u32::from(begin) + u32::from(step)) % u32::from(span);
             let number = LOWEST + u16::try_from(offset).expect("below a u16");
-            if let Some(lock) = lock(number)?
+            if highest - number > followers
+                && let Some(lock) = lock(number)?
                 && (number..=number + followers).all(unused)
             {
                 return Ok(Self { number, _lock: lock });
