@@ -41,11 +41,11 @@ mod stories {
     pub(crate) mod one_way;
     pub(crate) mod other_keys;
     pub(crate) mod outage;
-    pub(crate) mod package;
     pub(crate) mod power_cut;
     pub(crate) mod race;
     pub(crate) mod received_backup;
     pub(crate) mod released;
+    pub(crate) mod released_early;
     pub(crate) mod renumbered;
     pub(crate) mod replaced_drive;
     pub(crate) mod restored;
@@ -85,6 +85,7 @@ ashlar_cluster_tests::stories! {
     rules_delete_what_is_over: expired,
     a_store_changes_its_keys: keys,
     released_stores_open: released,
+    early_released_stores_open: released_early,
     a_node_without_one_of_its_drives_reads_and_writes: missing_drive,
     a_setting_is_changed_while_the_cluster_runs: settings,
     an_operator_is_anywhere: anywhere,
@@ -125,5 +126,4 @@ ashlar_cluster_tests::stories! {
     acknowledged_writes_survive_a_power_cut: power_cut,
     a_store_is_measured_and_left_as_it_was: measured,
     a_service_manager_hears_how_a_node_is: service_manager,
-    a_packed_node_installs_and_keeps_an_object: package,
 }

@@ -10,6 +10,7 @@ mod stories {
     pub(crate) mod given_up;
     pub(crate) mod grown;
     pub(crate) mod lost_object;
+    pub(crate) mod package;
     pub(crate) mod restored_twice;
     pub(crate) mod small_drive;
 }
@@ -24,6 +25,7 @@ ashlar_cluster_tests::stories! {
 
 ashlar_cluster_tests::stories! {
     mod light: Light;
+    a_packed_node_installs_and_keeps_an_object: package,
     an_older_backup_is_tried_without_harming_a_newer_one: restored_twice,
     a_lost_object_is_named_and_no_command_silently_loses_more: lost_object,
     no_rule_deletes_before_a_restore_is_confirmed: extended_lock,

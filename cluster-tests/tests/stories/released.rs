@@ -21,9 +21,21 @@ use std::{path::Path, time::Duration};
 const NEW: [u64; 3] = [5000, 100_000, 2 << 20];
 const WHOLE_WITHIN: Duration = Duration::from_secs(120);
 
+/// Their images are a story of their own, so that each of the two ends in time.
+const EARLY_RELEASES: [&str; 2] = ["47e26bb", "e9e1db3"];
+
 pub(crate) async fn run(story: &Story) -> Result<()> {
+    all_open(story, |manifest| !is_early(manifest)).await
+}
+
+pub(super) fn is_early(manifest: &Path) -> bool {
+    manifest.parent().is_some_and(|folder| EARLY_RELEASES.iter().any(|release| folder.ends_with(release)))
+}
+
+pub(super) async fn all_open(story: &Story, is_chosen: fn(&Path) -> bool) -> Result<()> {
     let mut random = story.random();
-    let manifests = released::manifests()?;
+    let mut manifests = released::manifests()?;
+    manifests.retain(|manifest| is_chosen(manifest));
     ensure!(!manifests.is_empty(), "there is no released store to open");
     for (number, path) in manifests.iter().enumerate() {
         let data = story.dir().join(format!("store-{number}"));
