@@ -21,8 +21,8 @@ use std::{
 /// It forms a cluster before it says that it is ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(30);
-/// What `dev` may derive from its S3 port for RPC and metrics stays within this distance.
-const PORT_SPAN: u16 = 256;
+/// What `dev` may derive from its S3 port for RPC, metrics, websites and the console stays within this distance.
+const PORT_SPAN: u16 = 512;
 
 const ACCESS_KEY: &str = "AKDEVSTORY2345672345";
 const SECRET_KEY: &str = "onlyThisStoryKnowsTheSecretOfItsCluster0";
