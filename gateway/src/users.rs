@@ -183,13 +183,15 @@ impl Gateway {
     /// Fails with `PolicyAttached` if the user has it already.
     #[ashlar_runtime::boxed]
     pub async fn attach_policy(&self, user: String, policy: String) -> Result<(), ChangeError> {
+        // Read first: a finalize during this call must not let a built-in policy take the older path.
+        let built_in = self.member.require(Feature::BuiltInPolicies);
         if self.member.has(Feature::AtomicAdmin) {
             // Built-in policies exist once group 0 has the level too.
             self.member.raise_level(ashlar_types::GroupId::SYSTEM).await?;
             return self.member.system(SystemCommand::AttachPolicy { user, policy }).await.map(|_| ());
         }
         if ashlar_types::identity::built_in_policy(&policy).is_some() && !self.has_policy(&policy).await? {
-            self.member.require(Feature::BuiltInPolicies)?;
+            built_in?;
         }
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
