@@ -215,7 +215,7 @@ def main(story: Callable[[Path], None]) -> int:
         enter_namespaces(default_cache())
     except Unavailable as reason:
         print(f"SKIP ansible: {reason}", file=sys.stderr)
-        return 0
+        return 1 if os.environ.get("ASHLAR_NO_SKIP") == "1" else 0
     binary = Path(os.environ.get("ASHLAR_BIN", ROOT / "target/debug/ashlar"))
     try:
         expect(binary.is_file(), f"there is no {binary}: run `cargo build -p ashlar`, or set ASHLAR_BIN")
