@@ -21,7 +21,7 @@ use std::{
 /// It forms a cluster before it says that it is ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(30);
-/// What `dev` may derive from its S3 port for RPC, metrics, websites and the console stays within this distance.
+/// The ports of `dev` for RPC, metrics, websites and the console are within this distance of its S3 port.
 const PORT_SPAN: u16 = 512;
 
 const ACCESS_KEY: &str = "AKDEVSTORY2345672345";

@@ -14,7 +14,7 @@ use tokio::{sync::Semaphore, time::Instant};
 const PLACES: u32 = 3;
 static MACHINE: Semaphore = Semaphore::const_new(PLACES as usize);
 
-/// How much of a small machine a story needs.
+/// The share of a small machine that a story needs.
 #[derive(Clone, Copy, Debug)]
 pub enum Load {
     /// It mostly waits, and runs beside others.

@@ -50,7 +50,7 @@ pub(crate) struct Machine {
     state: Arc<StateMachine>,
     tasks: Tasks,
     pool: Pool,
-    /// What the tables cover.
+    /// The log position that the tables cover.
     position: SnapshotMeta,
     on_change: OnChange,
     catch_up: Arc<CatchUp>,

@@ -40,7 +40,7 @@ struct Members {
     all: BTreeSet<u64>,
 }
 
-/// What the tables, or a snapshot of them, cover.
+/// The log position that the tables, or a snapshot of them, cover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
     last_applied: Option<LogId>,

@@ -137,7 +137,7 @@ impl AppendReply {
         }
     }
 
-    /// What it means as the reply to `request`. `None`: it is a conflict, but the request names no previous entry.
+    /// The result of `request` for openraft. `None`: the reply is a conflict, but the request names no previous entry.
     pub(super) fn result(
         self,
         request: &raft::AppendEntriesRequest<RaftTypes>,
@@ -160,7 +160,7 @@ impl From<raft::VoteRequest<RaftTypes>> for VoteRequest {
 }
 
 impl VoteRequest {
-    /// What it means to a replica whose own vote is `own`.
+    /// The request for openraft, at a replica whose own vote is `own`.
     ///
     /// Openraft wants to know which leader asked for a transfer, so that a delayed one cannot override the lease of a later
     /// leader. The message does not name it, but its successor always stands in the next term.

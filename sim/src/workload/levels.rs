@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(500);
 pub(crate) struct Levels {
     /// Between two steps of an upgrade. `None`: the run is not one.
     step: Option<Duration>,
-    /// What each group has acknowledged.
+    /// The level that each group has acknowledged.
     reached: Mutex<BTreeMap<GroupId, u32>>,
 }
 
