@@ -55,13 +55,14 @@ impl ObjectStore {
             let target =
                 Target { bucket, group, key, owner, profile, has_client: false, inline_max: 0, request };
             let Body { content, digests, blob } = rewrite(core, &target, entry).await?;
-            let command = TransferBlob { transfer: transfer.clone(), entry: index, from, owner, content };
-            commit(core, &target, PartitionCommand::TransferBlob(Box::new(command)), blob).await?;
-            bytes += digests.len;
-            // A client waits for a restore, so only transitions are throttled.
+            // A client waits for a restore, so only transitions are throttled. The pause precedes the commit,
+            // which fails for a deleted version: the next read would report its collected shards as lost.
             if !is_restore {
                 core.rest(core.now().saturating_sub(began)).await;
             }
+            let command = TransferBlob { transfer: transfer.clone(), entry: index, from, owner, content };
+            commit(core, &target, PartitionCommand::TransferBlob(Box::new(command)), blob).await?;
+            bytes += digests.len;
         }
         if !is_restripe {
             core.propose(group, None, PartitionCommand::EndTransfer { transfer: transfer.clone(), class })

@@ -1,10 +1,16 @@
 //! Storage classes: shards lie as the profile of their class says, and archived bytes are read from a restored copy alone.
 
-use crate::world::{GROUP, World, body, bucket, collect, get, key, ms, profile, put, settle, world};
+use crate::{
+    multipart::put_in_parts,
+    world::{
+        GROUP, World, body, bucket, collect, get, key, ms, profile, put, settle, while_time_passes, world,
+    },
+};
 use ashlar_catalog::{
     ask,
     command::{AgeStep, Expired, Expiry, PartitionCommand, TransferKind},
 };
+use ashlar_datapath::Background;
 use ashlar_placement::{assign_class, label_drives};
 use ashlar_types::{
     CustomerKey, DriveId, ObjectError, OpenWith, RestoreTime, SealWith, StorageClass, Timestamp,
@@ -124,6 +130,34 @@ async fn a_transition_needs_no_key_and_reads_around_damage() {
     assert_eq!(drives_in_use(&world).await, SLOW.into());
     let get = GetObject { key_of_bytes: OpenWith::Request(Some(customer)), ..get("k", Selection::Whole) };
     assert_eq!(collect(world.store.get_object(get).await.unwrap().body.unwrap()).await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn an_object_deleted_between_two_parts_of_its_transition_is_not_reported_as_unreadable() {
+    let world = world();
+    give_profile(&world, StorageClass::StandardIa);
+    put_in_parts(&world, &[world.bytes(5 << 20), world.bytes(50_000)]).await;
+    transition(&world);
+    world.store.set_background(Background { floor: 1, latency: 130 }, 1);
+    let mut transfer = Box::pin(work_off(&world, TransferKind::Transition));
+    // Time passes only while the first part is copied, so the transfer stays in the pause after it.
+    let first_part = async {
+        let before = world.drives.shards().len();
+        while world.drives.shards().len() == before {
+            tokio::task::yield_now().await;
+        }
+        world.clock.advance(ms(20));
+        while !world.clock.has_slept(ms(20 * 99)) {
+            settle().await;
+        }
+    };
+    tokio::select! {
+        result = &mut transfer => panic!("the transfer did not pause: {result:?}"),
+        () = first_part => {}
+    }
+    world.delete("k").await;
+    drives_in_use(&world).await;
+    assert_eq!(while_time_passes(&world, ms(100), transfer).await, Err(ObjectError::ConditionalConflict));
 }
 
 #[tokio::test]

@@ -3,27 +3,37 @@
 use ashlar_runtime::{Clock, Rng, clock::Sleep};
 use ashlar_types::Timestamp;
 use std::{
+    collections::BTreeSet,
+    sync::Mutex,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 use tokio::sync::watch;
 
 #[derive(Debug)]
-pub struct TestClock(watch::Sender<Duration>);
+pub struct TestClock {
+    now: watch::Sender<Duration>,
+    sleeps: Mutex<BTreeSet<Duration>>,
+}
 
 impl TestClock {
     pub fn new() -> Self {
-        Self(watch::Sender::new(Duration::ZERO))
+        Self { now: watch::Sender::new(Duration::ZERO), sleeps: Mutex::default() }
     }
 
     pub fn advance(&self, by: Duration) {
-        self.0.send_modify(|now| *now += by);
+        self.now.send_modify(|now| *now += by);
+    }
+
+    /// Whether a sleep of this length was started.
+    pub fn has_slept(&self, duration: Duration) -> bool {
+        self.sleeps.lock().unwrap().contains(&duration)
     }
 }
 
 impl Clock for TestClock {
     fn monotonic(&self) -> Duration {
-        *self.0.borrow()
+        *self.now.borrow()
     }
 
     fn wall(&self) -> Timestamp {
@@ -31,7 +41,8 @@ impl Clock for TestClock {
     }
 
     fn sleep(&self, duration: Duration) -> Sleep {
-        let mut now = self.0.subscribe();
+        self.sleeps.lock().unwrap().insert(duration);
+        let mut now = self.now.subscribe();
         let until = *now.borrow() + duration;
         Box::pin(async move {
             if now.wait_for(|now| *now >= until).await.is_err() {

@@ -61,6 +61,16 @@ async fn complete(world: &World, upload: UploadId, parts: &[PartInfo]) -> Result
     world.store.complete_upload(complete).await
 }
 
+/// Stores the pieces as the parts of the object "k".
+pub async fn put_in_parts(world: &World, pieces: &[Bytes]) {
+    let upload = create(world, None).await;
+    let mut parts = Vec::new();
+    for (piece, number) in pieces.iter().zip(1..) {
+        parts.push(world.store.upload_part(part(upload, number, piece)).await.unwrap().info);
+    }
+    complete(world, upload, &parts).await.unwrap();
+}
+
 fn md5(bytes: &[u8]) -> [u8; 16] {
     let mut hasher = EtagHasher::new();
     hasher.update(bytes);
