@@ -17,10 +17,10 @@ use ashlar_types::{
     EtagCondition, ObjectError, ObjectMetadata, VersionId, VersionInfo,
     service::{Copied, CopyObject, CopySource, GetObject, Selection},
 };
-use http::HeaderName;
+use http::{HeaderMap, HeaderName};
 use std::sync::Arc;
 
-pub(super) const SOURCE_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-copy-source-version-id");
+const SOURCE_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-copy-source-version-id");
 
 /// Whether metadata or tags come from the source or from the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     // With `If-Match` either key can be the missing one.
     let expects_target = copy.condition.if_match.is_some() && exists(&call, &copy.source).await;
-    let backend = Arc::clone(&call.shared.backend);
+    let (backend, named_version) = (Arc::clone(&call.shared.backend), copy.source.version);
     let copying = async move {
         let (source_key, target_key) = (copy.source.key.clone(), copy.key.clone());
         let refuse = |error: ObjectError| {
@@ -77,16 +77,24 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     let copied = match long_copy::wait(&call, copying, document).await? {
         Progress::Done(copied) => copied,
-        Progress::GoesOn(answer) => return Ok(answer),
+        Progress::GoesOn(mut answer) => {
+            encryption::show_written(&seal, &mut answer.headers);
+            show_source_version(named_version, &mut answer.headers);
+            return Ok(answer);
+        }
     };
     let mut answer = Answer::xml(document(&copied));
     version::show(copied.written.version_id, &mut answer.headers);
     written::show_stored_expiration(&call, &copied.written, &mut answer.headers).await;
     encryption::show_written(&seal, &mut answer.headers);
-    if let Some(id) = copied.source_version_id {
-        answer.headers.insert(SOURCE_VERSION_ID, plain(id.to_string()));
-    }
+    show_source_version(copied.source_version_id, &mut answer.headers);
     Ok(answer)
+}
+
+pub(super) fn show_source_version(version: Option<VersionId>, out: &mut HeaderMap) {
+    if let Some(id) = version {
+        out.insert(SOURCE_VERSION_ID, plain(id.to_string()));
+    }
 }
 
 async fn exists(call: &Call<'_>, source: &CopySource) -> bool {

@@ -1,7 +1,7 @@
 //! UploadPartCopy: a part from bytes of another object.
 
 use super::{
-    copy_object::{SOURCE_VERSION_ID, source_refusal},
+    copy_object::{show_source_version, source_refusal},
     long_copy::{self, Progress},
     page,
 };
@@ -10,12 +10,12 @@ use crate::{
     call::{Call, Source},
     conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
-    headers::{copy_source, encryption, plain},
+    headers::{copy_source, encryption},
     http_date,
     xml::XmlWriter,
 };
 use ashlar_types::{
-    ObjectError,
+    ObjectError, Sealer,
     service::{UploadPartCopy, WrittenPart},
 };
 use std::sync::Arc;
@@ -47,15 +47,14 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
             }
         })
     };
-    let part = match long_copy::wait(&call, copying, document).await? {
-        Progress::Done(part) => part,
-        Progress::GoesOn(answer) => return Ok(answer),
+    let (mut answer, sealer) = match long_copy::wait(&call, copying, document).await? {
+        Progress::Done(part) => (Answer::xml(document(&part)), part.sealer),
+        Progress::GoesOn(answer) => {
+            (answer, call.customer_key().map(|key| Sealer::Customer { md5: key.md5 }))
+        }
     };
-    let mut answer = Answer::xml(document(&part));
-    encryption::show_sealer(part.sealer.as_ref(), &mut answer.headers);
-    if let Some(id) = source_version {
-        answer.headers.insert(SOURCE_VERSION_ID, plain(id.to_string()));
-    }
+    encryption::show_sealer(sealer.as_ref(), &mut answer.headers);
+    show_source_version(source_version, &mut answer.headers);
     Ok(answer)
 }
 
