@@ -28,4 +28,4 @@ pub use env::Env;
 pub use net::{Connection, Listener, Net, RealNet};
 pub use notify::NotifySocket;
 pub use rng::{RealRng, Rng, RngExt};
-pub use task::{BoxedTask, Pool, Spawner, TaskHandle, TaskSet, Tasks, WorkerHandle};
+pub use task::{BoxedTask, Deferred, Pool, Spawner, TaskHandle, TaskSet, Tasks, WorkerHandle};

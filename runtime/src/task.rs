@@ -19,7 +19,7 @@ mod pool;
 mod real;
 pub mod schedule;
 
-pub use pool::{Pool, PoolClosed};
+pub use pool::{Deferred, Pool, PoolClosed};
 
 /// What a spawner runs.
 pub type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -58,9 +58,51 @@ impl Pool {
     }
 }
 
+/// A value that is dropped on a worker of a pool, because dropping it may block.
+#[derive(Debug)]
+pub struct Deferred<T: Send + 'static> {
+    value: Option<T>,
+    pool: Pool,
+}
+
+impl<T: Send + 'static> Deferred<T> {
+    pub fn new(value: T, pool: Pool) -> Self {
+        Self { value: Some(value), pool }
+    }
+}
+
+impl<T: Send + 'static> std::ops::Deref for Deferred<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.value.as_ref().expect("the value is taken only by `drop`")
+    }
+}
+
+impl<T: Send + 'static> Drop for Deferred<T> {
+    fn drop(&mut self) {
+        let value = self.value.take();
+        // A closed pool returns the job, which drops the value here.
+        let _ = self.pool.jobs.send(Box::new(move || drop(value)));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_deferred_value_is_dropped_on_a_worker() {
+        struct Reports(Option<oneshot::Sender<std::thread::ThreadId>>);
+        impl Drop for Reports {
+            fn drop(&mut self) {
+                self.0.take().unwrap().send(std::thread::current().id()).unwrap();
+            }
+        }
+        let (pool, (report, thread)) = (Pool::new(&Tasks::real(), "test", 1, 4), oneshot::channel());
+        drop(Deferred::new(Reports(Some(report)), pool.clone()));
+        assert_eq!(thread.await.unwrap(), pool.run(|| std::thread::current().id()).await.unwrap());
+    }
 
     #[tokio::test]
     async fn a_panicking_job_does_not_take_the_pool_along() {
