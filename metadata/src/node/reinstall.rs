@@ -190,8 +190,8 @@ pub(super) async fn fetch(
     let mut pieces = call_timeout(&*clock, STALL, client.fetch_snapshot(message)).await.map_err(failed)?;
     let mut spool = {
         let (disk, dir) = (Arc::clone(&node.shared.env.disk), dir.to_owned());
-        let number = node.shared.env.rng.u64();
-        let creating = node.shared.apply_pool.run(move || Spool::create(disk, &dir, Way::In, number));
+        let (pool, number) = (node.shared.query_pool.clone(), node.shared.env.rng.u64());
+        let creating = node.shared.apply_pool.run(move || Spool::create(disk, pool, &dir, Way::In, number));
         creating.await.map_err(io::Error::other)??
     };
     loop {

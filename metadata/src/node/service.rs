@@ -6,7 +6,7 @@
 use super::MetadataNode;
 use crate::{
     calls::{self, Address, Answered, Probed, Proposal, Question, Refused, understand},
-    raft::{replica::Replica, status::Condition, wire::SnapshotHead},
+    raft::{machine::SnapshotData, replica::Replica, status::Condition, wire::SnapshotHead},
 };
 use ashlar_catalog::encoding::encode;
 use ashlar_proto::metadata::{
@@ -136,17 +136,22 @@ impl MetadataService for Service {
         let replica = self.target(Address { group: GroupId(first.group), raft_id: first.target })?;
         let head: SnapshotHead = understand(&first.head)?;
         let full = |error: std::io::Error| Status::resource_exhausted(error.to_string());
-        let mut spool = replica.spool().await.map_err(full)?;
-        loop {
-            let Some(SnapshotPiece { data, last, .. }) = pieces.message().await? else {
-                return Err(Status::aborted("the snapshot stream was truncated"));
-            };
-            if last {
-                break;
+        // A leader that needs this replica for its majority cancels the call during a long install, and sends again.
+        let snapshot = if replica.has_committed(&head) {
+            SnapshotData::Skipped
+        } else {
+            let mut spool = replica.spool().await.map_err(full)?;
+            loop {
+                let Some(SnapshotPiece { data, last, .. }) = pieces.message().await? else {
+                    return Err(Status::aborted("the snapshot stream was truncated"));
+                };
+                if last {
+                    break SnapshotData::Incoming(spool);
+                }
+                spool = replica.spool_piece(spool, data).await.map_err(full)?;
             }
-            spool = replica.spool_piece(spool, data).await.map_err(full)?;
-        }
-        match replica.install(head, spool).await {
+        };
+        match replica.install(head, snapshot).await {
             Some(reply) => Ok(Response::new(SnapshotReply { payload: Bytes::from(reply) })),
             None => Err(Status::unavailable("the replica is unavailable")),
         }

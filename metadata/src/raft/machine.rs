@@ -40,6 +40,8 @@ const APPLY_ENTRIES: usize = 256;
 pub(crate) enum SnapshotData {
     Outgoing(Box<StateSnapshot>),
     Incoming(Spool),
+    /// Not received, because this replica has committed all that it covers.
+    Skipped,
 }
 
 /// Told after entries were applied or a snapshot was installed.
@@ -209,6 +211,7 @@ impl RaftStateMachine<RaftTypes> for Machine {
                     SnapshotData::Outgoing(mut snapshot) => state
                         .install(&mut std::iter::from_fn(|| snapshot.next_piece().transpose()))
                         .map_err(failed)?,
+                    SnapshotData::Skipped => return Err(io::Error::other("the snapshot was not received")),
                 }
                 state.position().map_err(failed)
             })

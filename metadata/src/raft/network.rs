@@ -35,7 +35,7 @@ use std::{collections::BTreeMap, future::Future, path::PathBuf, pin::pin, sync::
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
 
-/// Entries may wait for a slow flush on the other side; a heartbeat has openraft's own, shorter limit.
+/// Entries may wait for a slow flush on the other side; a heartbeat has a shorter limit.
 const APPEND_LIMIT: Duration = Duration::from_secs(3);
 /// A snapshot transfer that makes no step for so long is given up.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
@@ -64,6 +64,8 @@ pub(crate) struct Network {
     pub(crate) pool: Pool,
     /// Of the replica: snapshots on their way out lie there.
     pub(crate) dir: PathBuf,
+    /// Longer than the interval of heartbeats: on a busy link, late replies must still keep the leader's majority.
+    pub(crate) heartbeat_limit: Duration,
     pub(crate) acknowledged: Acknowledged,
     pub(crate) catch_up: Arc<CatchUp>,
 }
@@ -174,9 +176,9 @@ impl RaftNetworkV2<RaftTypes> for Link {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<RaftTypes>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<RaftTypes>, RPCError<RaftTypes>> {
-        let limit = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_LIMIT };
+        let limit = if rpc.entries.is_empty() { self.network.heartbeat_limit } else { APPEND_LIMIT };
         let request = wire::AppendRequest::from(&rpc);
         let reply: wire::AppendReply =
             self.call(calls::APPEND, RPCTypes::AppendEntries, &request, limit).await?;

@@ -21,7 +21,7 @@ use super::{
     settings::RaftSettings,
     spool::{Spool, Way, spill},
     status::{Condition, GroupStatus, LastEntry, Role},
-    types::{RaftTypes, replica},
+    types::{RaftTypes, SnapshotMeta, replica},
     watch::RaftWatch,
     wire,
 };
@@ -315,8 +315,8 @@ impl Replica {
     /// Where a snapshot is received into.
     pub(crate) async fn spool(&self) -> io::Result<Spool> {
         let (disk, dir) = (Arc::clone(&self.shared.env.disk), self.dir.clone());
-        let number = self.shared.env.rng.u64();
-        self.blocking(move || Spool::create(disk, &dir, Way::In, number)).await
+        let (pool, number) = (self.shared.query_pool.clone(), self.shared.env.rng.u64());
+        self.blocking(move || Spool::create(disk, pool, &dir, Way::In, number)).await
     }
 
     pub(crate) async fn spool_piece(&self, mut spool: Spool, piece: bytes::Bytes) -> io::Result<Spool> {
@@ -330,9 +330,15 @@ impl Replica {
         Ok(Sending::begin(&self.shared.env, &self.shared.query_pool, &self.dir, snapshot).await)
     }
 
-    /// Installs a snapshot that was received as a whole.
-    pub(crate) async fn install(&self, head: wire::SnapshotHead, spool: Spool) -> Option<Vec<u8>> {
-        let snapshot = Snapshot { meta: head.position.into(), snapshot: SnapshotData::Incoming(spool) };
+    /// Whether the snapshot ends at a committed entry. Openraft then confirms it without reading its data.
+    pub(crate) fn has_committed(&self, head: &wire::SnapshotHead) -> bool {
+        let meta = SnapshotMeta::from(head.position.clone());
+        meta.last_log_id <= self.raft.metrics().borrow_watched().local_committed
+    }
+
+    /// Installs a snapshot, and returns the reply for its sender.
+    pub(crate) async fn install(&self, head: wire::SnapshotHead, snapshot: SnapshotData) -> Option<Vec<u8>> {
+        let snapshot = Snapshot { meta: head.position.into(), snapshot };
         let reply = self.scoped(self.raft.install_full_snapshot(head.vote.into(), snapshot)).await;
         reply.ok().map(|reply| encode(&wire::SnapshotReply::from(reply)))
     }

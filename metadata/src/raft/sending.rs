@@ -42,9 +42,10 @@ impl Sending {
     pub(crate) async fn begin(env: &Env, pool: &Pool, dir: &Path, view: StateSnapshot) -> Self {
         let made = {
             let (disk, dir, number) = (Arc::clone(&env.disk), dir.to_owned(), env.rng.u64());
+            let closer = pool.clone();
             pool.run(move || {
                 let room = disk.usage(&dir)?.available_bytes / SHARE_OF_FREE;
-                Ok::<_, io::Error>((Arc::new(Spool::create(disk, &dir, Way::Out, number)?), room))
+                Ok::<_, io::Error>((Arc::new(Spool::create(disk, closer, &dir, Way::Out, number)?), room))
             })
             .await
         };

@@ -2,7 +2,7 @@
 //! network; on its way out so that the tables need not wait for it (see `sending`).
 
 use ashlar_catalog::state::Spill;
-use ashlar_runtime::{Disk, DiskFile, Env, OpenMode, RngExt};
+use ashlar_runtime::{Deferred, Disk, DiskFile, Env, OpenMode, Pool, RngExt};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -48,17 +48,24 @@ impl Way {
 pub(crate) struct Spool {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    file: Box<dyn DiskFile>,
+    /// Closing it frees its space, which takes seconds for many gigabytes.
+    file: Deferred<Box<dyn DiskFile>>,
     end: u64,
     pieces: Vec<(u64, usize)>,
 }
 
 impl Spool {
     /// `number` tells it from others in the same directory.
-    pub(crate) fn create(disk: Arc<dyn Disk>, dir: &Path, way: Way, number: u64) -> io::Result<Self> {
+    pub(crate) fn create(
+        disk: Arc<dyn Disk>,
+        pool: Pool,
+        dir: &Path,
+        way: Way,
+        number: u64,
+    ) -> io::Result<Self> {
         let path = dir.join(format!("{}{number:016x}", way.prefix()));
         let file = disk.open(&path, OpenMode::CreateNew)?;
-        Ok(Self { disk, path, file, end: 0, pieces: Vec::new() })
+        Ok(Self { disk, path, file: Deferred::new(file, pool), end: 0, pieces: Vec::new() })
     }
 
     /// Removes what a crash left behind.
@@ -111,17 +118,17 @@ mod tests {
     use super::*;
     use ashlar_runtime::RealDisk;
 
-    #[test]
-    fn pieces_come_back_in_order_and_the_file_goes() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut spool = Spool::create(Arc::new(RealDisk), dir.path(), Way::In, 1).unwrap();
+    #[tokio::test]
+    async fn pieces_come_back_in_order_and_the_file_goes() {
+        let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new(&Env::real().tasks, "test", 1, 1));
+        let mut spool = Spool::create(Arc::new(RealDisk), pool.clone(), dir.path(), Way::In, 1).unwrap();
         let pieces: Vec<Vec<u8>> = vec![vec![1; 1000], vec![], vec![2; 3]];
         pieces.iter().for_each(|piece| spool.push(piece).unwrap());
         assert_eq!(spool.pieces().collect::<io::Result<Vec<_>>>().unwrap(), pieces);
         drop(spool);
         assert!(RealDisk.list_dir(dir.path()).unwrap().is_empty());
         for way in [Way::In, Way::Out] {
-            std::mem::forget(Spool::create(Arc::new(RealDisk), dir.path(), way, 2).unwrap());
+            std::mem::forget(Spool::create(Arc::new(RealDisk), pool.clone(), dir.path(), way, 2).unwrap());
         }
         Spool::remove_remains(&RealDisk, dir.path()).unwrap();
         assert!(RealDisk.list_dir(dir.path()).unwrap().is_empty());

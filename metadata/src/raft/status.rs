@@ -72,7 +72,7 @@ pub struct GroupStatus {
     /// The same of linearizable reads.
     pub read_p50_us: Option<u64>,
     pub read_p99_us: Option<u64>,
-    /// Entries applied since the replica was opened.
+    /// Entries applied since the replica was opened, including those in installed snapshots.
     pub applied_entries: u64,
 }
 

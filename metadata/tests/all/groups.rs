@@ -8,6 +8,7 @@
 mod added;
 mod cluster;
 mod control;
+mod counting_disk;
 mod divergence;
 mod hooked;
 mod recovery;

@@ -76,6 +76,7 @@ impl Replica {
             book: shared.book.clone(),
             pool: shared.query_pool.clone(),
             dir: dir.clone(),
+            heartbeat_limit: shared.settings.election_min,
             acknowledged: Arc::default(),
         };
         let starting = Raft::new(id.raft_id(), config, network, log.clone(), machine);

@@ -78,7 +78,8 @@ async fn what_the_file_has_no_room_for_is_sent_all_the_same() {
     let tables = Tables::make();
     let expected = tables.pieces();
     for room in [0, 1 << 20] {
-        let file = Spool::create(Arc::new(RealDisk), tables.dir.path(), Way::Out, room).unwrap();
+        let file = Spool::create(Arc::new(RealDisk), tables.pool.clone(), tables.dir.path(), Way::Out, room)
+            .unwrap();
         for file in [None, Some(Arc::new(file))] {
             let view = tables.state.snapshot().unwrap();
             let sending = Sending::copied_to(&tables.env, &tables.pool, file, room, view);

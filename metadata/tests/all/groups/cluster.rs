@@ -1,5 +1,6 @@
 //! Several metadata nodes in one process, over real sockets and directories.
 
+use super::counting_disk::CountingDisk;
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
     command::{Command, Done, JoinNode, Outcome, PartitionCommand, PutVersion, SystemCommand},
@@ -49,6 +50,7 @@ pub(crate) struct Member {
     pub(crate) node: Arc<MetadataNode>,
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) address: String,
+    pub(crate) disk: Arc<CountingDisk>,
     stop: oneshot::Sender<()>,
     serving: TaskHandle,
 }
@@ -60,7 +62,8 @@ impl Member {
         address: &str,
         tune: &dyn Fn(&mut MetadataConfig),
     ) -> Self {
-        let env = Env::real();
+        let disk = Arc::new(CountingDisk::default());
+        let env = Env { disk: disk.clone(), ..Env::real() };
         let identity = match number {
             Some(number) => RpcIdentity::of(CLUSTER, number),
             None => RpcIdentity::unformed(),
@@ -82,7 +85,7 @@ impl Member {
             serve(&env, listener, routes, identity, async { drop(stopped.await) }).await;
         });
         let client = MetadataClient::new(Arc::clone(&node));
-        Self { number: number.unwrap_or(NodeId(0)), node, client, address, stop, serving }
+        Self { number: number.unwrap_or(NodeId(0)), node, client, address, disk, stop, serving }
     }
 
     pub(crate) fn status(&self, group: GroupId) -> Option<GroupStatus> {

@@ -5,6 +5,7 @@ use super::hooked::Hooked;
 use ashlar_kv::{FjallKv, FjallOptions};
 use ashlar_metadata::MetadataConfig;
 use ashlar_runtime::Env;
+use ashlar_types::NodeId;
 use std::{
     path::Path,
     sync::{
@@ -16,24 +17,28 @@ use std::{
 
 const STALL: Duration = Duration::from_millis(500);
 
-/// Installs that have begun in the partition group.
-static INSTALLS: AtomicUsize = AtomicUsize::new(0);
+/// Installs that have begun in the partition group, for each test.
+static INSTALLS: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
 /// They wait while it is locked for writing.
-static GATE: RwLock<()> = RwLock::new(());
+static GATES: [RwLock<()>; 2] = [const { RwLock::new(()) }; 2];
 
-fn wait_at_gate() {
-    INSTALLS.fetch_add(1, Ordering::SeqCst);
-    drop(GATE.read());
+fn installs(test: usize) -> usize {
+    INSTALLS[test].load(Ordering::SeqCst)
 }
 
-fn gated(config: &mut MetadataConfig) {
+fn wait_at_gate<const TEST: usize>() {
+    INSTALLS[TEST].fetch_add(1, Ordering::SeqCst);
+    drop(GATES[TEST].read());
+}
+
+fn gated<const TEST: usize>(config: &mut MetadataConfig) {
     (config.raft.snapshot_entries, config.raft.kept_entries, config.raft.purge_entries) = (50, 5, 10);
     (config.raft.catch_up_stall, config.threads) = (STALL, 1);
     (config.raft.overflow_entries, config.raft.pinned_entries) = (20, 100);
     config.open_kv = Arc::new(|dir: &Path| {
         let kv = FjallKv::open(dir, FjallOptions::default())?;
         Ok(if dir.ends_with(format!("group-{GROUP}/kv")) {
-            Arc::new(Hooked { kv, before_write: || Ok(()), before_install: wait_at_gate })
+            Arc::new(Hooked { kv, before_write: || Ok(()), before_install: wait_at_gate::<TEST> })
         } else {
             Arc::new(kv)
         })
@@ -43,7 +48,7 @@ fn gated(config: &mut MetadataConfig) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[allow(clippy::await_holding_lock, reason = "the lock holds up a thread of another node")]
 async fn one_snapshot_is_enough_however_long_its_install_takes() {
-    let mut cluster = Cluster::of_three(gated).await;
+    let mut cluster = Cluster::of_three(gated::<0>).await;
     let (client, clock) = (Arc::clone(&cluster.member(1).client), Env::real().clock);
     make_bucket(&client).await;
     let mut written = 0_u64;
@@ -59,9 +64,9 @@ async fn one_snapshot_is_enough_however_long_its_install_takes() {
     })
     .await;
     let fourth = cluster.join().await;
-    let (gate, before) = (GATE.write().unwrap(), INSTALLS.load(Ordering::SeqCst));
+    let (gate, before) = (GATES[0].write().unwrap(), installs(0));
     cluster.update_map(|map| map.groups.get_mut(&GROUP).unwrap().learners.push(replica(fourth.0))).await;
-    until("the install begins", async || (INSTALLS.load(Ordering::SeqCst) > before).then_some(())).await;
+    until("the install begins", async || (installs(0) > before).then_some(())).await;
 
     let end = clock.monotonic() + 2 * STALL;
     while clock.monotonic() < end {
@@ -80,6 +85,35 @@ async fn one_snapshot_is_enough_however_long_its_install_takes() {
 
     drop(gate);
     cluster.settle(GROUP).await;
-    assert_eq!(INSTALLS.load(Ordering::SeqCst), before + 1);
+    assert_eq!(installs(0), before + 1);
     assert_eq!(versions(&cluster.member(fourth.0).client).await, written);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[allow(clippy::await_holding_lock, reason = "the lock holds up a thread of another node")]
+async fn a_voter_that_the_majority_needs_receives_its_snapshot_once() {
+    let mut cluster = Cluster::of_three(gated::<1>).await;
+    let (client, behind) = (Arc::clone(&cluster.member(1).client), NodeId(3));
+    make_bucket(&client).await;
+    cluster.stop(behind).await;
+    let mut written = 0_u64;
+    until("the log is purged beyond what the third voter has", async || {
+        written += 1;
+        partition(&client, put("key", written.into())).await.unwrap();
+        cluster.live().all(|member| member.status(GROUP).unwrap().purged > Some(200)).then_some(())
+    })
+    .await;
+    let (gate, before) = (GATES[1].write().unwrap(), installs(1));
+    cluster.restart(behind).await;
+    until("the install begins", async || (installs(1) > before).then_some(())).await;
+
+    let leader = cluster.leader(GROUP).await.0;
+    cluster.stop(NodeId(3 - leader)).await;
+    let has_no_majority = async || cluster.member(leader).status(GROUP)?.leader.is_none().then_some(());
+    until("the leader has lost its majority", has_no_majority).await;
+    drop(gate);
+
+    partition(&cluster.member(leader).client, put("key", 0)).await.unwrap();
+    assert_eq!(versions(&cluster.member(behind.0).client).await, written + 1);
+    assert_eq!(cluster.member(behind.0).disk.snapshots_received(), 1);
 }
