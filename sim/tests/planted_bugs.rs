@@ -6,7 +6,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "what a bug makes of an answer is not foreseen")]
 
 #[cfg(test)]
-mod mutants {
+mod planted_bugs {
     mod log;
     mod nodes;
     mod oracles;
