@@ -1,20 +1,23 @@
-#!/usr/bin/env -S python3 -B
 """Rolls out inventory.example.yml on fresh hosts, and then changes the cluster under load through its virtual address.
 
-Needs what `run` needs, and openssl. The hosts share this machine's clock and kernel, so time sync, sysctl and fstrim
-are checked by their files and units.
+The hosts share this machine's clock and kernel, so time sync, sysctl and fstrim are checked by their files and units.
 """
 
 import json
 import socket
 import ssl
 import subprocess
-import sys
 import time
 import urllib.request
 
-from harness import ROOT, Playbooks, Store, changed, main, pack, processes, status, step, until
-from hosts import NETWORK, Hosts, default_cache, run
+import pytest
+from harness import ROOT
+from harness.wait import until
+from hosts import NETWORK, run
+
+from playbooks.plays import MOVED_SECONDS, Playbooks, Store, changed, pack, processes, status
+
+pytestmark = pytest.mark.release(part="playbooks")
 
 CLIENT, VIRTUAL = f"{NETWORK}.1", f"{NETWORK}.10"
 SECRET = "secret-of-the-gallery"
@@ -118,7 +121,7 @@ class Rollout:
         def logged():
             return [line for host in self.nodes for line in on(host, "cat /var/log/ashlar/access.log").splitlines()]
 
-        until(logged, "the access log")
+        until("the access log has lines", logged, interval=1)
         assert {json.loads(line)["client"] for line in logged()} == {CLIENT}
 
     def machine_and_monitoring(self):
@@ -196,7 +199,13 @@ class Rollout:
         self.store.put("after the failover")
         print(f"   the virtual address took a write {time.monotonic() - began:.0f} s after its host was killed")
         holder.start()
-        until(lambda: all(node["up"] for node in status(self.holders()[0])["nodes"]), "the host to return")
+        until(
+            "all nodes are up",
+            lambda: [node["up"] for node in status(self.holders()[0])["nodes"]],
+            MOVED_SECONDS,
+            accept=all,
+            interval=1,
+        )
         assert len(self.holders()) == 1 and holder not in self.holders()
 
     def no_virtual_address(self):
@@ -206,18 +215,13 @@ class Rollout:
         self.store.compare(self.nodes[3].name)
 
 
-def story(binary):
-    with Hosts(default_cache(), count=4, drives=4, drive_bytes=8 << 30) as hosts:
-        it = Rollout(hosts, binary.resolve())
-        for part in it.dry_run, it.first_and_second_run, it.machine_and_monitoring, it.benchmark:
-            step(part.__name__)
+def test_the_example_inventory_is_rolled_out_and_changed_under_load(ashlar, boot_hosts):
+    it = Rollout(boot_hosts(count=4, drives=4), ashlar)
+    it.dry_run()
+    it.first_and_second_run()
+    it.machine_and_monitoring()
+    it.benchmark()
+    for part in it.mistakes, it.new_host_and_certificate, it.failover, it.key_rotation_and_labels, it.new_drives:
+        with it.store.load(part.__name__):
             part()
-        for part in it.mistakes, it.new_host_and_certificate, it.failover, it.key_rotation_and_labels, it.new_drives:
-            step(part.__name__)
-            with it.store.load(part.__name__):
-                part()
-        it.no_virtual_address()
-
-
-if __name__ == "__main__":
-    sys.exit(main(story))
+    it.no_virtual_address()

@@ -6,9 +6,7 @@ import itertools
 import json
 import os
 import random
-import shutil
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -16,17 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-try:
-    import boto3
-    from botocore.config import Config
-    from botocore.exceptions import BotoCoreError, ClientError
-except ImportError:
-    boto3 = None
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+from harness import ROOT
+from hosts import Host, Hosts, run
 
-from hosts import Host, Hosts, Unavailable, default_cache, enter_namespaces, run
-
-ROOT = Path(__file__).resolve().parents[2]
-TOOLS = ("ansible-playbook", "ansible-vault", "readelf")
 BUCKET = "photos"
 # With the metadata, in a drive's log, in its extents.
 LENGTHS = (1_000, 100_000, 3_000_000)
@@ -37,15 +30,6 @@ SOCKET = "/var/lib/ashlar/admin.sock"
 # For a request, with all tries of it.
 ANSWER_SECONDS = 60
 MOVED_SECONDS = 300
-
-
-class Failed(Exception):
-    """What was expected and did not happen."""
-
-
-def expect(holds: bool, what: str) -> None:
-    if not holds:
-        raise Failed(what)
 
 
 class Package(NamedTuple):
@@ -60,7 +44,7 @@ def pack(binary: Path, folder: Path, *arguments: str) -> Package:
 
 
 class Playbooks:
-    """Runs them with settings of its own, and tells what they said."""
+    """Runs the playbooks with an inventory and settings that a test can change."""
 
     def __init__(self, hosts: Hosts) -> None:
         self.folder = hosts.folder
@@ -79,7 +63,7 @@ class Playbooks:
         }
 
     def play(self, name: str, *arguments: str, fails: bool = False) -> str:
-        """Its output. `fails` is whether it has to."""
+        """Returns the output. With `fails`, the run must fail."""
         start = time.monotonic()
         inventory = self.folder / "inventory.json"
         self.inventory["ashlar"]["vars"] |= self.settings
@@ -87,9 +71,8 @@ class Playbooks:
         command = ["ansible-playbook", "--inventory", str(inventory), str(ROOT / "ansible" / name), *arguments]
         done = subprocess.run(command, check=False, text=True, capture_output=True, env=self.environment)
         print(f"   {name} {' '.join(arguments)}: {time.monotonic() - start:.0f} s", flush=True)
-        expect(
-            (done.returncode != 0) == fails,
-            f"{' '.join(command)}: exit code {done.returncode}\n{done.stdout}{done.stderr}",
+        assert (done.returncode != 0) == fails, (
+            f"{' '.join(command)}: exit code {done.returncode}\n{done.stdout}{done.stderr}"
         )
         return done.stdout
 
@@ -136,7 +119,7 @@ class Store:
             try:
                 return request(client)
             except (BotoCoreError, ClientError) as error:
-                expect(time.monotonic() < end, f"{client.meta.endpoint_url}: {error}, {ANSWER_SECONDS} s long")
+                assert time.monotonic() < end, f"{client.meta.endpoint_url}: {error}, {ANSWER_SECONDS} s long"
                 time.sleep(0.1)
 
     def put(self, key: str) -> None:
@@ -180,48 +163,14 @@ class Store:
                 for key, sha256 in zip(self.kept, pool.map(read, self.kept), strict=True)
                 if sha256 != self.kept[key]
             ]
-        expect(not wrong, f"{len(wrong)} of {len(self.kept)} objects read through {node} differ: {wrong[:10]}")
+        assert not wrong, f"{len(wrong)} of {len(self.kept)} objects read through {node} differ: {wrong[:10]}"
         print(f"   {len(self.kept)} objects are as they were written", flush=True)
 
 
 def status(host: Host) -> dict[str, Any]:
     """As the node there sees the cluster."""
-    told: dict[str, Any] = json.loads(
-        run(*host.ssh("ashlar", "status", "--json", "--admin", "/var/lib/ashlar/admin.sock"))
-    )
-    return told
+    return json.loads(run(*host.ssh("ashlar", "status", "--json", "--admin", SOCKET)))
 
 
 def processes(hosts: list[Host]) -> list[str]:
     return [run(*host.ssh("pidof", "ashlar")) for host in hosts]
-
-
-def until(holds: Callable[[], bool], what: str) -> None:
-    end = time.monotonic() + MOVED_SECONDS
-    while not holds():
-        expect(time.monotonic() < end, f"{MOVED_SECONDS} s were not enough for {what}")
-        time.sleep(1)
-
-
-def step(name: str) -> None:
-    print(f"== {name}", flush=True)
-
-
-def main(story: Callable[[Path], None]) -> int:
-    try:
-        missing = [tool for tool in TOOLS if shutil.which(tool) is None] + ([] if boto3 else ["boto3"])
-        if missing:
-            raise Unavailable(f"no {', '.join(missing)}")
-        enter_namespaces(default_cache())
-    except Unavailable as reason:
-        print(f"SKIP ansible: {reason}", file=sys.stderr)
-        return 1 if os.environ.get("ASHLAR_NO_SKIP") == "1" else 0
-    binary = Path(os.environ.get("ASHLAR_BIN", ROOT / "target/debug/ashlar"))
-    try:
-        expect(binary.is_file(), f"there is no {binary}: run `cargo build -p ashlar`, or set ASHLAR_BIN")
-        story(binary)
-    except (Failed, RuntimeError) as failure:
-        print(f"{failure}\ntest result: FAILED. 0 passed; 1 failed")
-        return 1
-    print("test result: ok. 1 passed; 0 failed")
-    return 0
