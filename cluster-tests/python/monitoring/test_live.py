@@ -53,6 +53,18 @@ def use(clients):
         assert error(s3.get_object, Bucket="watched", Key="none") == "NoSuchKey"
 
 
+def replicate_and_notify(store, s3, webhook_port):
+    """Replication and events have no metrics until a bucket uses them."""
+    s3.create_bucket(Bucket="copied")
+    store.cli("bucket", "replicate", "copied", "--to", "copy")
+    store.cli("target", "add", "hook", "--webhook", f"http://127.0.0.1:{webhook_port}/")
+    rule = {"QueueArn": "arn:minio:sqs::hook:webhook", "Events": ["s3:ObjectCreated:*"]}
+    s3.put_bucket_notification_configuration(
+        Bucket="copied", NotificationConfiguration={"QueueConfigurations": [rule]}, SkipDestinationValidation=True
+    )
+    s3.put_object(Bucket="copied", Key="key", Body=b"")
+
+
 class Prometheus:
     """Uses the example configuration, made quick: it scrapes each second, and alerts do not wait."""
 
@@ -109,6 +121,7 @@ def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, f
 
     with prometheus.running():
         with running_store() as (store, clients):
+            replicate_and_notify(store, clients[0], free_ports())
             left = [*board_queries(), *prometheus.alert_queries()]
 
             def queries_without_data():
