@@ -17,7 +17,7 @@ const OPERATOR_POLICY: &str =
     r#"{"Statement": [{"Effect": "Allow", "Action": "admin:Status", "Resource": "*"}]}"#;
 
 pub(crate) async fn run(story: &Story) -> Result<()> {
-    let cluster = Cluster::start_with(story, 3, 2, &[NO_FINALIZE]).await?;
+    let mut cluster = Cluster::start_with(story, 3, 2, &[NO_FINALIZE]).await?;
     let socket = cluster.node(1).admin();
     let content = Content::new(story.random().next(), 200_000);
     client::create_bucket(&cluster.client(1), BUCKET).await?;
@@ -30,6 +30,9 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     for command in gated {
         cli::refused(&socket, command, "upgrade finalize").await?;
     }
+    // The level is checked before the provider is contacted.
+    let add_provider = ["idp", "add-oidc", "corp", "--issuer", "https://login.invalid", "--audience", "a"];
+    cli::refused(&socket, &add_provider, "upgrade finalize").await?;
     ensure!(cluster.drive_formats()? == [2; 6], "a drive was converted before finalize");
     // At this level the groups do not count the chunks that lack shards, so no margin can be claimed.
     let status = cli::admin(&socket, &["status"]).await?;
@@ -45,5 +48,12 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     for id in cluster.ids() {
         check_whole(&cluster.client(id), BUCKET, "old", content).await?;
     }
+
+    // An unreachable node is no obstacle when no higher level is possible.
+    cluster.kill(&[3]).await?;
+    let admin = socket.to_str().context("a path is text")?;
+    let shown = String::from_utf8(cli::run(["upgrade", "status", "--admin", admin]).await?.stdout)?;
+    ensure!(shown.ends_with("there is nothing to finalize\n"), "{shown}");
+    cluster.restart(&[3]).await?;
     cluster.stop().await
 }

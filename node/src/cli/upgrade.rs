@@ -106,7 +106,8 @@ fn print(reply: &wire::UpgradeReply) {
             None => println!("  node {:<4} is unreachable", node.node),
         }
     }
-    if !reply.obstacle.is_empty() {
+    let supports_more = |node: &wire::NodeLevel| node.understands > Some(level);
+    if !reply.obstacle.is_empty() && reply.nodes.iter().any(supports_more) {
         println!("the level cannot be raised now: {}", reply.obstacle);
     } else if reply.target > level {
         println!(

@@ -5,7 +5,7 @@ use ashlar_catalog::rights::{Provider, RightsChange, RightsQuery, RightsRefusal,
 use ashlar_gateway::{identities::provider, users::syntax};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_types::identity::EVERYONE;
+use ashlar_types::{Feature, identity::EVERYONE};
 use tonic::Status;
 
 impl IdentityService {
@@ -46,6 +46,7 @@ impl IdentityService {
                 "a bind DN needs a password that is not empty, and a password needs a bind DN",
             ));
         }
+        self.running()?.require(Feature::Rights).map_err(ChangeError::from)?;
         if !force {
             self.identities()?.probe(&config, &bind_password).await.map_err(|error| {
                 Status::failed_precondition(format!(
