@@ -8,7 +8,6 @@
 mod added;
 mod cluster;
 mod control;
-mod counting_disk;
 mod divergence;
 mod hooked;
 mod recovery;

@@ -1,6 +1,9 @@
 //! Several metadata nodes in one process, over real sockets and directories.
 
-use super::counting_disk::CountingDisk;
+// Benchmarks include this file by its path.
+#[path = "counting_disk.rs"]
+mod counting_disk;
+
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
     command::{Command, Done, JoinNode, Outcome, PartitionCommand, PutVersion, SystemCommand},
@@ -18,6 +21,7 @@ use ashlar_types::{
     ReplicaId, RequestId, Timestamp, VersionUid, Versioning, WriteCondition, service::BucketInfo,
 };
 use bytes::Bytes;
+use counting_disk::CountingDisk;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,

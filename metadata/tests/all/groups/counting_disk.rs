@@ -19,7 +19,7 @@ impl CountingDisk {
 
 impl Disk for CountingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        if path.to_string_lossy().contains(&format!("group-{}/incoming-", super::cluster::GROUP)) {
+        if path.to_string_lossy().contains(&format!("group-{}/incoming-", super::GROUP)) {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
         RealDisk.open(path, mode)
