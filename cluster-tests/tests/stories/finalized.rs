@@ -38,6 +38,13 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let status = cli::admin(&socket, &["status"]).await?;
     ensure!(status["verdict"]["level"] == "unknown", "{status}");
 
+    cluster.kill(&[3]).await?;
+    let admin = socket.to_str().context("a path is text")?;
+    let levels = String::from_utf8(cli::run(["upgrade", "status", "--admin", admin]).await?.stdout)?;
+    ensure!(levels.contains("cannot be raised now: node 3 does not answer"), "{levels}");
+    cluster.restart(&[3]).await?;
+    cluster.settle().await?;
+
     cli::admin(&cluster.node(2).admin(), &["upgrade", "finalize"]).await?;
     job_when(&cluster, "drive-upgrade", |job| job["done"] == 6).await?;
     ensure!(cluster.drive_formats()? == [DRIVE_FORMAT; 6], "a drive was not converted");
@@ -48,12 +55,5 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     for id in cluster.ids() {
         check_whole(&cluster.client(id), BUCKET, "old", content).await?;
     }
-
-    // An unreachable node is no obstacle when no higher level is possible.
-    cluster.kill(&[3]).await?;
-    let admin = socket.to_str().context("a path is text")?;
-    let shown = String::from_utf8(cli::run(["upgrade", "status", "--admin", admin]).await?.stdout)?;
-    ensure!(shown.ends_with("there is nothing to finalize\n"), "{shown}");
-    cluster.restart(&[3]).await?;
     cluster.stop().await
 }

@@ -35,8 +35,8 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let explained = cluster.explain(1, BUCKET, KEY).await?;
     ensure!(explained.margin == 0, "with a node away the object has margin {}", explained.margin);
     check_whole(&cluster.client(1), BUCKET, KEY, content).await?;
-    let refused = ashlar(&cluster.node(1).admin(), &["upgrade", "status"]).await?.1;
-    ensure!(refused.contains("node 3 does not answer"), "{refused}");
+    let levels = ashlar(&cluster.node(1).admin(), &["upgrade", "status"]).await?.1;
+    ensure!(levels.contains("node 3    is unreachable\nthere is nothing to finalize"), "{levels}");
 
     cluster.restart(&[3]).await?;
     reach(&cluster, 0, "survives").await?;
