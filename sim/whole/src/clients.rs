@@ -47,6 +47,7 @@ pub(crate) struct Inner {
     /// Writes and reads that were answered with success.
     pub(crate) done: AtomicU64,
     per_machine: usize,
+    abandons_uploads: bool,
     plan: Mutex<Plan>,
 }
 
@@ -73,7 +74,7 @@ pub(crate) struct Plan {
 }
 
 impl Clients {
-    pub fn new(seed: Seed, time: SimTime, per_machine: usize) -> Self {
+    pub fn new(seed: Seed, time: SimTime, per_machine: usize, abandons_uploads: bool) -> Self {
         let plan = Plan {
             seed,
             next_value: 1,
@@ -99,6 +100,7 @@ impl Clients {
             is_open: AtomicBool::new(false),
             done: AtomicU64::new(0),
             per_machine,
+            abandons_uploads,
             plan: Mutex::new(plan),
         }))
     }

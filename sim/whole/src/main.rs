@@ -8,6 +8,7 @@
 //! ```
 //! `--growth`, with or without `--operator`: the cluster has racks, and its layout changes during the run.
 //! `--ranges`, except with `--slices`: the key ranges of all buckets keep moving between groups.
+//! `--abandon`, with one seed under faults: clients complete no multipart upload.
 //! `--nodes N`, with `soak`: only the seeds whose cluster begins with so many nodes.
 
 use ashlar_sim::world::trace::Echo;
@@ -57,7 +58,7 @@ fn main() -> ExitCode {
     let done = if args.0.first().is_some_and(|first| first == "soak") { many(&args) } else { one(&args) };
     done.unwrap_or_else(|| {
         eprintln!(
-            "ashlar-sim-whole SEED [ROUNDS] [--growth] [--quiet] [--log] [--plant BUG]\n\
+            "ashlar-sim-whole SEED [ROUNDS] [--growth] [--abandon] [--quiet] [--log] [--plant BUG]\n\
              ashlar-sim-whole SEED --operator [--growth | --case NAME] [--quiet] [--log]\n\
              ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]\n\
              ashlar-sim-whole SEED --sites [--quiet] [--log]\n\
@@ -79,6 +80,7 @@ fn one(args: &Args) -> Option<ExitCode> {
     let echo = if args.has("--quiet") { Echo::Quiet } else { Echo::StandardError };
     let is_growing = args.has("--growth");
     let mut settings = if is_growing { Settings::growing } else { Settings::of }(seed, args.rounds(1));
+    settings.abandons_uploads = args.has("--abandon");
     if let Some(name) = args.of("--plant") {
         plant(name)?;
         settings.whole_within = PLANTED_WHOLE_WITHIN;

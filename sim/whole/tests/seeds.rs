@@ -66,7 +66,7 @@ fn seeds_that_found_bugs_of_growth_pass() {
 
 #[test]
 fn a_profile_is_retired_once_an_abandoned_upload_is_aborted() {
-    let report = run(Path::new(PROGRAM), 1143, &["2", "--growth", "--ranges"]).unwrap();
+    let report = run(Path::new(PROGRAM), 1143, &["2", "--growth", "--ranges", "--abandon"]).unwrap();
     assert!(report.violations.is_empty() && report.trials.contains_key("abort_uploads"), "{report:?}");
 }
 

@@ -382,6 +382,9 @@ impl Caller {
             values.push(value);
             parts.push(part);
         }
+        if self.shared.abandons_uploads {
+            return;
+        }
         let assembled = ETag::from_parts_md5(digest.finalize().into(), parts.len());
         let body = Body::Parts(values.clone());
         self.shared.plan().tags.insert(assembled.as_str().to_owned(), body.clone());

@@ -36,6 +36,8 @@ pub struct Settings {
     /// The key ranges of all buckets keep moving between the groups.
     pub moves_ranges: bool,
     pub clients_per_machine: usize,
+    /// Clients leave every multipart upload open after its parts.
+    pub abandons_uploads: bool,
     pub read_grace: Duration,
     pub write_epoch: Duration,
     /// Times of trouble, each of which ends with a cluster that is whole.
@@ -59,6 +61,7 @@ impl Settings {
             racks: 0,
             moves_ranges: false,
             clients_per_machine: 2,
+            abandons_uploads: false,
             read_grace: Duration::from_secs(5),
             write_epoch: Duration::from_millis(200),
             rounds,
@@ -113,7 +116,12 @@ impl Shared {
         Self {
             trace: Trace::new(time.clone(), echo),
             operator: Operator::default(),
-            clients: Clients::new(seed, time.clone(), settings.clients_per_machine),
+            clients: Clients::new(
+                seed,
+                time.clone(),
+                settings.clients_per_machine,
+                settings.abandons_uploads,
+            ),
             writers: OnceLock::new(),
             site: None,
             backups: SimDisk::new(),
