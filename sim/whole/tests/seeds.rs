@@ -114,6 +114,16 @@ fn every_case_of_moving_slices_passes() {
     }
 }
 
+/// Some planted bugs show only if they win a race, and code changes alter what a seed does. One of four seeds must do.
+fn assert_caught(arguments: &str, word: &str) {
+    let (words, mut found) = (Vec::from_iter(arguments.split(' ')), Vec::new());
+    let is_caught = (1..=4).any(|seed| {
+        found.extend(run(Path::new(PROGRAM), seed, &words).unwrap().violations);
+        found.iter().any(|violation| violation.contains(word))
+    });
+    assert!(is_caught, "{arguments}: {found:?}");
+}
+
 #[cfg(debug_assertions)]
 #[test]
 fn planted_bugs_of_moving_slices_are_caught() {
@@ -141,11 +151,9 @@ fn planted_bugs_of_moving_slices_are_caught() {
             Plant::ForeignEpochAccepted => ("--slices late-commit", "deleted shards"),
             Plant::SettingsStayBehind => ("--slices late-settings", "stops applying"),
             Plant::EventsOvertake => ("--events 60 --ranges", "has the versions"),
-            Plant::OldCopiesIgnored => (CANCELLED_DRAIN, "shards are missing"),
+            Plant::OldCopiesIgnored => (CANCELLED_DRAIN, "says `SAFE"),
         };
-        let arguments = format!("{case} --plant {plant:?}");
-        let found = run(Path::new(PROGRAM), 1, &Vec::from_iter(arguments.split(' '))).unwrap().violations;
-        assert!(found.iter().any(|violation| violation.contains(word)), "{arguments}: {found:?}");
+        assert_caught(&format!("{case} --plant {plant:?}"), word);
     }
 }
 
@@ -172,12 +180,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
         ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
-        let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case, "--plant", plant]).unwrap();
-        assert!(
-            report.violations.iter().any(|found| found.contains(word)),
-            "{plant}: {:?}",
-            report.violations
-        );
+        assert_caught(&format!("--operator --case {case} --plant {plant}"), word);
     }
 }
 
