@@ -15,7 +15,7 @@ use crate::{
     xml::XmlWriter,
 };
 use ashlar_types::{
-    ObjectError, Sealer,
+    ObjectError,
     service::{UploadPartCopy, WrittenPart},
 };
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         source,
         customer_key: call.customer_key(),
     };
+    // A long copy sends its headers before it has a result.
+    let upload = call.shared.begun(&copy.bucket, &copy.key, copy.upload).await?;
     let no_such_upload = call.about_upload(ObjectError::NoSuchUpload);
     let keeps_code = call.shared.config.has(Difference::CopyRangeCode);
     let backend = Arc::clone(&call.shared.backend);
@@ -47,13 +49,12 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
             }
         })
     };
-    let (mut answer, sealer) = match long_copy::wait(&call, copying, document).await? {
-        Progress::Done(part) => (Answer::xml(document(&part)), part.sealer),
-        Progress::GoesOn(answer) => {
-            (answer, call.customer_key().map(|key| Sealer::Customer { md5: key.md5 }))
-        }
+    let mut answer = match long_copy::wait(&call, copying, document).await? {
+        Progress::Done(part) => Answer::xml(document(&part)),
+        Progress::GoesOn(answer) => answer,
     };
-    encryption::show_sealer(sealer.as_ref(), &mut answer.headers);
+    let seal = upload.as_ref().and_then(|upload| upload.metadata.seal.as_ref());
+    encryption::show_sealer(seal.map(|seal| &seal.by), &mut answer.headers);
     show_source_version(source_version, &mut answer.headers);
     Ok(answer)
 }

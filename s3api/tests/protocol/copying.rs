@@ -193,9 +193,9 @@ async fn a_long_copy_is_answered_by_white_space_until_it_is_done() {
 #[tokio::test]
 async fn a_long_copy_has_the_headers_that_are_known_before_it_ends() {
     let client = with_source().await;
-    let upload = client.post("/bucket/key?uploads").ok().await.xml();
-    let part = format!("/bucket/key?partNumber=1&uploadId={}", upload.child_text("UploadId").unwrap());
     let (source, encryption) = ("bucket/source%20key?versionId=null", "x-amz-server-side-encryption");
+    let upload = client.post("/bucket/key?uploads").header(encryption, "AES256").ok().await.xml();
+    let part = format!("/bucket/key?partNumber=1&uploadId={}", upload.child_text("UploadId").unwrap());
 
     client.backend.copies_wait_for(client.clock.sleep(Duration::from_secs(22)));
     let ask = copy(&client, "/bucket/copy", source).header(encryption, "AES256");
@@ -206,5 +206,6 @@ async fn a_long_copy_has_the_headers_that_are_known_before_it_ends() {
 
     client.backend.copies_wait_for(client.clock.sleep(Duration::from_secs(22)));
     let (head, _) = answered_in_time(&client, copy(&client, &part, source)).await;
+    assert_eq!(head.headers[encryption], "AES256");
     assert_eq!(head.headers["x-amz-copy-source-version-id"], "null");
 }
