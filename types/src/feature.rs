@@ -82,7 +82,7 @@ features! {
     GuardedExpiry = 5, "guarded expiry";
     /// A conditional delete needs an object, and an upload records whether its key had one.
     StrictConditions = 5, "strict conditional writes";
-    Rights = 5, "groups, service accounts, logins and access checks";
+    Rights = 5, "groups, service accounts, logins, MFA, access checks, disabling users and changing owners";
     BuiltInPolicies = 5, "built-in policies";
     Sessions = 5, "temporary credentials";
     MoreAdminActions = 5, "the newer admin: actions in policies";

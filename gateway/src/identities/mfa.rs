@@ -5,6 +5,7 @@ use super::{
     store::{Identities, Read},
 };
 use ashlar_s3api::error::S3Result;
+use ashlar_types::Feature;
 use ring::hmac;
 use subtle::ConstantTimeEq;
 
@@ -12,6 +13,7 @@ const WRONG_CODES_MAX: u32 = 10;
 
 impl Identities {
     pub async fn check_code(&self, user: &str, serial: &str, code: &str) -> S3Result<()> {
+        self.member.require(Feature::Rights).map_err(|missing| denied(missing.to_string()))?;
         let device = self.read_user(user, None, Read::Linearizable).await?.and_then(|user| user.state.mfa);
         let device = device.filter(|device| device.serial == serial);
         let device =
