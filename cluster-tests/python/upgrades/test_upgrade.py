@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 
 import pytest
 from features.receiver import receiver
@@ -102,3 +103,18 @@ def test_a_rolling_upgrade_under_load_loses_nothing(ashlar, folder, resources, r
         wait_for_marks(cluster)
     cluster.check_sound()
     assert load.refusals == []
+
+
+def test_next_does_not_name_a_node_that_restarts_with_the_new_build(ashlar, folder, resources):
+    cluster = resources.enter_context(MixedCluster(released_build(folder, LAST_RELEASE), LAST_RELEASE))
+    cluster.halt(0)
+    cluster.resume(ashlar, 0)
+    cluster.settle()
+    cluster.halt(1)
+    command = [ashlar, "upgrade", "next", "--wait", "2min", "--json", "--admin", cluster.admin_socket()]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as asking:
+        progress = asking.stderr.readline()
+        cluster.resume(ashlar, 1)
+        answer = json.loads(asking.communicate()[0])
+    assert (answer["node"], answer["may_stop"]) == (3, True)
+    assert progress.startswith("waiting: node 2 does not answer")

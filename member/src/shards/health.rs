@@ -386,14 +386,7 @@ impl Health {
     pub async fn watch(self, env: Env, peers: Peers, mut map: watch::Receiver<Arc<ClusterMap>>) {
         loop {
             let known = Arc::clone(&map.borrow_and_update());
-            let others = known.nodes.iter().filter(|(id, _)| **id != self.this);
-            // A removed node would delay every round by its timeout.
-            let (removed, nodes): (Vec<_>, Vec<_>) = others.partition(|(id, _)| is_removed(&known, **id));
-            self.write(|state| state.up.extend(removed.iter().map(|(id, _)| (**id, false))));
-            let pings = nodes.iter().map(|(id, node)| self.ping(&env, &peers, **id, node.rpc.clone()));
-            futures_util::future::join_all(pings).await;
-            self.write(|state| state.confirmed_slow = state.slowness.confirmed());
-            let is_complete = nodes.iter().all(|(id, _)| self.is_up(**id)) && self.has_all_voters(&known);
+            let is_complete = self.refresh(&env, &peers, &known).await && self.has_all_voters(&known);
             env.clock.sleep(PING_INTERVAL_DOWN).await;
             // A new map may have drives or replicas that count as absent until they are reported.
             if is_complete
@@ -402,6 +395,19 @@ impl Health {
                 return;
             }
         }
+    }
+
+    /// Pings all peers in the map once. Returns whether all of them answered.
+    #[ashlar_runtime::boxed]
+    pub async fn refresh(&self, env: &Env, peers: &Peers, map: &ClusterMap) -> bool {
+        let others = map.nodes.iter().filter(|(id, _)| **id != self.this);
+        // A removed node would delay every round by its timeout.
+        let (removed, nodes): (Vec<_>, Vec<_>) = others.partition(|(id, _)| is_removed(map, **id));
+        self.write(|state| state.up.extend(removed.iter().map(|(id, _)| (**id, false))));
+        let pings = nodes.iter().map(|(id, node)| self.ping(env, peers, **id, node.rpc.clone()));
+        futures_util::future::join_all(pings).await;
+        self.write(|state| state.confirmed_slow = state.slowness.confirmed());
+        nodes.iter().all(|(id, _)| self.is_up(**id))
     }
 
     fn has_all_voters(&self, map: &ClusterMap) -> bool {

@@ -8,11 +8,16 @@ use crate::{
 use ashlar_member::cluster::upgrade::{Levels, UpgradeError};
 use ashlar_proto::admin as wire;
 use ashlar_types::NodeId;
+use std::sync::Arc;
 use tonic::Status;
 
 pub(super) async fn status(admin: &AdminService) -> Result<wire::UpgradeReply, Status> {
     let running = admin.running()?;
-    Ok(upgrade(running, &running.feature_levels().await))
+    let levels = running.feature_levels().await;
+    // The last ping may have reached a node before its restart with another build.
+    let map = Arc::clone(&running.map.borrow());
+    running.health.refresh(&running.env, &running.peers, &map).await;
+    Ok(upgrade(running, &levels))
 }
 
 pub(super) async fn finalize(admin: &AdminService) -> Result<wire::UpgradeReply, Status> {

@@ -46,14 +46,28 @@ pub(super) async fn check(
 
 pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCode> {
     let status = admin.ask(wire::StatusRequest {}).await?;
-    let levels = match admin.ask(wire::UpgradeStatusRequest {}).await {
-        Ok(levels) => levels,
-        Err(error) if is_older(&error) => wire::UpgradeReply {
-            nodes: status.nodes.iter().map(unknown_build).collect(),
-            ..Default::default()
-        },
-        Err(error) => return Err(error),
+    let clock = RealClock::new();
+    let end = clock.monotonic() + wait;
+    let mut reported = None;
+    let levels = loop {
+        let levels = match admin.ask(wire::UpgradeStatusRequest {}).await {
+            Err(error) if is_older(&error) => {
+                let nodes = status.nodes.iter().map(unknown_build).collect();
+                break wire::UpgradeReply { nodes, ..Default::default() };
+            }
+            levels => levels?,
+        };
+        // Its build is only the last known one: it may be restarting with the new build.
+        let silent = next_of(&levels.nodes, status.node).filter(|next| next.understands.is_none());
+        let Some(node) = silent.map(|next| next.node).filter(|_| clock.monotonic() < end) else {
+            break levels;
+        };
+        if reported.replace(node) != Some(node) {
+            eprintln!("waiting: node {node} does not answer, so its build is unknown");
+        }
+        clock.sleep(INTERVAL).await;
     };
+    let wait = end.saturating_sub(clock.monotonic());
     let Some(next) = next_of(&levels.nodes, status.node) else {
         let reason = when_all_are_alike(&levels);
         if admin.json {
