@@ -7,7 +7,7 @@ use ashlar_catalog::{Ask, ask, notify::Target, rights::Secret};
 use ashlar_datapath::query_error;
 use ashlar_member::{http_client::trust_pem, member::Member};
 use ashlar_proto::admin as wire;
-use ashlar_runtime::sync::lock;
+use ashlar_runtime::{Opaque, sync::lock};
 use ashlar_s3api::{
     auth::sign::{SigV4Signer, SignedPayload},
     replication::plain::encoded,
@@ -42,7 +42,7 @@ pub enum Kind {
 pub struct Remotes {
     member: Arc<Member>,
     /// As they were read last. One that has not changed keeps its connections.
-    known: Mutex<Vec<Arc<Remote>>>,
+    known: Opaque<Mutex<Vec<Arc<Remote>>>>,
 }
 
 pub struct Remote {
@@ -66,7 +66,7 @@ impl Signer for Keys {
 
 impl Remotes {
     pub fn new(member: Arc<Member>) -> Self {
-        Self { member, known: Mutex::default() }
+        Self { member, known: Opaque::default() }
     }
 
     /// Linearizable, sorted by name.

@@ -50,7 +50,7 @@ use ashlar_placement::{ClusterMap, Phase, map::READ_GRACE_MS};
 use ashlar_proto::metadata::metadata_service_server::MetadataServiceServer;
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Peers, Routes};
 use ashlar_runtime::{
-    Env, Pool, TaskHandle, TaskSet,
+    Env, Opaque, Pool, TaskHandle, TaskSet,
     sync::{Mutex, ReadMostly, lock},
 };
 use ashlar_types::{ClusterId, FEATURE_LEVEL, GroupId, MapEpoch, NodeId, ReplicaId};
@@ -194,7 +194,7 @@ pub struct MetadataNode {
     config: MetadataConfig,
     shared: Shared,
     map: watch::Sender<Arc<ClusterMap>>,
-    replicas: ReadMostly<BTreeMap<GroupId, Arc<Replica>>>,
+    replicas: Opaque<ReadMostly<BTreeMap<GroupId, Arc<Replica>>>>,
     /// Replicas that are here and cannot be open.
     closed: Mutex<BTreeMap<GroupId, Closed>>,
     /// Groups whose tables are being replaced now.
@@ -296,7 +296,7 @@ impl MetadataNode {
             config,
             shared,
             map,
-            replicas: ReadMostly::default(),
+            replicas: Opaque::default(),
             closed: Mutex::default(),
             reinstalling: Mutex::default(),
             jobs: TaskSet::new(),

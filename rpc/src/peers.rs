@@ -19,7 +19,7 @@ use crate::{
     },
     window::SendWindow,
 };
-use ashlar_runtime::{Env, Tasks, sync::ReadMostly};
+use ashlar_runtime::{Env, Opaque, Tasks, sync::ReadMostly};
 use ashlar_types::{DriveId, NodeId};
 use bytes::Bytes;
 use hyper::rt::Executor;
@@ -96,7 +96,7 @@ impl Service<http::Request<Body>> for PeerService {
 
 /// Adds this node's identity to calls.
 #[derive(Clone, Debug)]
-pub struct Stamp(Arc<Shared>);
+pub struct Stamp(Opaque<Shared>);
 
 impl Stamp {
     fn stamp(&self, headers: &mut http::HeaderMap) {
@@ -118,7 +118,7 @@ impl Interceptor for Stamp {
 
 /// Cheap to clone; clones share the channels.
 #[derive(Clone, Debug)]
-pub struct Peers(Arc<Shared>);
+pub struct Peers(Opaque<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -139,7 +139,7 @@ struct Shared {
 
 impl Peers {
     pub fn new(env: Env, identity: RpcIdentity) -> Self {
-        Self(Arc::new(Shared {
+        Self(Opaque::new(Shared {
             refusals: Arc::new(Refusals::new(Arc::clone(&env.clock))),
             env,
             identity,
@@ -312,7 +312,7 @@ impl Peers {
 
     /// For clients made from a channel: `XClient::with_interceptor(peers.channel(..), peers.stamp())`.
     pub fn stamp(&self) -> Stamp {
-        Stamp(Arc::clone(&self.0))
+        Stamp(self.0.clone())
     }
 
     /// Forgets the connections to an address that nobody uses any more.

@@ -17,7 +17,7 @@ use ashlar_catalog::{
 use ashlar_datapath::query_error;
 use ashlar_member::member::Member;
 use ashlar_proto::admin as wire;
-use ashlar_runtime::{ClockExt, Env, RngExt, sync::lock};
+use ashlar_runtime::{ClockExt, Env, Opaque, RngExt, sync::lock};
 use ashlar_s3api::events::{Dialect, TargetInfo};
 use ashlar_types::{Feature, GroupId, ObjectError};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 pub struct Targets {
     member: Arc<Member>,
     /// As they were read last. One that has not changed keeps its connections.
-    known: Mutex<Vec<Arc<Registered>>>,
+    known: Opaque<Mutex<Vec<Arc<Registered>>>>,
 }
 
 pub struct Registered {
@@ -45,7 +45,7 @@ pub struct Registered {
 
 impl Targets {
     pub fn new(member: Arc<Member>) -> Self {
-        Self { member, known: Mutex::default() }
+        Self { member, known: Opaque::default() }
     }
 
     /// Linearizable, sorted by name.

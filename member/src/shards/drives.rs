@@ -19,19 +19,19 @@ use crate::{
 };
 use ashlar_datapath::ShardError;
 use ashlar_proto::node::DriveCondition;
-use ashlar_runtime::{Env, sync};
+use ashlar_runtime::{Env, Opaque, sync};
 use ashlar_storage::{DriveOptions, DriveState, DriveStore, StoreError};
 use ashlar_types::{DriveId, DriveUuid, ShardId};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Arc, RwLock, RwLockReadGuard},
+    sync::{RwLock, RwLockReadGuard},
 };
 
 /// Drives can be added while the node runs. Cheap to clone.
 #[derive(Clone)]
-pub struct Drives(Arc<RwLock<Inner>>);
+pub struct Drives(Opaque<RwLock<Inner>>);
 
 struct Inner {
     stores: BTreeMap<DriveId, DriveStore>,
@@ -82,7 +82,7 @@ impl Drives {
         let directory = |(id, drive): (&DriveId, &AbsentDrive)| {
             Some((*id, Location::of_directory(drive.path.as_deref()?)))
         };
-        Self(Arc::new(RwLock::new(Inner {
+        Self(Opaque::new(RwLock::new(Inner {
             locations: absent.iter().filter_map(directory).collect(),
             stores,
             absent,

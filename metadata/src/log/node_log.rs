@@ -13,7 +13,7 @@ use super::{
     store::{BeforePurge, LogStore},
 };
 use ashlar_runtime::{
-    Env, Pool,
+    Env, Opaque, Pool,
     sync::{self, RwLock},
 };
 use ashlar_types::GroupId;
@@ -87,11 +87,11 @@ pub struct NodeLog {
 
 /// The log that a node has now: another one after it was opened anew. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct CurrentLog(Arc<RwLock<NodeLog>>);
+pub(crate) struct CurrentLog(Opaque<RwLock<NodeLog>>);
 
 impl CurrentLog {
     pub(crate) fn new(log: NodeLog) -> Self {
-        Self(Arc::new(RwLock::new(log)))
+        Self(Opaque::new(RwLock::new(log)))
     }
 
     pub(crate) fn get(&self) -> NodeLog {

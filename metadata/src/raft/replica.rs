@@ -38,7 +38,7 @@ use ashlar_catalog::{
 use ashlar_kv::{Kv, KvError};
 use ashlar_rpc::{Method, Peers};
 use ashlar_runtime::{
-    Env, Pool, RngExt,
+    Env, Opaque, Pool, RngExt,
     sync::{Mutex, lock},
 };
 use ashlar_types::{GroupId, ReplicaId};
@@ -132,7 +132,7 @@ pub(crate) enum MemberChange {
 pub(crate) struct Replica {
     pub(crate) group: GroupId,
     pub(crate) id: ReplicaId,
-    pub(super) raft: Raft<RaftTypes, Machine>,
+    pub(super) raft: Opaque<Raft<RaftTypes, Machine>>,
     pub(super) state: Arc<StateMachine>,
     log: LogStore,
     pub(super) shared: Shared,

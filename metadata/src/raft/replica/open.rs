@@ -17,7 +17,7 @@ use crate::{
     },
 };
 use ashlar_catalog::state::StateMachine;
-use ashlar_runtime::{RngExt, sync::Mutex};
+use ashlar_runtime::{Opaque, RngExt, sync::Mutex};
 use ashlar_types::{GroupId, ReplicaId};
 use futures_util::future::BoxFuture;
 use openraft::{
@@ -99,7 +99,7 @@ impl Replica {
         Ok(Self {
             group,
             id,
-            raft,
+            raft: Opaque::new(raft),
             state,
             log,
             shared,
