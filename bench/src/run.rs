@@ -76,6 +76,7 @@ pub struct Running<'a> {
     pub progress: &'a (dyn Fn(&Progress) + Sync),
 }
 
+#[ashlar_runtime::boxed(?Send)]
 pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<Report, RunError> {
     plan.check()?;
     let first = running.endpoints.first().ok_or(RunError::NoEndpoint)?;

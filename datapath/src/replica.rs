@@ -111,6 +111,7 @@ pub fn sent_len(piece: &Piece) -> u64 {
 
 impl ObjectStore {
     /// `None`: it does not exist.
+    #[ashlar_runtime::boxed]
     pub async fn outgoing(
         &self,
         bucket: &BucketInfo,
@@ -169,9 +170,10 @@ impl ObjectStore {
     }
 
     /// The same for an import. The bytes must have this MD5 and the piece's checksum, or without an MD5 the origin's CRC.
-    pub async fn put_verified(
-        &self,
-        replica: Arriving<'_>,
+    #[ashlar_runtime::boxed]
+    pub async fn put_verified<'a>(
+        &'a self,
+        replica: Arriving<'a>,
         piece: &Piece,
         md5: Option<[u8; 16]>,
         body: BodyStream,
@@ -222,7 +224,8 @@ impl ObjectStore {
         commit(core, &target, PartitionCommand::PutVersion(Box::new(version)), blob).await.map(drop)
     }
 
-    pub async fn begin_replica(&self, replica: Arriving<'_>) -> Result<UploadId, ObjectError> {
+    #[ashlar_runtime::boxed]
+    pub async fn begin_replica<'a>(&'a self, replica: Arriving<'a>) -> Result<UploadId, ObjectError> {
         let (core, bucket, key) = (&self.0, replica.bucket, replica.key.clone());
         let upload = CreateUpload {
             bucket: bucket.id,

@@ -89,6 +89,7 @@ async fn own_rows(runner: &Runner<Context>, request: &JobReportRequest) -> Vec<w
 }
 
 /// Sends the request to all nodes, and merges their rows.
+#[ashlar_runtime::boxed]
 pub async fn table(runner: &Runner<Context>, request: &JobReportRequest) -> wire::JobsReply {
     let member = &runner.host().member;
     let map = member.map.borrow().clone();

@@ -114,6 +114,7 @@ async fn ask_all<T: DeserializeOwned>(
     (answers, missing)
 }
 
+#[ashlar_runtime::boxed]
 pub async fn traffic(context: &Context) -> wire::TrafficReply {
     let (nodes, missing_nodes) =
         ask_all::<(BTreeMap<u64, Traffic>, Option<(u64, i64)>)>(context, |_| HistoryRequest::default()).await;
@@ -153,6 +154,7 @@ pub async fn traffic(context: &Context) -> wire::TrafficReply {
 }
 
 /// `after` has an offset for each node, so that paging skips no entry whatever the nodes' clocks say.
+#[ashlar_runtime::boxed]
 pub async fn audit(context: &Context, after: &str) -> Result<wire::AuditEntriesReply, Status> {
     let offset = |text: &str| {
         text.split_once('-').and_then(|(node, offset)| node.parse().ok().zip(offset.parse().ok()))

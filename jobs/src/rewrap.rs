@@ -201,6 +201,7 @@ pub async fn progress(member: &Member) -> Result<wire::RewrapAllReply, ObjectErr
 }
 
 /// Requests a pass, unless one for the present keys is running.
+#[ashlar_runtime::boxed]
 pub async fn start(member: &Member) -> Result<(), RewrapError> {
     page::check_nodes(member).await?;
     let keys = member.store.keyring().mark().unwrap_or_default();

@@ -122,6 +122,7 @@ impl Job<Context> for Collect {
 }
 
 /// Asks all groups now. `None`: one is still counting.
+#[ashlar_runtime::boxed]
 pub async fn collect(member: &Member) -> Result<Option<Sizes>, JobError> {
     let (map, mut sizes) = (member.map.borrow().clone(), Sizes::default());
     for group in map.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM) {

@@ -26,6 +26,7 @@ pub enum VerifyError {
 }
 
 impl Context {
+    #[ashlar_runtime::boxed]
     pub async fn verify(
         &self,
         drive: DriveId,

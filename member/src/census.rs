@@ -81,6 +81,7 @@ impl Cursor {
 }
 
 impl Census<'_> {
+    #[ashlar_runtime::boxed]
     pub async fn page(&self, from: Position) -> Result<Page, ObjectError> {
         let (health, map) = (&self.member.health, self.member.map.borrow().clone());
         // Only then is every chunk without a repair row on the drives of its placement group.
@@ -104,6 +105,7 @@ impl Census<'_> {
     }
 
     /// Removes the chunks of old copies from a page of this group, and returns their number.
+    #[ashlar_runtime::boxed]
     pub async fn remove_old_copies(&self, group: GroupId, page: &mut Page) -> Result<usize, ObjectError> {
         if page.found.is_empty() || !self.member.has(Feature::Restripe) {
             return Ok(0);

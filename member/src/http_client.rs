@@ -93,6 +93,7 @@ impl Endpoint {
             .with_context(|| format!("{self} does not answer"))
     }
 
+    #[ashlar_runtime::boxed]
     async fn send(&self, request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
         let connection = self.connect().await?;
         let Some(tls) = &self.tls else { return exchange(connection, request, self.answer_len_max).await };

@@ -170,6 +170,7 @@ pub fn transit_key(path: &Path) -> Option<TransitKey> {
 
 /// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since
 /// agents replace it.
+#[ashlar_runtime::boxed]
 pub async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<Zeroizing<String>>, KeyFileError> {
     let text = text_of(&located(path)?)?;
     let Some((key, _)) = vault::receipt(&text) else { return Ok(None) };

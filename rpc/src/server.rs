@@ -101,6 +101,7 @@ pub async fn serve(
     }
 }
 
+#[ashlar_runtime::boxed]
 async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: SocketAddr, routes: Routes) {
     let Some((connection, proven)) = secure(&host, connection, peer).await else { return };
     let tasks = host.env.tasks.clone();

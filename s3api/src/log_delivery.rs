@@ -41,6 +41,7 @@ pub enum Undelivered {
 
 impl S3Service {
     /// May be called again with the same piece, which then is there twice.
+    #[ashlar_runtime::boxed]
     pub async fn deliver(&self, delivery: Delivery) -> Result<(), Undelivered> {
         let Delivery { source, id, lines, first, unique } = delivery;
         let shared = self.shared();
@@ -67,6 +68,7 @@ impl S3Service {
     }
 
     /// Adds what lifecycle rules have done to the bucket's access log, if it has one.
+    #[ashlar_runtime::boxed]
     pub async fn log_lifecycle(&self, bucket: &BucketInfo, versions: &[LifecycleLine<'_>]) {
         let shared = self.shared();
         let Some(log) = shared.config.bucket_log.as_ref().filter(|_| !versions.is_empty()) else { return };
@@ -86,6 +88,7 @@ impl S3Service {
     }
 
     /// Puts lines of a log into a bucket, whatever its policy says.
+    #[ashlar_runtime::boxed]
     pub async fn store(&self, bucket: &BucketName, key: &str, lines: Bytes) -> Result<(), Undelivered> {
         let to = self.shared().place(bucket).await.map_err(Undelivered::Later)?;
         self.put_lines(to, key, lines).await

@@ -39,6 +39,7 @@ impl Client {
     }
 
     /// Sends a request once. `target` is the encoded path and query. Any status but 2xx is an error.
+    #[ashlar_runtime::boxed]
     pub async fn send(
         &self,
         method: Method,

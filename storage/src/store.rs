@@ -219,6 +219,7 @@ impl DriveStore {
     }
 
     /// Removes copies of shards; of those that have moved or were written anew since, nothing. Durable on return.
+    #[ashlar_runtime::boxed]
     pub async fn delete_copies(&self, copies: Vec<(ShardId, ShardCopy)>) -> Result<(), StoreError> {
         let each = (self.0.drive.batch_max() / RecordHeader::LEN as u64).min(DELETES_MAX);
         for copies in copies.chunks(usize::try_from(each).expect("bounded")) {
@@ -383,6 +384,7 @@ impl DriveStore {
 
     /// Verifies shards after `after`, in the order of their ids, no faster than asked; to be called again with
     /// `next` of the page until that is `None`. Cancel-safe.
+    #[ashlar_runtime::boxed]
     pub async fn scrub(&self, after: Option<ShardId>, limits: ScrubLimits) -> Result<ScrubPage, StoreError> {
         scrub::scrub(&self.0, after, limits).await
     }
@@ -395,6 +397,7 @@ impl DriveStore {
 
     /// Waits for the work in progress, refuses what comes later, even through clones, writes a checkpoint and frees
     /// the directory. Writers not committed are given up.
+    #[ashlar_runtime::boxed]
     pub async fn close(self) {
         let inner = Arc::clone(&self.0);
         inner.stop();

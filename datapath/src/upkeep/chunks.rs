@@ -64,6 +64,7 @@ pub(super) async fn next_chunks(
     Ok((chunks, if next == Walk::Ended { later } else { next }))
 }
 
+#[ashlar_runtime::boxed]
 async fn one_by_one(
     core: &Core,
     group: GroupId,

@@ -92,6 +92,7 @@ async fn queue(
 }
 
 /// The displaced shards of a chunk, and a row for those that have none yet.
+#[ashlar_runtime::boxed]
 async fn judge(core: &Core, map: &ClusterMap, chunk: FoundChunk) -> (Displaced, Option<CrowdedChunk>) {
     let FoundChunk {
         row: ReverseRow { position: ReversePosition { owner, chunk: id }, bucket, key },

@@ -53,6 +53,7 @@ impl ObjectStore {
         self.compare_some(group, from, Some(drives)).await
     }
 
+    #[ashlar_runtime::boxed]
     async fn compare_some(
         &self,
         group: GroupId,

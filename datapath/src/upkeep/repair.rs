@@ -98,11 +98,12 @@ impl ObjectStore {
 
     /// Processes rows of a page in order, for some seconds. All calls on this node together work on `at_once` large
     /// objects at a time. Rows that cannot be repaired now remain.
-    pub async fn repair(
-        &self,
+    #[ashlar_runtime::boxed]
+    pub async fn repair<'a>(
+        &'a self,
         group: GroupId,
         rows: Vec<(RepairReason, RepairRow)>,
-        at_once: AtOnce<'_>,
+        at_once: AtOnce<'a>,
     ) -> Repaired {
         let core = &self.0;
         let mut queue = Queue {

@@ -36,6 +36,7 @@ pub trait Sink: Send + Sync {
 }
 
 /// Sends all messages, and leaves those that were not acknowledged. A lane stops at its first failure.
+#[ashlar_runtime::boxed]
 pub async fn send_all(sink: &dyn Sink, clock: &dyn Clock, messages: &mut Vec<Message>) -> anyhow::Result<()> {
     let mut lanes = BTreeMap::<usize, Vec<Message>>::new();
     let mut positions = BTreeMap::new();

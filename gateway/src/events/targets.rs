@@ -106,6 +106,7 @@ impl Registered {
     }
 
     /// Also checks that the topic or stream exists. After a failure, connect again.
+    #[ashlar_runtime::boxed]
     pub async fn connect(&self, env: &Env) -> anyhow::Result<Arc<dyn Sink>> {
         let connecting = async {
             Ok(match self.info.kind {
@@ -122,6 +123,7 @@ impl Registered {
     }
 
     /// Connects, and sends the message if there is one.
+    #[ashlar_runtime::boxed]
     pub async fn test(&self, env: &Env, body: Option<Bytes>) -> anyhow::Result<()> {
         let sink = self.connect(env).await?;
         let Some(body) = body else { return Ok(()) };

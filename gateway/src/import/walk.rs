@@ -31,6 +31,7 @@ pub struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
+    #[ashlar_runtime::boxed]
     pub async fn new(gateway: &'a Gateway, plan: &Plan, position: Position) -> Result<Self, Failure> {
         let is_unused = matches!(
             (position.phase, plan.traits.listing),
@@ -48,6 +49,7 @@ impl<'a> Walk<'a> {
     }
 
     /// `None` after the batch that leads to the next phase.
+    #[ashlar_runtime::boxed]
     pub async fn next(&mut self) -> Result<Option<Batch>, Failure> {
         if self.position.phase != self.phase {
             return Ok(None);

@@ -29,6 +29,7 @@ pub enum PlanError {
 }
 
 /// Counts for about a second from a [`position`] on.
+#[ashlar_runtime::boxed]
 pub async fn plan(
     context: &Context,
     name: &BucketName,
@@ -103,6 +104,7 @@ pub async fn plan(
 }
 
 /// Applies the rules that an earlier build stored from now on.
+#[ashlar_runtime::boxed]
 pub async fn start(context: &Context, name: &BucketName) -> Result<(), PlanError> {
     let info = context.gateway.buckets.get(name).await?;
     let kept = kept(context, name).await?;

@@ -56,6 +56,7 @@ pub struct Checked {
 
 impl Context {
     /// One page of `ashlar check`.
+    #[ashlar_runtime::boxed]
     pub async fn check_drive(
         &self,
         drive: DriveId,

@@ -44,6 +44,7 @@ pub(super) async fn check_nodes(member: &Member) -> Result<wire::RewrapKeysReply
 }
 
 /// Rewraps for about a second from a [`position`] on.
+#[ashlar_runtime::boxed]
 pub async fn page(
     context: &Context,
     name: &BucketName,

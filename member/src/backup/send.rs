@@ -78,6 +78,7 @@ impl Sessions {
     }
 
     /// Dropping the future ends the session, because the piece that it was taking would be lost.
+    #[ashlar_runtime::boxed]
     pub async fn next(&self, env: &Env, id: String) -> Result<Reply, Status> {
         let ended = || Status::not_found("the backup session has ended on the node; run the command again");
         let mut session = self.lock().remove(&id).ok_or_else(ended)?;

@@ -13,6 +13,7 @@ pub fn is_removed(map: &ClusterMap, node: NodeId) -> bool {
 }
 
 /// Runs until the node stops or learns that it was removed, which it reports through `superseded`.
+#[ashlar_runtime::boxed]
 pub async fn stop_when_removed(
     mut map: watch::Receiver<Arc<ClusterMap>>,
     node: NodeId,

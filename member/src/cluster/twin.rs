@@ -37,6 +37,7 @@ impl Start {
     }
 
     /// Whether another machine answers as this node there.
+    #[ashlar_runtime::boxed]
     pub async fn has_twin_at(&self, address: &str, node: NodeId, env: &Env, peers: &Peers) -> bool {
         if address == self.address {
             return false;

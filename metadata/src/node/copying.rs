@@ -77,6 +77,7 @@ impl MetadataNode {
     }
 
     /// The next bytes of the export's file; `None` at its end.
+    #[ashlar_runtime::boxed]
     pub async fn read_export(&self, mut export: Export) -> io::Result<Option<(Vec<u8>, Export)>> {
         let reading = self.shared.query_pool.run(move || {
             let Some(piece) = export.pieces.next().transpose()? else { return Ok(None) };

@@ -55,6 +55,7 @@ impl MetadataNode {
 
     /// Takes up the number that group 0 gave this node, with the map that came with it: an empty replica of group 0
     /// waits for its leader.
+    #[ashlar_runtime::boxed]
     pub async fn join(&self, node: NodeId, map: ClusterMap) -> Result<(), StartError> {
         let taken = |taken: ashlar_rpc::IdentityTaken| StartError::AlreadyFormed(taken.cluster);
         self.shared.peers.identity().set(map.cluster, node).map_err(taken)?;

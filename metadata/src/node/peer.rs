@@ -104,6 +104,7 @@ impl MetadataNode {
 }
 
 /// The newest map that any node of `known` has. All are asked at once, and none is waited for longer than `limit`.
+#[ashlar_runtime::boxed]
 pub async fn newest_map(peers: &Peers, known: ClusterMap, me: NodeId, limit: Duration) -> ClusterMap {
     let question = Bytes::from(encode(&Question::Map { known: known.epoch }));
     let asked = known.nodes.iter().filter(|(id, _)| **id != me).map(|(id, node)| {

@@ -109,6 +109,7 @@ pub(super) fn homes(groups: &[GroupId], seen: &[Activity]) -> Vec<GroupId> {
 
 impl Standstill {
     /// Whether every key has stayed in its group, and none can be in a group that the caller did not read.
+    #[ashlar_runtime::boxed]
     pub async fn has_held(&self, deadline: Duration) -> Result<bool, MetadataError> {
         let now = self.router.activity(&self.groups, deadline).await?;
         let has_all_groups = self.router.map().group_count() as usize == self.groups.len();
