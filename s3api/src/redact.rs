@@ -1,4 +1,4 @@
-//! What may be repeated of a URL in a log or an error: an allow-list of query parameters.
+//! What may be repeated of a request in a log or an error: allow-lists of query parameters and headers.
 //!
 //! A presigned URL can carry any header as a parameter, a client's encryption key among them. So a value is shown only if
 //! its parameter is known to hold no secret.
@@ -47,6 +47,49 @@ const SHOWN: &[&str] = &[
     "x-id",
 ];
 
+/// Browsers and proxies add headers that the author of a request must not learn, such as the console's cookie.
+const SHOWN_HEADERS: &[&str] = &[
+    "accept-encoding",
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-length",
+    "content-md5",
+    "content-type",
+    "date",
+    "expect",
+    "host",
+    "if-match",
+    "if-none-match",
+    "range",
+    "transfer-encoding",
+    "x-amz-acl",
+    "x-amz-content-sha256",
+    "x-amz-copy-source",
+    "x-amz-date",
+    "x-amz-decoded-content-length",
+    "x-amz-sdk-checksum-algorithm",
+    "x-amz-storage-class",
+    "x-amz-tagging",
+    "x-amz-trailer",
+];
+const SHOWN_HEADER_PREFIXES: &[&str] = &["amz-sdk-", "x-amz-checksum-", "x-amz-meta-"];
+
+/// A line `name:value` of a text to sign, with a placeholder unless the header is known to hold no secret.
+pub(crate) fn header_line(line: &str) -> String {
+    let name = line.split_once(':').map_or("", |(name, _)| name);
+    if SHOWN_HEADERS.contains(&name) || SHOWN_HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        line.to_owned()
+    } else {
+        format!("{name}:{HIDDEN}")
+    }
+}
+
+pub(crate) fn query(query: &str) -> String {
+    query.split('&').map(parameter).collect::<Vec<_>>().join("&")
+}
+
 fn is_shown(name: &str) -> bool {
     SHOWN.contains(&name) || SUBRESOURCES.contains(&name)
 }
@@ -63,7 +106,7 @@ pub(crate) fn url(url: &str) -> String {
     let mut shown = without_credentials(address);
     if let Some(query) = query {
         shown.push('?');
-        shown.push_str(&query.split('&').map(parameter).collect::<Vec<_>>().join("&"));
+        shown.push_str(&self::query(query));
     }
     shown
 }

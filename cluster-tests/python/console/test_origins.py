@@ -4,6 +4,7 @@ import re
 import urllib.parse
 
 import pytest
+from botocore.config import Config
 
 from harness import ROOT
 from harness.s3 import error
@@ -50,6 +51,20 @@ def test_other_ports(cluster):
         assert error(s3.head_bucket, Bucket="forged") == "404"
         assert page.request.post(target, headers=token).ok
         assert page.request.get("login", headers={"x-forwarded-for": "192.0.2.1"}).status == 403
+
+
+def test_signature_errors_do_not_reveal_the_cookie(cluster):
+    s3, where = cluster.s3(config=Config(signature_version="s3v4")), {"Bucket": "curious", "Key": "page"}
+    s3.create_bucket(Bucket="curious")
+    s3.put_object(**where, Body="<p>", ContentType="text/html")
+    link = s3.generate_presigned_url("get_object", where)
+    with cluster.person() as ann:
+        (cookie,) = ann.page.context.cookies()
+        ann.page.goto(link)
+        forged = link.replace("SignedHeaders=host", "SignedHeaders=cookie%3Bhost")
+        answer = ann.page.evaluate("link => fetch(link).then(reply => reply.text())", forged)
+    assert cookie["value"] not in answer
+    assert "cookie:XXX" in answer
 
 
 @pytest.mark.release(part="console")

@@ -9,6 +9,7 @@
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
     headers::hoisted,
+    redact,
     target::{Query, host},
 };
 use http::{HeaderMap, HeaderName, Uri, header};
@@ -52,15 +53,22 @@ pub(super) fn digest_with(signed: &Signed<'_>, repeated: Repeated) -> S3Result<[
     Ok(hash.finalize().into())
 }
 
-/// The canonical request, for a sender whose own differs. `None`: it holds a key of customer-provided encryption.
+/// The canonical request, for a sender whose own differs. Values that may be secret are replaced.
 pub(super) fn text(signed: &Signed<'_>) -> Option<String> {
-    let mut text = Vec::new();
-    write(signed, Repeated::Sorted, |piece| text.extend_from_slice(piece)).ok()?;
-    let text = String::from_utf8(text).ok()?;
-    // As a header, or as a parameter of a presigned URL.
-    (!text.to_ascii_lowercase().contains("encryption-customer-key")).then_some(text)
+    let mut lines = Vec::new();
+    write(signed, Repeated::Sorted, |piece| {
+        lines.extend((piece != b"\n").then(|| String::from_utf8_lossy(piece).into_owned()));
+    })
+    .ok()?;
+    let [_method, _path, query, headers @ .., _empty, _names, _payload] = &mut lines[..] else { return None };
+    *query = redact::query(query);
+    for line in headers {
+        *line = redact::header_line(line);
+    }
+    Some(lines.join("\n"))
 }
 
+/// Passes each line and each line break to `out` separately.
 fn write(signed: &Signed<'_>, repeated: Repeated, mut out: impl FnMut(&[u8])) -> S3Result<()> {
     let mut line = |text: &[u8]| {
         out(text);

@@ -99,15 +99,23 @@ async fn refusals_are_those_of_s3() {
 #[tokio::test]
 async fn a_wrong_signature_is_answered_with_what_was_to_be_signed() {
     let client = Client::with_bucket().await;
-    for (header, is_told) in [("x-amz-meta-a", true), ("x-amz-server-side-encryption-customer-key", false)] {
+    for (header, shown) in [
+        ("x-amz-meta-a", "c2VjcmV0"),
+        ("x-amz-server-side-encryption-customer-key", "XXX"),
+        ("cookie", "XXX"),
+        ("x-forwarded-access-token", "XXX"),
+    ] {
         let (_, mut request) = client.get("/bucket/key?versionId=a%20b").header(header, "c2VjcmV0").request();
         *request.method_mut() = Method::DELETE;
         let reply = client.send(request).await;
         assert_eq!(reply.code(), "SignatureDoesNotMatch");
-        let text = reply.xml().child_text("CanonicalRequest").map(str::to_owned);
-        let begins = "DELETE\n/bucket/key\nversionId=a%20b\nhost:s3.test\n";
-        assert_eq!(text.is_some_and(|text| text.starts_with(begins)), is_told, "{reply:?}");
-        assert_eq!(reply.text().contains("c2VjcmV0"), is_told, "the key of an encryption is not repeated");
+        let text = reply.xml().child_text("CanonicalRequest").unwrap().to_owned();
+        assert!(text.starts_with("DELETE\n/bucket/key\nversionId=a%20b\n"), "{text}");
+        assert!(
+            text.contains("\nhost:s3.test\n") && text.contains(&format!("\n{header}:{shown}\n")),
+            "{text}"
+        );
+        assert_eq!(reply.text().contains("c2VjcmV0"), shown != "XXX", "{reply:?}");
     }
     let name = "X-Amz-Server-Side-Encryption-Customer-Key";
     let (_, mut request) = client.get(format!("/bucket/key?{name}=c2VjcmV0")).request();
