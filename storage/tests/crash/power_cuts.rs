@@ -15,8 +15,8 @@ pub(super) fn report(counts: Result<Counts, Failure>) -> Counts {
     counts
 }
 
-/// `.ci/release crashes` gives the torn drive sequences as long as those of the other drives.
-fn torn_limits() -> Limits {
+/// `.ci/release crashes` gives the aged and the torn drive sequences as long as those of the empty one.
+fn used_limits() -> Limits {
     let length = env::var("ASHLAR_CRASH_LENGTH").map_or(2, |length| length.parse().unwrap());
     Limits { sequence_len: length, ..Limits::default() }
 }
@@ -42,13 +42,15 @@ fn every_short_sequence_on_an_empty_drive_survives_every_crash() {
 
 #[test]
 fn every_short_sequence_on_an_aged_drive_survives_every_crash() {
-    let counts = report(exhaustive_from(Base::Aged, &Limits::default()));
-    assert!(counts.torn_tails > 0 && counts.from_checkpoint > 0 && counts.kills > 0, "{counts:?}");
+    let counts = report(exhaustive_from(Base::Aged, &used_limits()));
+    assert!(counts.from_checkpoint > 0 && counts.kills > 0, "{counts:?}");
+    // On this drive, a torn tail takes three operations.
+    assert!(counts.torn_tails > 0 || used_limits().sequence_len < 3, "{counts:?}");
 }
 
 #[test]
 fn every_short_sequence_after_a_crash_survives_the_next_one() {
-    report(exhaustive_from(Base::Torn, &torn_limits()));
+    report(exhaustive_from(Base::Torn, &used_limits()));
 }
 
 #[test]
