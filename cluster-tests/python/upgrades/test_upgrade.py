@@ -111,6 +111,9 @@ def test_next_does_not_name_a_node_that_restarts_with_the_new_build(ashlar, fold
     cluster.resume(ashlar, 0)
     cluster.settle()
     cluster.halt(1)
+    impatient = cluster.run("upgrade", "next", "--wait", "0s")
+    assert impatient.returncode == 1
+    assert "node 2 does not answer" in json.loads(impatient.stdout)["reason"]
     command = [ashlar, "upgrade", "next", "--wait", "2min", "--json", "--admin", cluster.admin_socket()]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as asking:
         progress = asking.stderr.readline()

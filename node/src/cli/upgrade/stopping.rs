@@ -45,37 +45,39 @@ pub(super) async fn check(
 }
 
 pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCode> {
-    let status = admin.ask(wire::StatusRequest {}).await?;
-    let clock = RealClock::new();
+    let (status, clock) = (admin.ask(wire::StatusRequest {}).await?, RealClock::new());
     let end = clock.monotonic() + wait;
-    let mut reported = None;
+    let mut reported = String::new();
     let levels = loop {
-        let levels = match admin.ask(wire::UpgradeStatusRequest {}).await {
+        let reason = match admin.ask(wire::UpgradeStatusRequest {}).await {
             Err(error) if is_older(&error) => {
                 let nodes = status.nodes.iter().map(unknown_build).collect();
                 break wire::UpgradeReply { nodes, ..Default::default() };
             }
-            levels => levels?,
+            Err(error) if is_refusal(&error) || clock.monotonic() >= end => return Err(error),
+            Err(error) => format!("{error:#}"),
+            Ok(levels) => {
+                // Its build is only the last known one: it may be restarting with the new build.
+                let silent = next_of(&levels.nodes, status.node).filter(|next| next.understands.is_none());
+                let Some(node) = silent.map(|next| next.node) else { break levels };
+                let reason = format!("node {node} does not answer, so its build is unknown");
+                if clock.monotonic() >= end {
+                    let reason = format!("{reason}: start or remove it, then run the command again");
+                    return conclude(admin, &Answer { node: Some(node), reason, ..Answer::default() });
+                }
+                reason
+            }
         };
-        // Its build is only the last known one: it may be restarting with the new build.
-        let silent = next_of(&levels.nodes, status.node).filter(|next| next.understands.is_none());
-        let Some(node) = silent.map(|next| next.node).filter(|_| clock.monotonic() < end) else {
-            break levels;
-        };
-        if reported.replace(node) != Some(node) {
-            eprintln!("waiting: node {node} does not answer, so its build is unknown");
+        if reason != reported {
+            eprintln!("waiting: {reason}");
+            reported = reason;
         }
         clock.sleep(INTERVAL).await;
     };
     let wait = end.saturating_sub(clock.monotonic());
     let Some(next) = next_of(&levels.nodes, status.node) else {
         let reason = when_all_are_alike(&levels);
-        if admin.json {
-            print_json(&Answer { may_stop: true, reason: reason.into(), ..Answer::default() })?;
-        } else {
-            println!("{reason}");
-        }
-        return Ok(ExitCode::SUCCESS);
+        return conclude(admin, &Answer { may_stop: true, reason: reason.into(), ..Answer::default() });
     };
     let answer = ask(admin, MayStopRequest { node: next.node, domain: None }, wait).await?;
     if admin.json {
@@ -91,6 +93,16 @@ pub(super) async fn next(admin: &Admin, wait: Duration) -> anyhow::Result<ExitCo
         );
     }
     Ok(exit(&answer))
+}
+
+/// Prints an answer that asks for no restart.
+fn conclude(admin: &Admin, answer: &Answer) -> anyhow::Result<ExitCode> {
+    if admin.json {
+        print_json(answer)?;
+    } else {
+        println!("{}", answer.reason);
+    }
+    Ok(exit(answer))
 }
 
 /// The next step when no node is left to upgrade, or none was upgraded yet.
