@@ -1,4 +1,4 @@
-//! What may be repeated of a request in a log or an error: allow-lists of query parameters and headers.
+//! Allow-lists of the query parameters and headers that a log or an error may repeat.
 //!
 //! A presigned URL can carry any header as a parameter, a client's encryption key among them. So a value is shown only if
 //! its parameter is known to hold no secret.
@@ -47,7 +47,7 @@ const SHOWN: &[&str] = &[
     "x-id",
 ];
 
-/// Browsers and proxies add headers that the author of a request must not learn, such as the console's cookie.
+/// Headers that hold no secret. Browsers and proxies add others, such as the console's cookie.
 const SHOWN_HEADERS: &[&str] = &[
     "accept-encoding",
     "cache-control",
