@@ -17,10 +17,15 @@ fn position_of(shard: ShardId) -> String {
     shard.encode().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn shard_at(position: &str) -> Option<ShardId> {
+fn shard_at(position: &str) -> Result<Option<ShardId>, Status> {
     let digits = position.as_bytes().chunks(2);
     let bytes = digits.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-    ShardId::decode(&bytes.collect::<Option<Vec<u8>>>()?)
+    match bytes.collect::<Option<Vec<u8>>>().and_then(|bytes| ShardId::decode(&bytes)) {
+        None if !position.is_empty() => {
+            Err(Status::invalid_argument("`after` is not the `next` of the previous page"))
+        }
+        shard => Ok(shard),
+    }
 }
 
 impl Admin {
@@ -30,13 +35,7 @@ impl Admin {
     ) -> Result<wire::VerifyDriveReply, Status> {
         let wire::VerifyDriveRequest { drive, after } = request;
         let running = self.running()?;
-        let from =
-            match after.as_str() {
-                "" => None,
-                position => Some(shard_at(position).ok_or_else(|| {
-                    Status::invalid_argument("`after` is not the `next` of the previous page")
-                })?),
-            };
+        let from = shard_at(&after)?;
         let drive = DriveId(drive);
         let limits = ScrubLimits { bytes_per_second: 0, bytes: VERIFIED_AT_ONCE };
         let verified = running.jobs.verify(drive, from, limits).await;
@@ -57,13 +56,7 @@ impl Admin {
         let wire::CheckDriveRequest { drive, after, delete_unnamed: unnamed, delete_before_restore } =
             request;
         let deleting = Deleting { unnamed, before_restore: delete_before_restore };
-        let from =
-            match after.as_str() {
-                "" => None,
-                position => Some(shard_at(position).ok_or_else(|| {
-                    Status::invalid_argument("`after` is not the `next` of the previous page")
-                })?),
-            };
+        let from = shard_at(&after)?;
         let checked = self.running()?.jobs.check_drive(DriveId(drive), from, deleting).await;
         let checked = checked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         let held = |standing: Standing| {
