@@ -169,20 +169,25 @@ impl Charge {
 
     /// The same bytes, which keep their part of the charge until the connection has sent them.
     pub fn reply(mut self, bytes: Bytes) -> Bytes {
-        struct Charged {
-            bytes: Bytes,
-            _charge: Charge,
-        }
-
-        impl AsRef<[u8]> for Charged {
-            fn as_ref(&self) -> &[u8] {
-                &self.bytes
-            }
-        }
         let Some(claims) = self.claims.as_mut().filter(|_| bytes.len() > SHORT_LEN_MAX) else { return bytes };
         claims.iter_mut().for_each(|claim| claim.shrink_to(bytes.len() as u64));
-        Bytes::from_owner(Charged { bytes, _charge: self })
+        holding(bytes, self)
     }
+}
+
+/// The same bytes, which release `memory` when their last copy is dropped.
+pub(crate) fn holding(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
+    struct Holding<T> {
+        bytes: Bytes,
+        _memory: T,
+    }
+
+    impl<T> AsRef<[u8]> for Holding<T> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    Bytes::from_owner(Holding { bytes, _memory: memory })
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub(crate) mod seats;
 pub(crate) use json::listened;
 pub use json::{Dialect, event_id, message, test_message};
 
+use ashlar_runtime::{ByteBudget, Reservation};
 use ashlar_types::{
     ObjectError, ReadStream,
     event::{EventRule, ObjectEvent},
@@ -77,5 +78,9 @@ pub trait EventService: fmt::Debug + Send + Sync + 'static {
 #[async_trait]
 pub trait Subscription: Send {
     /// The next events, in order for each bucket; none after a short wait. Fails if events were missed.
-    async fn next(&mut self) -> Result<Vec<ObjectEvent>, ObjectError>;
+    /// More than a few come only with a reservation from `memory`, for which it never waits.
+    async fn next(
+        &mut self,
+        memory: &ByteBudget,
+    ) -> Result<(Vec<ObjectEvent>, Option<Reservation>), ObjectError>;
 }

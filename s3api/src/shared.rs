@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) free_names: Mutex<BTreeSet<&'static str>>,
     pub(crate) unlimited: Unlimited,
     pub(crate) listeners: Seats,
+    /// For the events that listeners have not read yet.
+    pub(crate) listener_memory: ByteBudget,
     /// The server accepts no more connections.
     pub(crate) stopping: AtomicBool,
     this: Weak<Self>,
@@ -53,6 +55,7 @@ impl Shared {
         Arc::new_cyclic(|this| Self {
             documents: DocumentMemory::new(config.documents.clone(), Arc::clone(&env.clock)),
             lists: DocumentMemory::new(ByteBudget::new(config.documents.limit() / 2), Arc::clone(&env.clock)),
+            listener_memory: ByteBudget::new(config.documents.limit() / 2),
             backend,
             env,
             config,

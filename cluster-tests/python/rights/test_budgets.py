@@ -1,6 +1,8 @@
 """One tenant cannot take the memory, connections or metadata disk of the smallest node."""
 
 import concurrent.futures
+import itertools
+import json
 import select
 import socket
 
@@ -10,20 +12,21 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 
-from features.calls import http, md5
+from features.calls import http, md5, signed_get
 from features.transfers import put_many
 from harness.metrics import memory_mib
-from harness.s3 import error, policy
+from harness.s3 import ROOT_KEYS, error, policy
 from harness.wait import until
 from identity.providers import ROLE
 from rights.site import EVERYTHING, Site
 
 MEMORY_MIB = 256
+SMALLEST = f'memory_limit = "{MEMORY_MIB} MiB"\n'
 
 
 @pytest.fixture(scope="module")
 def site(ashlar):
-    with Site(ashlar, settings=f'memory_limit = "{MEMORY_MIB} MiB"\n') as running:
+    with Site(ashlar, settings=SMALLEST) as running:
         yield running
 
 
@@ -31,7 +34,7 @@ def site(ashlar):
 def stall(site, resources):
     """Sends the head of a request of one user, and reads nothing. Returns the socket."""
 
-    def send(keys, method, path, body=b"", **headers):
+    def send(keys, method, path, body=b"", site=site, **headers):
         request = AWSRequest(method, site.url() + path, {"Content-Length": str(len(body)), **headers}, body)
         S3SigV4Auth(Credentials(*keys), "s3", "us-east-1").add_auth(request)
         connection = resources.enter_context(socket.socket())
@@ -126,6 +129,21 @@ def test_listeners(site, stall):
     for listener in listeners[0]:
         listener.close()
     until("a free place", lambda: site.listen(users[0], bucket).status, equals=200)
+
+
+def test_unread_events(ashlar, stall):
+    """One commit makes 1,000 events of 3 kB."""
+    with Site(ashlar, settings=SMALLEST) as site:
+        bucket, keys = site.new_bucket(), [str(number).rjust(1000, "\\") for number in range(1000)]
+        for user in [site.user(EVERYTHING) for _ in range(4)] * 21:
+            assert b" 200 " in stall(user, "GET", f"/{bucket}?events=s3%3AObjectRemoved%3A%2A", site=site).recv(100)
+        reader = signed_get(f"{site.url()}/{bucket}?events=s3%3AObjectRemoved%3A%2A&ping=1", ROOT_KEYS)
+        for _ in range(2):
+            site.root.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in keys]})
+        records = (record for line in itertools.islice(reader, 2100) for record in json.loads(line)["Records"] or [])
+        assert [record["s3"]["object"]["key"] for record in itertools.islice(records, 2000)] == keys * 2
+        reader.close()
+        assert_others_are_served(site)
 
 
 def test_sessions_in_a_loop(site):

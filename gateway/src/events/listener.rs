@@ -10,6 +10,7 @@ use ashlar_catalog::{
     notify::{LISTENERS, NotifyCommand},
 };
 use ashlar_datapath::query_error;
+use ashlar_runtime::{ByteBudget, Reservation};
 use ashlar_s3api::events::Subscription;
 use ashlar_types::{BucketId, GroupId, ObjectError, event::ObjectEvent, service::BucketInfo};
 use async_trait::async_trait;
@@ -24,7 +25,11 @@ const LEASE_TRUSTED: Duration = Duration::from_secs(45);
 const POLL: Duration = Duration::from_millis(100);
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Of all groups together.
-const EVENTS_AT_ONCE: usize = 512;
+const EVENTS_AT_ONCE: usize = 128;
+/// So many are within the memory of a connection.
+const EVENTS_UNRESERVED: usize = 8;
+/// An event with the longest key and headers.
+const EVENT_BYTES: u64 = 16 << 10;
 const MISSED: ObjectError = ObjectError::Unavailable("a listener has fallen behind and missed events");
 
 pub(super) struct Listener {
@@ -120,7 +125,10 @@ impl Listener {
 
 #[async_trait]
 impl Subscription for Listener {
-    async fn next(&mut self) -> Result<Vec<ObjectEvent>, ObjectError> {
+    async fn next(
+        &mut self,
+        memory: &ByteBudget,
+    ) -> Result<(Vec<ObjectEvent>, Option<Reservation>), ObjectError> {
         let (member, renewed) = (Arc::clone(&self.gateway.member), self.renewed);
         if !self.has_more {
             member.env.clock.sleep(POLL).await;
@@ -136,7 +144,11 @@ impl Subscription for Listener {
                 return Err(MISSED);
             }
         }
-        let limit = u32::try_from(EVENTS_AT_ONCE / self.groups.len().max(1)).unwrap_or(u32::MAX).max(32);
+        let groups = self.groups.len().max(1);
+        let many = (EVENTS_AT_ONCE / groups).max(16);
+        let memory = memory.try_reserve((many * groups) as u64 * EVENT_BYTES).ok();
+        let limit = if memory.is_some() { many } else { EVENTS_UNRESERVED.div_ceil(groups) };
+        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
         let read = |(group, after): &(GroupId, u64)| {
             member.metadata.ask(
                 *group,
@@ -146,12 +158,15 @@ impl Subscription for Listener {
         };
         let reading: Vec<_> = self.groups.iter().map(read).collect();
         let pages = try_join_all(reading).await.map_err(query_error)?;
-        self.has_more = pages.iter().any(|page| page.events.len() == limit as usize);
+        // Later events wait, because a group with a full page may have earlier ones of the same key.
+        let end = pages.iter().filter_map(|page| Some(page.events.get(limit as usize - 1)?.time)).min();
+        self.has_more = end.is_some();
         let mut events = Vec::new();
-        for ((_, cursor), page) in self.groups.iter_mut().zip(pages) {
+        for ((_, cursor), mut page) in self.groups.iter_mut().zip(pages) {
             if page.removed > *cursor {
                 return Err(MISSED);
             }
+            while page.events.pop_if(|event| end.is_some_and(|end| event.time > end)).is_some() {}
             *cursor = page.events.last().map_or(*cursor, |event| event.number);
             events.extend(
                 page.events.into_iter().filter(|event| self.bucket.is_none_or(|id| id == event.bucket_id)),
@@ -159,6 +174,6 @@ impl Subscription for Listener {
         }
         // A key's events in its new group have later times than those in its old one.
         events.sort_by_key(|event| event.time);
-        Ok(events)
+        Ok((events, memory))
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     backend::Rejected,
     call::Call,
     connection::Connection,
+    document_memory::holding,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
     events::{Dialect, Subscription, listened, names, seats::Seat},
     policy::{Known, Policy},
@@ -111,8 +112,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
 impl Listener {
     /// `None` ends the response. A client then connects again, and learns the reason from that request's error.
     async fn lines(&mut self) -> Result<Option<Bytes>, ObjectError> {
-        let mut lines = Vec::new();
-        while lines.is_empty() {
+        loop {
             let now = self.shared.env.clock.monotonic();
             if now >= self.next_ping {
                 self.next_ping = now + self.ping;
@@ -127,7 +127,9 @@ impl Listener {
                     return Ok(None);
                 }
             }
-            for event in self.subscription.next().await? {
+            let (events, mut memory) = self.subscription.next(&self.shared.listener_memory).await?;
+            let mut lines = Vec::new();
+            for event in events {
                 let is_wanted = self.wanted.matches(event.name, &event.key);
                 if is_wanted && event.name == EventName::BucketCreated {
                     self.wait_for_bucket(&event.bucket).await;
@@ -136,8 +138,12 @@ impl Listener {
                     listened(&event, &self.shared.config.region, &mut lines);
                 }
             }
+            if !lines.is_empty() {
+                lines.shrink_to_fit();
+                memory.iter_mut().for_each(|memory| memory.shrink(lines.len() as u64));
+                return Ok(Some(holding(lines.into(), memory)));
+            }
         }
-        Ok(Some(lines.into()))
     }
 
     /// A bucket gets its name in the directory a moment after its group has created it.
