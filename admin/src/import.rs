@@ -17,7 +17,7 @@ use ashlar_gateway::{
     replication::Failure,
 };
 use ashlar_proto::admin as wire;
-use ashlar_s3api::replication::plain::encoded;
+use ashlar_s3api::{administration::Work, replication::plain::encoded};
 use ashlar_types::{BucketName, service::BucketInfo};
 use tonic::Status;
 
@@ -138,12 +138,20 @@ impl Admin {
         })
     }
 
+    async fn plan_import(&self, request: &wire::StartImportRequest) -> Result<Plan, Status> {
+        let (options, name) = options(request)?;
+        self.check_denies(Work::Write, &name).await?;
+        if options.deletes {
+            self.check_denies(Work::DeleteVersions, &name).await?;
+        }
+        self.gateway()?.plan_import(options, name, owner(request)).await.map_err(cannot)
+    }
+
     pub(crate) async fn begin_import(
         &self,
         request: wire::StartImportRequest,
     ) -> Result<wire::ImportState, Status> {
-        let (gateway, (options, name)) = (self.gateway()?, options(&request)?);
-        let plan = gateway.plan_import(options, name, owner(&request)).await.map_err(cannot)?;
+        let (gateway, plan) = (self.gateway()?, self.plan_import(&request).await?);
         let bucket = gateway.start_import(plan, owner(&request)).await.map_err(cannot)?;
         Ok(state(&bucket.name, self.import_of(&bucket).await?, Vec::new()))
     }
@@ -153,12 +161,11 @@ impl Admin {
         request: wire::PlanImportRequest,
     ) -> Result<wire::PlanImportReply, Status> {
         let (asked, mut import) = (request.import.unwrap_or_default(), Import::default());
-        let (gateway, (options, name)) = (self.gateway()?, options(&asked)?);
         if !request.after.is_empty() {
             (import.position, import.tally) = serde_json::from_str(&request.after)
                 .map_err(|_| Status::invalid_argument("`after` is not the `next` of a reply"))?;
         }
-        let plan = gateway.plan_import(options.clone(), name.clone(), owner(&asked)).await.map_err(cannot)?;
+        let (gateway, plan) = (self.gateway()?, self.plan_import(&asked).await?);
         let Progress { to, tally, mut exceptions, .. } =
             Box::pin(preview(gateway, &plan, import.position)).await.map_err(cannot)?;
         import.tally.add(&tally);
@@ -168,6 +175,7 @@ impl Admin {
         } else {
             serde_json::json!([to, import.tally]).to_string()
         };
+        let (options, name) = options(&asked)?;
         let state = state(&name, Import { options, position: to, ..import }, exceptions);
         Ok(wire::PlanImportReply { import: Some(wire::ImportState { by_checksum: 0, ..state }), next })
     }

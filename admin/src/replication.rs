@@ -11,7 +11,7 @@ use ashlar_catalog::{
 use ashlar_datapath::query_error;
 use ashlar_gateway::{remotes::Kind, replication::Failure};
 use ashlar_proto::admin as wire;
-use ashlar_s3api::{error::S3Error, replication::document};
+use ashlar_s3api::{administration::Work, error::S3Error, replication::document};
 use ashlar_types::{
     ObjectKey, Versioning,
     replication::{Author, Rules},
@@ -135,6 +135,10 @@ impl Admin {
     ) -> Result<wire::Updated, Status> {
         let (gateway, bucket, to) =
             (self.gateway()?, self.source(&request.bucket).await?, destination(&request.to)?);
+        self.check_denies(Work::Read, &bucket.name).await?;
+        if to.remote.is_none() {
+            self.check_denies(Work::Write, &to.bucket).await?;
+        }
         let rules = gateway.replication_rules(&bucket).await.map_err(failed)?.unwrap_or_default();
         let (is_known, mut author) = (rules.destinations().contains(&&to), rules.author.clone());
         if !author.user.is_empty() {

@@ -5,7 +5,7 @@
 
 use crate::{
     Admin, apply, buckets, cluster, domains, drives, explain, groups, jobs, key_use, limits, objects,
-    pages::Paged, plan, ranges, restripe, settings, status::status, upgrade,
+    pages::Paged, plan, ranges, refused, restripe, settings, status::status, upgrade,
 };
 use ashlar_gateway::policy_check;
 use ashlar_jobs::history;
@@ -14,6 +14,8 @@ use ashlar_proto::{
     admin::{self as wire, Call, Encoding, Method},
     admin_server::Dispatch,
 };
+use ashlar_s3api::administration::Work;
+use ashlar_types::{BucketName, ObjectError};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tonic::Status;
@@ -53,7 +55,7 @@ impl Admin {
         let scope = self.signer.as_ref().map(|signer| &signer.scope);
         if method.issues_keys && scope.is_some_and(|scope| scope.expires.is_some() && !scope.is_personal()) {
             return Err(Status::permission_denied(
-                "a session or an expiring service account cannot create keys, which would outlive it: use the \
+                "a session or an expiring service account cannot obtain keys, which would outlive it: use the \
                  user's own key or login",
             ));
         }
@@ -61,6 +63,20 @@ impl Admin {
             self.running()?.require(feature).map_err(ChangeError::from)?;
         }
         Ok(())
+    }
+
+    /// For a method that starts work on all objects of a bucket, which need not exist yet.
+    pub(crate) async fn check_denies(&self, work: Work, bucket: &BucketName) -> Result<(), Status> {
+        let Some(signer) = &self.signer else { return Ok(()) };
+        let settings = match self.running()?.gateway.buckets.documents(bucket).await {
+            Err(ObjectError::NoSuchBucket) => Default::default(),
+            found => found.map_err(|error| refused(bucket, &error))?,
+        };
+        let Some(action) = signer.denied(work, bucket, &settings) else { return Ok(()) };
+        Err(Status::permission_denied(format!(
+            "a policy denies {} {action} for some or all objects of {bucket}; change that policy, or run this as root",
+            signer.user
+        )))
     }
 
     fn answer<C: Handle>(&self, encoding: Encoding, request: &[u8]) -> Pending<'_, Vec<u8>> {

@@ -3,8 +3,10 @@
 //! Owns who may come in. Does not know what methods do: that is the node's. `-` can be no bucket, so no object is hidden.
 //! Answers hold secrets, and requests may. So both travel over TLS or do not leave the machine.
 
+mod denies;
 mod methods;
 
+pub use denies::Work;
 pub use methods::{Administration, Caller, Refusal, Signer};
 
 use crate::{
@@ -105,7 +107,13 @@ impl Shared {
         }
         let caller =
             self.admit_user(&identity, administration.is_root(&identity.user.id), method, connection)?;
-        let signer = Signer { user: identity.user.id.clone(), scope: identity.scope.clone() };
+        let mut denies = None;
+        if caller != Caller::Root {
+            let (policies, now) =
+                ([self.policies(&identity)?, self.limits(&identity)?].concat(), self.env.clock.wall());
+            denies = Some(Box::new(denies::Denies { identity: identity.clone(), policies, connection, now }));
+        }
+        let signer = Signer { user: identity.user.id.clone(), scope: identity.scope.clone(), denies };
         let mut charge = self.documents.charge(&identity.user.id);
         let document = self.admin_document(parts, payload, body, &mut charge).await?;
         let is_list = admin_action::find(method).is_some_and(|rule| rule.is_list);

@@ -255,6 +255,24 @@ impl Policy {
         })
     }
 
+    /// Whether a Deny may apply to a resource that begins with the question's.
+    pub(crate) fn may_deny_below(&self, question: &Question<'_>) -> bool {
+        let Question { resource, context, .. } = *question;
+        self.statements.iter().any(|statement| {
+            statement.effect == Effect::Deny
+                && statement.is_about_action(question) != Known::No
+                && statement.conditions.iter().all(|condition| condition.holds(context) != Known::No)
+                && match &statement.resources {
+                    Patterns::AnyOf(patterns) => {
+                        patterns.iter().any(|it| it.matches_some_below(resource, context))
+                    }
+                    Patterns::NoneOf(patterns) => {
+                        !patterns.iter().any(|it| it.matches_all_below(resource, context))
+                    }
+                }
+        })
+    }
+
     pub(crate) fn without_allows(mut self) -> Self {
         self.statements.retain(|statement| statement.effect == Effect::Deny);
         self
@@ -318,15 +336,18 @@ impl Statement {
     }
 
     fn is_about(&self, question: &Question<'_>) -> Known {
-        let Question { principal, action, resource, context } = question;
-        if self.principals.as_ref().is_some_and(|principals| !principals.include(*principal)) {
-            return Known::No;
-        }
-        let action = self.actions.include_action(action, *context);
+        let action = self.is_about_action(question);
         if action == Known::No {
             return Known::No;
         }
-        action.min(self.resources.include(resource, Case::Counts, *context))
+        action.min(self.resources.include(question.resource, Case::Counts, question.context))
+    }
+
+    fn is_about_action(&self, question: &Question<'_>) -> Known {
+        if self.principals.as_ref().is_some_and(|principals| !principals.include(question.principal)) {
+            return Known::No;
+        }
+        self.actions.include_action(question.action, question.context)
     }
 }
 

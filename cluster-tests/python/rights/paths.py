@@ -14,7 +14,8 @@ from collections.abc import Callable
 from features.calls import EXTRACT, http, post, send, tar
 from features.receiver import receiver
 from harness.s3 import ROOT_KEYS, policy
-from rights.site import TAGS, heard
+from harness.wait import until
+from rights.site import ADMIN, TAGS, heard
 
 CANARY = "confidential"
 PUT, GET, DELETE, DESTROY = "s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:DeleteObjectVersion"
@@ -39,7 +40,7 @@ OF_RULE = {
     "limits": "the source refuses such an object; s3api's tests of the wire format send one",
 }
 NO_USER = dict.fromkeys(("user", "tokens", "credentials"), "it acts for no user")
-BY_OPERATOR = NO_USER | {"bucket": "policies do not bind an administrator", "limits": OF_RULE["limits"]}
+BY_OPERATOR = {"limits": OF_RULE["limits"]}
 
 
 def path(action, covers="", **exempt):
@@ -226,10 +227,40 @@ def replication_source(cell):
     yield cell.site.root.get_object(Bucket=to, Key="key")["Body"].read()
 
 
+def replicated_by_operator(cell, source, to):
+    cell.site.attach(cell.user, ADMIN)
+    yield
+    if cell.site.call("ReplicateBucket", cell.keys, bucket=source, to=to).status == 200:
+        put_with()(cell.site.root, {"Bucket": source, "Key": "key"})
+        cell.site.sent(source)
+        cell.site.root.delete_bucket_replication(Bucket=source)
+
+
+@path(PUT, **BY_OPERATOR)
+def operators_replica(cell):
+    yield from replicated_by_operator(cell, cell.site.new_bucket(), cell.bucket)
+
+
+@path(GET, **BY_OPERATOR)
+def operators_source(cell):
+    yield from replicated_by_operator(cell, cell.bucket, to := cell.site.new_bucket())
+    yield cell.site.root.get_object(Bucket=to, Key="key")["Body"].read()
+
+
 def imported(cell):
     """Imports another bucket into the cell's. Returns that bucket, and the function that runs the import again."""
     source, remote = cell.site.new_bucket(), cell.site.remote()
-    return source, lambda *flags: cell.site.run("import", f"{remote}/{source}", "--to", cell.bucket, *flags)
+    cell.site.attach(cell.user, ADMIN)
+
+    def run(keys, **flags):
+        if cell.site.call("StartImport", keys, remote=remote, bucket=source, to=cell.bucket, **flags).status == 200:
+            until(
+                "the import",
+                lambda: cell.site.admin("ImportStatus", bucket=cell.bucket)["imports"][0],
+                accept=lambda state: state["state"] != "running",
+            )
+
+    return source, run
 
 
 @path(PUT, "import", **BY_OPERATOR)
@@ -237,14 +268,14 @@ def import_copy(cell):
     source, run = imported(cell)
     cell.site.root.put_object(Bucket=source, Key="key2", Body=b"new")
     yield
-    run()
+    run(cell.keys)
 
 
 @path(DESTROY, **BY_OPERATOR)
 def import_delete(cell):
     (source, run), root = imported(cell), cell.site.root
     cell.key["Key"], cell.version = "key2", root.put_object(Bucket=source, Key="key2")["VersionId"]
-    assert run().returncode == 0
+    run(ROOT_KEYS)
     root.delete_object(Bucket=source, Key="key2", VersionId=cell.version)
     yield
-    run("--delete")
+    run(cell.keys, delete=True)

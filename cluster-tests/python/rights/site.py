@@ -17,6 +17,7 @@ from identity.providers import AUDIENCE, ROLE
 from rights.issuer import running_issuer
 
 EVERYTHING = ("Allow", "s3:*", "*")
+ADMIN = ("Allow", "admin:*", "*")
 TAGS = [{"Key": "class", "Value": "secret"}]
 ON = {"Status": "Enabled"}
 
@@ -29,7 +30,8 @@ class Site(Cluster):
         self.issuer = self._resources.enter_context(running_issuer())
 
     def node_settings(self, _number):
-        return f'console_listen = "{self.console}"\nwebsite_listen = "{self.website}"\nwebsite.domain = "localhost"\n'
+        website = f'website_listen = "{self.website}"\nwebsite.domain = "localhost"\n'
+        return f'console_listen = "{self.console}"\ns3.customer_keys_over_http = true\n{website}'
 
     @functools.cached_property
     def root(self):
@@ -64,7 +66,7 @@ class Site(Cluster):
     def provider(self, **settings):
         oidc = {"issuer": self.issuer.url, "audiences": [AUDIENCE]}
         self.admin("PutProvider", provider={"name": (name := next(self.names)), "oidc": oidc, **settings})
-        self.map(name, "staff", EVERYTHING)
+        self.map(name, "staff", EVERYTHING, ("Allow", ["admin:StartImport", "admin:ReplicateBucket"], "*"))
         return name
 
     def map(self, provider, group, *statements):

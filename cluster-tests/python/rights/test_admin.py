@@ -10,10 +10,9 @@ from features.calls import send
 from features.receiver import receiver
 from harness import ROOT
 from harness.s3 import ROOT_KEYS, keys_of, policy
-from rights.site import EVERYTHING, Site
+from rights.site import ADMIN, EVERYTHING, Site
 
 METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").read_text(), re.MULTILINE))
-ADMIN = ("Allow", "admin:*", "*")
 ROOT_ONLY = {"ReceiveBackup", "ImportIdentities", "Apply"}
 SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount"}
 CHANGE_RIGHTS = {"SetUserPolicies", "AttachPolicy", "DetachPolicy", "SetUserState", "SetGroupMember", "SetGroupPolicy"}
@@ -38,14 +37,31 @@ def test_rights_of_all_methods(site):
     assert denied(site, site.user(ADMIN, ("Deny", "admin:SetUserPolicies", "*"))) == ROOT_ONLY | CHANGE_RIGHTS
 
 
-@pytest.mark.parametrize("method", ["AddAccessKey", "CreateUser", "AllowBucket", "CreateServiceAccount"])
+@pytest.mark.parametrize("method", ["AddAccessKey", "CreateUser", "AllowBucket", "CreateServiceAccount", "Token"])
 def test_expiring_credentials_create_no_keys(site, method):
     administrator, other = site.user(ADMIN), site.user()[0]
     fields = {"CreateUser": {"id": other}, "AllowBucket": {"user": other, "bucket": site.new_bucket(), "read": True}}
+    fields["Token"] = {}
     expiring = keys_of(site.admin("CreateServiceAccount", user=administrator[0], life_ms=3_600_000))
     callers = (site.session(administrator), site.session(ROOT_KEYS), expiring, administrator)
     statuses = [site.call(method, keys, **fields.get(method, {"user": other})).status for keys in callers]
     assert statuses == [403, 403, 403, 200]
+
+
+def test_a_session_gets_no_backup(site):
+    assert site.call("ReceiveBackup", site.session(ROOT_KEYS)).status == 403
+
+
+def test_a_deny_elsewhere_refuses_no_replication(site):
+    source, to = site.new_bucket(), site.new_bucket()
+    elsewhere = {"Condition": {"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}}
+    user = site.user(
+        ADMIN, ("Deny", "s3:*", f"{to}x/*"), ("Deny", "s3:Put*", f"{source}/*"), ("Deny", "s3:*", "*", elsewhere)
+    )
+    assert [site.call("ReplicateBucket", user, bucket=a, to=b).status for a, b in ((source, to), (to, source))] == [
+        200,
+        403,
+    ]
 
 
 def test_apply_passes_the_rules_of_its_steps(site):

@@ -9,7 +9,7 @@ import pytest
 import urllib3
 from botocore.config import Config
 
-from features.calls import EXTRACT, http, listed, tar
+from features.calls import CUSTOMER, EXTRACT, http, listed, tar
 from features.transfers import LOCK, add_remote, put_large, tags
 from harness.s3 import ROOT_KEYS, error, keys_of, policy
 from harness.stores import STORE_KEYS
@@ -37,6 +37,19 @@ def test_only_a_named_action_writes_to_a_read_only_replica(site):
     reasons = site.sent(source)
     assert "s3:PutObjectTagging" in reasons and "s3:PutObjectRetention" in reasons
     assert listed(site.root, to) == ["large"]
+
+
+def test_a_bucket_that_blocks_customer_keys_takes_no_such_replica(site):
+    for blocked, arrived in (("NONE", ["key"]), ("SSE-C", [])):
+        source, to, rule = (
+            site.new_bucket(),
+            site.new_bucket(),
+            {"BlockedEncryptionTypes": {"EncryptionType": [blocked]}},
+        )
+        site.root.put_bucket_encryption(Bucket=to, ServerSideEncryptionConfiguration={"Rules": [rule]})
+        site.replicate(site.user(EVERYTHING), source, to)
+        site.root.put_object(Bucket=source, Key="key", Body=b"data", **CUSTOMER)
+        assert (bool(site.sent(source)), listed(site.root, to)) == (not arrived, arrived)
 
 
 def test_a_round_trip_changes_no_tags_or_locks(site):

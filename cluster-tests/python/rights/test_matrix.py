@@ -83,7 +83,7 @@ def test_access_log(site, path):
     target = {"LoggingEnabled": {"TargetBucket": logs, "TargetPrefix": ""}}
     site.root.put_bucket_logging(Bucket=cell.bucket, BucketLoggingStatus=target)
     next(acting, None)
-    user = "(-|AmazonS3)" if "user" in PATHS[path].exempt else cell.user
+    user = "(-|AmazonS3)" if "user" in PATHS[path].exempt or path.startswith(("import", "operators")) else cell.user
     key = "-" if path in ("listen", "listed_metadata") else "key2?"
     until(
         "its line",

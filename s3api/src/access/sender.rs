@@ -41,7 +41,7 @@ impl Context for Sender<'_> {
 impl<'a> Sender<'a> {
     /// `None`: the key is about something else.
     #[allow(clippy::wildcard_enum_match_arm, reason = "all other keys are about buckets and objects")]
-    pub(super) fn value(self, key: &ConditionKey) -> Option<Values<'a>> {
+    pub(crate) fn value(self, key: &ConditionKey) -> Option<Values<'a>> {
         let Self { identity, client, security, now } = self;
         let user = (!identity.is_anonymous()).then_some(identity.user.id.as_str());
         Some(match key {

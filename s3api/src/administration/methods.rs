@@ -1,5 +1,6 @@
 //! What stands behind the door: the node's side, as this crate sees it.
 
+use super::denies::Denies;
 use crate::error::S3Error;
 use ashlar_types::identity::Scope;
 use async_trait::async_trait;
@@ -40,6 +41,8 @@ pub enum Caller {
 pub struct Signer {
     pub user: String,
     pub scope: Scope,
+    /// `None` for root without a policy of a session or service account.
+    pub(super) denies: Option<Box<Denies>>,
 }
 
 /// Why a method was not done.

@@ -129,6 +129,22 @@ impl Pattern {
         self.filled(context, |pieces| wildcard(pieces, text, case))
     }
 
+    /// Whether it may match a text that begins with `prefix`.
+    pub(super) fn matches_some_below(&self, prefix: &str, context: &dyn Context) -> bool {
+        let begins = |pieces: &[Piece]| {
+            let through_run =
+                pieces.iter().position(|piece| *piece == Piece::AnyRun).map_or(pieces.len(), |at| at + 1);
+            wildcard(&pieces[..through_run.min(prefix.chars().count())], prefix, Case::Counts)
+        };
+        self.filled(context, begins) != Known::No
+    }
+
+    /// Whether it certainly matches every text that begins with `prefix`.
+    pub(super) fn matches_all_below(&self, prefix: &str, context: &dyn Context) -> bool {
+        self.pieces.last() == Some(&Piece::AnyRun)
+            && self.matches(prefix, Case::Counts, context) == Known::Yes
+    }
+
     /// Whether it matches the key with this id, however the two spell it.
     pub(super) fn matches_key(&self, id: &str, case: Case, context: &dyn Context) -> Known {
         self.filled(context, |pieces| key_id::matches(pieces, id, case))
@@ -249,6 +265,22 @@ mod tests {
 
     fn matches(pattern: &str, text: &str) -> bool {
         Pattern::parse(pattern, Variables::Filled).unwrap().matches(text, Case::Counts, &Named) == Known::Yes
+    }
+
+    #[test]
+    fn texts_below_a_prefix() {
+        for (patterns, expected) in [
+            ("* r* red/* r?d/* *d/*", (true, true)),
+            ("red/a red/a* *.jpg r*x/* ${jwt:groups}/* ${jwt:email}", (true, false)),
+            ("red reds/* re/* blue/* ${aws:username}/*", (false, false)),
+        ] {
+            for text in patterns.split(' ') {
+                let pattern = Pattern::parse(text, Variables::Filled).unwrap();
+                let found =
+                    (pattern.matches_some_below("red/", &Named), pattern.matches_all_below("red/", &Named));
+                assert_eq!(found, expected, "{text}");
+            }
+        }
     }
 
     #[test]
