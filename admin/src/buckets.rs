@@ -179,8 +179,30 @@ async fn propose(running: &Running, info: &BucketInfo, command: PartitionCommand
 }
 
 impl Admin {
-    pub(crate) async fn list_buckets(&self) -> Result<wire::ListBucketsReply, Status> {
-        let buckets = list(self.running()?).await.map_err(Status::from)?;
+    pub(crate) async fn list_buckets(
+        &self,
+        page: &wire::ListBucketsRequest,
+    ) -> Result<wire::ListBucketsReply, Status> {
+        let running = self.running()?;
+        let Some(limit) = page.limit.filter(|_| running.has(Feature::BucketQueries)) else {
+            return Ok(wire::ListBucketsReply { buckets: list(running).await?, next: String::new() });
+        };
+        let mut buckets: Vec<wire::Bucket> = Vec::new();
+        while buckets.len() <= limit as usize {
+            // Keys of the tables have a length limit. Bucket names are shorter than this.
+            let after = buckets.last().map_or(page.after(), |last| &last.name);
+            let after = &after[..after.floor_char_boundary(1024)];
+            let more = running
+                .gateway
+                .buckets
+                .list_all("", after, limit as usize + 1)
+                .await
+                .map_err(ChangeError::from)?;
+            if more.is_empty() {
+                break;
+            }
+            buckets.extend(more.iter().map(to_wire));
+        }
         Ok(wire::ListBucketsReply { buckets, next: String::new() })
     }
 

@@ -6,7 +6,7 @@ use tonic::Status;
 pub(crate) trait Paged {
     type Reply;
 
-    /// Cuts the page that this request asks for out of the whole list.
+    /// Cuts the page that this request asks for out of the whole list, or out of a part with the page and a later entry.
     fn page(&self, whole: Self::Reply) -> Result<Self::Reply, Status>;
 }
 

@@ -140,7 +140,7 @@ handlers! { |admin, request|
     MaintenanceRequest => cluster::maintenance(admin, request).await,
     BackupMetadataRequest => admin.backup_metadata(request).await,
     ReceiveBackupRequest => admin.receive_backup(request).await,
-    ListBucketsRequest => request.page(admin.list_buckets().await?),
+    ListBucketsRequest => request.page(admin.list_buckets(&request).await?),
     CreateBucketRequest => buckets::create_bucket(admin, request).await,
     DeleteBucketRequest => admin.delete_bucket(request).await,
     BucketStatsRequest => buckets::bucket_stats(admin, request).await,

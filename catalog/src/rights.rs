@@ -301,6 +301,10 @@ pub enum RightsQuery {
     WasDeleted {
         id: String,
     },
+    /// The next access keys that have a state; none at the end.
+    KeyPage {
+        after: String,
+    },
 }
 
 impl RightsQuery {

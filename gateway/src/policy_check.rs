@@ -5,11 +5,7 @@
 //! position where the previous one ended, whatever was put or deleted meanwhile.
 
 use crate::gateway::Gateway;
-use ashlar_catalog::{
-    ask,
-    query::BucketPhase,
-    rights::{RightsAnswer, RightsQuery},
-};
+use ashlar_catalog::{ask, query::BucketPhase};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::policy_check::{Acls, Finding, Outcome, Policies, check, check_indirect};
@@ -97,29 +93,28 @@ pub async fn page(gateway: &Gateway, after: &str) -> Result<wire::CheckPoliciesR
 
 /// Accounts with the same policy are reported once.
 async fn of_service_accounts(gateway: &Gateway) -> Result<Vec<wire::PolicyFinding>, ChangeError> {
-    const NAMED: &str = "Naming a replication or listen action here gives it alone only if a policy of the user or the bucket names it too";
-    let RightsAnswer::Keys(keys) =
-        gateway.identities.ask(RightsQuery::Keys { service_accounts_of: None }).await?
-    else {
-        return Ok(Vec::new());
-    };
-    let mut by_text: BTreeMap<String, (String, usize)> = BTreeMap::new();
-    for (text, id) in keys.into_iter().filter_map(|(id, _, state)| Some((state.service?.policy?, id))) {
-        by_text.entry(text).or_insert((id, 0)).1 += 1;
+    // By the hash of a text: its first account, the number of accounts, and its findings.
+    let (mut by_text, mut after) = (BTreeMap::new(), Some(String::new()));
+    while let Some(keys) = gateway.identities.next_keys(None, &mut after).await? {
+        for (text, id) in keys.into_iter().filter_map(|(id, _, state)| Some((state.service?.policy?, id))) {
+            let hash = *blake3::hash(text.as_bytes()).as_bytes();
+            by_text.entry(hash).or_insert_with(|| (id, 0, of_service_account(&text))).1 += 1;
+        }
     }
-    let findings = by_text.iter().flat_map(|(text, (id, count))| {
+    let findings = by_text.into_values().flat_map(|(id, count, found)| {
         let policy = format!("of service account {id} ({count} with this text)");
-        let names =
-            ["\"s3:replicate", "\"s3:listen"].iter().any(|action| text.to_ascii_lowercase().contains(action));
-        let named = names.then(|| wire::PolicyFinding { reason: NAMED.into(), ..Default::default() });
-        let found = check_indirect(Policies::OfUser { user: PLACEHOLDER_USER, documents: &[text] });
-        found
-            .into_iter()
-            .map(to_wire)
-            .chain(named)
-            .map(move |found| wire::PolicyFinding { policy: policy.clone(), ..found })
+        found.into_iter().map(move |found| wire::PolicyFinding { policy: policy.clone(), ..found })
     });
     Ok(findings.collect())
+}
+
+fn of_service_account(text: &str) -> Vec<wire::PolicyFinding> {
+    const NAMED: &str = "Naming a replication or listen action here gives it alone only if a policy of the user or the bucket names it too";
+    let names =
+        ["\"s3:replicate", "\"s3:listen"].iter().any(|action| text.to_ascii_lowercase().contains(action));
+    let named = names.then(|| wire::PolicyFinding { reason: NAMED.into(), ..Default::default() });
+    let found = check_indirect(Policies::OfUser { user: PLACEHOLDER_USER, documents: &[text] });
+    found.into_iter().map(to_wire).chain(named).collect()
 }
 
 /// How many policies there are, of users and of buckets.

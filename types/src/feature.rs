@@ -139,6 +139,7 @@ features! {
     KeyGenerations = 6, "revoking the sessions of one key";
     /// Their last login, their directory entry, and whether they were deleted while disabled.
     ExternalUsers = 6, "binding LDAP users and deleting disabled external users";
+    KeyPages = 6, "reading access keys in pages";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

@@ -134,19 +134,28 @@ impl Admin {
         if let Some(user) = user.as_ref().filter(|_| identities.are_enabled()) {
             identities.user(user).await.map_err(ChangeError::from)?.ok_or(ChangeError::NO_SUCH_USER)?;
         }
-        let accounts = self.key_states(user).await?.into_iter().filter_map(|(access_key, user, state)| {
-            let ServiceAccount { description, policy, expires, .. } = state.service?;
-            let (document, expires_ms) = (policy.unwrap_or_default(), expires.map(|expires| expires.0));
-            Some(wire::ServiceAccount {
-                user,
-                access_key,
-                description,
-                document,
-                expires_ms,
-                disabled: state.disabled,
-            })
-        });
-        Ok(wire::ListServiceAccountsReply { accounts: accounts.collect(), next: String::new() })
+        let (mut accounts, mut after) = (Vec::new(), Some(request.after.unwrap_or_default()));
+        while request.limit.is_none_or(|limit| accounts.len() <= limit as usize)
+            && let Some(keys) =
+                identities.next_keys(user.clone(), &mut after).await.map_err(ChangeError::from)?
+        {
+            for (access_key, user, state) in keys {
+                let Some(ServiceAccount { description, policy, expires, .. }) = state.service else {
+                    continue;
+                };
+                let (document, expires_ms) = (policy.unwrap_or_default(), expires.map(|expires| expires.0));
+                let disabled = state.disabled;
+                accounts.push(wire::ServiceAccount {
+                    user,
+                    access_key,
+                    description,
+                    document,
+                    expires_ms,
+                    disabled,
+                });
+            }
+        }
+        Ok(wire::ListServiceAccountsReply { accounts, next: String::new() })
     }
 
     pub(crate) async fn remove_account(

@@ -1,9 +1,7 @@
 //! The state of users and keys, groups of users, MFA devices, and the owners of buckets.
 
 use crate::{Admin, bucket, refused, replication::Fate};
-use ashlar_catalog::rights::{
-    KeyState, MfaDevice, RightsAnswer, RightsChange, RightsQuery, Secret, UserState,
-};
+use ashlar_catalog::rights::{MfaDevice, RightsAnswer, RightsChange, RightsQuery, Secret, UserState};
 use ashlar_gateway::{identities::Identities, users::syntax};
 use ashlar_member::cluster::{
     credentials::{ROOT_USER, totp_seed},
@@ -11,7 +9,7 @@ use ashlar_member::cluster::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::replication::Author;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 impl Admin {
@@ -43,28 +41,26 @@ impl Admin {
         Ok(if let RightsAnswer::Users(users) = answer { users } else { Vec::new() })
     }
 
-    /// Key id, user and state of a user's service accounts, or of all keys that have a state.
-    pub(crate) async fn key_states(
-        &self,
-        service_accounts_of: Option<String>,
-    ) -> Result<Vec<(String, String, KeyState)>, ChangeError> {
-        let answer = self.identities()?.ask(RightsQuery::Keys { service_accounts_of }).await?;
-        Ok(if let RightsAnswer::Keys(keys) = answer { keys } else { Vec::new() })
-    }
-
     pub(crate) async fn users(&self) -> Result<wire::ListUsersReply, Status> {
         let rows = self.running()?.gateway.users().await?;
         let mut states: BTreeMap<_, _> = self.user_states().await?.into_iter().collect();
-        let keys: BTreeMap<_, _> =
-            self.key_states(None).await?.into_iter().map(|(id, _, state)| (id, state)).collect();
+        let (mut disabled, mut accounts, mut after) = (BTreeSet::new(), BTreeSet::new(), Some(String::new()));
+        while let Some(keys) =
+            self.identities()?.next_keys(None, &mut after).await.map_err(ChangeError::from)?
+        {
+            for (id, _, state) in keys {
+                disabled.extend(state.disabled.then(|| id.clone()));
+                accounts.extend(state.service.map(|_| id));
+            }
+        }
         let users = rows.into_iter().map(|row| {
             let state = states.remove(&row.user.id).unwrap_or_default();
-            let keys_that = |test: fn(&KeyState) -> bool| {
-                row.access_keys.iter().filter(|id| keys.get(*id).is_some_and(test)).cloned().collect()
+            let among = |keys: &BTreeSet<_>| {
+                row.access_keys.iter().filter(|id| keys.contains(*id)).cloned().collect()
             };
             wire::User {
-                disabled_keys: keys_that(|key| key.disabled),
-                service_accounts: keys_that(|key| key.service.is_some()),
+                disabled_keys: among(&disabled),
+                service_accounts: among(&accounts),
                 id: row.user.id,
                 display_name: row.user.display_name,
                 email: row.user.email,

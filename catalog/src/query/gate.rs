@@ -84,6 +84,7 @@ fn of_rights(query: &RightsQuery) -> Feature {
         | RightsQuery::BoundUser { .. }
         | RightsQuery::Bindings
         | RightsQuery::WasDeleted { .. } => Feature::ExternalUsers,
+        RightsQuery::KeyPage { .. } => Feature::KeyPages,
     }
 }
 

@@ -45,6 +45,13 @@ class Site(Cluster):
         assert answer.status == 200, answer.data
         return answer.json()
 
+    def paged(self, method, field, limit):
+        pages = [self.admin(method, limit=limit)]
+        while "next" in pages[-1]:
+            assert len(pages[-1][field]) == limit
+            pages.append(self.admin(method, limit=limit, after=pages[-1]["next"]))
+        return [entry for page in pages for entry in page[field]]
+
     def policy(self, *statements):
         self.admin("PutPolicy", name=(name := next(self.names)), document=policy(*statements))
         return name

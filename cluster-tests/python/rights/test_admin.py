@@ -72,11 +72,11 @@ def test_apply_passes_the_rules_of_its_steps(site):
 def test_lists_have_pages(site):
     for _ in range(5):
         site.user(EVERYTHING)
-    whole, pages = site.admin("ListUsers"), [site.admin("ListUsers", limit=2)]
-    while "next" in pages[-1]:
-        assert len(pages[-1]["users"]) == 2
-        pages.append(site.admin("ListUsers", limit=2, after=pages[-1]["next"]))
-    assert whole == {"users": [user for page in pages for user in page["users"]]}
+        site.admin("CreateServiceAccount")
+        site.new_bucket()
+    for method, field in {"ListUsers": "users", "ListBuckets": "buckets", "ListServiceAccounts": "accounts"}.items():
+        assert site.admin(method) == {field: site.paged(method, field, 2)}
+        assert site.admin(method, limit=1, after="~" * 70_000) == {field: []}
     for method in {method for method in METHODS if method.startswith("List")} - {"ListRemoteBuckets"}:
         assert [site.call(method, limit=limit).status for limit in (0, 1, None)] == [400, 200, 200], method
 

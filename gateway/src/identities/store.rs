@@ -6,7 +6,8 @@ use ashlar_catalog::{
     Ask, ask,
     command::SystemCommand,
     rights::{
-        KeyRights, PolicyNames, Provider, RightsAnswer, RightsChange, RightsQuery, RightsRefusal, UserRights,
+        KeyRights, KeyState, PolicyNames, Provider, RightsAnswer, RightsChange, RightsQuery, RightsRefusal,
+        UserRights,
     },
 };
 use ashlar_datapath::query_error;
@@ -108,6 +109,26 @@ impl Identities {
     ) -> Result<Option<UserRights>, ObjectError> {
         let answer = self.read(RightsQuery::User { id: id.to_owned(), login: login.cloned() }, read).await?;
         Ok(if let RightsAnswer::User(user) = answer { Some(*user) } else { None })
+    }
+
+    /// Id, user and state of the next keys that have a state, or of one user's service accounts. Advances `after`;
+    /// `None` is the end.
+    pub async fn next_keys(
+        &self,
+        service_accounts_of: Option<String>,
+        after: &mut Option<String>,
+    ) -> Result<Option<Vec<(String, String, KeyState)>>, ObjectError> {
+        let Some(from) = after.take() else { return Ok(None) };
+        let is_paged = service_accounts_of.is_none() && self.member.has(Feature::KeyPages);
+        let query = if is_paged {
+            RightsQuery::KeyPage { after: from.clone() }
+        } else {
+            RightsQuery::Keys { service_accounts_of }
+        };
+        let RightsAnswer::Keys(mut keys) = self.ask(query).await? else { return Ok(None) };
+        keys.retain(|(id, ..)| *id > from);
+        *after = keys.last().filter(|_| is_paged).map(|(id, ..)| id.clone());
+        Ok(Some(keys))
     }
 
     /// The answer to `Groups` or `Mappings`.

@@ -14,7 +14,7 @@ use crate::{
         record::{AccessKeyRecord, DeletedUserRecord, UserRecord},
     },
 };
-use ashlar_kv::Table::Identities;
+use ashlar_kv::{KeyRange, Table::Identities};
 use ashlar_types::{
     Timestamp,
     identity::{EVERYONE, Login, built_in_policy},
@@ -22,6 +22,8 @@ use ashlar_types::{
 };
 use std::ops::ControlFlow;
 
+/// About 1 MiB with the longest policies.
+const KEY_PAGE_LEN: usize = 256;
 const MISSING: StateError = StateError::MissingRow { table: Identities };
 
 impl Reader<'_> {
@@ -42,9 +44,13 @@ impl Reader<'_> {
                     .identities(tables::USERS, |id, user: UserRecord| Ok((id.to_owned(), user.state()?)))?;
                 RightsAnswer::Users(users.into_iter().collect::<Result<_, StateError>>()?)
             }
-            RightsQuery::Keys { service_accounts_of } => {
-                RightsAnswer::Keys(self.key_states(service_accounts_of.as_deref())?)
+            RightsQuery::Keys { service_accounts_of: Some(user) } => {
+                RightsAnswer::Keys(self.service_accounts(user)?)
             }
+            RightsQuery::Keys { service_accounts_of: None } => {
+                RightsAnswer::Keys(self.key_states("", usize::MAX)?)
+            }
+            RightsQuery::KeyPage { after } => RightsAnswer::Keys(self.key_states(after, KEY_PAGE_LEN)?),
             RightsQuery::Groups => RightsAnswer::Groups(
                 self.identities(tables::USER_GROUPS, |name, names| (name.to_owned(), names))?,
             ),
@@ -124,22 +130,27 @@ impl Reader<'_> {
         Ok(Some(UserRights { user: record.user, state, policies, login_ended }))
     }
 
-    fn key_states(&self, user: Option<&str>) -> Result<Vec<(String, String, KeyState)>, StateError> {
+    fn key_states(&self, after: &str, limit: usize) -> Result<Vec<(String, String, KeyState)>, StateError> {
+        let (mut keys, mut range) = (Vec::new(), KeyRange::prefix(tables::ACCESS_KEYS));
+        range.from.extend(after.bytes().take(NAME_LEN_MAX));
+        for_each(self.kv, Identities, &range, |row, value| {
+            let id = tables::parse_identity(row).ok_or(StateError::Key { table: Identities })?;
+            let key: AccessKeyRecord = decode(Identities, value)?;
+            if id > after && key.kept.has(super::STATE) {
+                keys.push((id.to_owned(), key.user, state(&key.kept)?));
+            }
+            Ok(if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        Ok(keys)
+    }
+
+    fn service_accounts(&self, user: &str) -> Result<Vec<(String, String, KeyState)>, StateError> {
         let mut keys = Vec::new();
-        match user {
-            None => {
-                keys =
-                    self.identities(tables::ACCESS_KEYS, |id, key: AccessKeyRecord| (id.to_owned(), key))?
-            }
-            Some(user) => {
-                for (id, _) in self.below::<Option<Timestamp>>(tables::SERVICE_ACCOUNTS, user)? {
-                    let key = self.named(tables::ACCESS_KEYS, &id)?.ok_or(MISSING)?;
-                    keys.push((id, key));
-                }
-            }
+        for (id, _) in self.below::<Option<Timestamp>>(tables::SERVICE_ACCOUNTS, user)? {
+            let key: AccessKeyRecord = self.named(tables::ACCESS_KEYS, &id)?.ok_or(MISSING)?;
+            keys.push((id, key.user, state(&key.kept)?));
         }
-        let keys = keys.into_iter().filter(|(_, key)| key.kept.has(super::STATE));
-        keys.map(|(id, key)| Ok((id, key.user, state(&key.kept)?))).collect()
+        Ok(keys)
     }
 
     fn policy(&self, name: &str) -> Result<Option<PolicyDocument>, StateError> {
