@@ -103,7 +103,7 @@ impl Stores {
     }
 
     /// All rows of the store of a directory.
-    pub(crate) fn rows(&self, disk: &SimDisk, path: &Path) -> Option<Rows> {
+    pub fn rows(&self, disk: &SimDisk, path: &Path) -> Option<Rows> {
         let number = self.number(disk, path).ok()?;
         let store = lock(&self.0.stores).get(&number)?.clone();
         let mut rows = Rows::new();

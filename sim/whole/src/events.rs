@@ -3,7 +3,7 @@
 //! The bucket keeps all versions, so its final listing is the truth: each webhook must have received exactly the events of
 //! those versions, and first received those of each key in their order. One webhook is down for a long time.
 
-mod receiver;
+pub(crate) mod receiver;
 
 use crate::{
     Report, Settings,
@@ -69,7 +69,7 @@ fn steps(
         return Err("the cluster does not form".into());
     }
     let targets = [&steady, &late].map(|receiver| (receiver.name, receiver.url.clone()));
-    let bucket = on_a_node(cluster, trials, move |node| configure(node, targets.clone()))?;
+    let bucket = on_a_node(cluster, trials, move |node| configure(node, BUCKETS[1], targets.to_vec()))?;
     let write_through_faults = |cluster: &mut Cluster, trials: &mut Trials| {
         *lock(&writers.bucket) = Some(Arc::clone(&bucket));
         trials.round(cluster)?;
@@ -101,7 +101,11 @@ fn steps(
     steady.check(&truth).and(late.check(&truth))
 }
 
-async fn configure(node: Arc<Running>, targets: [(&str, String); 2]) -> Result<Arc<BucketInfo>, Failure> {
+pub(crate) async fn configure(
+    node: Arc<Running>,
+    bucket: &str,
+    targets: Vec<(&str, String)>,
+) -> Result<Arc<BucketInfo>, Failure> {
     let mut rules = Vec::new();
     for (name, address) in targets {
         let target = ashlar_proto::admin::Target {
@@ -111,11 +115,12 @@ async fn configure(node: Arc<Running>, targets: [(&str, String); 2]) -> Result<A
             ..Default::default()
         };
         let ashlar_catalog::notify::Target { name, config, secret } = to_stored(target, String::new())?;
-        let events = [EventName::Put, EventName::DeleteMarker].into_iter().collect();
+        let events =
+            [EventName::Put, EventName::CompleteUpload, EventName::DeleteMarker].into_iter().collect();
         rules.push(EventRule { target: name.clone(), events, ..EventRule::default() });
         node.system(SystemCommand::PutTarget { name, config, secret, replace: false }).await?;
     }
-    let bucket = node.gateway.buckets.get_fresh(&BucketName::parse(BUCKETS[1])?).await?;
+    let bucket = node.gateway.buckets.get_fresh(&BucketName::parse(bucket)?).await?;
     node.gateway
         .notify(bucket.group, NotifyCommand::SetRules { bucket: bucket.id, rules, document: None })
         .await?;

@@ -14,6 +14,7 @@ pub mod clients;
 pub mod cluster;
 pub mod content;
 pub mod events;
+pub mod features;
 pub mod losses;
 pub mod machine;
 pub mod mounts;

@@ -354,7 +354,7 @@ impl Machine {
         Ok(())
     }
 
-    fn config(&self) -> Config {
+    pub(crate) fn config(&self) -> Config {
         let drives = self.state().configured.clone().into_iter();
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         Config {
@@ -371,7 +371,7 @@ impl Machine {
             website: None,
             console: None,
             labels: self.shared.settings.labels(self.index),
-            key_file: None,
+            key_file: self.shared.key_file.as_ref().map(|file| file.path().to_owned()),
             vault: Default::default(),
             memory_limit: MEMORY,
             // So few open files that drives close and reopen segments.

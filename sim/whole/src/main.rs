@@ -1,5 +1,6 @@
 //! ```text
 //! ashlar-sim-whole SEED --operator [--case NAME] [--quiet] [--log]       one seed with an operator
+//! ashlar-sim-whole SEED --swarm [--quiet] [--log]                        the same with random features; also for `soak`
 //! ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]               events, with a target down for so long
 //! ashlar-sim-whole SEED --sites [--quiet] [--log]                        two clusters: replication and import
 //! ashlar-sim-whole SEED --slices NAME [--quiet] [--log]                  a fixed case about moving slices
@@ -64,7 +65,9 @@ fn main() -> ExitCode {
              ashlar-sim-whole SEED --sites [--quiet] [--log]\n\
              ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--growth] [--nodes N] [--jobs J] [--ledger FILE]\n\
              Each also takes --ranges.\n\
-             ashlar-sim-whole SEED --slices NAME [--quiet] [--log]"
+             ashlar-sim-whole SEED --slices NAME [--quiet] [--log]\n\
+             ashlar-sim-whole SEED --swarm [--quiet] [--log]\n\
+             ashlar-sim-whole soak FIRST LAST --swarm [--nodes N] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
     })
@@ -95,6 +98,7 @@ fn one(args: &Args) -> Option<ExitCode> {
         None if args.has("--slices") => {
             slices::run(seed, slices::CASES.iter().find(|case| Some(case.name) == args.of("--slices"))?, echo)
         }
+        None if args.has("--swarm") => operations::run(seed, &Plan::swarm(seed), echo),
         None if args.has("--sites") => sites::run(seed, ranges, echo),
         None if args.has("--operator") && is_growing => operate(Plan::growing(seed)),
         None if args.has("--operator") => operate(Plan::random(seed)),
@@ -117,15 +121,24 @@ fn many(args: &Args) -> Option<ExitCode> {
     let kind = if args.has("--operator") { "--operator".to_owned() } else { args.rounds(2).to_string() };
     let words: Vec<&str> = [kind.as_str()]
         .into_iter()
-        .chain(["--growth", "--ranges"].into_iter().filter(|flag| args.has(flag)))
+        .chain(["--growth", "--ranges", "--swarm"].into_iter().filter(|flag| args.has(flag)))
         .collect();
     let sums = soak(&program, seeds, &words, jobs, ledger.as_ref()).ok()?;
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));
-    Some(if sums.seeds > 0 && sums.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let missed = if args.has("--swarm") { sums.missed_pairs() } else { Vec::new() };
+    if !missed.is_empty() {
+        println!("these pairs of features never met: {}", missed.join(", "));
+    }
+    Some(if sums.seeds > 0 && sums.bad.is_empty() && missed.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 fn founders(args: &Args, seed: u64) -> usize {
     match (args.has("--operator"), args.has("--growth")) {
+        _ if args.has("--swarm") => Plan::swarm(seed).founders(),
         (true, true) => Plan::growing(seed).founders(),
         (true, false) => Plan::random(seed).founders(),
         (false, true) => Settings::growing(seed, ROUNDS).founders,

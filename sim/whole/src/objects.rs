@@ -3,12 +3,23 @@
 use crate::buckets::OWNER;
 use ashlar_admin::running::Running;
 use ashlar_types::{
-    BodyFrame, ObjectError, ObjectKey, ObjectMetadata, ReadCondition, ReadStream, WriteCondition,
+    BodyFrame, ObjectError, ObjectKey, ObjectMetadata, OpenWith, ReadCondition, ReadStream, VersionId,
+    WriteCondition,
     service::{BucketInfo, GetObject, Payload, PutObject, Selection},
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
+
+pub(crate) fn payload(bytes: Bytes) -> Payload {
+    let len = Some(bytes.len() as u64);
+    Payload {
+        body: Box::pin(stream::iter([Ok(BodyFrame::Data(bytes))])),
+        len,
+        content_md5: None,
+        checksum: None,
+    }
+}
 
 pub(crate) async fn put(
     running: &Running,
@@ -16,15 +27,13 @@ pub(crate) async fn put(
     key: ObjectKey,
     bytes: Bytes,
 ) -> Result<(), ObjectError> {
-    let len = bytes.len();
-    let body = Box::pin(stream::iter([Ok(BodyFrame::Data(bytes))]));
     let put = PutObject {
         bucket: Arc::clone(bucket),
         key,
         metadata: ObjectMetadata { owner: OWNER.to_owned(), ..ObjectMetadata::default() },
         condition: WriteCondition::default(),
         append_at: None,
-        payload: Payload { body, len: Some(len as u64), content_md5: None, checksum: None },
+        payload: payload(bytes),
         seal: Default::default(),
     };
     running.store.put_object(put).await.map(drop)
@@ -43,14 +52,23 @@ pub(crate) async fn open(
     bucket: &Arc<BucketInfo>,
     key: ObjectKey,
 ) -> Result<ReadStream, ObjectError> {
+    open_version(running, bucket, key, None).await
+}
+
+pub(crate) async fn open_version(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    key: ObjectKey,
+    version: Option<VersionId>,
+) -> Result<ReadStream, ObjectError> {
     let get = GetObject {
         bucket: Arc::clone(bucket),
         key,
-        version: None,
+        version,
         selection: Selection::Whole,
         condition: ReadCondition::default(),
         head: false,
-        key_of_bytes: Default::default(),
+        key_of_bytes: OpenWith::Request(None),
     };
     Ok(running.store.get_object(get).await?.body.expect("no head was asked for"))
 }

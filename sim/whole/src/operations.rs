@@ -7,12 +7,14 @@
 mod commands;
 mod disasters;
 mod groups;
+mod margin;
 mod objects;
 mod plan;
 mod profiles;
 mod racks;
 mod rest;
 mod space;
+mod swarm;
 mod truth;
 mod world;
 
@@ -38,11 +40,13 @@ pub fn run(seed: u64, plan: &Plan, echo: Echo) -> Report {
     }
     report.simulated_seconds = world.cluster.millis() as f64 / 1000.0;
     report.calls = world.objects.written;
+    report.features.clone_from(&world.swarm.used);
     report.trace = shared.trace.hash();
     report
 }
 
 fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Failed> {
+    world.note(format_args!("{} {:?}: {:?}", report.shape, plan.settings.swarm, plan.steps));
     world.form()?;
     for step in plan.steps.iter().chain([&Step::Rest]) {
         world.write()?;
@@ -82,6 +86,15 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::GroupsOpen => world.until_groups_open().map(|()| true)?,
             Step::LoseNewVoter => world.lose_new_voter()?,
             Step::NewBucket => world.new_bucket()?,
+            Step::Split(ranges) => world.split(ranges)?,
+            Step::Moved => world.until_moved()?,
+            Step::RotateKeys => world.rotate_keys()?,
+            Step::Purge => world.purge()?,
+            Step::Crash(all) => world.crash(all)?,
+            Step::CutOff(seconds) => world.cut_off(seconds)?,
+            Step::CheckedOutage(seconds) => world.checked_outage(&[world.focus], seconds)?,
+            Step::GroupOutage => world.group_outage()?,
+            Step::RecoverStale => world.recover_stale()?,
             Step::SlowDrive => world.write_past_slow_drive()?,
         };
         if was_possible {

@@ -3,6 +3,7 @@
 use crate::{
     books::{Books, Verdict},
     cluster::Cluster,
+    features::Features,
     machine::shared::{Settings, Shared, WHOLE},
     trials::Trials,
 };
@@ -20,6 +21,8 @@ pub struct Report {
     pub shape: String,
     pub simulated_seconds: f64,
     pub trials: BTreeMap<String, u64>,
+    /// Of the swarm: the features that did something.
+    pub features: Features,
     pub calls: usize,
     pub done: u64,
     pub histories: usize,

@@ -1,6 +1,6 @@
 //! Many seeds, each in a process of its own, and what came of them together.
 
-use crate::Report;
+use crate::{Report, features};
 use ashlar_runtime::sync::{lock, unpoisoned};
 use serde::Serialize;
 use std::{
@@ -21,6 +21,8 @@ pub struct Sums {
     pub histories: u64,
     pub undecided: u64,
     pub trials: BTreeMap<String, u64>,
+    /// Of the swarm: the seeds in which each pair of features met.
+    pub pairs: BTreeMap<String, u64>,
     /// Simulated seconds from the end of trouble until all was whole.
     pub whole_after_most: f64,
     /// What was wrong, by seed.
@@ -74,7 +76,13 @@ pub fn run(program: &Path, seed: u64, args: &[&str]) -> Result<Report, String> {
 }
 
 impl Sums {
+    pub fn missed_pairs(&self) -> Vec<String> {
+        let all = features::ALL.iter().copied().collect();
+        features::pairs(&all).filter(|pair| !self.pairs.contains_key(pair)).collect()
+    }
+
     fn add(&mut self, seed: u64, report: Report) {
+        features::pairs(&report.features).for_each(|pair| *self.pairs.entry(pair).or_default() += 1);
         self.seeds += 1;
         self.simulated_hours += report.simulated_seconds / 3600.0;
         self.calls += report.calls as u64;

@@ -13,9 +13,9 @@ use turmoil::net::{TcpListener, TcpStream};
 
 const PORT: u16 = 80;
 
-pub(super) struct Receiver {
-    pub(super) name: &'static str,
-    pub(super) url: String,
+pub(crate) struct Receiver {
+    pub(crate) name: &'static str,
+    pub(crate) url: String,
     state: Arc<Mutex<State>>,
 }
 
@@ -29,22 +29,22 @@ struct State {
 }
 
 impl Receiver {
-    pub(super) fn start(cluster: &mut Cluster, name: &'static str) -> Self {
+    pub(crate) fn start(cluster: &mut Cluster, name: &'static str) -> Self {
         let state = Arc::new(Mutex::new(State::default()));
         let shared = Arc::clone(&state);
         let address = cluster.add_host(name, move || listen(Arc::clone(&shared)));
         Self { name, url: format!("http://{address}:{PORT}/"), state }
     }
 
-    pub(super) fn set_down(&self, is_down: bool) {
+    pub(crate) fn set_down(&self, is_down: bool) {
         lock(&self.state).is_down = is_down;
     }
 
-    pub(super) fn received(&self) -> Versions {
+    pub(crate) fn received(&self) -> Versions {
         lock(&self.state).received.clone()
     }
 
-    pub(super) fn check(&self, truth: &Versions) -> Result<(), Failure> {
+    pub(crate) fn check(&self, truth: &Versions) -> Result<(), Failure> {
         let received = self.received();
         match truth.keys().chain(received.keys()).find(|key| truth.get(*key) != received.get(*key)) {
             None => Ok(()),
@@ -99,7 +99,7 @@ impl State {
         let event: serde_json::Value = serde_json::from_slice(body).ok()?;
         let field = |name| event["Records"][0]["s3"]["object"][name].as_str().map(str::to_owned);
         if self.ids.insert(id.to_owned()) {
-            self.received.entry(field("key")?).or_default().push(field("versionId")?);
+            self.received.entry(field("key")?).or_default().push(field("versionId").unwrap_or_default());
         }
         (!self.requests.is_multiple_of(37)).then_some(200)
     }

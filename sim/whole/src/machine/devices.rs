@@ -5,7 +5,8 @@ use ashlar_runtime::{
     Disk, OpenMode, SimDisk,
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
 };
-use ashlar_sim::world::disk::HostDisk;
+use ashlar_sim::{check::replicas::Rows, world::disk::HostDisk};
+use ashlar_types::GroupId;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -61,6 +62,11 @@ impl Machine {
         if let Some(life) = &state.life {
             life.mounts.unmount(path);
         }
+    }
+
+    /// All rows of its replica of a group, which must be open.
+    pub fn rows(&self, group: GroupId) -> Option<Rows> {
+        self.stores.rows(&self.state().data, &Path::new(DATA).join(format!("metadata/group-{group}/kv")))
     }
 
     /// While the machine is down: its data directory is new, with only the files that the manual says to put back.

@@ -2,6 +2,7 @@
 
 use crate::{
     clients::Clients,
+    features::{Feature, Features},
     machine::{CAPACITY, operator::Operator},
     site::Site,
     writers::Writers,
@@ -13,6 +14,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
+use tempfile::NamedTempFile;
 
 pub const BACKUPS: &str = "/backups";
 
@@ -44,6 +46,8 @@ pub struct Settings {
     pub rounds: usize,
     /// A cluster that is not whole so long after a time of trouble never will be.
     pub whole_within: Duration,
+    /// The features that are switched on, in a run of the swarm.
+    pub swarm: Option<Features>,
 }
 
 impl Settings {
@@ -66,6 +70,7 @@ impl Settings {
             write_epoch: Duration::from_millis(200),
             rounds,
             whole_within: WHOLE,
+            swarm: None,
         }
     }
 
@@ -89,6 +94,10 @@ impl Settings {
         Self { moves_ranges, groups: if moves_ranges { 3 } else { self.groups }, ..self }
     }
 
+    pub fn has(&self, feature: Feature) -> bool {
+        self.swarm.as_ref().is_some_and(|on| on.contains(&feature))
+    }
+
     pub fn labels(&self, machine: usize) -> Labels {
         let rack = machine.checked_rem(self.racks).map(|rack| format!("r{rack}"));
         Labels { rack: rack.unwrap_or_default(), zone: String::new() }
@@ -108,12 +117,17 @@ pub struct Shared {
     pub writers: OnceLock<Arc<Writers>>,
     /// Every machine has it mounted at [`BACKUPS`].
     pub backups: SimDisk,
+    /// Nodes read their keys from the real file system.
+    pub key_file: Option<NamedTempFile>,
 }
 
 impl Shared {
     pub fn new(settings: Settings, seed: Seed, echo: Echo) -> Self {
         let time = SimTime::default();
-        Self {
+        let shared = Self {
+            key_file: settings
+                .has(Feature::Encryption)
+                .then(|| NamedTempFile::new().expect("there is a temporary directory")),
             trace: Trace::new(time.clone(), echo),
             operator: Operator::default(),
             clients: Clients::new(
@@ -127,6 +141,16 @@ impl Shared {
             backups: SimDisk::new(),
             settings,
             time,
-        }
+        };
+        shared.add_store_key();
+        shared
+    }
+
+    /// It encrypts after the next start of a node.
+    pub fn add_store_key(&self) {
+        let Some(file) = &self.key_file else { return };
+        let older = std::fs::read_to_string(file).expect("the run has created the file");
+        // 32 bytes in Base64.
+        std::fs::write(file, format!("{:0>42}A=\n{older}", older.len())).expect("the file is writable");
     }
 }

@@ -19,7 +19,7 @@ fn directory(backup: usize) -> PathBuf {
 impl World {
     pub(super) fn back_up(&mut self) -> Result<bool, Failed> {
         let (machine, dir, objects) = (self.any()?, directory(self.backups.len()), self.objects.expected());
-        let is_growing = self.cluster.shared.settings.racks > 0;
+        let is_growing = self.cluster.shared.settings.racks > 0 || self.is_swarm();
         let made = self.on(machine, move |running| async move {
             let made = running.back_up(&dir, Kept::Verified).await.map_err(|error| with_causes(&error))?;
             if is_growing {
@@ -70,6 +70,10 @@ impl World {
             }
         }
         self.oracle.frozen = self.sample()?.held;
+        if self.is_swarm() {
+            self.swarm.recent.clear();
+            self.review_restore()?;
+        }
         Ok(true)
     }
 

@@ -23,7 +23,7 @@ use std::{
 /// Too long to be stored with the metadata.
 pub(super) const LEN: usize = 20_000;
 const AT_ONCE: usize = 3;
-const LIMIT: Duration = Duration::from_secs(5);
+pub(super) const LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Objects {
@@ -54,6 +54,12 @@ impl Objects {
         !changed.is_empty()
     }
 
+    /// Before they are deleted.
+    pub(super) fn forget(&mut self, objects: &[u64]) {
+        self.chunks.retain(|object, _| !objects.contains(object));
+        self.doubtful.extend(objects);
+    }
+
     /// The objects that must be readable.
     pub(super) fn expected(&self) -> BTreeSet<u64> {
         self.chunks.keys().copied().filter(|object| !self.doubtful.contains(object)).collect()
@@ -76,6 +82,15 @@ impl World {
 
     /// Writes a few objects through any node, and sometimes deletes one. Failures are expected.
     pub(super) fn write(&mut self) -> Result<(), Failed> {
+        if self.is_swarm() { self.write_variously().map(drop) } else { self.put_some() }?;
+        let expected: Vec<u64> = self.objects.expected().into_iter().collect();
+        if let Some(object) = self.seed.pick(&expected).copied().filter(|_| self.seed.chance(30)) {
+            self.delete(vec![object])?;
+        }
+        Ok(())
+    }
+
+    fn put_some(&mut self) -> Result<(), Failed> {
         let (machine, bucket) = (self.any()?, self.bucket()?);
         let new: Vec<u64> = (self.objects.written as u64..).take(AT_ONCE).collect();
         self.objects.written += AT_ONCE;
@@ -89,17 +104,12 @@ impl World {
                 None => drop(self.objects.doubtful.insert(object)),
             }
         }
-        let expected: Vec<u64> = self.objects.expected().into_iter().collect();
-        if let Some(object) = self.seed.pick(&expected).copied().filter(|_| self.seed.chance(30)) {
-            self.delete(vec![object])?;
-        }
         Ok(())
     }
 
     pub(super) fn delete(&mut self, objects: Vec<u64>) -> Result<(), Failed> {
         let (machine, bucket) = (self.any()?, self.bucket()?);
-        self.objects.chunks.retain(|object, _| !objects.contains(object));
-        self.objects.doubtful.extend(&objects);
+        self.objects.forget(&objects);
         let named = |object: &u64| DeleteKey {
             key: key(*object),
             version: None,
@@ -142,6 +152,7 @@ impl World {
         let expected = self.objects.expected();
         let (count, unreadable) = (expected.len(), self.unreadable(expected)?);
         let Some((object, error)) = unreadable.first_key_value() else { return Ok(()) };
+        self.note(format_args!("unreadable: {unreadable:?}"));
         Err(Failed(format!(
             "{when}, {} of {count} objects are unreadable, such as {object}: {error}",
             unreadable.len()
@@ -157,8 +168,15 @@ pub(super) async fn put(
 ) -> Option<(ChunkId, Chunk)> {
     let putting = objects::put(running, bucket, key(object), bytes_of(Value(object), len));
     running.env.clock.timeout(LIMIT, putting).await.ok()?.ok()?;
-    let question =
-        ask::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
+    first_chunk(running, bucket, key(object)).await
+}
+
+pub(super) async fn first_chunk(
+    running: &Running,
+    bucket: &BucketInfo,
+    key: ObjectKey,
+) -> Option<(ChunkId, Chunk)> {
+    let question = ask::Version { bucket: bucket.id, key, version: None, content: ContentWanted::Yes };
     let answer = running.metadata.ask(bucket.group, question, LIMIT).await.ok()?;
     let VersionAnswer::Found { content: Some(content), .. } = *answer else { return None };
     let blob = content.manifest.blobs().next()?;

@@ -68,6 +68,20 @@ pub(super) enum Step {
     LoseNewVoter,
     /// Buckets with one object. In a case, one has to get an added group.
     NewBucket,
+    /// Into so many ranges. This and the following are steps of the swarm.
+    Split(u32),
+    /// Waits until the keys have moved.
+    Moved,
+    RotateKeys,
+    Purge,
+    /// `true`: of all machines.
+    Crash(bool),
+    /// The machine has no network for so many seconds.
+    CutOff(u64),
+    /// An outage in which availability and progress are checked.
+    CheckedOutage(u64),
+    GroupOutage,
+    RecoverStale,
 }
 
 use Step::{
@@ -78,13 +92,13 @@ use Step::{
 };
 
 /// Founding machines, drives of each, profile.
-type Shape = (usize, usize, &'static str);
+pub(super) type Shape = (usize, usize, &'static str);
 
 const SHAPES: [Shape; 5] = [(1, 4, "2+2"), (1, 6, "4+2"), (3, 2, "2+2"), (3, 3, "4+2"), (4, 2, "2+2")];
 const THREE: Shape = SHAPES[2];
 /// Longer than a run: old copies of moved shards stay.
 const LONG_GRACE: Duration = Duration::from_secs(3600);
-const SHORT_GRACE: Duration = Duration::from_secs(5);
+pub(super) const SHORT_GRACE: Duration = Duration::from_secs(5);
 
 /// Sequences that once made `status` lie or a restore fail.
 pub const CASES: [&str; 13] = [
@@ -276,7 +290,7 @@ impl Plan {
     }
 }
 
-fn settings((founders, drives, profile): Shape, read_grace: Duration) -> Settings {
+pub(super) fn settings((founders, drives, profile): Shape, read_grace: Duration) -> Settings {
     Settings {
         machines: founders + 2,
         founders,

@@ -44,7 +44,7 @@ impl World {
             self.remove_what_is_gone(&map)?;
             self.follow_advice(&sample)?;
             // Once there are backups, old copies wait for the next one.
-            if map.closed_profiles().next().is_some()
+            if (map.closed_profiles().next().is_some() || self.is_swarm())
                 && !self.backups.is_empty()
                 && self.cluster.millis() > backed_up + BACKUP_EVERY_MS
             {
@@ -54,6 +54,9 @@ impl World {
         }
         self.check_readable("when the cluster is whole")?;
         self.check_new_buckets()?;
+        if self.is_swarm() {
+            self.check_features()?;
+        }
         Ok((self.cluster.millis() - began) as f64 / 1000.0)
     }
 
@@ -211,6 +214,11 @@ impl World {
             .as_ref()
             .is_some_and(|report| report.drives_left.is_empty() && report.groups_left.is_empty())
         {
+            if self.is_swarm()
+                && sample.directory.as_ref().is_some_and(|directory| directory.owners.has(None))
+            {
+                return self.confirm_lost_range();
+            }
             let (machine, frozen) = (self.any()?, std::mem::take(&mut self.oracle.frozen));
             let confirmed = self.on(machine, async |running| {
                 running.confirm_restore(false).await.map_err(|error| error.to_string())
@@ -219,6 +227,10 @@ impl World {
             if confirmed.is_err() {
                 self.oracle.frozen = frozen;
             }
+        }
+        if self.is_swarm() {
+            let warnings = sample.claims.values().flat_map(|claim| &claim.warnings);
+            return self.tend_features(&Vec::from_iter(warnings.map(|warning| warning.code)));
         }
         let doubtful = self.objects.doubtful.clone();
         if !doubtful.is_empty() && claim.writes && !claim.reads {

@@ -10,7 +10,7 @@ use ashlar_admin::{
 };
 use ashlar_catalog::{
     query::{Answer, ContentWanted, Query, VersionAnswer},
-    ranges::{RangeAnswer, RangeQuery},
+    ranges::{Directory, RangeAnswer, RangeQuery},
 };
 use ashlar_metadata::node::{Condition, GroupStatus, Role};
 use ashlar_placement::ClusterMap;
@@ -24,7 +24,7 @@ use std::{
 };
 
 /// A drive is probed every five seconds, counts are taken every two, and a ping may take three.
-const LAG_MS: u64 = 11_000;
+pub(super) const LAG_MS: u64 = 11_000;
 const SLOTS_MAX: u8 = 6;
 
 /// What the nodes that run hold and claim at one moment.
@@ -36,7 +36,9 @@ pub(super) struct Sample {
     pub(super) replicas: Vec<GroupStatus>,
     /// The shards of the objects on devices that work.
     pub(super) held: BTreeSet<(ShardId, DriveId)>,
-    nodes: BTreeMap<DriveId, NodeId>,
+    pub(super) nodes: BTreeMap<DriveId, NodeId>,
+    /// Of the bucket, if it is split and its home has a leader.
+    pub(super) directory: Option<Box<Directory>>,
     /// From the newest leader of each group of the bucket, with its incarnation and term.
     manifests: BTreeMap<GroupId, (Tenure, BTreeMap<u64, Manifest>)>,
     is_split: bool,
@@ -48,10 +50,10 @@ pub(super) struct Sample {
 type Tenure = (u32, u64);
 
 #[derive(Clone)]
-struct Manifest {
-    id: ChunkId,
-    k: usize,
-    chunk: Chunk,
+pub(super) struct Manifest {
+    pub(super) id: ChunkId,
+    pub(super) k: usize,
+    pub(super) chunk: Chunk,
 }
 
 /// Losses that everything survives; -1: something is unavailable now.
@@ -103,6 +105,11 @@ impl Sample {
                 let manifest =
                     |object: &u64| Some((*object, manifest(running, &map, (group, bucket), *object)?));
                 self.manifests.insert(group, (tenure, objects.keys().filter_map(manifest).collect()));
+                if group == bucket.group {
+                    let answer = ask_ranges(running, group, RangeQuery::Directory(bucket.id));
+                    self.directory =
+                        if let Some(RangeAnswer::Directory(found)) = answer { Some(found) } else { None };
+                }
             }
         }
         self.replicas.extend(replicas);
@@ -139,7 +146,7 @@ impl Sample {
     }
 
     /// In the places that the nodes are mapped to.
-    fn group_margin<T: Ord>(&self, group: GroupId, place: impl Fn(NodeId) -> T) -> i32 {
+    pub(super) fn group_margin<T: Ord>(&self, group: GroupId, place: impl Fn(NodeId) -> T) -> i32 {
         let replicas = || self.replicas.iter().filter(move |is| is.group == group && has_data(is));
         let newest = replicas().max_by_key(|is| (newest_incarnation(is), is.term, is.last_log));
         let Some(voters) = newest.map(|is| &is.voters) else { return -1 };
@@ -159,9 +166,13 @@ fn newest_incarnation(replica: &GroupStatus) -> u32 {
 }
 
 fn has_share(running: &Running, group: GroupId, bucket: &BucketInfo) -> bool {
-    let query = Query::Ranges { query: RangeQuery::Share(bucket.id) };
-    let answer = running.metadata_node.tables(group).and_then(|tables| tables.query(&query).ok());
-    matches!(answer, Some(Answer::Ranges(RangeAnswer::Share(state))) if state.share.is_some())
+    let answer = ask_ranges(running, group, RangeQuery::Share(bucket.id));
+    matches!(answer, Some(RangeAnswer::Share(state)) if state.share.is_some())
+}
+
+fn ask_ranges(running: &Running, group: GroupId, query: RangeQuery) -> Option<RangeAnswer> {
+    let answer = running.metadata_node.tables(group)?.query(&Query::Ranges { query }).ok()?;
+    if let Answer::Ranges(answer) = answer { Some(answer) } else { None }
 }
 
 fn manifest(
@@ -182,7 +193,7 @@ fn manifest(
 }
 
 /// How many of the places may be lost, whichever they are, so that `needed` of the items are left.
-fn survived<T: Ord>(places: &[T], needed: usize) -> i32 {
+pub(super) fn survived<T: Ord>(places: &[T], needed: usize) -> i32 {
     let distinct: Vec<&T> = places.iter().collect::<BTreeSet<_>>().into_iter().collect();
     let is_fatal = |lost: &u32| {
         let is_left =
@@ -203,9 +214,33 @@ pub(super) struct Oracle {
     deferred: Vec<(NodeId, Verdict)>,
     /// Shards that must stay, because a restore is not confirmed yet.
     pub(super) frozen: BTreeSet<(ShardId, DriveId)>,
+    /// Whether `margin` applies.
+    pub(super) judges_jobs: bool,
+    /// At the last sample, no group could have gone back to an earlier manifest.
+    was_steady: bool,
 }
 
 impl Oracle {
+    pub(super) fn has_enough_shards(&self, sample: &Sample, object: u64) -> bool {
+        self.manifests.get(&object).is_some_and(|manifest| sample.found(manifest).len() >= manifest.k)
+    }
+
+    fn judge_jobs(&mut self, sample: &Sample, expected: &BTreeSet<u64>) -> Result<(), String> {
+        let is_steady = !sample.claims.is_empty()
+            && sample.claims.values().all(|claim| claim.restore.is_none() && claim.is_counted);
+        let was_steady = std::mem::replace(&mut self.was_steady, is_steady);
+        let Some(map) = sample.map.as_ref().filter(|_| self.judges_jobs && was_steady && is_steady) else {
+            return Ok(());
+        };
+        for (object, new) in sample.manifests.values().flat_map(|(_, manifests)| manifests) {
+            if let Some(old) = self.manifests.get(object).filter(|_| expected.contains(object)) {
+                super::margin::check(sample, map, old, new)
+                    .map_err(|what| format!("{what} (object {object})"))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Sets the truth of the sample, and fails if a claim is above it.
     pub(super) fn judge(
         &mut self,
@@ -213,6 +248,7 @@ impl Oracle {
         sample: &mut Sample,
         expected: &BTreeSet<u64>,
     ) -> Result<(), String> {
+        self.judge_jobs(sample, expected)?;
         if !sample.manifests.is_empty() {
             let manifests: BTreeMap<_, _> =
                 std::mem::take(&mut sample.manifests).into_values().flat_map(|(_, found)| found).collect();

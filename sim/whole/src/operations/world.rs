@@ -3,6 +3,7 @@
 use super::{
     groups::Added,
     objects::Objects,
+    swarm::Swarm,
     truth::{Oracle, Sample},
 };
 use crate::cluster::Cluster;
@@ -10,7 +11,10 @@ use ashlar_admin::running::Running;
 use ashlar_member::cluster::retiring::Retired;
 use ashlar_metadata::node::Condition;
 use ashlar_runtime::sync::lock;
-use ashlar_sim::world::{Seed, cluster::Panicked};
+use ashlar_sim::{
+    check::replicas,
+    world::{Seed, cluster::Panicked},
+};
 use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,6 +52,7 @@ pub(super) struct World {
     pub(super) objects: Objects,
     pub(super) added: Added,
     pub(super) oracle: Oracle,
+    pub(super) swarm: Swarm,
     /// Machines that have joined and are neither lost nor removed.
     pub(super) members: BTreeMap<usize, NodeId>,
     pub(super) joined: usize,
@@ -77,6 +82,7 @@ impl World {
             objects: Objects::default(),
             added: Added::default(),
             oracle: Oracle::default(),
+            swarm: Swarm::default(),
             members: BTreeMap::new(),
             joined: 0,
             focus: 0,
@@ -104,6 +110,10 @@ impl World {
         }
         while self.joined < self.cluster.shared.settings.founders {
             self.adopt_next()?;
+        }
+        if self.is_swarm() {
+            self.oracle.judges_jobs = true;
+            self.switch_on()?;
         }
         // Enough objects that most pairs of drives share one.
         (0..8).try_for_each(|_| self.write())
@@ -170,9 +180,31 @@ impl World {
         if let Some(back) = open.find(|is| self.lost_replicas.contains(&(is.group, is.replica))) {
             return Err(Failed(format!("a lost replica of group {} is back under its old id", back.group)));
         }
+        self.compare_replicas(&sample)?;
         self.added.check(&sample).map_err(Failed)?;
         self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
         Ok(sample)
+    }
+
+    /// Replicas at the same position have the same rows, however their entries were batched. One group each time.
+    fn compare_replicas(&self, sample: &Sample) -> Result<(), Failed> {
+        let groups = Vec::from_iter(sample.map.iter().flat_map(|map| map.groups.keys().copied()));
+        let turn = usize::try_from(self.sampled_ms / SAMPLE_EVERY_MS).unwrap_or(0);
+        let Some(&group) = groups.get(turn % groups.len().max(1)) else { return Ok(()) };
+        let mut by_position = BTreeMap::<_, Vec<_>>::new();
+        for machine in &self.cluster.machines {
+            let position =
+                machine.running().and_then(|node| node.metadata_node.tables(group)?.position().ok()?);
+            if let Some((position, rows)) =
+                position.and_then(|position| Some((position, machine.rows(group)?)))
+            {
+                by_position.entry(position).or_default().push((machine.name.clone(), rows));
+            }
+        }
+        by_position
+            .values()
+            .try_for_each(|same| replicas::identical(group.0, same))
+            .map_err(|wrong| Failed(wrong.to_string()))
     }
 
     fn look(&mut self) -> Result<Sample, Failed> {

@@ -1,0 +1,101 @@
+//! The features, the shape and the steps of a seed of the swarm.
+
+use crate::{
+    features::{self, Feature, Features},
+    machine::shared::Settings,
+    operations::plan::{Plan, SHORT_GRACE, Shape, Step, Step::*, settings},
+};
+use ashlar_sim::world::Seed;
+use ashlar_types::FailureDomain::Rack;
+
+/// With one parity shard a group has three voters, so it can fail while the others work.
+const SHAPES: [Shape; 8] = [
+    (3, 3, "2+1"),
+    (3, 3, "4+2"),
+    (3, 2, "2+2"),
+    (4, 2, "2+2"),
+    (5, 2, "2+1"),
+    (6, 1, "2+1"),
+    (6, 2, "4+2"),
+    (7, 1, "2+1"),
+];
+
+impl Plan {
+    pub fn swarm(seed: u64) -> Self {
+        let mut random = Seed::new(seed ^ 0x5a2a_4d01);
+        let shape = SHAPES[random.index(SHAPES.len())];
+        let mut on: Features = features::ALL.iter().copied().filter(|_| random.chance(65)).collect();
+        for (feature, needed) in [
+            (Feature::Locks, Feature::Versions),
+            (Feature::Replication, Feature::Versions),
+            (Feature::Rewrap, Feature::Encryption),
+        ] {
+            if !on.contains(&needed) {
+                on.remove(&feature);
+            }
+        }
+        // Each feature gets a turn. Some get a second one, and there are accidents between them.
+        let mut turns: Vec<Option<Feature>> = on.iter().copied().map(Some).collect();
+        turns.extend(on.iter().copied().filter(|_| random.chance(30)).map(Some).chain([None; 2]));
+        let mut steps = Vec::from_iter(on.contains(&Feature::Racks).then_some(Level(Rack)));
+        while !turns.is_empty() {
+            let turn = turns.swap_remove(random.index(turns.len()));
+            let more = match turn {
+                Some(feature) => of_feature(feature, &on, &mut random),
+                None => accident(&mut random),
+            };
+            if !more.is_empty() {
+                steps.push(Focus(random.index(7)));
+                steps.extend(more);
+                steps.push(Wait(random.between(0, 6)));
+            }
+        }
+        let settings = Settings {
+            machines: (shape.0 + 1).min(7),
+            groups: 3,
+            racks: if on.contains(&Feature::Racks) { 3 } else { 0 },
+            moves_ranges: on.contains(&Feature::Splits) && random.chance(20),
+            swarm: Some(on),
+            ..settings(shape, SHORT_GRACE)
+        };
+        Self { settings, steps, is_case: false }
+    }
+}
+
+fn of_feature(feature: Feature, on: &Features, random: &mut Seed) -> Vec<Step> {
+    let restripe = Restripe(["2+1", "2+2", "4+2"][random.index(3)]);
+    match (feature, random.index(4)) {
+        (Feature::Rewrap, _) => vec![RotateKeys],
+        (Feature::Splits, 0) if on.contains(&Feature::Restores) => vec![Rest, RecoverStale],
+        (Feature::Splits, 1) => vec![Split(3), Moved, Split(1), Moved, GroupOutage],
+        (Feature::Splits, 2) => vec![Split(3), Moved, GroupOutage],
+        (Feature::Splits, _) => vec![Split(2)],
+        (Feature::Restripe, 0) => vec![restripe],
+        (Feature::Restripe, 1) if on.contains(&Feature::Restores) => {
+            vec![restripe, Wait(6), Backup, Wait(20), Backup, Wait(20), Restore(0)]
+        }
+        (Feature::Restripe, 1 | 2) => vec![restripe, CheckedOutage(random.between(20, 45))],
+        (Feature::Restripe, _) => vec![PullDrive, restripe, Wait(15), ReplaceDrive],
+        (Feature::Racks, 0) => vec![Rest, RackOutage(random.between(3, 40))],
+        (Feature::Restores, 0) => vec![Recover],
+        (Feature::Restores, 1) => vec![Backup, Wait(random.between(0, 15)), Restore(random.index(4))],
+        (Feature::Restores, _) => vec![Backup, Purge, Wait(20), Restore(random.index(4))],
+        // Clients and jobs use the others all the time.
+        _ => Vec::new(),
+    }
+}
+
+fn accident(random: &mut Seed) -> Vec<Step> {
+    match random.index(12) {
+        0 => vec![Join],
+        1 => vec![AddDrive, DrainDrive],
+        2 => vec![DrainDrive, Wait(random.between(2, 15)), Keep],
+        3 => vec![PullDrive, ReplaceDrive],
+        4 => vec![CheckedRestart],
+        5 => vec![LoseDataDir],
+        6 => vec![AddGroups],
+        7 => vec![CutOff(random.between(2, 15))],
+        8 | 9 => vec![Crash(random.chance(50))],
+        _ => vec![CheckedOutage(random.between(15, 45))],
+    }
+}
