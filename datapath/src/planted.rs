@@ -13,11 +13,13 @@ pub enum Plant {
     SharedNames,
     /// A move ends without a look for shards that have not followed.
     MovedUnseen,
+    /// Re-striping and transitions write like a client, with handoff and a short quorum.
+    CopiesLikeClients,
 }
 
 #[cfg(debug_assertions)]
 impl Plant {
-    pub const ALL: [Self; 3] = [Self::AckAtK, Self::SharedNames, Self::MovedUnseen];
+    pub const ALL: [Self; 4] = [Self::AckAtK, Self::SharedNames, Self::MovedUnseen, Self::CopiesLikeClients];
 }
 
 #[cfg(not(debug_assertions))]

@@ -8,7 +8,7 @@ use crate::{
     seal::DataKey,
     store::{Core, ObjectStore, WRONG_OUTCOME},
     upload::{find_upload, part_target},
-    write::{Body, Expected, Intake, Target, add_salt, commit, write, written},
+    write::{Body, Expected, Intake, Target, Writer, add_salt, commit, write, written},
 };
 use ashlar_catalog::{
     ask,
@@ -197,7 +197,7 @@ impl ObjectStore {
             key: key.clone(),
             owner: ShardOwner::Version(uid),
             profile: core.profile(metadata.class())?,
-            has_client: false,
+            writer: Writer::Job,
             inline_max: core.inline_max(bucket.group),
             request: core.begin(bucket.group).await?,
         };
@@ -279,7 +279,7 @@ impl ObjectStore {
         let seal = info.metadata.seal.as_ref().filter(|_| !has_customer_key(&info.metadata));
         let data_key = seal.map(|seal| DataKey::of(&core.settings.keyring, seal, None)).transpose()?;
         let target =
-            Target { has_client: false, ..part_target(core, bucket, &info, piece.number).await?.target };
+            Target { writer: Writer::Job, ..part_target(core, bucket, &info, piece.number).await?.target };
         let Body { content, digests, blob } =
             write_piece(core, &target, (&info.metadata, data_key), piece, &expected, body).await?;
         let (tag, checksum) = match digests.md5 {

@@ -5,7 +5,7 @@ use crate::{
     copy::open_source,
     seal::DataKey,
     store::{Core, ObjectStore, WRONG_OUTCOME},
-    write::{Body, Expected, Intake, Target, check_kept, commit, written, written_version},
+    write::{Body, Expected, Intake, Target, Writer, check_kept, commit, written, written_version},
 };
 use ashlar_catalog::{
     ask,
@@ -238,7 +238,7 @@ pub(crate) async fn part_target(
         key,
         owner: ShardOwner::Part { upload, part_number },
         profile: core.profile(info.metadata.class())?,
-        has_client: true,
+        writer: Writer::Client,
         inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };

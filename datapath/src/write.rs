@@ -31,10 +31,11 @@ pub(crate) use commit::commit;
 pub(crate) use digester::{Digester, Digests};
 pub(crate) use digests::{Expected, check_kept};
 pub(crate) use intake::Intake;
+pub(crate) use place::NO_SAFE_PLACE;
 pub(crate) use put::{NewVersion, put_version, written, written_version};
 pub(crate) use rebuild::{Rebuild, Source, rebuild};
 pub(crate) use sealing::add_salt;
-pub(crate) use target::Target;
+pub(crate) use target::{Target, Writer};
 
 use crate::{coding::Coding, rows::CodedRow, store::Core};
 use ashlar_runtime::ClockExt;

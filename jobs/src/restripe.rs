@@ -43,6 +43,7 @@ pub(crate) fn spec() -> Spec<Context> {
     };
     Spec {
         schedule: Schedule::OnRequest,
+        retry_max: Duration::from_secs(10),
         // One object can have terabytes.
         step_max: Duration::from_secs(24 * 3600),
         ..Spec::new(NAME, purpose, "bytes", Scope::LedGroup, make)
@@ -124,6 +125,10 @@ impl Job<Context> for Restripe {
             self.stalled.clone().filter(|(until, _)| began < *until && !batch.is_requested)
         {
             return obstacle.map_or(Ok(Step::Passed { again: INTERVAL }), |obstacle| Err(obstacle.into()));
+        }
+        let map = context.member.map.borrow().clone();
+        if let Some(obstacle) = room::unsafe_place(&context.member, &map).filter(|_| self.left(context) > 0) {
+            return Err(obstacle.into());
         }
         if self.page.is_none() {
             self.page = self.next_page(context, nodes.len()).await?;

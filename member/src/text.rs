@@ -19,3 +19,10 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
 pub fn counted(count: usize, word: &str) -> String {
     if count == 1 { word.to_owned() } else { format!("{word}s") }
 }
+
+/// The first few.
+pub fn listed(items: &[impl ToString]) -> String {
+    const SHOWN_MAX: usize = 20;
+    let shown = items.iter().take(SHOWN_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if items.len() > SHOWN_MAX { format!("{shown} and {} more", items.len() - SHOWN_MAX) } else { shown }
+}

@@ -3,6 +3,7 @@
 //! Owns no state and no randomness: the caller knows what is usable now and brings a random number.
 
 use crate::{
+    classes::can_spread,
     crowding::margin,
     load::mix,
     map::{ClusterMap, Domain, PlacementGroup},
@@ -67,6 +68,31 @@ pub fn choose_light_pg(
     }
     let second = choose_pg(map, profile, &usable, other).filter(|id| sizes.of(*id) < size - size / 10);
     second.filter(is_whole).or(Some(first))
+}
+
+/// Whether a chunk on these drives may replace another copy: it has all its shards, and survives the loss of a failure
+/// domain. The latter is waived only if the profile could not give it with every drive up and none draining.
+pub fn is_safe_place(map: &ClusterMap, id: ProfileId, drives: &[DriveId]) -> bool {
+    let Some(profile) = map.profiles.get(&id) else { return false };
+    let own = map.drives.keys().copied().filter(|drive| map.suits(*drive, id) && !map.is_removed(*drive));
+    BTreeSet::from_iter(drives).len() == usize::from(profile.slots())
+        && (margin(map, profile, drives) > 0 || !can_spread(map, profile, own))
+}
+
+/// A PG whose drives are all usable and [a safe place](is_safe_place): the preferred one, or else a random one.
+pub fn safe_pg(
+    map: &ClusterMap,
+    profile: ProfileId,
+    usable: impl Fn(DriveId) -> bool,
+    preferred: Option<PgId>,
+    random: u64,
+) -> Option<PgId> {
+    let is_safe = |(_, pg): &(PgId, &PlacementGroup)| {
+        targets(pg).all(|drive| usable(drive) && !map.is_leaving(drive))
+            && is_safe_place(map, profile, &Vec::from_iter(targets(pg)))
+    };
+    let preferred = preferred.and_then(|id| Some((id, map.pgs.get(&id)?)));
+    preferred.into_iter().chain(candidates(map, profile, random)).find(is_safe).map(|(id, _)| id)
 }
 
 /// PGs of a profile: some drawn, then all in turn from a random one on. Drawing first keeps the PG behind a run

@@ -94,9 +94,12 @@ fn check_drives(map: &ClusterMap, id: ProfileId, profile: Profile) -> Result<(),
 
 /// Whether the drives of a profile can hold its slots with no more than m in one failure domain.
 pub fn survives_a_domain(map: &ClusterMap, id: ProfileId) -> bool {
-    let Some(profile) = map.profiles.get(&id) else { return false };
+    map.profiles.get(&id).is_some_and(|profile| can_spread(map, profile, map.drives_of(id)))
+}
+
+pub(crate) fn can_spread(map: &ClusterMap, profile: &Profile, drives: impl Iterator<Item = DriveId>) -> bool {
     let mut domains: BTreeMap<Option<Domain>, usize> = BTreeMap::new();
-    for drive in map.drives_of(id) {
+    for drive in drives {
         *domains.entry(map.domain_of(drive, profile.domain)).or_default() += 1;
     }
     let held: usize = domains.into_values().map(|drives| drives.min(profile.m().into())).sum();

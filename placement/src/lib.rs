@@ -24,7 +24,7 @@ mod testing;
 mod voters;
 mod what_if;
 
-pub use choose::{choose_light_pg, choose_pg, handoff, is_exposed};
+pub use choose::{choose_light_pg, choose_pg, handoff, is_exposed, is_safe_place, safe_pg};
 pub use classes::{TooFewDrives, assign_class, label_drives, release_class, survives_a_domain};
 pub use crowding::{crowded_slots, margin, stray_slots, widen_domains};
 pub use default_profile::{default_pg_count, default_profile};

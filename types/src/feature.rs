@@ -140,6 +140,8 @@ features! {
     /// Their last login, their directory entry, and whether they were deleted while disabled.
     ExternalUsers = 6, "binding LDAP users and deleting disabled external users";
     KeyPages = 6, "reading access keys in pages";
+    /// A group refuses a new copy that lacks a shard, and counts the old copies of transitions.
+    CompleteCopies = 6, "checking new copies at their commit";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

@@ -1,8 +1,12 @@
 //! The warnings of `ashlar status`, each with its remedy.
 
 use super::{Availability, Seen, Warning};
-use ashlar_member::cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT};
-use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::counted};
+use ashlar_member::{
+    cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT},
+    shards::fill::DriveSeen,
+    size::show_size,
+    text::{counted, listed},
+};
 use ashlar_placement::{DriveState, NodeState, domain_members};
 use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, NodeId};
 use std::collections::BTreeMap;
@@ -61,13 +65,6 @@ fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
         ),
         to_do,
     ));
-}
-
-/// The first few.
-fn listed(numbers: &[impl ToString]) -> String {
-    const SHOWN_MAX: usize = 20;
-    let shown = numbers.iter().take(SHOWN_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    if numbers.len() > SHOWN_MAX { format!("{shown} and {} more", numbers.len() - SHOWN_MAX) } else { shown }
 }
 
 fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {

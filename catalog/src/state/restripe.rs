@@ -70,7 +70,7 @@ impl Apply<'_> {
     }
 
     /// Returns the time from which former copies are counted.
-    fn start_former_count(&mut self) -> Timestamp {
+    pub(super) fn start_former_count(&mut self) -> Timestamp {
         let since = self.now();
         if let Some(work) = self.work.as_mut().filter(|work| !work.kept.has(FORMER)) {
             work.kept.put(FORMER, encode(&Former { since, bytes: BTreeMap::new() }));

@@ -94,6 +94,13 @@ impl Apply<'_> {
     pub(super) fn transfer_blob(&mut self, command: &TransferBlob) -> Applied {
         let TransferBlob { transfer, entry: index, from, owner, content } = command;
         let fenced = self.fenced(content)?;
+        if transfer.kind != TransferKind::Restore && self.group.has(Feature::CompleteCopies) {
+            // The writer cannot see a fence that overtakes its commit.
+            if !fenced.superseded.is_empty() {
+                return Err(Refusal::Conflict.into());
+            }
+            self.start_former_count();
+        }
         let found = Located::find(&self.tables, transfer.bucket, &transfer.key, transfer.sequence)?;
         let (found, row) = (found.ok_or(Refusal::Conflict)?, manifest_row(transfer));
         let (mut page, index) = pages::with_entry(&self.tables, &row, *index)?;

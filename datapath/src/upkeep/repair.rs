@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     store::{Core, ObjectStore, REPAIR_PERMITS},
-    write::{Rebuild, Source, Target, rebuild},
+    write::{Rebuild, Source, Target, Writer, rebuild},
 };
 use ashlar_catalog::{
     ask,
@@ -337,7 +337,7 @@ async fn repair(
         key: key.clone(),
         owner: *owner,
         profile: found.profile,
-        has_client: false,
+        writer: Writer::Job,
         inline_max: 0,
         request,
     };

@@ -4,20 +4,27 @@
 //! A transfer is a read that feeds a write, one manifest entry at a time. It handles the bytes as stored, so
 //! it needs no encryption key. Every step may run twice: metadata accepts a new blob only with the length and
 //! CRC of the old one, and only once.
+//!
+//! A new copy replaces the old one only if it is complete and spread as its profile demands. A restore only adds a copy,
+//! and writes like a client.
 
+use super::crowding::misplaced;
 use crate::{
+    planted::{Plant, planted},
     read::{ReadPlan, open_stream},
     report::Subject,
     store::{Core, ObjectStore},
-    write::{Body, Expected, Intake, Target, commit, write},
+    write::{Body, Expected, Intake, NO_SAFE_PLACE, Target, Writer, commit, write},
 };
 use ashlar_catalog::{
     ask,
     command::{PartitionCommand, Transfer, TransferBlob, TransferKind},
     query::Transferred,
 };
+use ashlar_placement::{ClusterMap, is_safe_place, safe_pg};
 use ashlar_types::{
-    Blob, BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, StorageClass,
+    Blob, BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, ProfileId,
+    StorageClass,
 };
 use futures_util::TryStreamExt;
 use std::sync::Arc;
@@ -36,6 +43,12 @@ impl ObjectStore {
         self.0.ask(group, query).await
     }
 
+    /// Whether a copy in this profile could replace another now.
+    pub fn has_safe_place(&self, profile: ProfileId) -> bool {
+        safe_pg(&self.0.map(), profile, |drive| self.0.shards.takes_shards(drive), None, 0).is_some()
+            || planted(Plant::CopiesLikeClients)
+    }
+
     /// Performs the transfer, removes its row, and returns the bytes written. `ConditionalConflict`: the
     /// version changed in the meantime, and the row remains to be tried again.
     #[ashlar_runtime::boxed]
@@ -48,17 +61,28 @@ impl ObjectStore {
         let has_to_move = |blob: &&Blob| {
             if is_restripe { map.is_closed(blob.profile) } else { is_restore || blob.profile != profile }
         };
+        let writer =
+            if is_restore || planted(Plant::CopiesLikeClients) { Writer::Job } else { Writer::Replacing };
         for (index, owner, entry) in entries {
             let Some(from) = entry.blob().filter(has_to_move) else { continue };
+            if writer == Writer::Replacing && !self.has_safe_place(profile) {
+                return Err(NO_SAFE_PLACE);
+            }
             let (from, began, group) = (from.id, core.now(), core.home(group, transfer.bucket).await?);
             let (bucket, key, request) = (transfer.bucket, transfer.key.clone(), core.begin(group).await?);
-            let target =
-                Target { bucket, group, key, owner, profile, has_client: false, inline_max: 0, request };
+            let target = Target { bucket, group, key, owner, profile, writer, inline_max: 0, request };
             let Body { content, digests, blob } = rewrite(core, &target, entry).await?;
             // A client waits for a restore, so only transitions are throttled. The pause precedes the commit,
             // which fails for a deleted version: the next read would report its collected shards as lost.
             if !is_restore {
                 core.rest(core.now().saturating_sub(began)).await;
+            }
+            if writer == Writer::Replacing
+                && !content.manifest.blobs().all(|blob| is_safe(core, &core.map(), blob))
+            {
+                return Err(ObjectError::Unavailable(
+                    "a drive failed or a slot moved while the new copy was written",
+                ));
             }
             let command = TransferBlob { transfer: transfer.clone(), entry: index, from, owner, content };
             commit(core, &target, PartitionCommand::TransferBlob(Box::new(command)), blob).await?;
@@ -70,6 +94,15 @@ impl ObjectStore {
         }
         Ok(bytes)
     }
+}
+
+fn is_safe(core: &Core, map: &ClusterMap, blob: &Blob) -> bool {
+    blob.chunks.iter().all(|chunk| {
+        let drives =
+            Vec::from_iter(chunk.slots.iter().flatten().copied().filter(|drive| core.shards.answers(*drive)));
+        is_safe_place(map, blob.profile, &drives)
+            && misplaced(map, &map.profiles[&blob.profile], chunk).is_empty()
+    })
 }
 
 async fn rewrite(core: &Arc<Core>, target: &Target, entry: ManifestEntry) -> Result<Body, ObjectError> {

@@ -5,6 +5,7 @@ use super::{
     Body, Expected, Intake, Target, commit,
     put::{put_whole, written_version},
     sealing::write_sealed,
+    target::Writer,
     write,
 };
 use crate::{
@@ -69,7 +70,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
         key: put.key,
         owner: ShardOwner::Version(info.uid),
         profile: core.profile(info.metadata.class())?,
-        has_client: true,
+        writer: Writer::Client,
         inline_max: core.inline_max(put.bucket.group).saturating_sub(inline),
         request: core.begin(put.bucket.group).await?,
     };

@@ -9,8 +9,8 @@ use super::{
     abandon::{Abandoned, abandon},
     fan_out::{FanOut, LateSlot},
     late::complete,
-    place::Refused,
-    target::Target,
+    place::{NO_SAFE_PLACE, Refused},
+    target::{Target, Writer},
 };
 use crate::{
     coding::Coding,
@@ -179,9 +179,10 @@ impl BlobWriter {
         let Some((chunk, late)) = fan_out.finish(&mut self.refused).await? else { return Ok(()) };
         self.touched.extend_from_slice(fan_out.touched());
         self.open = None;
+        let is_useless = self.target.writer == Writer::Replacing && chunk.slots.contains(&None);
         self.chunks.push(chunk);
         self.late.extend(late);
-        Ok(())
+        if is_useless { Err(NO_SAFE_PLACE) } else { Ok(()) }
     }
 
     /// The blob as its commit names it.

@@ -3,7 +3,10 @@
 //! From the proposal on the client no longer decides: the commit runs in a task of its own, so that a client that goes
 //! away leaves neither a half-known commit nor shards that nobody names.
 
-use super::{blob::BlobWriter, target::Target};
+use super::{
+    blob::BlobWriter,
+    target::{Target, Writer},
+};
 use crate::{
     refusal::{object_error, propose_error},
     store::Core,
@@ -46,7 +49,7 @@ pub(crate) async fn commit(
     // Bounded by the deadline of the proposal.
     core.env.tasks.spawn("commit", task).detach();
     let result = result.await;
-    if target.has_client {
+    if target.writer == Writer::Client {
         core.felt(Felt::Commit, began);
     }
     result.unwrap_or(Err(ObjectError::Ambiguous("the commit was interrupted")))

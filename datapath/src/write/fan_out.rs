@@ -15,6 +15,7 @@ use super::{
     place::{Placement, Refused, shortage},
     quorum::SlotProgress,
     slot_stream::{SlotEnd, SlotStream},
+    target::Writer,
 };
 use crate::{
     planted::{Plant, planted},
@@ -87,7 +88,7 @@ impl FanOut {
     ) -> Result<Self, ObjectError> {
         let (started, mut busy_pause, mut placements) = (core.now(), BUSY_PAUSE_MIN, 0);
         loop {
-            let placement = Placement::choose(core, context.profile_id, refused)?;
+            let placement = Placement::choose(core, context.profile_id, context.target.writer, refused)?;
             let mut fan_out = Self::new(core, context, placement);
             let wanted =
                 (0..fan_out.slots.len()).map(|slot| (slot, fan_out.placement.drives[slot])).collect();
@@ -133,7 +134,7 @@ impl FanOut {
             core: Arc::clone(core),
             meta,
             profile_id: context.profile_id,
-            has_client: context.target.has_client,
+            has_client: context.target.writer == Writer::Client,
             is_short: context.is_short,
             placement,
             slots,

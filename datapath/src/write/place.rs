@@ -2,6 +2,7 @@
 //!
 //! Owns the set of drives that a chunk uses or has given up, so that no two of its slots share a drive.
 
+use super::target::Writer;
 use crate::{shard_io::ShardError, store::Core};
 use ashlar_placement::{
     ClusterMap, PlacementGroup, Stage,
@@ -13,6 +14,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+pub(crate) const NO_SAFE_PLACE: ObjectError = ObjectError::Unavailable(
+    "a new copy needs all its drives, and some are down, full or not spread over the failure domains; see `ashlar status`",
+);
 
 /// Drives that did not do what this write asked of them, and why: they are not asked again.
 pub(crate) type Refused = BTreeMap<DriveId, ShardError>;
@@ -48,23 +53,32 @@ pub(crate) struct Placement {
     /// Drive per slot, as the group wants it now; `None` where it has none that is up.
     pub(crate) drives: Vec<Option<DriveId>>,
     taken: BTreeSet<DriveId>,
+    writer: Writer,
 }
 
 impl Placement {
-    pub(crate) fn choose(core: &Core, profile: ProfileId, refused: &Refused) -> Result<Self, ObjectError> {
+    pub(crate) fn choose(
+        core: &Core,
+        profile: ProfileId,
+        writer: Writer,
+        refused: &Refused,
+    ) -> Result<Self, ObjectError> {
         let map = core.map();
         let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
-        let pg = Self::without_slow(core, &map, profile, &usable)
-            .or_else(|| {
-                ashlar_placement::choose_light_pg(
-                    &map,
-                    profile,
-                    usable,
-                    &core.pg_sizes.read(),
-                    core.env.rng.u64(),
-                )
-            })
-            .ok_or_else(|| shortage(core, profile, refused))?;
+        let pg = Self::without_slow(core, &map, profile, &usable).or_else(|| {
+            ashlar_placement::choose_light_pg(
+                &map,
+                profile,
+                usable,
+                &core.pg_sizes.read(),
+                core.env.rng.u64(),
+            )
+        });
+        let pg = if writer == Writer::Replacing {
+            ashlar_placement::safe_pg(&map, profile, usable, pg, core.env.rng.u64()).ok_or(NO_SAFE_PLACE)?
+        } else {
+            pg.ok_or_else(|| shortage(core, profile, refused))?
+        };
         let group: &PlacementGroup = map
             .pgs
             .get(&pg)
@@ -79,7 +93,7 @@ impl Placement {
                 taken.insert(drive).then_some(drive)
             })
             .collect();
-        Ok(Self { map: Arc::clone(&map), pg, interval, drives, taken })
+        Ok(Self { map: Arc::clone(&map), pg, interval, drives, taken, writer })
     }
 
     /// A group of usable drives none of which is slow; `None` if none is slow anywhere, or too many are.
@@ -101,6 +115,9 @@ impl Placement {
 
     /// Another drive for a slot whose own is down, full or failing.
     pub(crate) fn handoff(&mut self, core: &Core, refused: &Refused) -> Option<DriveId> {
+        if self.writer == Writer::Replacing {
+            return None;
+        }
         let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
         // A drive that has failed leaves room in its node and rack.
         self.taken.retain(|drive| !refused.contains_key(drive) || planted(Plant::HandoffLeavesRack));
@@ -124,6 +141,9 @@ impl Placement {
         can_replay: bool,
         refused: &Refused,
     ) -> Lagging {
+        if self.writer == Writer::Replacing {
+            return Lagging::Wait;
+        }
         if !self.is_exposed(core, holding, refused) {
             return Lagging::Leave;
         }

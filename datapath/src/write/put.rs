@@ -6,6 +6,7 @@ use super::{
     commit,
     digests::{check_kept, of_whole},
     sealing::write_sealed,
+    target::Writer,
     write,
 };
 use crate::{
@@ -92,7 +93,7 @@ pub(crate) async fn put_version(
         key,
         owner: ShardOwner::Version(uid),
         profile: core.profile(metadata.class())?,
-        has_client: true,
+        writer: Writer::Client,
         inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };

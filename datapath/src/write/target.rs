@@ -3,6 +3,15 @@
 use ashlar_catalog::command::FillSlot;
 use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, ProfileId, RequestId, ShardOwner};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// Background work gives way by the latency of these writes, and not by its own.
+    Client,
+    Job,
+    /// A job whose blob takes the place of another. It needs every shard on its own drive.
+    Replacing,
+}
+
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) bucket: BucketId,
@@ -10,8 +19,7 @@ pub(crate) struct Target {
     pub(crate) key: ObjectKey,
     pub(crate) owner: ShardOwner,
     pub(crate) profile: ProfileId,
-    /// A client waits for the write. Background work gives way by the latency of such writes, and not by its own.
-    pub(crate) has_client: bool,
+    pub(crate) writer: Writer,
     /// Bytes that may go into the commit, at most.
     pub(crate) inline_max: u64,
     /// Begun before the first byte was read: its write epoch is that of the blobs.

@@ -168,7 +168,8 @@ async fn a_transition_without_its_drives_waits_and_harms_nothing() {
     world.put("k", &bytes).await.unwrap();
     transition(&world);
     world.drives.fault(SLOW[0], |faults| faults.down = true);
-    assert_eq!(work_off(&world, TransferKind::Transition).await, Err(ObjectError::TooFewDrives));
+    let why = work_off(&world, TransferKind::Transition).await.unwrap_err().to_string();
+    assert!(why.contains("a new copy needs all its drives"), "{why}");
     assert_eq!(world.read("k").await.unwrap(), bytes);
     world.drives.fault(SLOW[0], |faults| faults.down = false);
     world.clock.advance(Duration::from_secs(60));

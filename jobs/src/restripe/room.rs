@@ -5,7 +5,11 @@ use crate::{
     totals::{GroupSizes, Sizes},
 };
 use ashlar_catalog::query::OldCopies;
-use ashlar_member::member::Member;
+use ashlar_member::{
+    cluster::hold::{Hold, UNTIL_CONFIRMED},
+    member::Member,
+    text::listed,
+};
 use ashlar_placement::{
     ClusterMap,
     planted::{Plant, planted},
@@ -54,6 +58,23 @@ pub fn successors(map: &ClusterMap) -> impl Iterator<Item = ProfileId> {
     map.closed_profiles().filter_map(|id| Some(map.growth.retiring.get(&id)?.successor))
 }
 
+/// Names the drives that are down, if there are any.
+fn awaited_drives(member: &Member, map: &ClusterMap) -> Option<String> {
+    let down =
+        Vec::from_iter(member.health.absent_drives(map).into_iter().filter(|drive| !map.is_removed(*drive)));
+    (!down.is_empty()).then(|| format!("these drives to return or be replaced: {}", listed(&down)))
+}
+
+/// Why no new copy can be written safely now.
+pub(super) fn unsafe_place(member: &Member, map: &ClusterMap) -> Option<String> {
+    let mut open = successors(map).filter(|id| map.stage(*id).is_none()).peekable();
+    (open.peek().is_some() && open.all(|id| !member.store.has_safe_place(id))).then(|| {
+        let awaited =
+            awaited_drives(member, map).unwrap_or_else(|| "space on the drives, or for a rebalance".into());
+        format!("new copies need all their shards, spread over the failure domains; waiting for {awaited}")
+    })
+}
+
 impl Room {
     pub fn of(member: &Member, map: &ClusterMap, sizes: &Sizes) -> Self {
         let drives: BTreeSet<DriveId> = successors(map).flat_map(|id| map.drives_of(id)).collect();
@@ -89,14 +110,21 @@ impl Room {
             .unwrap_or(0)
     }
 
-    /// Why nothing is re-encoded or retired now, if that is for lack of space or for old copies.
+    /// Why nothing is re-encoded or retired now, unless the reason is a pause or a single object.
     pub fn obstacle(&self, member: &Member, map: &ClusterMap, sizes: &Sizes) -> Option<String> {
         let is_encoded = sizes.groups.values().all(|group| left(map, group) == 0);
         let oldest = sizes.groups.values().filter_map(|group| group.old.oldest).min();
         let awaited = oldest
             .and_then(|oldest| BackupGrace::of(&member.upkeep)?.awaited(oldest, member.env.clock.wall()));
-        let why = if is_encoded {
-            return awaited.map(|awaited| format!("the old copies are kept until {awaited}"));
+        let undeleted = awaited_drives(member, map).filter(|_| self.old_copies > 0);
+        let why = if matches!(member.restore_hold(), Hold::Active { .. }) {
+            return Some(format!("nothing is re-striped {UNTIL_CONFIRMED}"));
+        } else if is_encoded {
+            let kept = awaited.map(|awaited| format!("the old copies are kept until {awaited}"));
+            return kept
+                .or(undeleted.map(|drives| format!("the deletion of the old copies waits for {drives}")));
+        } else if let Some(obstacle) = unsafe_place(member, map) {
+            return Some(obstacle);
         } else if self.used >= self.limit() {
             format!("the drives are more than {FULL_PERCENT} % full")
         } else if self.old_copies >= self.budget {
@@ -104,7 +132,7 @@ impl Room {
         } else {
             return None;
         };
-        Some(match awaited {
+        Some(match awaited.or(undeleted) {
             Some(awaited) => format!("{why}; waiting for {awaited}"),
             None if self.old_copies > 0 => {
                 format!("{why}; waiting for garbage collection after the `read-grace`")
