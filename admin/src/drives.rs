@@ -45,6 +45,7 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
         RetireError::Gone(_)
         | RetireError::InUse(_)
         | RetireError::Needed { .. }
+        | RetireError::NeededByBackups { .. }
         | RetireError::Unchecked { .. }
         | RetireError::Held
         | RetireError::NoPlace { .. }
@@ -55,6 +56,7 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
     let now = verdict(running);
     Ok(wire::RetireReply {
         objects_at_risk: cost.risk.objects,
+        old_copies_at_risk: cost.risk.old_copies,
         risk_unknown: cost.risk.unknown.unwrap_or_default(),
         margin: u32::try_from(now.margin).unwrap_or(u32::MAX),
         domain: now.domain.to_string(),

@@ -1,7 +1,7 @@
 //! Lists the objects that are unreadable or lack shards, now or without a node.
 
 use crate::{bucket, member, refused, running::Running};
-use ashlar_catalog::{Ask, ask};
+use ashlar_catalog::{Ask, ask, query::Holder};
 use ashlar_datapath::{CountedChunk, query_error};
 use ashlar_member::{
     census::{Affected, Census, Cursor, Page, Position, Wanted},
@@ -43,18 +43,21 @@ pub(crate) async fn damaged(
         return Ok(Default::default());
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
-    let old_copies = census.remove_old_copies(from.group, &mut page).await;
-    let old_copy_chunks = old_copies.map_err(|error| not_checked(from.group, &error))? as u64;
+    let old_copy_chunks = page.found.extract_if(.., |found| found.is_old_copy()).count() as u64;
     let (names, mut objects) = (bucket_names(running, &page).await?, Vec::new());
-    for Affected { chunk, present, .. } in &page.found {
+    for Affected { chunk, present, holder, .. } in &page.found {
         let Some(name) = names.get(&chunk.bucket) else { continue };
         let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         objects.push(wire::DamagedObject {
             bucket: name.to_string(),
             key: chunk.key.to_string(),
-            version_id: version_id(running, from.group, chunk)
-                .await
-                .map_err(|error| refused(name, &error))?,
+            version_id: match holder {
+                Some(Holder::Version(id) | Holder::RestoredCopy(id)) => id.to_string(),
+                Some(Holder::Upload | Holder::OldCopy) => String::new(),
+                None => {
+                    version_id(running, from.group, chunk).await.map_err(|error| refused(name, &error))?
+                }
+            },
             readable: *present >= chunk.needed,
             available_shards: number(*present),
             needed_shards: number(chunk.needed),
@@ -86,7 +89,7 @@ pub(crate) async fn needing_node(
     let name = |Affected { chunk, .. }: &Affected| {
         Some(wire::ObjectName { bucket: names.get(&chunk.bucket)?.to_string(), key: chunk.key.to_string() })
     };
-    let mut objects: Vec<_> = needing.filter_map(name).collect();
+    let mut objects: Vec<_> = needing.filter(|found| !found.is_old_copy()).filter_map(name).collect();
     objects.dedup();
     Ok(wire::NeedsNodeReply {
         objects,
@@ -134,7 +137,7 @@ async fn bucket_names(running: &Running, page: &Page) -> Result<BTreeMap<BucketI
     Ok(rows.into_iter().map(|row| (row.info.id, row.info.name)).collect())
 }
 
-/// Empty for a part of an upload, and for a version that was deleted meanwhile.
+/// Below feature level 6. Empty for a part, and for a version that was deleted meanwhile.
 async fn version_id(running: &Running, group: GroupId, chunk: &CountedChunk) -> Result<String, ObjectError> {
     let ShardOwner::Version(uid) = chunk.owner else { return Ok(String::new()) };
     let mut query = VersionQuery {

@@ -136,6 +136,7 @@ questions! {
     Restripes { pgs: Vec<PgId>, after: Option<ReversePosition>, limit: u32, bytes: u64 }
         => Restripes(query::RestripePage);
     AreOldCopies { rows: Vec<query::ReverseRow> } => AreOldCopies(Vec<bool>);
+    Holders { rows: Vec<query::ReverseRow> } => Holders(Vec<Option<query::Holder>>);
     OldCopies => OldCopies(query::OldCopies);
     Ranges { query: crate::ranges::RangeQuery } => Ranges(crate::ranges::RangeAnswer);
     Fence { pg: PgId } => Fence(Option<Box<FenceRecord>>);

@@ -282,6 +282,10 @@ pub enum Query {
     AreOldCopies {
         rows: Vec<ReverseRow>,
     },
+    /// Partition group: what each chunk is stored for.
+    Holders {
+        rows: Vec<ReverseRow>,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -373,6 +377,7 @@ impl Query {
             | Self::Restripes { .. }
             | Self::OldCopies
             | Self::AreOldCopies { .. }
+            | Self::Holders { .. }
             | Self::DriveChunks { .. }
             | Self::Due { .. }
             | Self::Work

@@ -1,5 +1,6 @@
 //! Counts the rows that wait in the groups that this node leads. The counts reach the other nodes with pings.
 
+mod old_copies;
 mod recent;
 
 pub use recent::include_earlier;
@@ -16,6 +17,7 @@ use ashlar_member::{
 use ashlar_placement::Exposure;
 use ashlar_types::{Feature, GroupId, NodeId};
 use metrics::gauge;
+use old_copies::OldCopies;
 use recent::RecentCounts;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -35,6 +37,7 @@ pub(crate) fn spec() -> Spec<Context> {
 #[derive(Default)]
 struct Counts {
     recent: BTreeMap<GroupId, RecentCounts>,
+    old_copies: BTreeMap<GroupId, OldCopies>,
 }
 
 impl Job<Context> for Counts {
@@ -48,6 +51,7 @@ impl Job<Context> for Counts {
         let (mut led, mut result) = (none(), Ok(Step::Passed { again: INTERVAL }));
         // New groups too, so that `status` has their counts when they open.
         let groups: Vec<GroupId> = member.map.borrow().hosted_groups().map(|(id, _)| *id).collect();
+        self.old_copies.retain(|group, _| member.leads(*group));
         self.recent.retain(|group, _| member.leads(*group));
         for group in groups.into_iter().filter(|group| *group != GroupId::SYSTEM && member.leads(*group)) {
             let recent = self.recent.entry(group).or_insert_with(|| {
@@ -62,6 +66,9 @@ impl Job<Context> for Counts {
                 Ok(work) => {
                     let mut work = Work { garbage_bytes: garbage_bytes(member, group).await, ..work };
                     let mut exposure = exposure(member, group).await;
+                    if let Some(exposure) = &mut exposure {
+                        self.old_copies.entry(group).or_default().subtract(member, group, exposure).await;
+                    }
                     led = sum(led, work);
                     // Every count is recorded, because a bucket's first slice may leave before the next.
                     recent.add(context.now(), work, exposure.clone());

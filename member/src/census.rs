@@ -1,14 +1,16 @@
 //! A census of the whole cluster, page by page: the chunks that lack shards if some drives are absent.
+//!
+//! It alone decides whether a version is readable, for the restore report, `objects`, `status` and the removal checks.
 
-use crate::member::Member;
+use crate::{cluster::hold::Hold, member::Member};
 use ashlar_catalog::{
     Ask, ask,
-    query::{ReversePosition, ReverseRow},
+    query::{Holder, ReversePosition, ReverseRow},
 };
 use ashlar_datapath::{CensusAt, CountedChunk, query_error};
 use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
-use ashlar_types::{DriveId, Feature, GroupId, ObjectError, PgId};
+use ashlar_types::{DriveId, Feature, GroupId, ObjectError, PgId, ShardOwner};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -47,6 +49,22 @@ pub struct Affected {
     /// Good shards that can be read, and the drives of those that could if the drives came back.
     pub present: usize,
     pub absent: Vec<DriveId>,
+    /// `None`: a version, as far as older nodes can tell.
+    pub holder: Option<Holder>,
+}
+
+impl Affected {
+    /// The same for all chunks of a version or an upload.
+    pub fn object(&self) -> ShardOwner {
+        match self.chunk.owner {
+            ShardOwner::Part { upload, .. } => ShardOwner::Part { upload, part_number: 0 },
+            version @ ShardOwner::Version(_) => version,
+        }
+    }
+
+    pub fn is_old_copy(&self) -> bool {
+        self.holder == Some(Holder::OldCopy)
+    }
 }
 
 pub struct Page {
@@ -86,6 +104,7 @@ impl Census<'_> {
         let (health, map) = (&self.member.health, self.member.map.borrow().clone());
         // Only then is every chunk without a repair row on the drives of its placement group.
         let is_placed = health.exposure(from.group).is_some()
+            && self.member.restore_hold() == Hold::No
             && health.work(from.group).is_some_and(|work| work.walked)
             && map.drives.iter().all(|(id, drive)| {
                 drive.is_emptied() || !map.is_leaving(*id) || ashlar_placement::is_placed_on(&map, *id)
@@ -97,29 +116,50 @@ impl Census<'_> {
             let kept = chunk.drives.iter().filter(|drive| !map.is_removed(**drive));
             let (present, absent): (Vec<DriveId>, _) = kept.partition(|drive| !self.absent.contains(drive));
             let enough = if self.wanted == Wanted::Degraded { chunk.slots } else { chunk.needed };
-            (present.len() < enough).then_some(Affected { chunk, present: present.len(), absent })
+            (present.len() < enough).then_some(Affected {
+                chunk,
+                present: present.len(),
+                absent,
+                holder: None,
+            })
         };
-        let found = chunks.into_iter().filter_map(affected).collect();
+        let found = self.with_holders(from.group, chunks.into_iter().filter_map(affected).collect()).await?;
         let next = next.map(|at| Position { at, ..from }).or_else(|| Position::after(&map, from.group));
         Ok(Page { found, checked, next })
     }
 
-    /// Removes the chunks of old copies from a page of this group, and returns their number.
-    #[ashlar_runtime::boxed]
-    pub async fn remove_old_copies(&self, group: GroupId, page: &mut Page) -> Result<usize, ObjectError> {
-        if page.found.is_empty() || !self.member.has(Feature::Restripe) {
-            return Ok(0);
+    /// Leaves out the chunks that were deleted meanwhile.
+    async fn with_holders(&self, group: GroupId, found: Vec<Affected>) -> Result<Vec<Affected>, ObjectError> {
+        if found.is_empty() || !self.member.has(Feature::Restripe) {
+            return Ok(found);
         }
         let row = |Affected { chunk, .. }: &Affected| ReverseRow {
             position: ReversePosition { owner: chunk.owner, chunk: chunk.chunk },
             bucket: chunk.bucket,
             key: chunk.key.clone(),
         };
-        let (rows, before) = (page.found.iter().map(row).collect(), page.found.len());
-        let asked = self.member.metadata.ask(group, ask::AreOldCopies { rows }, DEADLINE).await;
-        let mut are_old = asked.map_err(query_error)?.into_iter();
-        page.found.retain(|_| are_old.next() != Some(true));
-        Ok(before - page.found.len())
+        let (rows, metadata, found) =
+            (found.iter().map(row).collect(), &self.member.metadata, found.into_iter());
+        if !self.member.has(Feature::ChunkHolders) {
+            let are_old =
+                metadata.ask(group, ask::AreOldCopies { rows }, DEADLINE).await.map_err(query_error)?;
+            let mut all = Vec::new();
+            for (it, is_old) in found.zip(are_old) {
+                let mut holder = is_old.then_some(Holder::OldCopy);
+                if let (ShardOwner::Part { upload, .. }, None) = (it.chunk.owner, holder) {
+                    let question = ask::Upload { bucket: it.chunk.bucket, key: it.chunk.key.clone(), upload };
+                    holder =
+                        metadata.ask(group, question, DEADLINE).await.ok().flatten().map(|_| Holder::Upload);
+                }
+                all.push(Affected { holder, ..it });
+            }
+            return Ok(all);
+        }
+        let holders = metadata.ask(group, ask::Holders { rows }, DEADLINE).await.map_err(query_error)?;
+        Ok(found
+            .zip(holders)
+            .filter_map(|(it, holder)| Some(Affected { holder: Some(holder?), ..it }))
+            .collect())
     }
 
     fn is_there(&self, map: &ClusterMap, drive: DriveId) -> bool {

@@ -142,6 +142,7 @@ features! {
     KeyPages = 6, "reading access keys in pages";
     /// A group refuses a new copy that lacks a shard, and counts the old copies of transitions.
     CompleteCopies = 6, "checking new copies at their commit";
+    ChunkHolders = 6, "finding the version of a chunk";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

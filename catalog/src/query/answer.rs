@@ -83,6 +83,19 @@ pub enum Answer {
     /// A page of one range, and the key at which the next range begins.
     Clipped(Box<Self>, Option<String>),
     AreOldCopies(Vec<bool>),
+    /// `None`: nothing in this group references the chunk any more.
+    Holders(Vec<Option<Holder>>),
+}
+
+/// What a chunk is stored for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Holder {
+    Version(VersionId),
+    /// The readable copy of an archived version.
+    RestoredCopy(VersionId),
+    Upload,
+    /// It is kept only for metadata backups.
+    OldCopy,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -59,6 +59,7 @@ impl Query {
             Self::Replication { query } => Some(of_replication(query)),
             Self::PgSizes { .. } => Some(Feature::PgSizes),
             Self::Restripes { .. } | Self::OldCopies | Self::AreOldCopies { .. } => Some(Feature::Restripe),
+            Self::Holders { .. } => Some(Feature::ChunkHolders),
             Self::Ranges { query } => Some(of_ranges(query)),
             Self::OfShare { query, .. } => query
                 .feature()

@@ -143,6 +143,7 @@ fn questions() -> Vec<(Query, &'static str)> {
             "033b ac02 016b 39",
         ),
         (Query::AreOldCopies { rows: vec![] }, "033c 00"),
+        (Query::Holders { rows: vec![] }, "033d 00"),
     ]
 }
 
@@ -261,6 +262,7 @@ fn answers() -> Vec<(Answer, &'static str)> {
             "0335 010102 00 00",
         ),
         (Answer::AreOldCopies(vec![true]), "0339 0101"),
+        (Answer::Holders(vec![None, Some(super::Holder::OldCopy)]), "033a 02 00 0103"),
         (Answer::NoSuchBucket, "0310"),
         (Answer::BucketStats(BucketStats { counters, quota }), "031101020304050601ac0200"),
         (Answer::Chunk(Some(Box::new(chunk))), "03140102ac02090402010600010104"),
@@ -300,8 +302,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=60).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 61]);
+    assert_eq!(tags, (0..=61).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 62]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

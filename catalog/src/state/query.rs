@@ -4,7 +4,7 @@ use super::{StateError, StateMachine, decode, for_each, group_state, listing, pa
 use crate::{
     encoding::Row,
     query::{
-        Answer, BucketPhase, BucketRow, BucketState, BucketStats, ContentWanted, Counters, Excerpt,
+        Answer, BucketPhase, BucketRow, BucketState, BucketStats, ContentWanted, Counters, Excerpt, Holder,
         PartsAnswer, Query, ReversePosition, ReverseRow, Span, VersionAnswer,
     },
     replication::Placed,
@@ -147,7 +147,10 @@ impl<'a> Reader<'a> {
                 Answer::GarbageSize(work.and_then(|work| work.garbage_size()))
             }
             Query::PgSizes { from, limit } => Answer::PgSizes(self.pg_sizes(*from, *limit)?),
-            Query::AreOldCopies { rows } => Answer::AreOldCopies(self.are_old_copies(rows)?),
+            Query::AreOldCopies { rows } => Answer::AreOldCopies(
+                self.holders(rows)?.into_iter().map(|holder| holder == Some(Holder::OldCopy)).collect(),
+            ),
+            Query::Holders { rows } => Answer::Holders(self.holders(rows)?),
             Query::Restripes { pgs, after, limit, bytes } => {
                 Answer::Restripes(self.restripes(pgs, *after, (*limit, *bytes))?)
             }

@@ -15,12 +15,12 @@ use super::{
 use crate::{
     command::{Done, Refusal, Transfer, TransferKind, Walk},
     encoding::{decode, encode},
-    query::{OldCopies, RestripePage, ReversePosition, ReverseRow},
+    query::{Holder, OldCopies, RestripePage, ReversePosition, ReverseRow},
     tables::{self, record::WorkRecord},
 };
 use ashlar_kv::Table;
 use ashlar_placement::planted::{Plant, planted};
-use ashlar_types::{Content, ManifestEntry, PgId, ProfileId, Sequence, Timestamp};
+use ashlar_types::{Content, ManifestEntry, PgId, ProfileId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,16 +107,6 @@ impl Apply<'_> {
     }
 }
 
-/// The owner of a chunk in a closed profile.
-enum Holder {
-    /// With its size.
-    Version(Sequence, u64),
-    /// An unfinished upload or a restored copy, which end by themselves.
-    Temporary,
-    /// An old copy that waits for its release.
-    Former,
-}
-
 impl Reader<'_> {
     pub(super) fn old_copies(&self) -> Result<OldCopies, StateError> {
         let work = self.work_record()?.unwrap_or_default();
@@ -141,9 +131,10 @@ impl Reader<'_> {
             for row in self.reverse(pg, after.take(), u32::try_from(left).unwrap_or(limit))? {
                 page.next = Walk::At { pg, after: Some(row.position) };
                 match self.holder(&row)? {
-                    Holder::Version(sequence, size)
-                        if seen.insert((row.bucket, row.key.clone(), sequence)) =>
+                    Some((Holder::Version(_), Some(found)))
+                        if seen.insert((row.bucket, row.key.clone(), found.record.sequence)) =>
                     {
+                        let (sequence, size) = (found.record.sequence, found.object.size);
                         let (kind, due) = (TransferKind::Restripe, Timestamp(0));
                         page.versions.push(Transfer {
                             kind,
@@ -154,8 +145,8 @@ impl Reader<'_> {
                         });
                         bytes = bytes.saturating_sub(size);
                     }
-                    Holder::Temporary => page.temporary = Some(row),
-                    Holder::Version(..) | Holder::Former => {}
+                    Some((Holder::Upload | Holder::RestoredCopy(_), _)) => page.temporary = Some(row),
+                    Some((Holder::Version(_) | Holder::OldCopy, _)) | None => {}
                 }
                 left -= 1;
                 if left == 0 || bytes == 0 {
@@ -166,30 +157,41 @@ impl Reader<'_> {
         Ok(RestripePage { next: Walk::Ended, ..page })
     }
 
-    pub(super) fn are_old_copies(&self, rows: &[ReverseRow]) -> Result<Vec<bool>, StateError> {
-        rows.iter().map(|row| self.is_old_copy(row)).collect()
+    pub(super) fn holders(&self, rows: &[ReverseRow]) -> Result<Vec<Option<Holder>>, StateError> {
+        rows.iter().map(|row| Ok(self.holder(row)?.map(|(holder, _)| holder))).collect()
     }
 
-    fn is_old_copy(&self, ReverseRow { position, bucket, key }: &ReverseRow) -> Result<bool, StateError> {
-        let id = position.chunk.blob;
-        let Some(Named::Version { copies, .. }) = named(self.kv, *bucket, key, position.owner, id)? else {
-            return Ok(false);
-        };
-        Ok(copies.former.iter().any(|(_, entry)| entry.blob().is_some_and(|blob| blob.id == id)))
-    }
-
-    fn holder(&self, ReverseRow { position, bucket, key }: &ReverseRow) -> Result<Holder, StateError> {
+    /// With the version, if the holder names one.
+    fn holder(
+        &self,
+        ReverseRow { position, bucket, key }: &ReverseRow,
+    ) -> Result<Option<(Holder, Option<Located>)>, StateError> {
         let id = position.chunk.blob;
         let is_it = |entry: &ManifestEntry| entry.blob().is_some_and(|blob| blob.id == id);
-        let Some(Named::Version { page, copies }) = named(self.kv, *bucket, key, position.owner, id)? else {
-            return Ok(Holder::Temporary);
+        let holder = match named(self.kv, *bucket, key, position.owner, id)? {
+            Some(Named::Version { page, .. }) if page.record.manifest.entries.iter().any(is_it) => {
+                Holder::Version
+            }
+            Some(Named::Version { copies, .. }) if copies.restored.values().any(is_it) => {
+                Holder::RestoredCopy
+            }
+            Some(Named::Version { copies, .. }) => {
+                return Ok(copies
+                    .former
+                    .iter()
+                    .any(|(_, entry)| is_it(entry))
+                    .then_some((Holder::OldCopy, None)));
+            }
+            Some(Named::Part { .. }) => return Ok(Some((Holder::Upload, None))),
+            None => return Ok(None),
         };
-        if !page.record.manifest.entries.iter().any(is_it) {
-            return Ok(if copies.restored.values().any(is_it) { Holder::Temporary } else { Holder::Former });
-        }
         let sequence = self.record(Table::Owners, &tables::owner(*bucket, key, position.owner))?;
-        let sequence = sequence.ok_or(StateError::MissingRow { table: Table::Owners })?;
-        let size = Located::find(self.kv, *bucket, key, sequence)?.map_or(0, |found| found.object.size);
-        Ok(Holder::Version(sequence, size))
+        let found = Located::find(
+            self.kv,
+            *bucket,
+            key,
+            sequence.ok_or(StateError::MissingRow { table: Table::Owners })?,
+        )?;
+        Ok(found.map(|found| (holder(found.record.version_id), Some(found))))
     }
 }

@@ -68,6 +68,9 @@ fn cost(cost: &wire::RetireReply) -> Markup {
                 (figure("Margin", counted(cost.margin, &cost.domain), "can be lost meanwhile"))
             }
         }
+        @if cost.old_copies_at_risk > 0 {
+            (view::notice("bad", "Old copies that earlier metadata backups need would be lost. That needs the command with `--accept-loss`."))
+        }
         @if cost.objects_at_risk > 0 {
             (view::notice("bad", "Objects would become unreadable. Only the command with `--accept-loss` does that."))
         }
@@ -98,7 +101,8 @@ pub(super) async fn preview(visit: &Visit) -> Result<Reply> {
     let form = Form::new(visit.link(&format!("retire-{step}"), SUBJECT), verb, command)
         .confirm(format!("{title}? {effect}"));
     // Without the new drive, the others may have no place for the shards. The change itself is checked again.
-    let is_possible = found.as_ref().map_or(replaces, |cost| cost.objects_at_risk == 0);
+    let is_possible =
+        found.as_ref().map_or(replaces, |cost| cost.objects_at_risk + cost.old_copies_at_risk == 0);
     let nodes = visit.client.admin(wire::StatusRequest {}).await?.nodes;
     let others = nodes.iter().filter(|node| node.state == "member" && node.id != id).count();
     let content = html! {

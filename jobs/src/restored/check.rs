@@ -7,17 +7,18 @@ use crate::{
     packed::{pack, unpack},
     runner::{Batch, Job, JobError, Pacing, Pausing, Record, Schedule, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::{Ask, ask, command::Walk};
+use ashlar_catalog::{ask, command::Walk, query::Holder};
 use ashlar_datapath::CensusAt;
 use ashlar_member::{
+    census::{Census, Position, Wanted},
     cluster::hold::{Checked, Hold, group_setting},
     member::Member,
+    ranges::Note,
 };
 use ashlar_types::{GroupId, ShardOwner};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
-const DEADLINE: Duration = Duration::from_secs(10);
 /// Unreadable objects that are remembered, so that each is counted once. Beyond that, and after a restart, some may be
 /// counted twice.
 const REMEMBERED_MAX: usize = 100_000;
@@ -65,6 +66,9 @@ impl Job<Context> for Check {
         };
         let Some(drives) = searched(member, id) else { return Ok(Step::Idle { again: AGAIN }) };
         self.pass.take_if(|pass| (pass.result.hold, pass.result.drives) != (id, drives));
+        if self.pass.is_none() && !are_ranges_decided(context, group).await? {
+            return Ok(Step::Idle { again: AGAIN });
+        }
         let pass = self.pass.get_or_insert_with(|| Pass {
             result: Checked { hold: id, drives, ..Checked::default() },
             compared: Walk::Begin,
@@ -76,27 +80,27 @@ impl Job<Context> for Check {
             (batch.done, pass.compared) = (compared.chunks, next);
             return Ok(Step::More);
         }
-        let (chunks, next) = member.store.census(group, pass.counted, &|_| true).await?;
-        let map = member.map.borrow().clone();
-        for chunk in chunks {
-            let present = chunk
-                .drives
-                .iter()
-                .filter(|drive| !map.is_removed(**drive) && member.health.answers(&map, **drive));
-            if present.count() < chunk.needed && matches!(chunk.owner, ShardOwner::Version(_)) {
-                if pass.unreadable.len() >= REMEMBERED_MAX {
-                    pass.unreadable.clear();
-                }
-                pass.result.unreadable += u64::from(pass.unreadable.insert(chunk.owner));
+        let census = Census {
+            member,
+            absent: member.health.absent_drives(&member.map.borrow()),
+            wanted: Wanted::Unreadable,
+        };
+        let page = census.page(Position { group, at: pass.counted }).await?;
+        for found in
+            page.found.iter().filter(|found| !matches!(found.holder, Some(Holder::OldCopy | Holder::Upload)))
+        {
+            if pass.unreadable.len() >= REMEMBERED_MAX {
+                pass.unreadable.clear();
             }
+            pass.result.unreadable += u64::from(pass.unreadable.insert(found.object()));
         }
-        if let Some(next) = next {
-            pass.counted = next;
+        if let Some(next) = page.next.filter(|next| next.group == group) {
+            pass.counted = next.at;
             return Ok(Step::More);
         }
         let result = pass.result;
         self.pass = None;
-        publish(context, group_setting(group), &Checked { objects: objects(member, group).await?, ..result })
+        publish(context, group_setting(group), &Checked { objects: objects(context, group).await?, ..result })
             .await
     }
 
@@ -118,16 +122,32 @@ impl Job<Context> for Check {
     }
 }
 
-/// The versions in the buckets of a group, without delete markers.
-async fn objects(member: &Member, group: GroupId) -> Result<u64, JobError> {
-    let mut objects = 0;
-    for row in member.system_query(ask::BucketRows).await?.into_iter().filter(|row| row.info.group == group) {
-        let stats = member.metadata.ask(group, ask::BucketStats { bucket: row.info.id }, DEADLINE).await;
-        match stats.map_err(ashlar_datapath::query_error) {
-            Ok(stats) => objects += stats.counters.objects + stats.counters.noncurrent,
-            // The groups of a backup are copied one after the other.
-            Err(ashlar_types::ObjectError::NoSuchBucket) => {}
-            Err(error) => return Err(error.into()),
+/// Whether every key in the group has one owner, and `status` knows the ranges that have none.
+async fn are_ranges_decided(context: &Context, group: GroupId) -> Result<bool, JobError> {
+    for bucket in context.split_buckets(group)? {
+        let (ranges, lost) =
+            (context.member.ranges_of(&bucket), context.member.range_notes(Note::Lost, bucket.group));
+        let Some(directory) = ranges.directory().await?.filter(|directory| !directory.is_deleted) else {
+            continue;
+        };
+        let is_noted = directory.owners.has(None) == lost.contains_key(&bucket.id);
+        if !is_noted || !directory.is_settled() || ranges.needs_check(&directory).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The versions whose keys are in a group, without delete markers.
+async fn objects(context: &Context, group: GroupId) -> Result<u64, JobError> {
+    let (member, mut objects) = (&context.member, 0);
+    let shared = BTreeSet::from_iter(context.split_buckets(group)?.into_iter().map(|bucket| bucket.id));
+    for row in member.system_query(ask::BucketRows).await? {
+        // The groups of a backup are copied one after the other, so this one may lack the bucket.
+        if (row.info.group == group || shared.contains(&row.info.id))
+            && let Some(state) = member.ranges_of(&row.info).state(group).await?
+        {
+            objects += state.counters.objects + state.counters.noncurrent;
         }
     }
     Ok(objects)

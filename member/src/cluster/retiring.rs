@@ -82,6 +82,11 @@ pub enum RetireError {
     )]
     Needed { what: String, objects: u64 },
     #[error(
+        "removing {what} would lose {copies} old copies, which earlier metadata backups need. Bring the absent drives \
+         back; or make a new backup, and pass --accept-loss"
+    )]
+    NeededByBackups { what: String, copies: u64 },
+    #[error(
         "removing {what} might lose data, because {why}. Try again when `ashlar status` is better, or pass --accept-loss"
     )]
     Unchecked { what: String, why: String },
@@ -266,6 +271,9 @@ impl Member {
             }
             if let Some(why) = cost.risk.unknown {
                 return Err(RetireError::Unchecked { what: what.name(), why });
+            }
+            if cost.risk.old_copies > 0 {
+                return Err(RetireError::NeededByBackups { what: what.name(), copies: cost.risk.old_copies });
             }
         }
         if consent != Consent::Preview {

@@ -16,6 +16,8 @@ const SCAN_MAX: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Risk {
     pub objects: u64,
+    /// Versions whose old copies would be lost, which earlier metadata backups need.
+    pub old_copies: u64,
     /// Why there may be more.
     pub unknown: Option<String>,
 }
@@ -35,14 +37,15 @@ impl Member {
             Ok(false) => Some(format!("not all objects could be checked within {} s", SCAN_MAX.as_secs())),
             Err(error) => Some(format!("not all objects could be checked: {error}")),
         };
-        Risk { objects: owners.len() as u64, unknown }
+        let old_copies = owners.iter().filter(|(.., is_old)| *is_old).count() as u64;
+        Risk { objects: owners.len() as u64 - old_copies, old_copies, unknown }
     }
 
     /// Returns whether the scan is complete.
     async fn scan_for_risk(
         &self,
         drives: &[DriveId],
-        owners: &mut BTreeSet<(GroupId, ShardOwner)>,
+        owners: &mut BTreeSet<(GroupId, ShardOwner, bool)>,
     ) -> Result<bool, ObjectError> {
         let (map, end) = (self.map.borrow().clone(), self.env.clock.monotonic() + SCAN_MAX);
         let absent = self.health.absent_drives(&map);
@@ -69,7 +72,7 @@ impl Member {
                 page.found.iter().filter(|chunk| chunk.absent.iter().any(|drive| drives.contains(drive)));
             // A chunk that is unreadable with all its drives back is lost already.
             let needing = needing.filter(|chunk| chunk.present + chunk.absent.len() >= chunk.chunk.needed);
-            owners.extend(needing.map(|chunk| (from.group, chunk.chunk.owner)));
+            owners.extend(needing.map(|chunk| (from.group, chunk.object(), chunk.is_old_copy())));
             next = page.next;
         }
         Ok(true)

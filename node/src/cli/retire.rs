@@ -108,7 +108,7 @@ impl Retire {
 
 /// Fails before the question for confirmation if the node would refuse afterwards.
 pub(super) fn check_loss(cost: &wire::RetireReply, accept_loss: bool) -> anyhow::Result<()> {
-    if !accept_loss && (cost.objects_at_risk > 0 || !cost.risk_unknown.is_empty()) {
+    if !accept_loss && (cost.objects_at_risk + cost.old_copies_at_risk > 0 || !cost.risk_unknown.is_empty()) {
         bail!(
             "nothing was changed, because the removal would lose data: {}. Bring the absent drives back, or pass \
              --accept-loss; `ashlar objects --unreadable` lists the objects",
@@ -207,10 +207,16 @@ pub(super) fn ask(what: &str) -> anyhow::Result<()> {
 }
 
 fn risk(cost: &wire::RetireReply) -> String {
-    match (cost.objects_at_risk, cost.risk_unknown.as_str()) {
+    let objects = match (cost.objects_at_risk, cost.risk_unknown.as_str()) {
         (0, "") => "no object is at risk".into(),
         (objects, "") => format!("{objects} objects are unreadable without it"),
         (objects, why) => format!("at least {objects} objects are unreadable without it ({why})"),
+    };
+    match cost.old_copies_at_risk {
+        0 => objects,
+        copies => {
+            format!("{objects}; {copies} old copies, which earlier metadata backups need, would be lost")
+        }
     }
 }
 
