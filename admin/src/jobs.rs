@@ -51,8 +51,11 @@ pub(crate) async fn run(running: &Running, name: &str) -> Result<wire::JobChange
     Ok(changed)
 }
 
-pub(crate) async fn confirm_restore(running: &Running, force: bool) -> Result<wire::RestoreReport, Status> {
-    let report = running.confirm_restore(force).await?;
+pub(crate) async fn confirm_restore(
+    running: &Running,
+    request: wire::ConfirmRestoreRequest,
+) -> Result<wire::RestoreReport, Status> {
+    let report = running.confirm_restore(request).await?;
     announce(running, "", "").await;
     Ok(report)
 }

@@ -130,7 +130,7 @@ handlers! { |admin, request|
     MayStopRequest => upgrade::may_stop(admin, request).await,
     NeedsNodeRequest => objects::needing_node(admin.running()?, request).await,
     DamagedObjectsRequest => objects::damaged(admin.running()?, request).await,
-    ConfirmRestoreRequest => jobs::confirm_restore(admin.running()?, request.force).await,
+    ConfirmRestoreRequest => jobs::confirm_restore(admin.running()?, request).await,
     SurvivorsRequest => groups::survivors(admin, request).await,
     RecoverGroupRequest => groups::recover(admin, request).await,
     RetireRequest => drives::retire(admin, request).await,

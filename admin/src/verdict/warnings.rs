@@ -57,9 +57,13 @@ fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
     };
     let (readable, unreadable, later) =
         (report.readable_objects, report.unreadable_objects, report.later_shards);
-    warnings.push(Warning::new("restore-unconfirmed", 
+    let lost = match &report.buckets_with_lost_ranges[..] {
+        [] => String::new(),
+        buckets => format!(", besides the lost keys of {}", listed(buckets)),
+    };
+    warnings.push(Warning::new("restore-unconfirmed",
         format!(
-            "{when}, {readable} objects are readable and {unreadable} are not; {later} shards ({}) belong to later \
+            "{when}, {readable} objects are readable and {unreadable} are not{lost}; {later} shards ({}) belong to later \
              writes or to deleted objects",
             show_size(report.later_bytes)
         ),

@@ -78,6 +78,11 @@ pub enum ChangeError {
          --force, objects whose shards are on the remaining drives may stay unreadable"
     )]
     RestoreUnchecked { drives: usize, groups: usize },
+    #[error(
+        "nothing was changed, because confirming gives up objects that are in no count: {ranges}. {others}. \
+         Restore a backup, or pass --accept-loss to continue without them"
+    )]
+    RangesLost { ranges: String, others: String },
     #[error(transparent)]
     Rights(RightsRefusal),
     #[error(transparent)]
@@ -127,6 +132,7 @@ impl From<ChangeError> for Status {
             | ChangeError::OwnsBucket { .. }
             | ChangeError::UserWasDeleted
             | ChangeError::RestoreUnchecked { .. }
+            | ChangeError::RangesLost { .. }
             | ChangeError::Identity(_) => Status::failed_precondition(text),
         }
     }

@@ -4,10 +4,10 @@
 //! drives and check the groups, which carry the id of their hold. See `docs/formats/jobs.md`.
 
 use super::{error::ChangeError, upkeep::JOB_RECORD};
-use crate::member::Member;
+use crate::{member::Member, text::listed};
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::DriveState;
-use ashlar_proto::admin::RestoreReport;
+use ashlar_proto::admin::{ConfirmRestoreRequest, RestoreReport};
 use ashlar_types::{DriveId, Feature, GroupId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -111,6 +111,7 @@ impl Member {
             relocated_shards: searched.iter().map(|result| result.relocated).sum(),
             later_shards: searched.iter().map(|result| result.later_shards).sum(),
             later_bytes: searched.iter().map(|result| result.later_bytes).sum(),
+            buckets_with_lost_ranges: self.buckets_with_lost_ranges(),
             ..RestoreReport::default()
         };
         let map = self.map.borrow().clone();
@@ -128,7 +129,11 @@ impl Member {
 
     /// Ends the hold. Without `force`, only when all drives and groups were checked.
     #[ashlar_runtime::boxed]
-    pub async fn confirm_restore(&self, force: bool) -> Result<RestoreReport, ChangeError> {
+    pub async fn confirm_restore(
+        &self,
+        request: ConfirmRestoreRequest,
+    ) -> Result<RestoreReport, ChangeError> {
+        let (force, accept_loss) = (request.force, request.accept_loss());
         self.refresh_upkeep().await;
         let report =
             self.restore_report().ok_or(ChangeError::NotFound("no restore is waiting for confirmation"))?;
@@ -139,8 +144,23 @@ impl Member {
                 groups: report.groups_left.len(),
             });
         }
+        let lost = self.lost_ranges().await;
+        if !accept_loss && !lost.is_empty() {
+            return Err(ChangeError::RangesLost {
+                ranges: listed(&lost),
+                others: match report.groups_left.len() {
+                    0 => format!("Of the others, {} are unreadable", report.unreadable_objects),
+                    left => format!("{left} metadata groups are not checked yet; see `ashlar status`"),
+                },
+            });
+        }
         self.put_setting(SETTING.into(), None).await?;
-        tracing::info!(unreadable_objects = report.unreadable_objects, force, "the restore was confirmed");
+        tracing::info!(
+            unreadable_objects = report.unreadable_objects,
+            force,
+            ?lost,
+            "the restore was confirmed"
+        );
         Ok(report)
     }
 }

@@ -5,8 +5,12 @@ use crate::{
     member::Member,
     warning::Warning,
 };
+use ashlar_catalog::ranges::{Directory, KeySpan};
 use ashlar_types::{BucketId, GroupId};
-use std::collections::BTreeMap;
+use futures_util::future::join_all;
+use std::{collections::BTreeMap, time::Duration};
+
+const DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
@@ -59,6 +63,47 @@ impl Member {
         Ok(())
     }
 
+    pub(crate) fn buckets_with_lost_ranges(&self) -> Vec<String> {
+        self.upkeep.below(&Note::Lost.prefix()).into_iter().map(|(_, bucket)| bucket).collect()
+    }
+
+    /// Describes the ranges that are lost or may be, from the directories themselves: notes come a moment later.
+    pub(crate) async fn lost_ranges(&self) -> Vec<String> {
+        let (map, mut asking) = (self.map.borrow().clone(), Vec::new());
+        for home in map.groups.keys().copied() {
+            let mut buckets = self.range_notes(Note::Split, home);
+            buckets.extend(self.range_notes(Note::Lost, home));
+            asking.extend(buckets.into_iter().map(|(id, name)| self.lost_ranges_of(home, id, name)));
+        }
+        join_all(asking).await.concat()
+    }
+
+    async fn lost_ranges_of(&self, home: GroupId, id: BucketId, name: String) -> Vec<String> {
+        let ranges = self.router.bucket(home, id, DEADLINE);
+        let shown = |KeySpan { start, end }| {
+            let end = end.map_or_else(|| "on".to_owned(), |end| format!("up to {end:?}"));
+            format!("the keys of bucket {name} from {start:?} {end}")
+        };
+        let all_answer = async |directory: &Directory| {
+            let asking =
+                Vec::from_iter(ranges.members_in(directory).into_iter().map(|group| ranges.state(group)));
+            join_all(asking).await.iter().all(Result::is_ok)
+        };
+        match ranges.directory().await.map(|found| found.filter(|directory| !directory.is_deleted)) {
+            Ok(None) => Vec::new(),
+            Ok(Some(directory))
+                if !directory.is_checking
+                    && all_answer(&directory).await
+                    && ranges.needs_check(&directory).await == Ok(false) =>
+            {
+                directory.owners.spans_of(None).map(shown).collect()
+            }
+            Ok(Some(_)) | Err(_) => {
+                vec![format!("perhaps keys of bucket {name}, whose ranges are not checked yet")]
+            }
+        }
+    }
+
     pub fn range_warnings(&self) -> Vec<Warning> {
         let hot = self.upkeep.below(&Note::Hot.prefix()).into_iter().filter_map(|(_, text)| {
             let (bucket, prefix) = text.split_once('/')?;
@@ -69,9 +114,9 @@ impl Member {
             let to_do = "to write faster, begin the keys with an element that varies, such as a hash or a client id";
             Some(Warning::new("hot-prefix", what, to_do).with("bucket", bucket))
         });
-        let lost = self.upkeep.below(&Note::Lost.prefix()).into_iter().map(|(_, bucket)| {
+        let lost = self.buckets_with_lost_ranges().into_iter().map(|bucket| {
             let to_do = format!(
-                "`ashlar bucket info {bucket}` shows which; restore a backup, or run `ashlar restore confirm` to continue without them"
+                "`ashlar bucket info {bucket}` shows which; restore a backup, or run `ashlar restore confirm --accept-loss` to continue without them"
             );
             Warning::new("range-lost", format!("keys of bucket {bucket} were lost in a recovery"), to_do).with("bucket", bucket)
         });

@@ -63,6 +63,9 @@ pub(super) struct Confirm {
     /// Confirm although some drives were not searched or some objects not checked.
     #[arg(long)]
     force: bool,
+    /// Confirm although a recovery has lost ranges of keys. They continue empty.
+    #[arg(long)]
+    accept_loss: bool,
     #[command(flatten)]
     admin: Admin,
 }
@@ -136,11 +139,19 @@ impl Node {
 
 impl Confirm {
     async fn run(self) -> anyhow::Result<()> {
-        let report = self.admin.change(wire::ConfirmRestoreRequest { force: self.force }).await?;
+        let request =
+            wire::ConfirmRestoreRequest { force: self.force, accept_loss: self.accept_loss.then_some(true) };
+        let report = self.admin.change(request).await?;
         if self.admin.json {
             return print_json(&report);
         }
         println!("the restore is confirmed; lifecycle rules, garbage collection and rebalancing resume");
+        for bucket in &report.buckets_with_lost_ranges {
+            println!("bucket {bucket} has lost ranges of keys, with all their objects; they continue empty");
+        }
+        if !report.groups_left.is_empty() {
+            println!("{} metadata groups were not checked, so more may be lost", report.groups_left.len());
+        }
         if report.unreadable_objects > 0 {
             println!(
                 "{} objects were unreadable; `ashlar objects --unreadable` lists them",

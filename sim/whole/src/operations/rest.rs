@@ -221,7 +221,7 @@ impl World {
             }
             let (machine, frozen) = (self.any()?, std::mem::take(&mut self.oracle.frozen));
             let confirmed = self.on(machine, async |running| {
-                running.confirm_restore(false).await.map_err(|error| error.to_string())
+                running.confirm_restore(Default::default()).await.map_err(|error| error.to_string())
             })?;
             self.note(format_args!("restore confirm: {confirmed:?}"));
             if confirmed.is_err() {
