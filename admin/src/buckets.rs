@@ -122,11 +122,16 @@ pub(crate) async fn stats(
 ) -> Result<wire::BucketStatsReply, ObjectError> {
     let info = running.gateway.buckets.get(name).await?;
     let result = read_stats(running, &info).await;
-    let stats = running.gateway.buckets.settle(&info, result).await?;
-    let BucketStats { counters, quota } = stats;
+    Ok(stats_to_wire(&info, running.gateway.buckets.settle(&info, result).await?))
+}
+
+pub(crate) fn stats_to_wire(
+    info: &BucketInfo,
+    BucketStats { counters, quota }: BucketStats,
+) -> wire::BucketStatsReply {
     let Counters { objects, noncurrent, delete_markers, bytes, uploads, upload_bytes } = counters;
-    Ok(wire::BucketStatsReply {
-        bucket: name.to_string(),
+    wire::BucketStatsReply {
+        bucket: info.name.to_string(),
         id: info.id.0,
         group: info.group.0,
         objects,
@@ -138,7 +143,7 @@ pub(crate) async fn stats(
         quota_bytes: quota.bytes,
         quota_objects: quota.objects,
         etags: info.etags.name().to_owned(),
-    })
+    }
 }
 
 /// In force for every write that is applied after it returns.

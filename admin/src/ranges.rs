@@ -1,7 +1,10 @@
 //! Shows and changes the key ranges of a bucket.
 
-use crate::{bucket, refused, running::Running};
-use ashlar_catalog::ranges::{Directory, RangeMap};
+use crate::{bucket, buckets::stats_to_wire, refused, running::Running};
+use ashlar_catalog::{
+    query::BucketStats,
+    ranges::{Directory, RangeMap},
+};
 use ashlar_datapath::query_error;
 use ashlar_member::{
     cluster::{hold::UNTIL_CONFIRMED, split_limits::SplitLimits},
@@ -11,19 +14,31 @@ use ashlar_proto::admin as wire;
 use ashlar_types::ObjectKey;
 use futures_util::future::join_all;
 use serde_json::json;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tonic::Status;
+
+/// Long enough for an election.
+const GROUP_DEADLINE: Duration = Duration::from_secs(4);
 
 pub(crate) async fn show(running: &Running, name: &str) -> Result<wire::BucketRangesReply, Status> {
     let name = bucket(name)?;
     let info = running.gateway.buckets.get_fresh(&name).await.map_err(|error| refused(&name, &error))?;
     let ranges = running.ranges_of(&info);
     let directory = ranges.directory().await.map_err(|error| refused(&name, &query_error(error)))?;
+    let members = directory.as_ref().map(|directory| ranges.members_in(directory)).unwrap_or_default();
     let directory = directory.unwrap_or_else(|| {
         Arc::new(Directory { owners: RangeMap::new(Some(info.group)), ..Directory::default() })
     });
-    let members = Vec::from_iter(directory.members.keys().copied());
+    let ranges = running.router.bucket(info.group, info.id, GROUP_DEADLINE);
     let states = join_all(Vec::from_iter(members.iter().map(|group| ranges.state(*group)))).await;
+    let answered = || states.iter().flatten().flatten();
+    let newest = answered().max_by_key(|state| state.share.as_ref().map(|share| share.revision));
+    let partial_stats = newest.filter(|_| states.iter().any(Result::is_err)).map(|newest| {
+        stats_to_wire(
+            &info,
+            BucketStats { counters: answered().map(|state| state.counters).sum(), quota: newest.quota },
+        )
+    });
     let groups = members.iter().zip(states).map(|(group, state)| wire::BucketGroup {
         group: group.0,
         versions: state.ok().map(|state| state.map_or(0, |state| state.counters.versions())),
@@ -38,6 +53,7 @@ pub(crate) async fn show(running: &Running, name: &str) -> Result<wire::BucketRa
         versions: planned.versions,
     });
     Ok(wire::BucketRangesReply {
+        partial_stats,
         moves: moves.collect(),
         bucket: name.to_string(),
         home_group: info.group.0,

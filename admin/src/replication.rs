@@ -267,8 +267,12 @@ impl Admin {
             destinations.push(wire::ReplicationState {
                 warnings: accounts.clone().unwrap_or_default(),
                 since_ms: self.since(now).await?,
-                versions_per_second: (now.lane.sent - before.lane.sent) * 1000 / millis,
-                bytes_per_second: (now.lane.sent_bytes - before.lane.sent_bytes).saturating_mul(1000)
+                versions_per_second: now.lane.sent.saturating_sub(before.lane.sent) * 1000 / millis,
+                bytes_per_second: now
+                    .lane
+                    .sent_bytes
+                    .saturating_sub(before.lane.sent_bytes)
+                    .saturating_mul(1000)
                     / millis,
                 error: probe.and(accounts).err().map(|failure| failure.why).unwrap_or_default(),
                 failures: self.failures(now).await?,

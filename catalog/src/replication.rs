@@ -117,17 +117,22 @@ pub struct LaneState {
 }
 
 impl LaneState {
+    /// Adds what another group has finished.
+    pub fn add_totals(&mut self, other: &Lane) {
+        self.lane.sent += other.sent;
+        self.lane.sent_bytes = self.lane.sent_bytes.saturating_add(other.sent_bytes);
+        self.lane.dropped += other.dropped;
+    }
+
     /// Adds the state of the same lane in another group of a split bucket.
     pub fn add(&mut self, other: Self) {
+        self.add_totals(&other.lane);
         let (lane, more) = (&mut self.lane, other.lane);
         lane.walk = lane.walk.take().into_iter().chain(more.walk).min_by(|a, b| a.0.cmp(&b.0));
         lane.pending += more.pending;
         lane.pending_bytes += more.pending_bytes;
         lane.existing += more.existing;
         lane.failed += more.failed;
-        lane.sent += more.sent;
-        lane.sent_bytes = lane.sent_bytes.saturating_add(more.sent_bytes);
-        lane.dropped += more.dropped;
         self.clock = self.clock.min(other.clock);
         self.oldest = self.oldest.into_iter().chain(other.oldest).min().map(|oldest| oldest.min(self.clock));
     }

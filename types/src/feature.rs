@@ -143,6 +143,8 @@ features! {
     /// A group refuses a new copy that lacks a shard, and counts the old copies of transitions.
     CompleteCopies = 6, "checking new copies at their commit";
     ChunkHolders = 6, "finding the version of a chunk";
+    /// Older nodes would give such a group keys without first renewing its settings and withdrawing its allowance.
+    FormerMembers = 6, "groups that leave a split bucket";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

@@ -78,7 +78,13 @@ impl Listener {
         let (Some(bucket), Some((home, read))) = (self.bucket, &mut self.home) else { return Ok(false) };
         *read = member.env.clock.monotonic();
         let ranges = member.router.bucket(*home, bucket, DEADLINE);
-        for group in ranges.members().await.map_err(query_error)? {
+        let Some(directory) = ranges.directory().await.map_err(query_error)? else { return Ok(false) };
+        // Former members too: one may get keys and lose them again between two looks.
+        let members = ranges.members_in(&directory);
+        let is_needed = |group: &GroupId| {
+            members.contains(group) || member.health.group(*group).is_some_and(|view| view.leader.is_some())
+        };
+        for group in Vec::from_iter(directory.members.keys().copied().filter(is_needed)) {
             if self.groups.iter().all(|(followed, _)| *followed != group) {
                 ranges.finish_changes().await.map_err(|error| query_error(error.into_unavailable()))?;
                 let first = ask::Queued { queue: LISTENERS.to_owned(), after: 0, limit: 0 };

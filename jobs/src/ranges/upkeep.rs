@@ -102,12 +102,19 @@ async fn finish(
         ranges.cancel_delete(directory.revision).await?;
     } else if let Some(slice) = directory.slice.as_ref().filter(|_| age >= INTERVAL) {
         ranges.finish_slice(directory.generation, slice, ROWS_MAX).await?;
-    } else if directory.synced_revision < directory.revision || floor.0 >= directory.floor.0 + FLOOR_STEP {
+    } else if directory.synced_revision < directory.revision
+        || floor.0 >= directory.floor.0 + FLOOR_STEP
+        || compares && ranges.is_former_member_behind(directory).await
+    {
         ranges.update_members().await?;
     } else if directory.owners.has(None) && !member.is_held().await {
         ranges.check(&Vec::from_iter(directory.owners.spans_of(None))).await?;
         tracing::warn!(bucket = %bucket.name, "the ranges that a recovery has lost continue empty");
     } else {
+        if compares || age < 2 * INTERVAL {
+            // A failure costs nothing yet: the write that needs an allowance asks for it.
+            drop(member.router.bucket(bucket.group, bucket.id, 2 * INTERVAL).prepare_allowances().await);
+        }
         return Ok(false);
     }
     Ok(true)

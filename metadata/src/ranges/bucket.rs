@@ -1,4 +1,7 @@
 //! The steps that all operations on a split bucket share: reading its directory, finding an owner, updating members.
+//!
+//! A group without keys is a *former* member, for which nothing waits. It keeps an empty share until the bucket is deleted,
+//! and `moves` brings it up to date before it gets keys again.
 
 use super::{Router, remember};
 use ashlar_catalog::{
@@ -9,13 +12,19 @@ use ashlar_catalog::{
         Directory, HomeCommand, LOST, RangeAnswer, RangeDone, RangeQuery, ShareCommand, ShareState, Update,
     },
 };
-use ashlar_types::{BucketId, GroupId};
-use futures_util::future::{join_all, try_join_all};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use ashlar_types::{BucketId, Feature, GroupId};
+use futures_util::future::{join, join_all, try_join_all};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// A slice is unavailable for about two commits.
 const PAUSE_FIRST: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// For a former member, which may be down.
+const FORMER_DEADLINE: Duration = Duration::from_millis(500);
 const REFRESH_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
@@ -142,12 +151,33 @@ impl SplitBucket<'_> {
         Ok(self.directory().await?.filter(|directory| !directory.is_deleted))
     }
 
-    /// The groups that have a share, or else the home.
+    /// The home, and the groups that have keys or are receiving some.
     pub async fn members(&self) -> Result<Vec<GroupId>, MetadataError> {
-        Ok(self
-            .directory()
-            .await?
-            .map_or(vec![self.home], |directory| directory.members.keys().copied().collect()))
+        Ok(self.directory().await?.map_or(vec![self.home], |directory| self.members_in(&directory)))
+    }
+
+    pub fn members_in(&self, directory: &Directory) -> Vec<GroupId> {
+        if directory.is_checking || !self.has_former_members() {
+            return directory.members.keys().copied().collect();
+        }
+        let owners = directory.owners.iter().filter_map(|(_, owner)| owner);
+        Vec::from_iter(BTreeSet::from_iter(
+            owners.chain(directory.slice.as_ref().map(|slice| slice.to)).chain([self.home]),
+        ))
+    }
+
+    pub(super) fn has_former_members(&self) -> bool {
+        self.router.direct.map().has(Feature::FormerMembers)
+    }
+
+    pub(super) fn former_members_in(&self, directory: &Directory) -> Vec<GroupId> {
+        let members = self.members_in(directory);
+        directory.members.keys().copied().filter(|group| members.binary_search(group).is_err()).collect()
+    }
+
+    /// The same bucket, for questions to its former members.
+    pub(super) fn briefly(&self) -> Self {
+        self.router.bucket(self.home, self.id, FORMER_DEADLINE.min(self.left() / 2))
     }
 
     fn cached(&self) -> Option<Arc<Directory>> {
@@ -213,18 +243,41 @@ impl SplitBucket<'_> {
     /// Sends the home's settings and floor to all other members. One that is down keeps them from no other.
     #[ashlar_runtime::boxed]
     pub async fn update_members(&self) -> Result<(), RangeError> {
-        let RangeAnswer::Update(update, mut members) =
-            self.ask(self.home, RangeQuery::Update(self.id)).await?
-        else {
+        let RangeAnswer::Update(update, _) = self.ask(self.home, RangeQuery::Update(self.id)).await? else {
             return Ok(());
         };
-        members.retain(|group| *group != self.home);
-        let updates = Vec::from_iter(
-            members.iter().map(|group| self.repeat(*group, ShareCommand::Update(update.clone()))),
-        );
-        join_all(updates).await.into_iter().collect::<Result<(), _>>()?;
+        let (mut updated, brief) = (vec![self.home], self.briefly());
+        let mut former = None;
+        // A group may get its first keys meanwhile, from one that lacks the update.
+        while let Some(directory) = self.directory().await? {
+            let mut members = self.members_in(&directory);
+            members.retain(|group| !updated.contains(group));
+            let former = std::mem::take(former.get_or_insert_with(|| self.former_members_in(&directory)));
+            let (sent, _) =
+                join(self.send_update(&members, &update), brief.send_update(&former, &update)).await;
+            sent?;
+            if members.is_empty() {
+                break;
+            }
+            updated.extend(members);
+        }
         let Update { revision, floor, .. } = *update;
         self.tell_home(HomeCommand::Synced { revision, floor }).await.map(drop)
+    }
+
+    pub(super) async fn send_update(&self, groups: &[GroupId], update: &Update) -> Result<(), RangeError> {
+        let sending =
+            groups.iter().map(|group| self.repeat(*group, ShareCommand::Update(Box::new(update.clone()))));
+        join_all(Vec::from_iter(sending)).await.into_iter().collect()
+    }
+
+    /// Whether a former member that responds has missed settings. Its rules would keep targets and remotes in use.
+    pub async fn is_former_member_behind(&self, directory: &Directory) -> bool {
+        let brief = self.briefly();
+        let asking =
+            Vec::from_iter(self.former_members_in(directory).into_iter().map(|group| brief.state(group)));
+        let mut shares = join_all(asking).await.into_iter().filter_map(|state| state.ok()??.share);
+        shares.any(|share| share.revision < directory.revision)
     }
 
     /// Afterwards, all members have the settings that the home had before.
@@ -247,10 +300,10 @@ impl SplitBucket<'_> {
             };
             let targets =
                 before.slice.iter().map(|slice| slice.to).chain(before.moves.front().map(|first| first.to));
-            let mut targets = Vec::from_iter(targets);
+            let mut others = self.members_in(&before);
+            let mut targets = Vec::from_iter(targets.filter(|target| others.contains(target)));
             targets.dedup();
-            let others =
-                Vec::from_iter(before.members.keys().copied().filter(|group| !targets.contains(group)));
+            others.retain(|group| !targets.contains(group));
             let asking =
                 Vec::from_iter(others.iter().map(|group| direct.query(*group, query.clone(), self.left())));
             let mut answers = BTreeMap::from_iter(others.into_iter().zip(try_join_all(asking).await?));
@@ -259,6 +312,7 @@ impl SplitBucket<'_> {
             }
             if let Some(after) =
                 self.live_directory().await?.filter(|after| after.move_number == before.move_number)
+                && self.members_in(&after).iter().all(|group| answers.contains_key(group))
             {
                 return Ok(Survey {
                     answers,

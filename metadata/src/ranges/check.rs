@@ -17,7 +17,10 @@ impl SplitBucket<'_> {
     #[ashlar_runtime::boxed]
     pub async fn needs_check(&self, directory: &Directory) -> Result<bool, MetadataError> {
         let members = Vec::from_iter(directory.members.keys().copied());
-        let states = join_all(Vec::from_iter(members.iter().map(|group| self.state(*group)))).await;
+        let (former, brief) = (self.former_members_in(directory), self.briefly());
+        let asking =
+            members.iter().map(|group| if former.contains(group) { &brief } else { self }.state(*group));
+        let states = join_all(Vec::from_iter(asking)).await;
         let mut differs = false;
         for (group, state) in members.into_iter().zip(states) {
             let Ok(state) = state else { continue };

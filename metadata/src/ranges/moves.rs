@@ -5,7 +5,8 @@ use ashlar_catalog::{
     Ask, ask,
     command::{Command, Done, Refusal},
     ranges::{
-        Cursor, Directory, HomeCommand, Obstacle, RangeAnswer, RangeDone, RangeQuery, ShareCommand, Slice,
+        Cursor, Directory, Holding, HomeCommand, Obstacle, RangeAnswer, RangeDone, RangeQuery, ShareCommand,
+        Slice,
     },
 };
 use ashlar_types::{GroupId, PgId};
@@ -84,6 +85,10 @@ impl SplitBucket<'_> {
         }
         self.finish_changes().await?;
         let mut next = (directory.members.get(&target) != Some(&true)).then_some(PgId(0));
+        // A target without a share would look like one that a recovery has emptied.
+        if next.is_some() {
+            self.update_target(target).await?;
+        }
         while let Some(from) = next {
             let RangeAnswer::Fences(fences, later) = self.ask(self.home, RangeQuery::Fences(from)).await?
             else {
@@ -103,6 +108,7 @@ impl SplitBucket<'_> {
         rows: u32,
     ) -> Result<Progress, RangeError> {
         let (direct, limit) = (&self.router.direct, rows.saturating_mul(2));
+        self.admit_target(generation, slice.to).await?;
         // A commit advances the target's clock, and shows that it can take the slice.
         drop(direct.propose(slice.to, None, Command::Nothing, self.left()).await?);
         let not_after = direct.ask(slice.to, ask::GroupState, self.left()).await?.clock.plus(SKEW_MAX);
@@ -119,6 +125,31 @@ impl SplitBucket<'_> {
             |obstacle| Progress::Declined(slice.from, obstacle),
             |()| Progress::Moved(slice.versions),
         ))
+    }
+
+    /// A group without keys may have missed settings, floors and rounds of the quota. The slice has made it a member,
+    /// so it misses no more.
+    async fn admit_target(&self, generation: u64, target: GroupId) -> Result<(), RangeError> {
+        if target == self.home || !self.has_former_members() {
+            return Ok(());
+        }
+        let share = self.state(target).await?.and_then(|state| state.share).unwrap_or_default();
+        if share.keys.has(Holding::Owned) || share.generation >= generation {
+            return Ok(());
+        }
+        let quota_revision = self.update_target(target).await?;
+        if share.allowance.round < generation {
+            self.tell(target, ShareCommand::Freeze { round: generation, quota_revision }).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the revision of the quota.
+    async fn update_target(&self, target: GroupId) -> Result<u64, RangeError> {
+        let RangeAnswer::Update(update, _) = self.ask(self.home, RangeQuery::Update(self.id)).await? else {
+            return Err(RangeError::Refused(self.home, Refusal::NoSuchBucket));
+        };
+        self.send_update(&[target], &update).await.map(|()| update.quota_revision)
     }
 
     /// Returns when the target owns the slice, or the source no longer has it sealed.

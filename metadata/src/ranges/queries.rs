@@ -9,7 +9,7 @@ use ashlar_catalog::{
     replication::{LaneState, ReplicationAnswer, ReplicationQuery},
 };
 use ashlar_types::GroupId;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use std::{collections::BTreeMap, time::Duration};
 
 impl SplitBucket<'_> {
@@ -64,12 +64,16 @@ impl SplitBucket<'_> {
             Ok(_) | Err(_) => Err(MetadataError::WrongAnswer),
         };
         let configured = lanes_of(self.router.direct.query(self.home, query.clone(), self.left()).await?)?;
-        if configured.is_empty() || self.live_directory().await?.is_none() {
-            return Ok(configured);
-        }
+        let directory = if configured.is_empty() { None } else { self.live_directory().await? };
+        let Some(directory) = directory else { return Ok(configured) };
         // A member that lacks a lane would count as having sent everything.
         self.finish_changes().await.map_err(RangeError::into_unavailable)?;
         let mut answers = self.survey(&query).await?.answers;
+        let former = directory.members.keys().filter(|group| !answers.contains_key(group));
+        let asking = Vec::from_iter(
+            former.map(|group| self.router.direct.query(*group, query.clone(), self.briefly().left())),
+        );
+        let former = join_all(asking).await.into_iter().filter_map(|answer| lanes_of(answer.ok()?).ok());
         let mut sums = answers.remove(&self.home).map_or(Ok(Vec::new()), lanes_of)?;
         sums.retain(|sum| configured.iter().any(|lane| lane.id == sum.id));
         for answer in answers.into_values() {
@@ -78,6 +82,9 @@ impl SplitBucket<'_> {
                     sum.add(lane);
                 }
             }
+        }
+        for LaneState { id, lane, .. } in former.flatten() {
+            sums.iter_mut().filter(|sum| sum.id == id).for_each(|sum| sum.add_totals(&lane));
         }
         Ok(sums)
     }

@@ -16,6 +16,20 @@ use ashlar_types::{GroupId, service::Quota};
 use futures_util::future::try_join_all;
 
 impl SplitBucket<'_> {
+    /// Distributes the quota if a member has no allowance, so that its next write needs no other group.
+    #[ashlar_runtime::boxed]
+    pub async fn prepare_allowances(&self) -> Result<(), RangeError> {
+        if self.state(self.home).await?.is_none_or(|home| home.quota == Quota::default()) {
+            return Ok(());
+        }
+        for (group, state) in self.states().await?.answers {
+            if state.share.is_some_and(|share| share.allowance.extra == Quota::default()) {
+                return self.request_allowance(group, Usage { bytes: 1, objects: 1 }).await.map(drop);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns `false` if the quota has no room for the growth, and `true` if the write should be tried again.
     pub(super) async fn request_allowance(&self, group: GroupId, needed: Usage) -> Result<bool, RangeError> {
         let states = self.states().await?;
@@ -45,7 +59,7 @@ impl SplitBucket<'_> {
             return Ok(true);
         };
         let (quota, quota_revision) = (state.quota, state.share.unwrap_or_default().quota_revision);
-        let members = Vec::from_iter(directory.members.keys().copied());
+        let members = self.members_in(&directory);
         let freezing = Vec::from_iter(
             members.iter().map(|group| self.tell(*group, ShareCommand::Freeze { round, quota_revision })),
         );
@@ -55,8 +69,7 @@ impl SplitBucket<'_> {
             used = used.plus(usage);
         }
         let now = self.live_directory().await?;
-        if now.is_none_or(|now| now.generation != directory.generation || now.members.len() != members.len())
-        {
+        if now.is_none_or(|now| now.generation != directory.generation || self.members_in(&now) != members) {
             return Ok(true);
         }
         let fits = used.may_grow(needed, quota);

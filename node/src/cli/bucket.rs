@@ -253,7 +253,17 @@ impl Info {
             let is_at_home = is.ranges.iter().all(|range| range.group == Some(is.home_group));
             !admin.json && (!is_at_home || is.moves_left > 0)
         });
-        let stats = admin.ask(wire::BucketStatsRequest { bucket }).await;
+        for silent in layout.iter().flat_map(|layout| &layout.groups).filter(|group| group.versions.is_none())
+        {
+            eprintln!(
+                "warning: metadata group {} does not respond, so its keys are not counted",
+                silent.group
+            );
+        }
+        let stats = match layout.as_ref().and_then(|layout| layout.partial_stats.clone()) {
+            Some(partial) => Ok(partial),
+            None => admin.ask(wire::BucketStatsRequest { bucket }).await,
+        };
         // The ranges show which group is missing.
         let stats = stats.inspect_err(|_| split.iter().for_each(ranges::print))?;
         let buckets = match admin.ask(wire::ListBucketsRequest::default()).await {
