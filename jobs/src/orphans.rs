@@ -84,7 +84,7 @@ impl Job<Context> for Orphans {
             Some(floors) => floors,
             None => member.store.floors().await?,
         };
-        let page = context.judge_page(drive, &store, self.position.after, &floors).await?;
+        let page = context.judge_page(drive, &store, (self.position.after, None), &floors).await?;
         let mut old = Vec::new();
         for (shard, copy, clock) in page.unnamed {
             let first = self.position.earlier.get(&(shard, copy.number())).copied();
@@ -94,8 +94,8 @@ impl Job<Context> for Orphans {
                 self.position.found.insert((shard, copy.number()), first.unwrap_or(clock));
             }
         }
-        if let shards @ 1.. = old.len() {
-            store.delete_copies(old).await?;
+        if !old.is_empty() {
+            let shards = store.delete_copies(old).await?;
             tracing::info!(%drive, shards, "orphan shards were deleted");
         }
         batch.done = page.books.shards.values().sum();

@@ -218,9 +218,10 @@ impl DriveStore {
         self.0.read_job(move |drive| listing::copies(drive, after, limit)).await?
     }
 
-    /// Removes copies of shards; of those that have moved or were written anew since, nothing. Durable on return.
+    /// Removes copies of shards, except those that were moved or rewritten since. Durable on return. Returns how many
+    /// of the shards are gone.
     #[ashlar_runtime::boxed]
-    pub async fn delete_copies(&self, copies: Vec<(ShardId, ShardCopy)>) -> Result<(), StoreError> {
+    pub async fn delete_copies(&self, copies: Vec<(ShardId, ShardCopy)>) -> Result<u64, StoreError> {
         let each = (self.0.drive.batch_max() / RecordHeader::LEN as u64).min(DELETES_MAX);
         for copies in copies.chunks(usize::try_from(each).expect("bounded")) {
             self.0.drive.check()?;
@@ -229,7 +230,7 @@ impl DriveStore {
             let outcome = self.0.queue.push(Work::DeleteCopies(copies), None)?;
             outcome.await.unwrap_or(Err(StoreError::Closed))?;
         }
-        Ok(())
+        Ok(self.lacking(&Vec::from_iter(copies.iter().map(|(shard, _)| *shard))).await?.len() as u64)
     }
 
     /// Has the read threads bring the index pages of these shards into memory, so that writes do not wait while the

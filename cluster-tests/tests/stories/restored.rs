@@ -67,7 +67,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         ensure!(told.contains("nothing was changed"), "{told}");
         let deleted = check(&["--delete-before-restore", "--yes"]).await?;
         let told = String::from_utf8_lossy(&deleted.stdout).into_owned();
-        ensure!(told.contains("orphan shards"), "{deleted:?}");
+        ensure!(told.contains("orphan shards") && deleted.status.success(), "{deleted:?}");
         ensure!(check(&[]).await?.status.success(), "node {id} still has shards from before the restore");
     }
     for id in cluster.ids() {

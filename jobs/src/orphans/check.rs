@@ -8,6 +8,8 @@ use ashlar_types::{DriveId, ObjectError, ShardId, Timestamp};
 use std::collections::BTreeMap;
 
 const PAGE: usize = 256;
+/// A compaction that moves a shard between its check and its delete saves it, so the page is checked again.
+const DELETES_MAX: usize = 8;
 
 /// The shards of a drive, by whether the metadata references them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +50,7 @@ pub struct Deleting {
 
 /// A page of a drive as an operator sees it.
 pub struct Checked {
+    /// The shards that are left.
     pub books: Tally,
     pub next: Option<ShardId>,
     pub usage: DriveUsage,
@@ -68,33 +71,39 @@ impl Context {
             return Err(CheckError::Held);
         }
         let floors = self.member.store.floors().await?;
-        let Page { books, unnamed, before_restore, next } =
-            self.judge_page(drive, &store, after, &floors).await?;
-        let unnamed = unnamed.into_iter().map(|(shard, copy, _)| (shard, copy));
-        let copies: Vec<(ShardId, ShardCopy)> = unnamed
-            .filter(|_| deleting.unnamed)
-            .chain(before_restore.into_iter().filter(|_| deleting.before_restore))
-            .collect();
-        let deleted = copies.len() as u64;
+        let mut page = self.judge_page(drive, &store, (after, None), &floors).await?;
+        let (next, mut deleted) = (page.next, 0);
+        for _ in 0..DELETES_MAX {
+            let unnamed =
+                page.unnamed.drain(..).filter(|_| deleting.unnamed).map(|(shard, copy, _)| (shard, copy));
+            let copies = Vec::from_iter(
+                unnamed.chain(page.before_restore.drain(..).filter(|_| deleting.before_restore)),
+            );
+            if copies.is_empty() {
+                break;
+            }
+            deleted += store.delete_copies(copies).await?;
+            page = self.judge_page(drive, &store, (after, next), &floors).await?;
+        }
         if deleted > 0 {
-            store.delete_copies(copies).await?;
             tracing::info!(%drive, shards = deleted, "orphan shards were deleted by an operator");
         }
         if deleting.unnamed && next.is_none() {
             self.member.drives.note(drive, None);
         }
-        Ok(Checked { books, next, usage: store.usage(), deleted })
+        Ok(Checked { books: page.books, next, usage: store.usage(), deleted })
     }
 
-    /// Checks the next page of shards against the metadata.
+    /// Checks the next page of shards against the metadata, up to `through` at most.
     pub async fn judge_page(
         &self,
         drive: DriveId,
         store: &DriveStore,
-        after: Option<ShardId>,
+        (after, through): (Option<ShardId>, Option<ShardId>),
         floors: &Floors,
     ) -> Result<Page, CheckError> {
-        let copies = store.copies(after, PAGE).await?;
+        let mut copies = store.copies(after, PAGE).await?;
+        copies.retain(|(stat, _)| through.is_none_or(|through| stat.meta.id <= through));
         let next = copies.last().map(|(stat, _)| stat.meta.id).filter(|_| copies.len() == PAGE);
         let shards: Vec<_> = copies.iter().map(|(stat, _)| stat.meta.clone()).collect();
         let standings = self.member.store.standings(drive, &shards, floors).await?;

@@ -87,10 +87,10 @@ async fn of_drive(
             return Ok(all);
         }
         let parts = [&all.live, &all.young, &all.unnamed, &all.before_restore];
-        let shards: u64 = parts.into_iter().map(|part| held(part).shards).sum();
+        let shards = all.deleted + parts.into_iter().map(|part| held(part).shards).sum::<u64>();
         if shards / 10_000 > looked_at {
             looked_at = shards / 10_000;
-            eprintln!("drive {drive}: {shards} of {} shards", all.total_shards);
+            eprintln!("drive {drive}: {shards} of {} shards", all.total_shards + all.deleted);
         }
     }
 }

@@ -18,7 +18,7 @@ async fn a_copy_that_was_written_anew_is_not_deleted_in_place_of_the_old_one() {
     assert_eq!(store.lacking(&[kept, gone, shard_id(3)]).await.unwrap(), [shard_id(3)]);
     // The first was made anew after it was looked at.
     put(&store, kept, &units(3, &[7000])).await.unwrap();
-    store.delete_copies(copies.clone()).await.unwrap();
+    assert_eq!(store.delete_copies(copies.clone()).await.unwrap(), 1);
     assert_eq!(store.lacking(&[kept, gone]).await.unwrap(), [gone]);
     assert_eq!(store.stat(kept).await.unwrap().unwrap().len, 7000);
     store.close().await;
