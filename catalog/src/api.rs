@@ -7,7 +7,7 @@ use crate::{
     query::{Answer, Query},
 };
 use ashlar_placement::ClusterMap;
-use ashlar_types::{BucketId, GroupId, RequestId};
+use ashlar_types::{BucketId, GroupId, ObjectKey, RequestId, service::BucketInfo};
 use async_trait::async_trait;
 use std::{sync::Arc, time::Duration};
 
@@ -37,6 +37,11 @@ pub trait MetadataApi: Send + Sync + 'static {
     /// The home group of a bucket that has rows in `group`. Shards are always written under the home's write epoch.
     async fn home(&self, group: GroupId, _bucket: BucketId) -> Result<GroupId, MetadataError> {
         Ok(group)
+    }
+
+    /// The group that has a key, as far as this node knows without asking.
+    fn likely_group(&self, bucket: &BucketInfo, _key: &ObjectKey) -> GroupId {
+        bucket.group
     }
 
     /// From this node's own copy of group 0 where that will do: an active bucket and what was set for it, a user or an

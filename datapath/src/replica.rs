@@ -192,13 +192,13 @@ impl ObjectStore {
         let origin = origin.ok_or(ObjectError::Internal("a replica has no origin"))?;
         let uid = VersionUid(core.env.rng.u128());
         let target = Target {
+            inline_max: core.inline_max(bucket, key),
             bucket: bucket.id,
             group: bucket.group,
             key: key.clone(),
             owner: ShardOwner::Version(uid),
             profile: core.profile(metadata.class())?,
             writer: Writer::Job,
-            inline_max: core.inline_max(bucket.group),
             request: core.begin(bucket.group).await?,
         };
         let Body { content, digests, blob } =

@@ -31,8 +31,8 @@ use ashlar_runtime::{
     sync::{ReadMostly, lock},
 };
 use ashlar_types::{
-    Archived, BucketId, DriveId, Feature, GroupId, ObjectError, ProfileId, RequestId, StorageClass,
-    limits::INLINE_MAX,
+    Archived, BucketId, DriveId, Feature, GroupId, ObjectError, ObjectKey, ProfileId, RequestId,
+    StorageClass, limits::INLINE_MAX, service::BucketInfo,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -186,7 +186,8 @@ impl Core {
         &speeds.slow(self.now()) | &self.shards.confirmed_slow()
     }
 
-    pub(crate) fn inline_max(&self, group: GroupId) -> u64 {
+    pub(crate) fn inline_max(&self, bucket: &BucketInfo, key: &ObjectKey) -> u64 {
+        let group = self.metadata.likely_group(bucket, key);
         self.inline_max.read().get(&group).map_or(INLINE_MAX, |max| INLINE_MAX.min(*max))
     }
 

@@ -233,13 +233,13 @@ pub(crate) async fn part_target(
 ) -> Result<PartTarget, ObjectError> {
     let (key, upload) = (info.key.clone(), info.upload);
     let target = Target {
+        inline_max: core.inline_max(bucket, &key),
         bucket: bucket.id,
         group: bucket.group,
         key,
         owner: ShardOwner::Part { upload, part_number },
         profile: core.profile(info.metadata.class())?,
         writer: Writer::Client,
-        inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };
     Ok(PartTarget { upload, part_number, target })

@@ -142,6 +142,10 @@ async fn advance(
         Ok(Progress::EventsWaiting) => {
             "earlier events of moved keys are not delivered yet; see `ashlar target list`".into()
         }
+        Ok(Progress::TooManyLargeKeys) => {
+            "too many keys are too large to move; delete old versions, or run `ashlar bucket split --stop`"
+                .into()
+        }
         Ok(Progress::RangeLost) => "a range was lost in a recovery; see `ashlar status`".into(),
         Err(error) if error.is_contention() => "a metadata backup or a scan of all groups is running".into(),
         Err(error) => error.to_string(),

@@ -30,7 +30,7 @@ use ashlar_catalog::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Env, sync::ReadMostly};
-use ashlar_types::{BucketId, Feature, GroupId, RequestId};
+use ashlar_types::{BucketId, Feature, GroupId, ObjectKey, RequestId, service::BucketInfo};
 use async_trait::async_trait;
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -71,6 +71,11 @@ impl Router {
 
     fn can_split(&self) -> bool {
         self.direct.map().has(Feature::SplitBuckets)
+    }
+
+    /// The owner according to this node's copy of the directory.
+    fn likely_owner(&self, bucket: BucketId, key: &str) -> Option<GroupId> {
+        self.directories.read().get(&bucket).filter(|is| !is.is_deleted)?.candidates(key).next()
     }
 
     fn is_split(&self, bucket: BucketId) -> bool {
@@ -181,6 +186,10 @@ impl MetadataApi for Router {
         let RangeAnswer::Share(state) = answer else { return Ok(group) };
         remember(&self.homes, bucket, state.home);
         Ok(state.home)
+    }
+
+    fn likely_group(&self, bucket: &BucketInfo, key: &ObjectKey) -> GroupId {
+        self.likely_owner(bucket.id, key.as_str()).unwrap_or(bucket.group)
     }
 
     async fn local_system(&self, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {

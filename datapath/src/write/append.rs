@@ -65,13 +65,13 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
     }
     let inline = content.map_or(0, |content| content.inline.len() as u64);
     let target = Target {
+        inline_max: core.inline_max(&put.bucket, &put.key).saturating_sub(inline),
         bucket: put.bucket.id,
         group: put.bucket.group,
         key: put.key,
         owner: ShardOwner::Version(info.uid),
         profile: core.profile(info.metadata.class())?,
         writer: Writer::Client,
-        inline_max: core.inline_max(put.bucket.group).saturating_sub(inline),
         request: core.begin(put.bucket.group).await?,
     };
     let intake = Intake::from_body(put.payload.body, put.payload.len)?;

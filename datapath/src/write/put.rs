@@ -88,13 +88,13 @@ pub(crate) async fn put_version(
     metadata.archived = core.archived(metadata.class());
     let uid = VersionUid(core.env.rng.u128());
     let target = Target {
+        inline_max: core.inline_max(bucket, &key),
         bucket: bucket.id,
         group: bucket.group,
         key,
         owner: ShardOwner::Version(uid),
         profile: core.profile(metadata.class())?,
         writer: Writer::Client,
-        inline_max: core.inline_max(bucket.group),
         request: core.begin(bucket.group).await?,
     };
     let Body { content, digests, blob } =

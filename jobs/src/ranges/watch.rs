@@ -30,10 +30,12 @@ pub(super) struct Watch {
     streaks: BTreeMap<BucketId, Streak>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Streak {
     busy: u32,
     small: u32,
+    /// The sources of the merges of this hour. One that is still there has a key that is too large to move.
+    merged: BTreeSet<GroupId>,
 }
 
 impl Watch {
@@ -57,7 +59,7 @@ impl Watch {
         let (before, mut hot) = (std::mem::take(&mut self.streaks), BTreeMap::new());
         for bucket in buckets {
             let streak =
-                self.streaks.entry(bucket.id).or_insert(before.get(&bucket.id).copied().unwrap_or_default());
+                self.streaks.entry(bucket.id).or_insert(before.get(&bucket.id).cloned().unwrap_or_default());
             match decide(member, &bucket, limits, streak).await {
                 Ok(prefix) => {
                     hot.extend(prefix.map(|prefix| (bucket.id, format!("{}/{prefix}", bucket.name))))
@@ -109,6 +111,7 @@ async fn decide(
     };
     streak.busy = count(streak.busy, |is| matches!(is, Finding::Busy(..) | Finding::Hot(_)));
     streak.small = count(streak.small, |is| matches!(is, Finding::Small { .. }));
+    streak.merged.retain(|_| !streak.small.is_multiple_of(SMALL_LOOKS));
     let (mut hot, mut planned, has_room) = (None, None, owners.iter().len() < RANGES_MAX);
     for finding in found {
         match finding {
@@ -121,7 +124,12 @@ async fn decide(
                     .map(|to| (Move { span, from: Some(from), to, versions: None }, "above split-rate")));
             }
             Finding::Hot(prefix) if streak.busy >= BUSY_LOOKS => hot = hot.or(Some(prefix)),
-            Finding::Small { from, to } if !is_manual && streak.small >= SMALL_LOOKS => {
+            Finding::Small { from, to }
+                if !is_manual
+                    && streak.small >= SMALL_LOOKS
+                    && planned.is_none()
+                    && streak.merged.insert(from) =>
+            {
                 planned = planned.or(Some((
                     Move { span: KeySpan::default(), from: Some(from), to, versions: None },
                     "small and idle",

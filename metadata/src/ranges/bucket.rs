@@ -184,9 +184,8 @@ impl SplitBucket<'_> {
         self.router.directories.read().get(&self.id).cloned()
     }
 
-    /// The owner according to this node's copy of the directory.
     pub(super) fn likely_owner(&self, key: &str) -> Option<GroupId> {
-        self.router.directories.read().get(&self.id).filter(|is| !is.is_deleted)?.candidates(key).next()
+        self.router.likely_owner(self.id, key)
     }
 
     /// A group that is down cannot say that it has given the keys away, so a failure renews the directory.

@@ -5,8 +5,8 @@ use ashlar_catalog::{
     Ask, ask,
     command::{Command, Done, Refusal},
     ranges::{
-        Cursor, Directory, Holding, HomeCommand, Obstacle, RangeAnswer, RangeDone, RangeQuery, ShareCommand,
-        Slice,
+        Cursor, Directory, Holding, HomeCommand, KeySpan, Obstacle, RANGES_MAX, RangeAnswer, RangeDone,
+        RangeQuery, ShareCommand, Slice,
     },
 };
 use ashlar_types::{GroupId, PgId};
@@ -18,6 +18,9 @@ const SKEW_MAX: Duration = Duration::from_secs(2);
 const BARRIERS_MAX: usize = 32;
 /// The size limit of a slice, for each row that it may have.
 const BYTES_PER_ROW: u64 = 2 << 10;
+/// A key is unavailable while it moves, and a manifest travels in one message. So a key with more stays where it is.
+const KEY_ROWS_MAX: u32 = 1000;
+const KEY_BYTES_MAX: u64 = 4 << 20;
 /// Counting a row costs one replica a read. Moving it costs all replicas of two groups a write.
 const COUNTED_PER_MOVED: u32 = 10;
 
@@ -29,6 +32,8 @@ pub enum Progress {
     /// The target waits for the delivery of too many earlier events.
     EventsWaiting,
     RangeLost,
+    /// Each key that stays is a range of its own.
+    TooManyLargeKeys,
 }
 
 impl SplitBucket<'_> {
@@ -70,6 +75,13 @@ impl SplitBucket<'_> {
             let RangeAnswer::Cut(span, versions) = cut else { return Err(WRONG_ANSWER) };
             (slice.span, slice.versions) = (span, versions);
         }
+        if slice.to != from && self.is_one_large_key(&slice).await? {
+            if directory.owners.iter().len() >= 2 * RANGES_MAX {
+                return Ok(Progress::TooManyLargeKeys);
+            }
+            tracing::info!(bucket = %self.id, group = %from, end = ?slice.span.end, "a key is too large to move, and stays in its group");
+            (slice.to, slice.versions) = (from, 0);
+        }
         let begin = HomeCommand::BeginSlice { after: directory.generation, slice: slice.clone() };
         let generation = self.tell_home(begin).await?;
         if slice.to == from {
@@ -77,6 +89,17 @@ impl SplitBucket<'_> {
         } else {
             self.finish_slice(generation, &slice, rows).await
         }
+    }
+
+    /// A cut ends right after its first key only if that key alone exceeds the limits.
+    async fn is_one_large_key(&self, Slice { span, from, .. }: &Slice) -> Result<bool, RangeError> {
+        if !span.end.as_ref().is_some_and(|end| end.ends_with('\0')) {
+            return Ok(false);
+        }
+        let open = KeySpan { start: span.start.clone(), end: None };
+        let cut =
+            RangeQuery::Cut { bucket: self.id, span: open, limit: KEY_ROWS_MAX, bytes_max: KEY_BYTES_MAX };
+        Ok(matches!(self.ask(*from, cut).await?, RangeAnswer::Cut(larger, _) if larger == *span))
     }
 
     async fn prepare_target(&self, directory: &Directory, target: GroupId) -> Result<(), RangeError> {

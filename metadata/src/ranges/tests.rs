@@ -116,6 +116,45 @@ async fn concurrent_writers_get_exactly_the_quota() {
 }
 
 #[tokio::test]
+async fn a_key_with_too_many_versions_stays_while_its_neighbours_move() {
+    let client = filled().await;
+    for number in 0..998 {
+        client.run(put("b", number)).await.unwrap();
+    }
+    client.plan("", None, GROUPS[1]).await.unwrap();
+    client.finish_moves().await.unwrap();
+    let directory = client.ranges().directory().await.unwrap().unwrap();
+    assert_eq!(
+        Vec::from_iter(KEYS.into_iter().filter(|name| directory.owners.get(name) == Some(HOME))),
+        ["b"]
+    );
+}
+
+#[tokio::test]
+async fn a_former_member_is_not_needed_and_returns_without_its_allowance() {
+    let client = filled().await;
+    let move_to = async |group| {
+        client.plan("c", None, group).await.unwrap();
+        client.finish_moves().await.unwrap();
+    };
+    let quota = Quota { bytes: None, objects: Some(60) };
+    client.run(PartitionCommand::SetQuota { bucket: BUCKET, quota }).await.unwrap();
+    move_to(GROUPS[1]).await;
+    client.run(put("d", 0)).await.unwrap();
+    move_to(HOME).await;
+    client.groups.state().down = Some(GROUPS[1]);
+    while client.run(put("a", 0)).await.is_ok() {}
+    assert_eq!(client.counters().await.versions(), 60);
+    client
+        .run(PartitionCommand::SetVersioning { bucket: BUCKET, versioning: Versioning::Suspended })
+        .await
+        .unwrap();
+    client.groups.state().down = None;
+    move_to(GROUPS[1]).await;
+    assert_eq!(client.run(put("d", 0)).await, Err(Refusal::QuotaExceeded));
+}
+
+#[tokio::test]
 async fn of_a_write_and_a_delete_of_the_bucket_exactly_one_succeeds() {
     let mut deleted = 0;
     for seed in 0..40 {

@@ -58,6 +58,7 @@ impl Merge {
     }
 
     async fn change(self, request: wire::SplitBucketRequest, unchanged: &str) -> anyhow::Result<()> {
+        let at = request.at.clone();
         let mut reply =
             self.admin.change(wire::SplitBucketRequest { bucket: self.bucket.clone(), ..request }).await?;
         if !reply.changed {
@@ -66,6 +67,14 @@ impl Merge {
         if self.wait {
             let end = self.follow(reply.cancelled_plans).await?;
             reply = wire::BucketRangesReply { changed: reply.changed, warnings: reply.warnings, ..end };
+            let lacks_a_range = at.iter().any(|key| reply.ranges.iter().all(|range| range.start != *key));
+            if lacks_a_range
+                || request.merge && reply.ranges.iter().any(|range| range.group != Some(reply.home_group))
+            {
+                reply.warnings.push(
+                    "some keys have too many versions or parts to move, and stay in their groups".into(),
+                );
+            }
             if reply.ranges.len() < request.into as usize {
                 reply.warnings.push(
                     "there are fewer ranges than requested, because the versions of one key stay together"

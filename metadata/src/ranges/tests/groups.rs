@@ -35,6 +35,7 @@ pub(super) struct State {
     recovered_at: usize,
     /// So many more proposals are applied; then the caller's node is dead.
     pub(super) proposals_left: Option<usize>,
+    pub(super) down: Option<GroupId>,
 }
 
 impl State {
@@ -100,9 +101,14 @@ impl Groups {
         self.state().below(count)
     }
 
-    async fn delay(&self) {
+    async fn reach(&self, group: GroupId) -> Result<(), MetadataError> {
         for _ in 0..=self.below(3).pow(3) {
             tokio::task::yield_now().await;
+        }
+        if self.state().down == Some(group) {
+            Err(MetadataError::Unavailable { group, reason: "it is down" })
+        } else {
+            Ok(())
         }
     }
 }
@@ -128,7 +134,7 @@ impl MetadataApi for Groups {
         command: Command,
         _: Duration,
     ) -> Result<Outcome, MetadataError> {
-        self.delay().await;
+        self.reach(group).await?;
         let mut state = self.state();
         if let Some(left) = &mut state.proposals_left {
             *left = left.checked_sub(1).ok_or(MetadataError::Ambiguous { group })?;
@@ -141,7 +147,7 @@ impl MetadataApi for Groups {
     }
 
     async fn query(&self, group: GroupId, query: Query, _: Duration) -> Result<Answer, MetadataError> {
-        self.delay().await;
+        self.reach(group).await?;
         Ok(self.state().tables[&group].query(&query).unwrap())
     }
 }
