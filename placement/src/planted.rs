@@ -45,6 +45,10 @@ pub enum Plant {
     PgsNotAdded,
     /// A learner that lost its files is created again under its old id.
     LostLearnerReturns,
+    /// The same, if the map has just promoted it.
+    PromotedLearnerReturns,
+    /// The same, if its node started with a map that lacks it.
+    UnknownLearnerReturns,
 }
 
 #[cfg(debug_assertions)]
@@ -69,6 +73,8 @@ impl Plant {
         Self::OldCopiesUnlimited,
         Self::PgsNotAdded,
         Self::LostLearnerReturns,
+        Self::PromotedLearnerReturns,
+        Self::UnknownLearnerReturns,
     ];
 }
 

@@ -145,6 +145,8 @@ features! {
     ChunkHolders = 6, "finding the version of a chunk";
     /// Older nodes would give such a group keys without first renewing its settings and withdrawing its allowance.
     FormerMembers = 6, "groups that leave a split bucket";
+    /// Leaders add a replica to Raft only once it exists, so a member without files has lost them.
+    MembersExist = 6, "recognising lost learners";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

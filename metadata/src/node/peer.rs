@@ -86,6 +86,16 @@ pub(crate) async fn ask(
     if node.node() == Some(target) {
         return Some(answer(node, question.clone()).await);
     }
+    ask_other(node, map, target, question, limit).await
+}
+
+pub(super) async fn ask_other(
+    node: &MetadataNode,
+    map: &ClusterMap,
+    target: NodeId,
+    question: &Question,
+    limit: Duration,
+) -> Option<Answer> {
     let address = &map.nodes.get(&target)?.rpc;
     let address =
         if planted(Plant::AddressIsNode) { Target::from(address) } else { Target::node(target, address) };

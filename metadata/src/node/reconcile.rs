@@ -10,7 +10,7 @@
 
 use super::{
     MetadataNode, chain, controller, files,
-    peer::{Answer, Question, ask},
+    peer::{Answer, Question, ask, ask_other},
     reinstall,
 };
 use crate::{
@@ -27,8 +27,8 @@ use ashlar_placement::{
 };
 use ashlar_rpc::Target;
 use ashlar_runtime::{ClockExt, RngExt, sync::lock};
-use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
-use futures_util::future::join_all;
+use ashlar_types::{Feature, GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
@@ -249,11 +249,14 @@ fn listed(group: &Group, node: NodeId) -> Option<ReplicaId> {
     group.voters.iter().chain(&group.learners).find(|replica| replica.node == node).copied()
 }
 
-async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, group: &Group) {
-    // Any other group has had a leader. Initializing it again would replace its buckets with nothing.
+/// Any other group has had a leader. Initializing it again would replace its buckets with nothing.
+fn may_begin(map: &ClusterMap, id: GroupId, group: &Group) -> bool {
     let is_of_bootstrap = group.voters.iter().all(|voter| voter.incarnation == Incarnation(1));
-    let may_begin = is_of_bootstrap || map.growth.new_groups.contains_key(&replica.group);
-    if !may_begin || replica.is_initialized().await {
+    is_of_bootstrap || map.growth.new_groups.contains_key(&id)
+}
+
+async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, group: &Group) {
+    if !may_begin(map, replica.group, group) || replica.is_initialized().await {
         return;
     }
     for voter in group.voters.iter().filter(|voter| **voter != replica.id) {
@@ -371,16 +374,52 @@ pub(super) async fn history(
     let others: Vec<ReplicaId> = voters.iter().filter(|voter| **voter != asker).copied().collect();
     let enough = (voters.len() - voters.len() / 2).min(others.len());
     let probes = others.iter().map(|other| probe(node, map, group, *other, asker));
+    let mut has_begun = !map.hosted_group(group).is_some_and(|listed| may_begin(map, group, listed));
     let (mut answers, may_have_run) = (0, is_learner_of_earlier_run(node, map, group, asker));
     for probed in join_all(probes).await {
+        has_begun |= matches!(probed, Probed::Replica { initialized: true, .. });
         match probed {
             Probed::Replica { asker_votes: true, .. } => return History::Voted,
-            Probed::Replica { initialized: true, .. } if may_have_run => return History::MayHaveVoted,
+            Probed::Replica { initialized: true, .. } if may_have_run => {
+                return History::MayHaveVoted;
+            }
             Probed::Replica { asker_votes: false, .. } | Probed::NoReplica => answers += 1,
             Probed::Unreachable => {}
         }
     }
+    let plant =
+        if voters.contains(&asker) { Plant::PromotedLearnerReturns } else { Plant::UnknownLearnerReturns };
+    if has_begun && map.has(Feature::MembersExist) && !planted(plant) && !planted(Plant::LostLearnerReturns) {
+        match ask_leader(node, map, (group, voters), asker).await {
+            Some(Membership::Member) => return History::MayHaveVoted,
+            Some(Membership::NotMember) => {}
+            None => return History::Unknown,
+        }
+    }
     if answers >= enough { History::None } else { History::Unknown }
+}
+
+/// Whether a replica is a member. The leader need not be among the voters that the map lists.
+async fn ask_leader(
+    node: &MetadataNode,
+    map: &ClusterMap,
+    (group, voters): (GroupId, &[ReplicaId]),
+    replica: ReplicaId,
+) -> Option<Membership> {
+    let question = Question::Member { group, replica };
+    let (listed, others): (Vec<NodeId>, _) =
+        map.nodes.keys().partition(|id| voters.iter().any(|voter| voter.node == **id));
+    for nodes in [listed, others] {
+        let mut asking = FuturesUnordered::from_iter(
+            nodes.into_iter().map(|id| ask_other(node, map, id, &question, PROBE_LIMIT)),
+        );
+        while let Some(answer) = asking.next().await {
+            if let Some(Answer::Member(membership)) = answer {
+                return Some(membership);
+            }
+        }
+    }
+    None
 }
 
 /// Whether a learner without files was already in the map when this node started. A demoted voter keeps its id. If it
@@ -405,9 +444,30 @@ async fn may_be_superseded(node: &MetadataNode, map: &ClusterMap, replica: &Repl
     !join_all(probes).await.iter().all(|probed| matches!(probed, Probed::Replica { asker_votes: false, .. }))
 }
 
+/// The listed replicas that are no members, and may not exist yet. `history` relies on their not being added.
+async fn not_created(
+    node: &MetadataNode,
+    map: &ClusterMap,
+    leader: &Replica,
+    group: &Group,
+) -> Vec<ReplicaId> {
+    let GroupStatus { voters, learners, .. } = leader.status();
+    let is_new =
+        |id: &&ReplicaId| map.has(Feature::MembersExist) && !voters.contains(id) && !learners.contains(id);
+    let probes = group.voters.iter().chain(&group.learners).filter(is_new).map(|id| async move {
+        (!matches!(probe(node, map, leader.group, *id, *id).await, Probed::Replica { .. })).then_some(*id)
+    });
+    join_all(Vec::from_iter(probes)).await.into_iter().flatten().collect()
+}
+
 async fn change_members(node: &MetadataNode, map: &ClusterMap, replica: &Replica, group: &Group) {
     let ids = |replicas: &[ReplicaId]| replicas.iter().map(|id| id.raft_id()).collect::<BTreeSet<_>>();
-    let Some(change) = replica.next_change(&ids(&group.voters), &ids(&group.learners)) else { return };
+    let next =
+        |absent: &[ReplicaId]| replica.next_change(&ids(&group.voters), &ids(&group.learners), &ids(absent));
+    if next(&[]).is_none() {
+        return;
+    }
+    let Some(change) = next(&not_created(node, map, replica, group).await) else { return };
     if may_be_superseded(node, map, replica, group).await {
         return;
     }

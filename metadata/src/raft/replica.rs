@@ -443,11 +443,12 @@ impl Replica {
         settled.then_some(if member { Membership::Member } else { Membership::NotMember })
     }
 
-    /// Leader only: the next step that brings the Raft members closer to what the map wants.
+    /// Leader only: the next step that brings the Raft members closer to what the map wants. It adds none of `absent`.
     pub(crate) fn next_change(
         &self,
         voters: &BTreeSet<u64>,
         learners: &BTreeSet<u64>,
+        absent: &BTreeSet<u64>,
     ) -> Option<MemberChange> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -456,7 +457,8 @@ impl Replica {
         }
         let members = metrics.membership_config.membership();
         let present: BTreeSet<u64> = members.nodes().map(|(id, _)| *id).collect();
-        if let Some(missing) = voters.union(learners).find(|id| !present.contains(id)) {
+        if let Some(missing) = voters.union(learners).find(|id| !present.contains(id) && !absent.contains(id))
+        {
             return Some(MemberChange::AddLearner(*missing));
         }
         let voting: BTreeSet<u64> = members.voter_ids().collect();

@@ -10,6 +10,8 @@ mod cluster;
 mod control;
 mod divergence;
 mod hooked;
+#[cfg(debug_assertions)]
+mod lost_learner;
 mod recovery;
 mod slow_install;
 mod space;

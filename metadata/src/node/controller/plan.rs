@@ -280,7 +280,7 @@ impl Planner<'_> {
         known.unwrap_or_else(|| self.new_replica(node))
     }
 
-    /// Whether the members of a group are those that the map lists.
+    /// Whether the members of a group are those that the map lists. A new learner whose node is down cannot be added.
     fn is_settled(&self, id: GroupId) -> bool {
         let (Some(group), Some((_, leader))) = (self.map.groups.get(&id), self.leader(id)) else {
             return false;
@@ -288,7 +288,7 @@ impl Planner<'_> {
         let set = |replicas: &[ReplicaId]| replicas.iter().copied().collect::<BTreeSet<_>>();
         !leader.changing
             && set(&leader.voters) == set(&group.voters)
-            && set(&leader.learners) == set(&group.learners)
+            && set(&leader.learners).is_subset(&set(&group.learners))
     }
 }
 
