@@ -4,6 +4,7 @@ use crate::{Admin, check_lasting, verdict::verdict};
 use ashlar_member::{
     cluster::{
         added_drives::AddDriveError,
+        domains,
         error::ChangeError,
         retiring::{Consent, RetireError, Retired, Step},
     },
@@ -54,7 +55,9 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
     })?;
     // What is removed is absent already, and what is drained stays readable: the margin does not change.
     let now = verdict(running);
+    let few = domains::too_few(&running.map.borrow(), Some(NodeId(node)).filter(|_| step != Step::Keep));
     Ok(wire::RetireReply {
+        warnings: few.into_iter().collect(),
         objects_at_risk: cost.risk.objects,
         old_copies_at_risk: cost.risk.old_copies,
         risk_unknown: cost.risk.unknown.unwrap_or_default(),

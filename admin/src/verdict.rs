@@ -17,7 +17,7 @@ pub(crate) use warnings::CLASS_UNWRITABLE;
 
 use crate::running::Running;
 use ashlar_catalog::query::Work;
-use ashlar_member::{text::counted, warning::Warning};
+use ashlar_member::{cluster::domains, text::counted, warning::Warning};
 use ashlar_placement::{Margin, Phase};
 use ashlar_proto::admin::RestoreReport;
 use ashlar_types::{FailureDomain, Feature};
@@ -97,7 +97,9 @@ pub fn judge(seen: &Seen) -> Verdict {
         && availability.leaderless == 0
         && availability.short_of_space == 0;
     let (outage, lost_chunks) = (availability.outage(seen, is_available, writes), seen.lost_chunks());
-    let level = if outage.is_some() || (availability.margin.domains == 0 && availability.designed > 0) {
+    // Removing a dead rack lowers the designed margin, and makes nothing safer.
+    let should_survive = availability.designed > 0 || domains::too_few(map, None).is_some();
+    let level = if outage.is_some() || (availability.margin.domains == 0 && should_survive) {
         Level::Danger
     } else if seen.restore.is_some() {
         Level::Restored

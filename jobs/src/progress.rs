@@ -9,6 +9,9 @@ use std::{collections::VecDeque, sync::Mutex, time::Duration};
 /// What lies further back says little of the rate now.
 const WINDOW: Duration = Duration::from_secs(120);
 
+/// Work that has not advanced for so long has no estimated end.
+pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(15);
+
 /// Of the whole cluster, as this node hears of it.
 #[derive(Debug, Default)]
 pub struct Progress(Mutex<State>);
@@ -91,7 +94,8 @@ impl Progress {
         let ((began, first), (now, left)) = (state.seen.front()?, state.seen.back()?);
         let took = now.saturating_sub(*began).as_secs_f64();
         let done = first.checked_sub(*left).filter(|done| *done > 0)?;
-        if took <= 0.0 {
+        let earlier = state.seen.iter().rfind(|(at, _)| *at + STALLED_AFTER <= *now);
+        if took <= 0.0 || earlier.is_some_and(|(_, earlier)| earlier <= left) {
             return None;
         }
         let shards_per_second = done as f64 / took;
@@ -116,6 +120,8 @@ mod tests {
         assert_eq!(progress.rate(), None);
         progress.note(at(40), 4000);
         assert_eq!(progress.rate().unwrap().ends_in, at(40));
+        progress.note(at(55), 4000);
+        assert_eq!(progress.rate(), None, "it has stalled");
         assert_eq!(progress.note(at(70), 0), Some(Whole { took: at(60), shards: 5000 }));
         assert_eq!((progress.note(at(71), 0), progress.rate()), (None, None));
     }

@@ -63,10 +63,20 @@ pub enum OpenError {
         dir.display()
     )]
     IndexLost { dir: PathBuf },
-    #[error("{operation} of {} failed; check the device and the permissions", path.display())]
+    #[error("{operation} of {} failed; {}", path.display(), advice(source))]
     Io { operation: FileOperation, path: PathBuf, source: io::Error },
     #[error("the drive's worker threads stopped before it was open")]
     Stopped,
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::NotFound {
+        "it is missing, so check that the right device is mounted, or replace the drive"
+    } else if error.kind() == io::ErrorKind::PermissionDenied {
+        "check its owner and permissions"
+    } else {
+        "check the device"
+    }
 }
 
 /// Why a shard was not written, read or deleted.

@@ -3,7 +3,7 @@
 use super::Warning;
 use crate::running::Running;
 use ashlar_catalog::query::Work;
-use ashlar_jobs::backup_grace::BackupGrace;
+use ashlar_jobs::{backup_grace::BackupGrace, restripe::room};
 use ashlar_member::{
     cluster::hold::Hold,
     key_state,
@@ -48,6 +48,8 @@ pub struct Seen {
     pub filling: BTreeSet<NodeId>,
     /// The highest feature level that all members support; `None` if one has not reported it.
     pub understood: Option<u32>,
+    /// The space on drives that old copies take.
+    pub old_copy_bytes: u64,
     /// Warnings from other subsystems.
     pub others: Vec<Warning>,
 }
@@ -81,6 +83,7 @@ impl Seen {
             short: health.short(),
             filling: health.filling(),
             understood: running.understood(&map),
+            old_copy_bytes: running.jobs.sizes().map_or(0, |sizes| room::old_copies(&map, &sizes)),
             others: others(running, &map),
             map: Arc::clone(&map),
         };

@@ -59,6 +59,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         short: BTreeSet::new(),
         filling: BTreeSet::new(),
         understood: Some(map.feature_level),
+        old_copy_bytes: 0,
         others: Vec::new(),
         map: Arc::new(map),
     }

@@ -241,11 +241,18 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
 fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
     let Availability { taking, full, needed, .. } = availability;
     if availability.is_full() {
+        let old = match seen.old_copy_bytes {
+            0 => String::new(),
+            bytes => format!(
+                "; old copies take {} until the `backup-grace` and a later backup release them",
+                show_size(bytes)
+            ),
+        };
         warnings.push(Warning::new(
             "store-full",
             format!(
                 "the store is full: {full} drives are full, {taking} accept new shards, a write needs \
-                 {needed}"
+                 {needed}{old}"
             ),
             if seen.map.has(Feature::EarlyGarbage) {
                 "delete objects, add drives with `ashlar drive add`, or add nodes; deleted data is freed \
@@ -276,7 +283,9 @@ fn domains(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>
             warnings.push(Warning::new("domain-down", what, to_do).with(level.name(), name));
         }
     }
-    if widest.is_labelled() && availability.designed == 0 {
+    if let Some(what) = ashlar_member::cluster::domains::too_few(&seen.map, None) {
+        warnings.push(Warning::new("domain-crowded", what, format!("add nodes in another {widest}")));
+    } else if widest.is_labelled() && availability.designed == 0 {
         warnings.push(Warning::new(
             "domain-crowded",
             format!(

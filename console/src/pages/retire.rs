@@ -71,6 +71,7 @@ fn cost(cost: &wire::RetireReply) -> Markup {
         @if cost.old_copies_at_risk > 0 {
             (view::notice("bad", "Old copies that earlier metadata backups need would be lost. That needs the command with `--accept-loss`."))
         }
+        @for warning in &cost.warnings { (view::notice("warn", warning)) }
         @if cost.objects_at_risk > 0 {
             (view::notice("bad", "Objects would become unreadable. Only the command with `--accept-loss` does that."))
         }

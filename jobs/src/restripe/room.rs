@@ -53,6 +53,10 @@ fn held(map: &ClusterMap, old: &OldCopies) -> u64 {
         .sum()
 }
 
+pub fn old_copies(map: &ClusterMap, sizes: &Sizes) -> u64 {
+    sizes.groups.values().map(|group| held(map, &group.old)).sum()
+}
+
 /// The profile that replaces each closed one.
 pub fn successors(map: &ClusterMap) -> impl Iterator<Item = ProfileId> {
     map.closed_profiles().filter_map(|id| Some(map.growth.retiring.get(&id)?.successor))
@@ -86,7 +90,7 @@ impl Room {
             } else {
                 capacity / 100 * BUDGET_PERCENT
             },
-            old_copies: sizes.groups.values().map(|group| held(map, &group.old)).sum(),
+            old_copies: old_copies(map, sizes),
             capacity,
             used: reported().map(|drive| drive.used_bytes).sum(),
         }

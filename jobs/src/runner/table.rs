@@ -1,6 +1,7 @@
 //! The state of all job instances of a node, and the rows that `ashlar jobs`, `status` and metrics show of it.
 
 use super::{Backlog, Pause, Pausing, Spec, turns::Turns};
+use crate::progress::STALLED_AFTER;
 use ashlar_proto::admin as wire;
 use ashlar_types::Timestamp;
 use std::{
@@ -145,9 +146,13 @@ impl Totals {
         }
     }
 
+    fn is_stalled(&self, now: Duration) -> bool {
+        self.samples.iter().any(|(at, done)| *done == self.done && *at + STALLED_AFTER <= now)
+    }
+
     fn per_second(&self) -> f64 {
         match (self.samples.front(), self.samples.back()) {
-            (Some((from, before)), Some((to, after))) if to > from => {
+            (Some((from, before)), Some((to, after))) if to > from && !self.is_stalled(*to) => {
                 (after - before) as f64 / (*to - *from).as_secs_f64()
             }
             _ => 0.0,
@@ -237,7 +242,8 @@ impl Table {
 }
 
 fn with_end(row: wire::Job) -> wire::Job {
-    let is_known = row.backlog > 0 && !row.backlog_is_partial && !row.paused;
+    let is_known =
+        row.backlog > 0 && !row.backlog_is_partial && !row.paused && State::of(&row) != State::Failing;
     let left = Duration::try_from_secs_f64(row.backlog as f64 / row.per_second).ok().filter(|_| is_known);
     wire::Job { ends_in_seconds: left.map(|left| left.as_secs()), ..row }
 }

@@ -84,6 +84,18 @@ pub fn warnings(map: &ClusterMap) -> Vec<String> {
     classes.filter_map(|(class, id)| Some(class_warnings(map, class.name(), id?))).flatten().collect()
 }
 
+/// A warning if fewer than three racks or zones have a node that stays.
+pub fn too_few(map: &ClusterMap, leaving: Option<NodeId>) -> Option<String> {
+    let level = map.failure_domain();
+    let left = domain_members(map, level)
+        .values()
+        .filter(|nodes| nodes.iter().any(|node| Some(*node) != leaving))
+        .count();
+    let remain = if left == 2 { format!("2 {level}s remain") } else { format!("{left} {level} remains") };
+    (level.is_labelled() && left < 3)
+        .then(|| format!("only {remain}, so the loss of one stops the cluster and can lose data"))
+}
+
 fn class_warnings(map: &ClusterMap, class: &str, id: ProfileId) -> Vec<String> {
     let Some(profile) = map.profiles.get(&id).filter(|profile| profile.domain.is_labelled()) else {
         return Vec::new();

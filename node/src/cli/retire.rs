@@ -221,7 +221,10 @@ fn risk(cost: &wire::RetireReply) -> String {
 }
 
 pub(super) fn describe(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
-    let effect = effect(kind, number, step, cost);
+    let effect = cost
+        .warnings
+        .iter()
+        .fold(effect(kind, number, step, cost), |text, it| format!("{text}\nwarning: {it}"));
     // A node of an older build states no margin.
     if step == "keep" || cost.drives.is_empty() || cost.domain.is_empty() {
         return effect;
