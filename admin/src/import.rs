@@ -141,6 +141,9 @@ impl Admin {
     async fn plan_import(&self, request: &wire::StartImportRequest) -> Result<Plan, Status> {
         let (options, name) = options(request)?;
         self.check_denies(Work::Write, &name).await?;
+        if !options.skips_settings {
+            self.check_denies(Work::ImportSettings, &name).await?;
+        }
         if options.deletes {
             self.check_denies(Work::DeleteVersions, &name).await?;
         }

@@ -3,6 +3,7 @@
 use crate::{Admin, bucket, refused};
 use ashlar_jobs::lifecycle::{self, PlanError};
 use ashlar_proto::admin as wire;
+use ashlar_s3api::administration::Work;
 use ashlar_types::BucketName;
 use tonic::Status;
 
@@ -30,6 +31,7 @@ impl Admin {
         request: wire::LifecycleStartRequest,
     ) -> Result<wire::Changed, Status> {
         let name = bucket(&request.bucket)?;
+        self.check_denies(Work::StartLifecycle, &name).await?;
         let started = lifecycle::start(&self.running()?.jobs, &name).await;
         started.map_err(|error| unplanned(&name, &error))?;
         Ok(wire::Changed::default())

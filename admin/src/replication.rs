@@ -14,7 +14,7 @@ use ashlar_proto::admin as wire;
 use ashlar_s3api::{administration::Work, error::S3Error, replication::document};
 use ashlar_types::{
     ObjectKey, Versioning,
-    replication::{Author, Rules},
+    replication::{Author, Destination, Rules},
     service::BucketInfo,
 };
 use futures_util::future::join_all;
@@ -129,16 +129,20 @@ impl Admin {
         warnings
     }
 
+    /// A remote decides by its own keys.
+    async fn may_send(&self, bucket: &BucketInfo, to: &Destination) -> Result<(), Status> {
+        self.check_denies(Work::Read, &bucket.name).await?;
+        if to.remote.is_none() { self.check_denies(Work::Write, &to.bucket).await } else { Ok(()) }
+    }
+
     pub(crate) async fn replicate(
         &self,
         request: wire::ReplicateBucketRequest,
     ) -> Result<wire::Updated, Status> {
         let (gateway, bucket, to) =
             (self.gateway()?, self.source(&request.bucket).await?, destination(&request.to)?);
-        self.check_denies(Work::Read, &bucket.name).await?;
-        if to.remote.is_none() {
-            self.check_denies(Work::Write, &to.bucket).await?;
-        }
+        self.check_denies(Work::ConfigureReplication, &bucket.name).await?;
+        self.may_send(&bucket, &to).await?;
         let rules = gateway.replication_rules(&bucket).await.map_err(failed)?.unwrap_or_default();
         let (is_known, mut author) = (rules.destinations().contains(&&to), rules.author.clone());
         if !author.user.is_empty() {
@@ -330,6 +334,7 @@ impl Admin {
     ) -> Result<wire::ResendVersionsReply, Status> {
         let (gateway, bucket, to) =
             (self.gateway()?, self.source(&request.bucket).await?, destination(&request.to)?);
+        self.may_send(&bucket, &to).await?;
         let lanes = gateway.lanes(&bucket).await.map_err(failed)?;
         let lane = lanes.iter().find(|state| state.lane.destination == to).ok_or_else(|| {
             Status::failed_precondition(format!(

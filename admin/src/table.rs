@@ -68,13 +68,16 @@ impl Admin {
     /// For a method that starts work on all objects of a bucket, which need not exist yet.
     pub(crate) async fn check_denies(&self, work: Work, bucket: &BucketName) -> Result<(), Status> {
         let Some(signer) = &self.signer else { return Ok(()) };
-        let settings = match self.running()?.gateway.buckets.documents(bucket).await {
+        let buckets = &self.running()?.gateway.buckets;
+        let reading =
+            async { Ok((Some(buckets.get_fresh(bucket).await?.owner), buckets.documents(bucket).await?)) };
+        let (owner, settings) = match reading.await {
             Err(ObjectError::NoSuchBucket) => Default::default(),
             found => found.map_err(|error| refused(bucket, &error))?,
         };
-        let Some(action) = signer.denied(work, bucket, &settings) else { return Ok(()) };
+        let Some(action) = signer.denied(work, bucket, owner.as_deref(), &settings) else { return Ok(()) };
         Err(Status::permission_denied(format!(
-            "a policy denies {} {action} for some or all objects of {bucket}; change that policy, or run this as root",
+            "a policy denies {} {action} for {bucket} or some of its objects; change that policy, or use root's own key",
             signer.user
         )))
     }

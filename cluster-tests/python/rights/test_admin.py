@@ -58,10 +58,25 @@ def test_a_deny_elsewhere_refuses_no_replication(site):
     user = site.user(
         ADMIN, ("Deny", "s3:*", f"{to}x/*"), ("Deny", "s3:Put*", f"{source}/*"), ("Deny", "s3:*", "*", elsewhere)
     )
-    assert [site.call("ReplicateBucket", user, bucket=a, to=b).status for a, b in ((source, to), (to, source))] == [
-        200,
-        403,
-    ]
+    for condition in ({"s3:x-amz-acl": "public-read"}, {"s3:ResourceAccount": "other"}):
+        site.attach(user[0], ("Deny", "s3:*", f"{source}/*", {"Condition": {"StringEquals": condition}}))
+    statuses = [site.call("ReplicateBucket", user, bucket=a, to=b).status for a, b in ((source, to), (to, source))]
+    assert statuses == [200, 403]
+
+
+@pytest.mark.parametrize(
+    ("method", "action"),
+    [
+        ("StartImport", "PutBucketPolicy"),
+        ("ReplicateBucket", "PutReplicationConfiguration"),
+        ("ResendVersions", "GetObject"),
+        ("LifecycleStart", "PutLifecycleConfiguration"),
+    ],
+)
+def test_a_deny_refuses_the_method_that_would_do_it(site, method, action):
+    fields = {"bucket": site.new_bucket()} | ({} if method == "LifecycleStart" else {"to": site.new_bucket()})
+    answer = site.call(method, site.user(ADMIN, ("Deny", f"s3:{action}", "*")), **fields)
+    assert (answer.status, action in str(answer.data)) == (403, True)
 
 
 def test_apply_passes_the_rules_of_its_steps(site):

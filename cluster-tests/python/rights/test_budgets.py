@@ -74,6 +74,7 @@ def test_unread_lists(site, stall):
         site.admin("CreateServiceAccount", keys=user, document=document)
     assert len(site.admin("ListServiceAccounts", keys=user)["accounts"]) == 1000
     assert sum(len(listed["service_accounts"]) for listed in site.admin("ListUsers")["users"]) == 1000
+    assert str(site.cli("service-account", "list")).count("'access_key'") == 1000
     for _ in range(100):
         stall(user, "POST", "/-/admin/ListServiceAccounts")
     assert len(site.admin("ListServiceAccounts", user=user[0])["accounts"]) == 1000

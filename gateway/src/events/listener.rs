@@ -151,7 +151,8 @@ impl Subscription for Listener {
             }
         }
         let groups = self.groups.len().max(1);
-        let many = (EVENTS_AT_ONCE / groups).max(16);
+        let fit = usize::try_from(memory.limit() / EVENT_BYTES).unwrap_or(usize::MAX) / groups;
+        let many = (EVENTS_AT_ONCE / groups).max(16).min(fit).max(1);
         let memory = memory.try_reserve((many * groups) as u64 * EVENT_BYTES).ok();
         let limit = if memory.is_some() { many } else { EVENTS_UNRESERVED.div_ceil(groups) };
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);

@@ -1,11 +1,13 @@
 //! `ashlar service-account`: extra keys of a user, with fewer rights or an expiry.
 
-use super::{Admin, parse_duration, print_json, print_taken, print_warnings};
+use super::{Admin, connection::is_refusal, parse_duration, print_json, print_taken, print_warnings};
 use anyhow::Context;
 use ashlar_member::{text_file, tls::Outlook};
 use ashlar_proto::admin as wire;
 use clap::Subcommand;
 use std::{path::PathBuf, time::Duration};
+
+const PAGE_LEN: u32 = 500;
 
 #[derive(Subcommand)]
 pub(super) enum ServiceAccount {
@@ -68,12 +70,7 @@ impl ServiceAccount {
                 print_taken(&admin, deleted, if_exists, "no such service account")
             }
             Self::List { user, admin } => {
-                let reply = admin
-                    .ask(wire::ListServiceAccountsRequest {
-                        user: user.unwrap_or_default(),
-                        ..Default::default()
-                    })
-                    .await?;
+                let reply = list(&admin, user.unwrap_or_default()).await?;
                 if admin.json {
                     return print_json(&reply);
                 }
@@ -120,4 +117,20 @@ pub(super) fn print_new(admin: &Admin, account: &wire::NewServiceAccount) -> any
     println!("secret key  {}    (shown once)", account.secret_key);
     println!("expires     {}", expiry(account.expires_ms));
     Ok(())
+}
+
+/// In pages, because the accounts of all users need not fit the node's memory.
+async fn list(admin: &Admin, user: String) -> anyhow::Result<wire::ListServiceAccountsReply> {
+    let page = |after, limit| wire::ListServiceAccountsRequest { user: user.clone(), after, limit };
+    let mut all = match admin.ask(page(None, Some(PAGE_LEN))).await {
+        // The S3 port of an older release refuses a field that it does not know.
+        Err(error) if is_refusal(&error) => admin.ask(page(None, None)).await?,
+        reply => reply?,
+    };
+    while !all.next.is_empty() {
+        let more = admin.ask(page(Some(all.next), Some(PAGE_LEN))).await?;
+        all.accounts.extend(more.accounts);
+        all.next = more.next;
+    }
+    Ok(all)
 }

@@ -5,23 +5,27 @@
 use super::Signer;
 use crate::{
     access::Sender,
-    action::Action,
+    action::{Action, Level},
     auth::Identity,
     condition_key::{ConditionKey, Named},
     connection::Connection,
-    policy::{Context, Policy, PolicyOf, Principal, Question, Values},
+    policy::{Context, Known, Policy, PolicyOf, Principal, Question, Values},
     settings::POLICY,
 };
 use ashlar_types::{BucketName, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a method does to the objects of a bucket.
+/// What a method does to a bucket and its objects.
 #[derive(Clone, Copy, Debug)]
 pub enum Work {
     Read,
     /// Adds versions and delete markers, with their tags and locks.
     Write,
     DeleteVersions,
+    ImportSettings,
+    ConfigureReplication,
+    /// As in S3, no Deny on objects binds the rules afterwards.
+    StartLifecycle,
 }
 
 #[derive(Clone, Debug)]
@@ -58,39 +62,73 @@ impl Work {
                 A::ReplicateTags,
             ],
             Self::DeleteVersions => &[A::DeleteObjectVersion],
+            Self::ImportSettings => &[
+                A::PutBucketPolicy,
+                A::PutLifecycleConfiguration,
+                A::PutEncryptionConfiguration,
+                A::PutBucketObjectLockConfiguration,
+                A::PutBucketPublicAccessBlock,
+                A::PutBucketOwnershipControls,
+                A::PutBucketCORS,
+                A::PutBucketTagging,
+                A::PutBucketWebsite,
+                A::PutBucketRequestPayment,
+            ],
+            Self::ConfigureReplication => &[A::PutReplicationConfiguration],
+            Self::StartLifecycle => &[A::PutLifecycleConfiguration],
         }
     }
 }
 
-/// Whatever depends on an object is unknown.
-impl Context for Denies {
+/// The condition keys of one action. Whatever depends on an object is unknown.
+struct Keys<'a> {
+    sender: Sender<'a>,
+    action: Action,
+    owner: Option<&'a str>,
+}
+
+impl Context for Keys<'_> {
     fn values(&self, key: &str) -> Values<'_> {
-        let Named::Key(key) = ConditionKey::parse(key) else { return Values::Absent };
-        let Connection { client, security } = self.connection;
-        Sender { identity: &self.identity, client, security, now: self.now }
-            .value(&key)
-            .unwrap_or(Values::Unknown)
+        match ConditionKey::parse(key) {
+            Named::Key(ConditionKey::Referer | ConditionKey::UserAgent) => Values::Absent,
+            Named::Key(ConditionKey::ResourceAccount) => {
+                self.owner.map_or(Values::Unknown, |id| Values::Are(vec![id.into()]))
+            }
+            Named::Key(key) if key.is_of(self.action) => self.sender.value(&key).unwrap_or(Values::Unknown),
+            Named::Key(_) | Named::WithoutValue(_) | Named::Unknown => Values::Absent,
+        }
     }
 }
 
 impl Signer {
-    /// An action of the work that may be denied for an object of the bucket, which has these settings.
+    /// An action of the work that may be denied in the bucket. One that does not exist yet has no owner and no settings.
     pub fn denied(
         &self,
         work: Work,
         bucket: &BucketName,
+        owner: Option<&str>,
         settings: &BTreeMap<String, String>,
     ) -> Option<&'static str> {
-        let (denies, resource) = (self.denies.as_deref()?, &format!("arn:aws:s3:::{bucket}/"));
+        let Denies { identity, policies, connection, now } = self.denies.as_deref()?;
+        let sender = Sender { identity, client: connection.client, security: connection.security, now: *now };
         let of_bucket =
             settings.get(POLICY).map(|text| Policy::parse(text, PolicyOf::Bucket(bucket.as_str())));
-        work.actions().iter().map(|action| action.name()).find(|action| {
+        let is_denied = |action: &&Action| {
+            let (is_of_objects, context) =
+                (action.level() == Level::Object, &Keys { sender, action: **action, owner });
+            let resource = &format!("arn:aws:s3:::{bucket}{}", if is_of_objects { "/" } else { "" });
             let question =
-                Question { principal: Principal::User(&self.user), action, resource, context: denies };
-            of_bucket
-                .iter()
-                .any(|policy| !policy.as_ref().is_ok_and(|policy| !policy.may_deny_below(&question)))
-                || denies.policies.iter().any(|policy| policy.may_deny_below(&question))
-        })
+                Question { principal: Principal::User(&self.user), action: action.name(), resource, context };
+            let denies = |policy: &Policy| {
+                if is_of_objects {
+                    policy.may_deny_below(&question)
+                } else {
+                    policy.evaluate(&question).denied != Known::No
+                }
+            };
+            of_bucket.iter().any(|policy| policy.as_ref().ok().is_none_or(denies))
+                || policies.iter().any(|policy| denies(policy))
+        };
+        work.actions().iter().find(is_denied).map(|action| action.name())
     }
 }
