@@ -41,7 +41,8 @@ impl Availability {
         let in_use = map.drives.iter().filter(|(_, drive)| !drive.is_emptied()).map(|(id, _)| *id);
         let absent: BTreeSet<DriveId> =
             in_use.filter(|id| map.is_removed(*id) || !seen.answers(*id)).collect();
-        let margins = |absent| map.pgs.values().map(move |pg| slots_margin(map, pg, domain, absent));
+        let in_use = || map.pgs.values().filter(|pg| !seen.only_old_copies.contains(&pg.profile));
+        let margins = |absent| in_use().map(move |pg| slots_margin(map, pg, domain, absent));
         let least = |margins: &[Option<Margin>]| {
             margins.iter().map(|margin| margin.unwrap_or(NONE)).reduce(Margin::min).unwrap_or(NONE)
         };

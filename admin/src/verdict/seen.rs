@@ -17,7 +17,7 @@ use ashlar_member::{
 };
 use ashlar_placement::{ClusterMap, DriveState, Exposure, Group, NodeState};
 use ashlar_proto::admin::RestoreReport;
-use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, ReplicaId};
+use ashlar_types::{DriveId, FailureDomain, GroupId, NodeId, ProfileId, ReplicaId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -50,6 +50,8 @@ pub struct Seen {
     pub understood: Option<u32>,
     /// The space on drives that old copies take.
     pub old_copy_bytes: u64,
+    /// Closed profiles that hold old copies, and nothing else.
+    pub only_old_copies: BTreeSet<ProfileId>,
     /// Warnings from other subsystems.
     pub others: Vec<Warning>,
 }
@@ -84,6 +86,7 @@ impl Seen {
             filling: health.filling(),
             understood: running.understood(&map),
             old_copy_bytes: running.jobs.sizes().map_or(0, |sizes| room::old_copies(&map, &sizes)),
+            only_old_copies: only_old_copies(running, &map),
             others: others(running, &map),
             map: Arc::clone(&map),
         };
@@ -220,6 +223,16 @@ impl Seen {
             .map(|id| self.groups.get(id)?.work)
             .try_fold(work::none(), |all, work| Some(sum(all, work?)))
     }
+}
+
+/// None during a restore's hold, because the sizes may be those of before.
+fn only_old_copies(running: &Running, map: &ClusterMap) -> BTreeSet<ProfileId> {
+    let sizes = running.jobs.sizes().filter(|_| running.restore_hold() == Hold::No);
+    let groups = || sizes.iter().flat_map(|sizes| sizes.groups.values());
+    let is_done = |id: &ProfileId| {
+        groups().all(|group| group.live(*id) == 0) && groups().any(|group| group.old.former.contains_key(id))
+    };
+    map.closed_profiles().filter(is_done).collect()
 }
 
 /// Warnings about certificates, clocks, drive recovery, policies and rules of older builds, keys and backups.

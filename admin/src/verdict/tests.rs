@@ -60,6 +60,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         filling: BTreeSet::new(),
         understood: Some(map.feature_level),
         old_copy_bytes: 0,
+        only_old_copies: BTreeSet::new(),
         others: Vec::new(),
         map: Arc::new(map),
     }
