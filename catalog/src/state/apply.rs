@@ -26,7 +26,7 @@ use ashlar_types::{
     Blob, BucketId, Bypass, FEATURE_LEVEL, Feature, GroupId, RequestId, Timestamp, WriteEpoch, event::Cause,
     service::Quota,
 };
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 /// Rows forgotten with each entry: more than an entry makes, so that they never pile up.
 const PRUNED_PER_ENTRY: usize = 4;
@@ -49,8 +49,6 @@ pub(super) struct Apply<'a> {
     digests: Digests,
     /// The last one.
     mark: Option<Marked>,
-    /// Counters that were changed: read and written once, however many entries change them.
-    counters: BTreeMap<BucketId, CounterRecord>,
     /// What the present entry made garbage.
     pub(super) garbage: Vec<Blob>,
     /// The request that caused the present entry.
@@ -87,19 +85,7 @@ pub(super) type Applied<T = Done> = Result<T, Halt>;
 impl<'a> Apply<'a> {
     pub(super) fn new(id: GroupId, tables: Overlay<'a>, cached: &Cached, recent: &'a mut Recent) -> Self {
         let Cached { group, work, map: _, digests, mark } = cached.clone();
-        Self {
-            id,
-            tables,
-            group,
-            work,
-            map: None,
-            digests,
-            mark,
-            counters: BTreeMap::new(),
-            garbage: Vec::new(),
-            cause: None,
-            recent,
-        }
+        Self { id, tables, group, work, map: None, digests, mark, garbage: Vec::new(), cause: None, recent }
     }
 
     /// The changes, as one batch, with the position they lead to; and what is cached of them.
@@ -113,14 +99,12 @@ impl<'a> Apply<'a> {
         Ok(batch)
     }
 
-    /// Rows that are held outside the overlay while entries are applied.
+    /// Rows that are held outside the overlay while entries are applied. No command may read them from `tables`: the result
+    /// would depend on where the batch began, which differs between replicas.
     fn put_held(&mut self) {
         self.tables.put_record(Table::Meta, tables::GROUP.to_vec(), &self.group);
         if let Some(work) = &self.work {
             self.tables.put_record(Table::Meta, tables::WORK.to_vec(), work);
-        }
-        for (bucket, counters) in &self.counters {
-            self.tables.put_record(Table::Counters, tables::bucket(*bucket), counters);
         }
         if let Some(map) = &self.map {
             self.tables.put_record(Table::Map, tables::MAP.to_vec(), map);
@@ -479,18 +463,14 @@ impl<'a> Apply<'a> {
     }
 
     pub(super) fn counters(&self, bucket: BucketId) -> Result<CounterRecord, StateError> {
-        if let Some(counters) = self.counters.get(&bucket) {
-            return Ok(counters.clone());
-        }
         Ok(self.record(Table::Counters, &tables::bucket(bucket))?.unwrap_or_default())
     }
 
     pub(super) fn put_counters(&mut self, bucket: BucketId, record: &CounterRecord) {
-        self.counters.insert(bucket, record.clone());
+        self.put(Table::Counters, tables::bucket(bucket), record);
     }
 
     pub(super) fn remove_counters(&mut self, bucket: BucketId) {
-        self.counters.remove(&bucket);
         self.remove(Table::Counters, tables::bucket(bucket));
     }
 }

@@ -1,6 +1,6 @@
 //! Replicas are ordered by their origin, and a pending row lasts until its very revision is acknowledged.
 
-use super::fixture::{BUCKET, Group, blob, etag, inline, key, of_blob};
+use super::fixture::{BUCKET, Group, blob, dump, etag, inline, key, of_blob};
 use crate::{
     command::{ChangeVersion, Done, Outcome, PartitionCommand, PutVersion, Refusal},
     query::{Answer, Query},
@@ -192,4 +192,17 @@ fn a_row_stays_until_its_revision_is_acknowledged_and_holds_the_recovery_point()
     run(&mut group, ReplicationCommand::Configure(None));
     run(&mut group, ReplicationCommand::Advance(lane));
     assert_eq!(lanes(&group), []);
+}
+
+/// A replica that replays its log applies in one batch what the leader applied one by one.
+#[test]
+fn the_walk_finds_versions_that_were_written_in_its_own_batch() {
+    let mut group = group();
+    group.put("k");
+    let lane = configure(&mut group);
+    run(&mut group, ReplicationCommand::Advance(lane));
+    let replica = Group::empty(group.state.group());
+    replica.state.apply(&group.entries, &(group.entries.len() as u64).to_be_bytes()).unwrap();
+    assert_eq!(lanes(&replica)[0].lane.pending, 1);
+    assert_eq!(dump(&replica.kv), dump(&group.kv));
 }
