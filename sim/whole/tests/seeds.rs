@@ -7,10 +7,13 @@ use ashlar_sim_whole::{
     slices,
     soak::{run, soak},
 };
-use std::path::Path;
+use std::{ops::RangeInclusive, path::Path};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
 const CANCELLED_DRAIN: &str = "--operator --case cancelled-drain-collected --ranges";
+
+/// What a seed does changes with every timer of the product, so a rare order of events is looked for in several.
+const SEARCHED: RangeInclusive<u64> = 1..=8;
 
 #[test]
 fn clusters_survive_every_kind_of_fault() {
@@ -100,8 +103,12 @@ fn ranges_move_in_every_kind_of_run() {
     for kind in ["1", "1 --growth", "--operator", "--operator --case two-restores", "--events 60", "--sites"]
     {
         let arguments: Vec<&str> = kind.split(' ').chain(["--ranges"]).collect();
-        let report = run(Path::new(PROGRAM), 1, &arguments).unwrap();
-        assert!(report.violations.is_empty() && report.trials["moved_versions"] > 0, "{kind}: {report:?}");
+        let has_moved = SEARCHED.into_iter().any(|seed| {
+            let report = run(Path::new(PROGRAM), seed, &arguments).unwrap();
+            assert!(report.violations.is_empty(), "{kind}: {report:?}");
+            report.trials["moved_versions"] > 0
+        });
+        assert!(has_moved, "{kind}");
     }
 }
 
@@ -114,9 +121,14 @@ fn every_case_of_moving_slices_passes() {
     }
 }
 
-fn assert_caught(seed: u64, arguments: &str, word: &str) {
-    let found = run(Path::new(PROGRAM), seed, &Vec::from_iter(arguments.split(' '))).unwrap().violations;
-    assert!(found.iter().any(|violation| violation.contains(word)), "{seed} {arguments}: {found:?}");
+fn assert_caught(arguments: &str, word: &str) {
+    let mut found = Vec::new();
+    let is_caught = SEARCHED.into_iter().any(|seed| {
+        found
+            .extend(run(Path::new(PROGRAM), seed, &Vec::from_iter(arguments.split(' '))).unwrap().violations);
+        found.iter().any(|violation| violation.contains(word))
+    });
+    assert!(is_caught, "{arguments}: {found:?}");
 }
 
 #[cfg(debug_assertions)]
@@ -148,7 +160,7 @@ fn planted_bugs_of_moving_slices_are_caught() {
             Plant::EventsOvertake => ("--events 60 --ranges", "has the versions"),
             Plant::OldCopiesIgnored => (CANCELLED_DRAIN, "the margin is lower"),
         };
-        assert_caught(1, &format!("{case} --plant {plant:?}"), word);
+        assert_caught(&format!("{case} --plant {plant:?}"), word);
     }
 }
 
@@ -175,9 +187,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
         ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
-        // Seed 1 does not catch this one.
-        let seed = if plant == "VotersByStandard" { 2 } else { 1 };
-        assert_caught(seed, &format!("--operator --case {case} --plant {plant}"), word);
+        assert_caught(&format!("--operator --case {case} --plant {plant}"), word);
     }
 }
 
