@@ -40,6 +40,13 @@ fn clusters_survive_every_kind_of_fault() {
 }
 
 #[test]
+fn every_pair_of_features_meets_in_the_swarm() {
+    let sums = soak(Path::new(PROGRAM), 1..=40, &["--swarm"], 2, None).unwrap();
+    assert!(sums.bad.is_empty(), "repeat with: ashlar-sim-whole SEED --swarm\n{:#?}", sums.bad);
+    assert_eq!(sums.missed_pairs(), Vec::<String>::new());
+}
+
+#[test]
 fn every_case_of_an_operator_passes() {
     for case in CASES.into_iter().chain(GROWTH_CASES) {
         let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
@@ -185,6 +192,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("GroupOpenedEarly", "new-voter-lost", "opened without its voter"),
         ("GroupNumbersComeBack", "groups-restored", "were not searched"),
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
+        ("CopiesLikeClients", "restripe-in-outage", "a new copy lowers"),
         ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
         assert_caught(&format!("--operator --case {case} --plant {plant}"), word);

@@ -20,6 +20,15 @@ fn the_same_seed_gives_the_same_trace_in_another_process() {
     assert_eq!(trace(3), trace(3));
 }
 
+#[test]
+fn the_swarm_breaks_no_oracle() {
+    let sums = soak(Path::new(PROGRAM), 38..=39, &["--swarm"], 2, None).unwrap();
+    assert!(
+        sums.bad.is_empty() && sums.pairs.len() > 20,
+        "repeat with: ashlar-sim-whole SEED --swarm\n{sums:#?}"
+    );
+}
+
 /// The quickest cases. `seeds.rs` has all of them.
 #[test]
 fn status_stays_true_through_the_second_step() {

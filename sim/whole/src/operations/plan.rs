@@ -118,7 +118,7 @@ pub const CASES: [&str; 13] = [
 ];
 
 /// Sequences in labelled racks that change what `bootstrap` chose.
-pub const GROWTH_CASES: [&str; 15] = [
+pub const GROWTH_CASES: [&str; 16] = [
     "racks",
     "rack-outage",
     "slow-drive-in-rack",
@@ -127,6 +127,7 @@ pub const GROWTH_CASES: [&str; 15] = [
     "balance",
     "restripe-budget",
     "restripe-undone",
+    "restripe-in-outage",
     "restripe-past-upload",
     "restripe-restored",
     "less-parity",
@@ -261,6 +262,9 @@ impl Plan {
             "restripe-budget" => (SHAPES[0], vec![Fill(90, 500_000), Backup, RestripeToBudget("3+1")]),
             "restripe-undone" => {
                 (SHAPES[3], vec![Restripe("2+2"), Wait(4), Restripe("4+2"), Rest, Restripe("2+2")])
+            }
+            "restripe-in-outage" => {
+                ((3, 3, "2+1"), vec![Rest, Focus(2), Restripe("4+2"), Step::CheckedOutage(50)])
             }
             "restripe-past-upload" => (SHAPES[3], vec![Rest, RestripePastUpload("2+2")]),
             "restripe-restored" => {

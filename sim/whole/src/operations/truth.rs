@@ -214,8 +214,6 @@ pub(super) struct Oracle {
     deferred: Vec<(NodeId, Verdict)>,
     /// Shards that must stay, because a restore is not confirmed yet.
     pub(super) frozen: BTreeSet<(ShardId, DriveId)>,
-    /// Whether `margin` applies.
-    pub(super) judges_jobs: bool,
     /// At the last sample, no group could have gone back to an earlier manifest.
     was_steady: bool,
 }
@@ -229,7 +227,7 @@ impl Oracle {
         let is_steady = !sample.claims.is_empty()
             && sample.claims.values().all(|claim| claim.restore.is_none() && claim.is_counted);
         let was_steady = std::mem::replace(&mut self.was_steady, is_steady);
-        let Some(map) = sample.map.as_ref().filter(|_| self.judges_jobs && was_steady && is_steady) else {
+        let Some(map) = sample.map.as_ref().filter(|_| was_steady && is_steady) else {
             return Ok(());
         };
         for (object, new) in sample.manifests.values().flat_map(|(_, manifests)| manifests) {

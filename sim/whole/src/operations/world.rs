@@ -112,7 +112,6 @@ impl World {
             self.adopt_next()?;
         }
         if self.is_swarm() {
-            self.oracle.judges_jobs = true;
             self.switch_on()?;
         }
         // Enough objects that most pairs of drives share one.
