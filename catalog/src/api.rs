@@ -39,6 +39,11 @@ pub trait MetadataApi: Send + Sync + 'static {
         Ok(group)
     }
 
+    /// Whether the group has answered this node in the last few seconds.
+    fn has_answered_lately(&self, _group: GroupId) -> bool {
+        true
+    }
+
     /// The group that has a key, as far as this node knows without asking.
     fn likely_group(&self, bucket: &BucketInfo, _key: &ObjectKey) -> GroupId {
         bucket.group

@@ -41,6 +41,8 @@ const EPOCH_FRESH: Duration = Duration::from_secs(60);
 /// Answers renew an unchanged write epoch no more often, so that most of them take no exclusive lock.
 const EPOCH_RENEWAL: Duration = Duration::from_secs(1);
 
+const LATELY: Duration = Duration::from_secs(5);
+
 /// Cheap to share; all clones of the `Arc` are one session.
 #[derive(Debug)]
 pub struct MetadataClient(Arc<Inner>);
@@ -174,6 +176,13 @@ impl MetadataApi for MetadataClient {
 
     async fn query(&self, group: GroupId, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {
         self.0.ask(group, AskQuery::new(group, query), deadline).await
+    }
+
+    fn has_answered_lately(&self, group: GroupId) -> bool {
+        self.0
+            .known(group)
+            .write_epoch
+            .is_some_and(|heard| self.0.env().clock.monotonic() < heard.at + LATELY)
     }
 
     async fn local_system(&self, query: Query, deadline: Duration) -> Result<Answer, MetadataError> {

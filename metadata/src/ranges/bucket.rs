@@ -184,20 +184,35 @@ impl SplitBucket<'_> {
         self.router.directories.read().get(&self.id).cloned()
     }
 
-    pub(super) fn likely_owner(&self, key: &str) -> Option<GroupId> {
+    /// A silent group may be down and no longer have the key, so the directory is renewed before anything waits for it.
+    pub(super) async fn likely_owner(&self, key: &str) -> Option<GroupId> {
+        let owner = self.router.likely_owner(self.id, key)?;
+        if owner == self.home || self.router.direct.has_answered_lately(owner) {
+            return Some(owner);
+        }
+        drop(Box::pin(self.router.bucket(self.home, self.id, REFRESH_DEADLINE).directory()).await);
         self.router.likely_owner(self.id, key)
     }
 
-    /// A group that is down cannot say that it has given the keys away, so a failure renews the directory.
+    /// A group that is down cannot say that it has given the key away, so a failure renews the directory. If the key
+    /// has moved and the request surely had no effect, the result is `not_owner`.
     pub(super) async fn refresh_after<T>(
         &self,
-        group: GroupId,
+        (group, key): (GroupId, &str),
         result: Result<T, MetadataError>,
+        not_owner: T,
     ) -> Result<T, MetadataError> {
-        if result.is_err() && group != self.home {
-            drop(self.router.bucket(self.home, self.id, REFRESH_DEADLINE).directory().await);
+        if result.is_ok() || group == self.home {
+            return result;
         }
-        result
+        let directory = self.router.bucket(self.home, self.id, REFRESH_DEADLINE).directory().await;
+        let has_moved = matches!(directory, Ok(Some(now)) if now.candidates(key).all(|owner| owner != group));
+        match result {
+            Err(MetadataError::Unavailable { .. } | MetadataError::NoSpace { .. }) if has_moved => {
+                Ok(not_owner)
+            }
+            result => result,
+        }
     }
 
     pub async fn state(&self, group: GroupId) -> Result<Option<Box<ShareState>>, MetadataError> {

@@ -1,5 +1,5 @@
-//! Sends the commands of a split bucket to the owners of their keys. A command goes to another group only after the
-//! outcome `NotOwner`, never after silence.
+//! Sends the commands of a split bucket to the owners of their keys. A command goes to another group only if it
+//! surely was not applied, never after silence.
 
 use super::{RangeError, SplitBucket};
 use ashlar_catalog::{
@@ -63,13 +63,14 @@ impl SplitBucket<'_> {
     }
 
     async fn propose_for_key(&self, key: &str, command: &PartitionCommand) -> Proposed {
-        let (mut attempts, mut owner) = (0, self.likely_owner(key));
+        let (mut attempts, mut owner) = (0, self.likely_owner(key).await);
         loop {
             let group = match owner.take() {
                 Some(group) => group,
                 None => Box::pin(self.locate(key, &mut attempts)).await?.unwrap_or(self.home),
             };
-            match self.refresh_after(group, self.send_once(group, command.clone()).await).await? {
+            let sent = self.send_once(group, command.clone()).await;
+            match self.refresh_after((group, key), sent, Err(Refusal::NotOwner)).await? {
                 Err(Refusal::NotOwner) => {}
                 // The group may have lost its share in a recovery. Only the home can say that the bucket is gone.
                 Err(Refusal::NoSuchBucket)

@@ -23,17 +23,20 @@ impl SplitBucket<'_> {
 
     async fn ask_share(&self, group: GroupId, from: &str, query: Query) -> Result<Answer, MetadataError> {
         let query = Query::OfShare { bucket: self.id, from: from.to_owned(), query: Box::new(query) };
-        self.refresh_after(group, self.router.direct.query(group, query, self.left()).await).await
+        self.router.direct.query(group, query, self.left()).await
     }
 
     pub(super) async fn ask_owner(&self, key: &str, query: &Query) -> Result<Answer, MetadataError> {
-        let (mut attempts, mut owner) = (0, self.likely_owner(key));
+        let (mut attempts, mut owner) = (0, self.likely_owner(key).await);
         loop {
             if owner.is_none() {
                 owner = Box::pin(self.locate(key, &mut attempts)).await?;
             }
             let answer = match owner.take() {
-                Some(group) => self.ask_share(group, key, query.clone()).await?,
+                Some(group) => {
+                    let answer = self.ask_share(group, key, query.clone()).await;
+                    self.refresh_after((group, key), answer, Answer::NotOwner).await?
+                }
                 None => self.router.direct.query(self.home, query.clone(), self.left()).await?,
             };
             if !matches!(answer, Answer::NotOwner) {
@@ -97,7 +100,11 @@ impl SplitBucket<'_> {
     ) -> Result<Vec<Option<ChunkAnswer>>, MetadataError> {
         let all = Query::Chunks { rows: rows.clone() };
         let answer = match owner {
-            Some(group) => self.ask_share(group, "", all).await?,
+            Some(group) => {
+                let first = rows.first().map_or("", |row| row.key.as_str());
+                self.refresh_after((group, first), self.ask_share(group, "", all).await, Answer::NotOwner)
+                    .await?
+            }
             None => self.router.direct.query(self.home, all, self.left()).await?,
         };
         if answer != Answer::NotOwner {
@@ -124,7 +131,7 @@ impl Router {
         let mut batches = BTreeMap::<_, Vec<usize>>::new();
         for (index, row) in rows.iter().enumerate() {
             let home = self.home(group, row.bucket).await?;
-            let owner = self.bucket(home, row.bucket, deadline).likely_owner(row.key.as_str());
+            let owner = self.likely_owner(row.bucket, row.key.as_str());
             batches.entry((home, row.bucket, owner)).or_default().push(index);
         }
         let asking = Vec::from_iter(batches.iter().map(|((home, bucket, owner), indexes)| {

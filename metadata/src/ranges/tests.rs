@@ -140,9 +140,14 @@ async fn a_former_member_is_not_needed_and_returns_without_its_allowance() {
     let quota = Quota { bytes: None, objects: Some(60) };
     client.run(PartitionCommand::SetQuota { bucket: BUCKET, quota }).await.unwrap();
     move_to(GROUPS[1]).await;
-    client.run(put("d", 0)).await.unwrap();
+    let stale = [Client::of(&client.groups), Client::of(&client.groups)];
+    for client in &stale {
+        client.run(put("d", 0)).await.unwrap();
+    }
     move_to(HOME).await;
     client.groups.state().down = Some(GROUPS[1]);
+    stale[0].run(put("d", 0)).await.unwrap();
+    assert!(matches!(stale[1].router.query(HOME, read("d"), DEADLINE).await, Ok(Answer::Version(_))));
     while client.run(put("a", 0)).await.is_ok() {}
     assert_eq!(client.counters().await.versions(), 60);
     client
