@@ -9,6 +9,7 @@ mod course;
 pub(crate) mod crowding;
 pub(crate) mod damaged;
 pub(crate) mod displaced;
+mod exchange;
 pub(crate) mod fills;
 pub(crate) mod found;
 pub(crate) mod garbage;

@@ -8,6 +8,7 @@
 use super::{
     chunks::look_up,
     course::{Course, course},
+    exchange::moving_with,
     fills::{Filled, Place, allow_return, delete_unwanted, fill, placed},
     pacer::{AtOnce, Pacer},
 };
@@ -39,7 +40,7 @@ const ELSEWHERE_MAX: usize = 16;
 /// Turns that the repair of a large object takes. A smaller one takes a turn per `TURN_BYTES`.
 const TURNS: u32 = 16;
 const TURN_BYTES: u64 = 64 << 10;
-/// Slots recorded in metadata by one command.
+/// Repairs recorded in metadata by one command.
 const FILLS_MAX: usize = 256;
 const NOT_REBUILT: ObjectError =
     ObjectError::Unavailable("too few other shards are readable, or the target drive is busy");
@@ -135,7 +136,7 @@ impl ObjectStore {
             made.ready_chunks(FILLS_MAX).right_stream()
         };
         let repaired = batches
-            .map(|made| record(core, group, made))
+            .map(|made| record(core, group, made.into_iter().flatten().collect()))
             // More shards are rebuilt in the meantime.
             .buffer_unordered(2)
             .fold(0, |sum, repaired| std::future::ready(sum + repaired))
@@ -322,7 +323,7 @@ async fn repair(
     group: GroupId,
     begun: Begun,
     at_once: AtOnce<'_>,
-) -> Result<Option<Rebuilt>, ObjectError> {
+) -> Result<Option<Vec<Rebuilt>>, ObjectError> {
     let Begun { reason, row, found, turn: _turn, admitted } = begun;
     let RepairRow { slot, bucket, key, owner } = &row;
     let Some(interval) = core.map().pgs.get(&slot.pg).map(|pg| pg.interval) else { return Ok(None) };
@@ -341,14 +342,16 @@ async fn repair(
         inline_max: 0,
         request,
     };
-    let made = |drive, destination| {
+    let made = |slot, drive, destination| {
         let stays = destination == Destination::Unmoved;
         let place = if stays { Place::Own } else { Place::of(&core.map(), slot, drive) };
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };
-        Some(Rebuilt { slot, destination, place })
+        Rebuilt { slot, destination, place }
     };
-    let source = match reason {
-        RepairReason::Missing => Source::Others,
+    let (answers, takes_shards) =
+        (|drive| core.shards.answers(drive), |drive| core.shards.takes_shards(drive));
+    let (source, slots) = match reason {
+        RepairReason::Missing => (Source::Others, vec![slot.slot]),
         RepairReason::Crowded => match course(&core.map(), &found, slot, row.slot.interval) {
             // Only a shard that has to leave its drive goes to another one than its own.
             Course::Go
@@ -356,8 +359,10 @@ async fn repair(
             {
                 return Ok(None);
             }
-            Course::Go => Source::Itself,
-            Course::Stay(drive) => return Ok(made(drive, Destination::Unmoved)),
+            Course::Go => {
+                (Source::Itself, moving_with(&core.map(), &found, slot.slot, answers, takes_shards))
+            }
+            Course::Stay(drive) => return Ok(Some(vec![made(slot, drive, Destination::Unmoved)])),
             Course::Wait => return Ok(None),
             Course::After(other, drive) => {
                 let crowded = CrowdedChunk {
@@ -385,17 +390,26 @@ async fn repair(
         write_epoch: request.write_epoch,
         chunks: vec![chunk; count],
     };
-    // The permits are held during its pauses, so that fewer repairs run.
-    let mut pacer = Pacer::new(core, at_once, admitted);
-    let rebuilt = rebuild(core, &target, &blob, (slot, source), Some(&mut pacer)).await;
-    pacer.pause().await;
-    let Rebuild::Written(drive) = rebuilt else {
-        return if has_place(core, slot) { Err(NOT_REBUILT) } else { Ok(None) };
-    };
-    if !may_stand(&core.map(), slot, drive) {
-        return Ok(None);
+    let mut written = Vec::new();
+    for slot in slots.iter().map(|index| MissingSlot { slot: *index, ..slot }) {
+        // The permits are held during its pauses, so that fewer repairs run.
+        let mut pacer = Pacer::new(core, at_once, admitted);
+        let rebuilt = rebuild(core, &target, &blob, (slot, source), Some(&mut pacer)).await;
+        pacer.pause().await;
+        let Rebuild::Written(drive) = rebuilt else {
+            return if has_place(core, slot) { Err(NOT_REBUILT) } else { Ok(None) };
+        };
+        if !may_stand(&core.map(), slot, drive) || slots.len() > 1 && placed(&core.map(), slot) != Some(drive)
+        {
+            return Ok(None);
+        }
+        written.push(made(
+            slot,
+            drive,
+            if stands == Some(drive) { Destination::SameDrive } else { Destination::New },
+        ));
     }
-    Ok(made(drive, if stands == Some(drive) { Destination::SameDrive } else { Destination::New }))
+    Ok(Some(written).filter(|written| !written.is_empty()))
 }
 
 /// Many small shards are repaired with the permits of one large one.

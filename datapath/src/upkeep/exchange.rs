@@ -1,0 +1,110 @@
+//! Shards that were handed off into each other's failure domains return together. One alone would put too many shards
+//! of its chunk into a domain, for as long as the other's drive is down.
+
+use ashlar_catalog::query::ChunkAnswer;
+use ashlar_placement::{ClusterMap, displaced_slots, margin, stray_slots};
+use ashlar_types::{DriveId, SlotIndex};
+use std::collections::BTreeMap;
+
+/// The slots that the repair of `slot` moves, and records in one command. None if it has to wait, or if the repair of
+/// another slot moves it.
+pub(super) fn moving_with(
+    map: &ClusterMap,
+    found: &ChunkAnswer,
+    slot: SlotIndex,
+    answers: impl Fn(DriveId) -> bool,
+    takes_shards: impl Fn(DriveId) -> bool,
+) -> Vec<SlotIndex> {
+    let mut homes = returning(map, found, &answers);
+    let Some(profile) = map.profiles.get(&found.profile).filter(|_| homes.len() > 1) else {
+        return vec![slot];
+    };
+    let margin_after = |homes: &BTreeMap<SlotIndex, DriveId>, moves: &dyn Fn(DriveId) -> bool| {
+        let drives = found.chunk.slots.iter().zip(0..).filter_map(|(drive, slot)| {
+            let home = homes.get(&SlotIndex(slot)).copied().filter(|home| moves(*home));
+            home.or(drive.filter(|drive| answers(*drive)))
+        });
+        margin(map, profile, &Vec::from_iter(drives))
+    };
+    let floor = margin_after(&homes, &|_| false).min(margin_after(&homes, &|_| true));
+    // Other nodes repair other slots meanwhile. At worst, all arrive in a domain before any leaves it.
+    let (all, domain) = (homes.clone(), |drive| map.domain_of(drive, profile.domain));
+    homes.retain(|_, home| margin_after(&all, &|other| domain(other) == domain(*home)) < floor);
+    // A shard that has to leave its drive waits for no other.
+    for (urgent, _) in displaced_slots(map, &found.chunk) {
+        homes.remove(&urgent);
+    }
+    if !homes.contains_key(&slot) {
+        return vec![slot];
+    }
+    homes.retain(|_, home| takes_shards(*home));
+    let moves_all = homes.keys().next() == Some(&slot) && margin_after(&homes, &|_| true) >= floor;
+    homes.into_keys().filter(|_| moves_all).collect()
+}
+
+/// Queued, readable shards outside their placement group, each with its own, unoccupied drive.
+fn returning(
+    map: &ClusterMap,
+    found: &ChunkAnswer,
+    answers: impl Fn(DriveId) -> bool,
+) -> BTreeMap<SlotIndex, DriveId> {
+    let chunk = &found.chunk;
+    let with_home = |slot: SlotIndex| {
+        let own = map.pgs.get(&chunk.pg)?.slots.get(usize::from(slot.0))?;
+        let home = own.next.or(own.current).filter(|home| !chunk.slots.contains(&Some(*home)))?;
+        let drive = (*chunk.slots.get(usize::from(slot.0))?)?;
+        let is_queued = found.repairs.iter().any(|(queued, _)| *queued == slot);
+        (is_queued && answers(drive)).then_some((slot, home))
+    };
+    stray_slots(map, chunk).filter_map(with_home).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ashlar_placement::{Drive, DriveState, Labels, Node, NodeState, PlacementGroup, Slot};
+    use ashlar_types::{
+        Chunk, ClusterId, DriveUuid, FailureDomain, Interval, NodeId, PgId, Profile, ProfileId,
+    };
+
+    /// What the repair of each slot moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes.
+    fn moves(drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
+        let node = Node {
+            rpc: String::new(),
+            s3: String::new(),
+            labels: Labels::default(),
+            state: NodeState::Member,
+        };
+        let (mut map, profile, interval) =
+            (ClusterMap::forming(ClusterId(1), node.clone()), ProfileId(1), Interval(1));
+        map.profiles.insert(profile, Profile::new(2, 1, FailureDomain::Node).unwrap());
+        for id in 10..50_u32 {
+            let (uuid, state) = (DriveUuid(id.into()), DriveState::In);
+            map.nodes.insert(NodeId(id / 10), node.clone());
+            map.drives.insert(DriveId(id), Drive { uuid, node: NodeId(id / 10), capacity_bytes: 1, state });
+        }
+        let slots = [10, 20, 30].map(|id| Slot { current: Some(DriveId(id)), next: None }).into();
+        map.pgs.insert(PgId(1), PlacementGroup { profile, interval, slots });
+        let chunk = Chunk { pg: PgId(1), interval, slots: drives.map(|id| Some(DriveId(id))).into() };
+        let repairs = stray_slots(&map, &chunk).map(|slot| (slot, interval)).collect();
+        let (found, is_up) =
+            (ChunkAnswer { profile, blob_len: 1, chunk, repairs }, |drive: DriveId| drive.0 != down);
+        [0, 1, 2].map(|slot| {
+            moving_with(&map, &found, SlotIndex(slot), is_up, is_up).iter().map(|slot| slot.0).collect()
+        })
+    }
+
+    #[test]
+    fn no_shard_returns_to_a_node_before_the_other_leaves_it() {
+        assert_eq!(moves([21, 11, 31], 0), [vec![0, 1], vec![], vec![2]]);
+        assert_eq!(moves([21, 31, 11], 0), [vec![0, 1, 2], vec![], vec![]]);
+        assert_eq!(moves([21, 11, 31], 20), [vec![], vec![], vec![2]]);
+        assert_eq!(moves([21, 41, 31], 0), [vec![0], vec![], vec![2]]);
+    }
+
+    #[test]
+    fn an_unreadable_or_crowded_shard_does_not_wait() {
+        assert_eq!(moves([21, 11, 31], 11), [[0], [1], [2]]);
+        assert_eq!(moves([21, 11, 12], 20), [[0], [1], [2]]);
+    }
+}
