@@ -110,14 +110,13 @@ def test_policies_in_a_loop(site):
 
 
 def test_console_forms(site):
-    session = site.sign_in(site.user())
+    session, url = site.sign_in(site.user()), f"http://{site.console}/bucket-create"
+    fields = "".join(f"&{number:x}=b" for number in range(260_000))
+    forms = [f"bucket=form-{number}{fields}" for number in range(16)]
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        list(
-            pool.map(
-                lambda _: http("POST", f"http://{site.console}/bucket-create", "a=b&" * 500_000, session), range(16)
-            )
-        )
+        statuses = set(pool.map(lambda form: http("POST", url, form, session).status, forms))
     assert_others_are_served(site)
+    assert statuses == {413}
 
 
 def test_listeners(site, stall):
