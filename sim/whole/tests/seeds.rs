@@ -10,7 +10,7 @@ use ashlar_sim_whole::{
 use std::{ops::RangeInclusive, path::Path};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
-const CANCELLED_DRAIN: &str = "--operator --case cancelled-drain-collected --ranges";
+const CANCELLED_DRAIN: &str = "--operator --case cancelled-drain-collected";
 
 /// What a seed does changes with every timer of the product, so a rare order of events is looked for in several.
 const SEARCHED: RangeInclusive<u64> = 1..=8;
@@ -122,7 +122,7 @@ fn ranges_move_in_every_kind_of_run() {
 #[test]
 fn every_case_of_moving_slices_passes() {
     let cases = slices::CASES.iter().map(|case| format!("--slices {}", case.name));
-    for case in cases.chain([CANCELLED_DRAIN.to_owned()]) {
+    for case in cases.chain([format!("{CANCELLED_DRAIN} --ranges")]) {
         let report = run(Path::new(PROGRAM), 1, &Vec::from_iter(case.split(' '))).unwrap();
         assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
     }

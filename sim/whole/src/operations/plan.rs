@@ -244,7 +244,10 @@ impl Plan {
             "remove-one-of-three" => (THREE, vec![Focus(2), LoseNode, Rest, Focus(1), Recover]),
             "restart-after-drive-left" => (THREE, vec![AddDrive, DrainDrive, Rest, Outage(3)]),
             "cancelled-drain" => (THREE, vec![DrainDrive, Wait(12), Keep]),
-            "cancelled-drain-collected" => (THREE, vec![DrainDrive, Wait(12), Keep, Wait(80)]),
+            // In a cluster that has just formed, the keys would move too late.
+            "cancelled-drain-collected" => {
+                (THREE, vec![Wait(35), DrainDrive, Wait(3), Step::Split(2), Wait(9), Keep, Wait(80)])
+            }
             "two-restores" => (THREE, vec![Backup, Backup, Restore(0), Wait(10), Restore(1), AddDrive]),
             "restore-after-recover" => (THREE, vec![Backup, Recover, Rest, Restore(0)]),
             "restore-after-replacements" => {

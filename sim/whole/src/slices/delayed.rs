@@ -21,11 +21,11 @@ impl Client {
         Ok(direct.propose(group, Some(request), Command::Partition(command), DEADLINE).await?)
     }
 
-    /// Begins a slice of all keys from the home to the next group, and returns its generation.
-    async fn begin_slice(&self) -> Result<u64, Failure> {
+    /// Begins a slice from the home to the next group, and returns its generation.
+    async fn begin_slice(&self, span: KeySpan) -> Result<u64, Failure> {
         let directory = self.directory().await?;
         let slice = Slice {
-            span: KeySpan::default(),
+            span,
             from: self.group(0),
             to: self.group(1),
             versions: 0,
@@ -49,7 +49,7 @@ pub(super) async fn retry(client: Client) -> Result<(), Failure> {
 /// A mover wakes up with a page of a slice that has long moved on.
 pub(super) async fn take(client: Client) -> Result<(), Failure> {
     client.put("k", b"x").await?;
-    let (bucket, generation) = (client.bucket.id, client.begin_slice().await?);
+    let (bucket, generation) = (client.bucket.id, client.begin_slice(KeySpan::default()).await?);
     let command = ShareCommand::Seal { generation, span: KeySpan::default(), not_after: Timestamp(u64::MAX) };
     drop(client.send(0, PartitionCommand::Share { bucket, command }).await?);
     let query = RangeQuery::Page { bucket, generation, from: Cursor::default(), limit: 10 };
@@ -98,7 +98,9 @@ pub(super) async fn commit(client: Client) -> Result<(), Failure> {
 /// A gateway dies when it has set a quota only in the home.
 pub(super) async fn settings(client: Client) -> Result<(), Failure> {
     client.put("k", b"1").await?;
-    client.begin_slice().await?;
+    // A target without keys would get the settings anyway.
+    client.move_keys("z", 1).await?;
+    client.begin_slice(KeySpan { start: String::new(), end: Some("z".into()) }).await?;
     let quota = Quota { bytes: None, objects: Some(1) };
     let command = PartitionCommand::SetQuota { bucket: client.bucket.id, quota };
     let set = client.send(0, PartitionCommand::ForAllRanges(Box::new(command))).await?;
