@@ -66,7 +66,8 @@ async fn a_bucket_whose_ranges_keep_moving_answers_like_one_that_was_never_split
         split.among_moves(work).await;
         split.finish_moves().await.unwrap();
         assert_eq!(split.counters().await, whole.counters().await);
-        assert_eq!(split.ranges().members().await.unwrap(), GROUPS);
+        let directory = split.ranges().directory().await.unwrap().unwrap();
+        assert!(directory.members.keys().eq(&GROUPS), "every group has taken part");
     }
 }
 
