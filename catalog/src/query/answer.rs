@@ -87,7 +87,7 @@ pub enum Answer {
     Holders(Vec<Option<Holder>>),
 }
 
-/// What a chunk is stored for.
+/// The version, upload or old copy that holds a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holder {
     Version(VersionId),

@@ -35,7 +35,7 @@ pub fn parse_sequence(row: &[u8]) -> Option<Sequence> {
     row.last_chunk::<8>().map(|inverted| Sequence(!u64::from_be_bytes(*inverted)))
 }
 
-/// What follows the object key of a row of `Uploads` or `Completed`.
+/// The upload id that follows the object key in a row of `Uploads` or `Completed`.
 pub fn parse_upload(after: &[u8]) -> Option<UploadId> {
     let (sequence, salt) = after.split_first_chunk::<8>()?;
     Some(UploadId {

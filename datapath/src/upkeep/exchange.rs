@@ -67,7 +67,7 @@ mod tests {
         Chunk, ClusterId, DriveUuid, FailureDomain, Interval, NodeId, PgId, Profile, ProfileId,
     };
 
-    /// What the repair of each slot moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes.
+    /// The slots that each repair moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes.
     fn moves(drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
         let node = Node {
             rpc: String::new(),

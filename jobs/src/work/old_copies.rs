@@ -41,7 +41,7 @@ struct Split {
 }
 
 impl Split {
-    /// Of a later total. A fall may be the release of old copies.
+    /// The chunks of a later total that are not old copies. A fall may be the release of old copies.
     fn needed_of(&mut self, total: u64) -> u64 {
         let before = std::mem::replace(&mut self.total, total).max(self.old + self.needed);
         self.old = self.old.saturating_sub(before.saturating_sub(total));

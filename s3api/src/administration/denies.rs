@@ -15,7 +15,7 @@ use crate::{
 use ashlar_types::{BucketName, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a method does to a bucket and its objects.
+/// The kind of access that an admin method has to a bucket and its objects.
 #[derive(Clone, Copy, Debug)]
 pub enum Work {
     Read,
@@ -31,7 +31,7 @@ pub enum Work {
 #[derive(Clone, Debug)]
 pub(super) struct Denies {
     pub(super) identity: Identity,
-    /// Of the user, and of the session or service account.
+    /// The policies of the user, and of the session or service account.
     pub(super) policies: Vec<Arc<Policy>>,
     pub(super) connection: Connection,
     pub(super) now: Timestamp,

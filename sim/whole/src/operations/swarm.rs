@@ -27,7 +27,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 const BUCKET: &str = BUCKETS[0];
 const REPLICAS: &str = BUCKETS[1];
-/// Of the keys that begin with 1, with the small ones.
+/// The transition rule for keys that begin with 1, including small objects.
 const TRANSITION: &str = "<Rule><ID>cold</ID><Filter><And><Prefix>1</Prefix><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>\
     </And></Filter><Status>Enabled</Status><Transition><Days>1</Days><StorageClass>STANDARD_IA</StorageClass></Transition></Rule>";
 const EXPIRATION: &str = "<Rule><ID>old</ID><Filter><Prefix>3-</Prefix></Filter><Status>Enabled</Status>\

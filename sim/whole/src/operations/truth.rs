@@ -37,7 +37,7 @@ pub(super) struct Sample {
     /// The shards of the objects on devices that work.
     pub(super) held: BTreeSet<(ShardId, DriveId)>,
     pub(super) nodes: BTreeMap<DriveId, NodeId>,
-    /// Of the bucket, if it is split and its home has a leader.
+    /// The range directory of the bucket, if it is split and its home has a leader.
     pub(super) directory: Option<Box<Directory>>,
     /// From the newest leader of each group of the bucket, with its incarnation and term.
     manifests: BTreeMap<GroupId, (Tenure, BTreeMap<u64, Manifest>)>,
