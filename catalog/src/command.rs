@@ -485,6 +485,7 @@ pub enum PartitionCommand {
         holder: u64,
         for_ms: u64,
     },
+    FencePgs(Vec<FencePg>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

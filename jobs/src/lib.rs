@@ -14,6 +14,7 @@ mod drive_reconcile;
 mod drive_upgrade;
 mod drive_watch;
 mod events;
+mod fences;
 mod garbage;
 pub mod history;
 mod host;

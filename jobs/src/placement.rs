@@ -12,6 +12,7 @@
 use crate::{
     abandoned::{self, Abandoned},
     context::Context,
+    fences::Fences,
     move_scan::MoveScan,
     older_maps::OlderMaps,
     packed::{pack, unpack},
@@ -19,7 +20,7 @@ use crate::{
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Record, Scope, Spec, Step, Urgency},
     space,
 };
-use ashlar_catalog::command::{Command, FencePg, PartitionCommand, SupersededSlot, Walk};
+use ashlar_catalog::command::Walk;
 use ashlar_member::{
     cluster::{error::ChangeError, hold::Hold},
     member::Member,
@@ -29,8 +30,7 @@ use ashlar_placement::{
     ClusterMap, DriveState, Moves, Phase, Space, add_placement_groups, begin_moves_within, end_moves,
     is_placed_on, widen_domains,
 };
-use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, Interval, MapEpoch, PgId, SlotIndex};
-use futures_util::future::join_all;
+use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, Interval, MapEpoch, PgId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -46,8 +46,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const STANDSTILL_WITHIN: Duration = Duration::from_secs(3);
 /// Between two writes of a scan's position. A shorter scan stores none.
 const STORE_INTERVAL: Duration = Duration::from_secs(30);
-/// Fences that are proposed to a group at a time.
-const FENCES_AT_ONCE: usize = 64;
 const NAME: &str = "placement";
 
 pub(crate) fn spec() -> Spec<Context> {
@@ -70,7 +68,7 @@ struct Placement {
     down: BTreeMap<DriveId, Duration>,
     /// Of these, those that are too many to count as lost.
     too_many: Vec<DriveId>,
-    fenced: BTreeSet<(GroupId, PgId, Interval)>,
+    fences: Fences,
     /// Drives to be left that no chunk references any more.
     empty: BTreeSet<DriveId>,
     leaving: BTreeSet<DriveId>,
@@ -250,7 +248,7 @@ impl Placement {
     async fn new_scan(&mut self, context: &Context, wanted: Wanted) -> Scan {
         let (Wanted { map, groups, moving, to_empty, .. }, began) = (&wanted, context.now());
         let is_fenced = |(pg, interval): &(PgId, Interval)| {
-            groups.iter().all(|group| self.fenced.contains(&(*group, *pg, *interval)))
+            groups.iter().all(|group| self.fences.has(*group, *pg, *interval))
         };
         let fenced = moving.iter().map(|(pg, interval)| (*pg, *interval)).filter(is_fenced).collect();
         let no_older_maps = !to_empty.is_empty() && self.older_maps.are_gone(&context.member).await;
@@ -307,7 +305,7 @@ impl Placement {
         }
         let groups: Vec<GroupId> =
             map.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM).collect();
-        let fence_failure = self.fence(member, &map, &groups, &moving).await;
+        let fence_failure = self.fences.add(member, &map, &groups, &moving).await;
         let abandoned = if to_empty.is_empty() { Abandoned::new() } else { abandoned::load(member).await? };
         Ok(Some(Wanted { map, groups, moving, abandoned, to_empty, fence_failure }))
     }
@@ -409,66 +407,4 @@ impl Placement {
         }
         Ok(())
     }
-
-    /// From here on no group accepts a write whose shards are where the moving slots were. Returns why a group is
-    /// not fenced.
-    async fn fence(
-        &mut self,
-        member: &Member,
-        map: &ClusterMap,
-        groups: &[GroupId],
-        moving: &BTreeMap<PgId, Interval>,
-    ) -> Option<String> {
-        self.fenced.retain(|(_, pg, interval)| moving.get(pg) == Some(interval));
-        let fencing = groups.iter().map(|&group| {
-            let unfenced =
-                moving.iter().filter(|(pg, interval)| !self.fenced.contains(&(group, **pg, **interval)));
-            fence_group(member, group, unfenced.filter_map(|(pg, _)| fence(map, *pg)).collect())
-        });
-        let (fencing, mut failure): (Vec<_>, _) = (fencing.collect(), None);
-        for (fenced, why_not) in join_all(fencing).await {
-            self.fenced.extend(fenced);
-            failure = failure.or(why_not);
-        }
-        failure
-    }
-}
-
-/// Returns the fences that the group has committed, and why it has not committed all.
-async fn fence_group(
-    member: &Member,
-    group: GroupId,
-    fences: Vec<FencePg>,
-) -> (Vec<(GroupId, PgId, Interval)>, Option<String>) {
-    let (mut fenced, mut failure) = (Vec::new(), None);
-    for fences in fences.chunks(FENCES_AT_ONCE) {
-        let command = |fence: &FencePg| Command::Partition(PartitionCommand::FencePg(fence.clone()));
-        let proposals: Vec<_> = fences
-            .iter()
-            .map(|fence| member.metadata.propose(group, None, command(fence), DEADLINE))
-            .collect();
-        for (outcome, fence) in join_all(proposals).await.into_iter().zip(fences) {
-            match outcome {
-                Ok(Ok(_)) => fenced.push((group, fence.pg, fence.interval)),
-                Ok(Err(refusal)) => failure = Some(format!("group {group} refused a fence: {refusal:?}")),
-                Err(error) => {
-                    failure = Some(format!("moves cannot end until group {group} is fenced: {error}"))
-                }
-            }
-        }
-        if failure.is_some() {
-            break;
-        }
-    }
-    (fenced, failure)
-}
-
-fn fence(map: &ClusterMap, pg: PgId) -> Option<FencePg> {
-    let known = map.pgs.get(&pg)?;
-    let quorum = map.profiles.get(&known.profile)?.ack_quorum();
-    let left = known.slots.iter().zip(0_u8..).filter(|(slot, _)| slot.next.is_some());
-    let superseded = left
-        .filter_map(|(slot, index)| Some(SupersededSlot { slot: SlotIndex(index), drive: slot.current? }))
-        .collect();
-    Some(FencePg { pg, interval: known.interval, quorum, superseded })
 }

@@ -147,6 +147,7 @@ features! {
     FormerMembers = 6, "groups that leave a split bucket";
     /// Leaders add a replica to Raft only once it exists, so a member without files has lost them.
     MembersExist = 6, "recognising lost learners";
+    FenceBatches = 6, "fencing several placement groups with one command";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
 }
 

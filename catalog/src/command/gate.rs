@@ -127,6 +127,7 @@ fn of_partition(command: &PartitionCommand) -> Gate {
         // The proposer adds a cause only once the map has `Feature::Events`.
         PartitionCommand::Caused { command, .. } => of_partition(command),
         PartitionCommand::Replication { command, .. } => of_replication(command),
+        PartitionCommand::FencePgs(..) => Gate::Group(Feature::FenceBatches),
         PartitionCommand::CountSizes => Gate::Group(Feature::PgSizes),
         PartitionCommand::RefuseProfile(..) => Gate::Group(Feature::Restripe),
         PartitionCommand::Home { command, .. } => of_home(command),

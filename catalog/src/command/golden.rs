@@ -370,7 +370,8 @@ fn shards_and_settings() -> Vec<(PartitionCommand, &'static str)> {
             PartitionCommand::SetQuota { bucket: BUCKET, quota: Quota { bytes: Some(300), objects: None } },
             "03010fac0201ac0200",
         ),
-        (PartitionCommand::FencePg(fence), "030110090405010206"),
+        (PartitionCommand::FencePg(fence.clone()), "030110090405010206"),
+        (PartitionCommand::FencePgs(vec![fence]), "03012b 01 090405010206"),
         (PartitionCommand::ChangeVersion(Box::new(change)), "030114ac02016b01 0001010101016101 62"),
     ]
 }
@@ -747,7 +748,7 @@ fn every_command_has_its_bytes() {
         assert!(tags.insert((1, Some(retired))), "the number {retired} is reserved");
     }
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 33), (1, 42)] {
+    for (kind, last) in [(0, 33), (1, 43)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

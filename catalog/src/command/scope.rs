@@ -69,6 +69,7 @@ impl PartitionCommand {
             | Self::QueueGarbage { .. }
             | Self::GarbageDone { .. }
             | Self::FencePg(_)
+            | Self::FencePgs(_)
             | Self::WalkReverse(_)
             | Self::HoldBlobs { .. }
             | Self::Age { .. }

@@ -334,6 +334,9 @@ impl<'a> Apply<'a> {
                 self.set_quota(*bucket, Quota { bytes, objects })
             }
             PartitionCommand::FencePg(fence) => self.fence_pg(fence),
+            PartitionCommand::FencePgs(fences) => {
+                fences.iter().try_fold(Done::Nothing, |_, fence| self.fence_pg(fence))
+            }
             PartitionCommand::SetEvents(retired)
             | PartitionCommand::SetOutboxLimits(retired)
             | PartitionCommand::TrimOutbox(retired) => match *retired {},
