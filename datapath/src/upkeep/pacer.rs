@@ -1,9 +1,9 @@
 //! Spreads one repair over time, so that a client request meets a slice of its work and not a whole shard.
 
 use crate::store::Core;
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
-/// Stripes that are read and written without a pause: what a drive reads with one call.
+/// The most stripes that are read and written without a pause: what a drive reads with one call.
 const SLICE_ROWS: u32 = 4;
 /// Faster slices are joined, because a timer cannot measure out a much shorter pause.
 const SLICE: Duration = Duration::from_millis(5);
@@ -21,19 +21,37 @@ pub(crate) struct Pacer<'a> {
     admitted: usize,
     began: Duration,
     working_since: Duration,
+    /// The stripes of the current slice, and when it began.
+    slice: (Range<u32>, Duration),
 }
 
 impl<'a> Pacer<'a> {
     pub(crate) fn new(core: &'a Core, at_once: AtOnce<'a>, admitted: usize) -> Self {
-        Self { core, at_once, admitted, began: core.now(), working_since: core.now() }
+        Self {
+            core,
+            at_once,
+            admitted,
+            began: core.now(),
+            working_since: core.now(),
+            slice: (0..0, core.now()),
+        }
     }
 
     /// Pauses if a slice is over. Returns the rows of a slice, or `None` at full speed.
     pub(crate) async fn before_stripe(&mut self, stripe: u32) -> Option<u32> {
-        if stripe.is_multiple_of(SLICE_ROWS) && self.core.now().saturating_sub(self.working_since) >= SLICE {
-            self.pause().await;
+        if stripe >= self.slice.0.end {
+            let now = self.core.now();
+            let rows = next_rows(self.rows(), now.saturating_sub(self.slice.1));
+            if now.saturating_sub(self.working_since) >= SLICE {
+                self.pause().await;
+            }
+            self.slice = (stripe..stripe + rows, self.core.now());
         }
-        self.core.way.is_throttling(self.core.now()).then_some(SLICE_ROWS)
+        self.core.way.is_throttling(self.core.now()).then_some(self.rows())
+    }
+
+    fn rows(&self) -> u32 {
+        self.slice.0.end - self.slice.0.start
     }
 
     /// Pauses for the work since the last pause. Repairs that began when more were allowed share the time of those that
@@ -47,4 +65,9 @@ impl<'a> Pacer<'a> {
         }
         self.working_since = self.core.now();
     }
+}
+
+/// A slice has one stripe, unless the last one showed that the nodes are fast enough for more.
+fn next_rows(rows: u32, took: Duration) -> u32 {
+    if took < SLICE * rows { SLICE_ROWS } else { 1 }
 }
