@@ -71,12 +71,20 @@ pub fn choose_light_pg(
 }
 
 /// Whether a chunk on these drives may replace another copy: it has all its shards, and survives the loss of a failure
-/// domain. The latter is waived only if the profile could not give it with every drive up and none draining.
+/// domain unless that is waived.
 pub fn is_safe_place(map: &ClusterMap, id: ProfileId, drives: &[DriveId]) -> bool {
     let Some(profile) = map.profiles.get(&id) else { return false };
-    let own = map.drives.keys().copied().filter(|drive| map.suits(*drive, id) && !map.is_removed(*drive));
     BTreeSet::from_iter(drives).len() == usize::from(profile.slots())
-        && (margin(map, profile, drives) > 0 || !can_spread(map, profile, own))
+        && (margin(map, profile, drives) > 0 || is_spread_waived(map, id, profile))
+}
+
+/// Whether the profile never had the drives to survive a domain, or removals have left no profile that does.
+fn is_spread_waived(map: &ClusterMap, id: ProfileId, profile: &Profile) -> bool {
+    let ever = |id| map.drives.keys().copied().filter(move |drive| map.suits(*drive, id));
+    let mut rivals = map.live_profiles().filter(|(_, other)| other.domain >= profile.domain);
+    !can_spread(map, profile, ever(id))
+        || !rivals
+            .any(|(id, other)| can_spread(map, &other, ever(id).filter(|drive| !map.is_removed(*drive))))
 }
 
 /// A PG whose drives are all usable and [a safe place](is_safe_place): the preferred one, or else a random one.
@@ -200,6 +208,18 @@ mod tests {
 
     fn usable_slots(map: &ClusterMap, pg: PgId, usable: impl Fn(DriveId) -> bool) -> usize {
         targets(&map.pgs[&pg]).filter(|drive| usable(*drive)).count()
+    }
+
+    #[test]
+    fn a_removal_waives_the_spread_of_new_copies_only_if_no_profile_has_it() {
+        let (mut map, wide) = (cluster(3, 3), ProfileId(2));
+        map.profiles.insert(PROFILE, Profile::new(2, 1, FailureDomain::Node).unwrap());
+        map.profiles.insert(wide, Profile::new(4, 2, FailureDomain::Node).unwrap());
+        let drives = Vec::from_iter(map.drives.keys().copied());
+        for (removed, is_safe) in drives[6..].iter().zip([false, false, true]) {
+            map.drives.get_mut(removed).unwrap().state = crate::DriveState::Out;
+            assert_eq!(is_safe_place(&map, wide, &drives[..6]), is_safe, "without drive {removed}");
+        }
     }
 
     #[test]

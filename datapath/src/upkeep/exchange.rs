@@ -30,10 +30,9 @@ pub(super) fn moving_with(
     // Other nodes repair other slots meanwhile. At worst, all arrive in a domain before any leaves it.
     let (all, domain) = (homes.clone(), |drive| map.domain_of(drive, profile.domain));
     homes.retain(|_, home| margin_after(&all, &|other| domain(other) == domain(*home)) < floor);
-    // A shard that has to leave its drive waits for no other.
-    for (urgent, _) in displaced_slots(map, &found.chunk) {
-        homes.remove(&urgent);
-    }
+    // A shard that has to leave its drive goes elsewhere if its own drive is full.
+    let displaced = BTreeMap::from_iter(displaced_slots(map, &found.chunk));
+    homes.retain(|slot, home| takes_shards(*home) || !displaced.contains_key(slot));
     if !homes.contains_key(&slot) {
         return vec![slot];
     }
@@ -67,7 +66,7 @@ mod tests {
         Chunk, ClusterId, DriveUuid, FailureDomain, Interval, NodeId, PgId, Profile, ProfileId,
     };
 
-    /// The slots that each repair moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes.
+    /// The slots that each repair moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes, and 29 is draining.
     fn moves(drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
         let node = Node {
             rpc: String::new(),
@@ -79,7 +78,8 @@ mod tests {
             (ClusterMap::forming(ClusterId(1), node.clone()), ProfileId(1), Interval(1));
         map.profiles.insert(profile, Profile::new(2, 1, FailureDomain::Node).unwrap());
         for id in 10..50_u32 {
-            let (uuid, state) = (DriveUuid(id.into()), DriveState::In);
+            let (uuid, state) =
+                (DriveUuid(id.into()), if id == 29 { DriveState::Draining } else { DriveState::In });
             map.nodes.insert(NodeId(id / 10), node.clone());
             map.drives.insert(DriveId(id), Drive { uuid, node: NodeId(id / 10), capacity_bytes: 1, state });
         }
@@ -97,6 +97,8 @@ mod tests {
     #[test]
     fn no_shard_returns_to_a_node_before_the_other_leaves_it() {
         assert_eq!(moves([21, 11, 31], 0), [vec![0, 1], vec![], vec![2]]);
+        assert_eq!(moves([29, 11, 31], 0), [vec![0, 1], vec![], vec![2]]);
+        assert_eq!(moves([29, 11, 31], 20), [vec![], vec![], vec![2]]);
         assert_eq!(moves([21, 31, 11], 0), [vec![0, 1, 2], vec![], vec![]]);
         assert_eq!(moves([21, 11, 31], 20), [vec![], vec![], vec![2]]);
         assert_eq!(moves([21, 41, 31], 0), [vec![0], vec![], vec![2]]);

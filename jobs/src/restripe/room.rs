@@ -13,6 +13,7 @@ use ashlar_member::{
 use ashlar_placement::{
     ClusterMap,
     planted::{Plant, planted},
+    survives_a_domain,
 };
 use ashlar_types::{DriveId, GroupId, ProfileId};
 use std::collections::BTreeSet;
@@ -73,8 +74,12 @@ fn awaited_drives(member: &Member, map: &ClusterMap) -> Option<String> {
 pub(super) fn unsafe_place(member: &Member, map: &ClusterMap) -> Option<String> {
     let mut open = successors(map).filter(|id| map.stage(*id).is_none()).peekable();
     (open.peek().is_some() && open.all(|id| !member.store.has_safe_place(id))).then(|| {
-        let awaited =
-            awaited_drives(member, map).unwrap_or_else(|| "space on the drives, or for a rebalance".into());
+        let otherwise = if successors(map).all(|id| survives_a_domain(map, id)) {
+            "space on the drives, or for a rebalance"
+        } else {
+            "more drives or nodes, or for a narrower profile"
+        };
+        let awaited = awaited_drives(member, map).unwrap_or_else(|| otherwise.into());
         format!("new copies need all their shards, spread over the failure domains; waiting for {awaited}")
     })
 }
