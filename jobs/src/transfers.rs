@@ -122,7 +122,15 @@ impl Job<Context> for Transfers {
             is_partial,
             oldest,
         };
-        Ok(Step::More)
+        let (store, map) = (&context.member.store, context.member.map.borrow().clone());
+        let is_waiting = self.kind == TransferKind::Transition
+            && shared.failed == u64::from(limit)
+            && map.live_profiles().any(|(profile, _)| !store.has_safe_place(profile));
+        // The runner backs off, so a long queue is not read in vain.
+        match last_failure.as_ref().filter(|_| is_waiting) {
+            Some(example) => Err(format!("transitions are waiting, such as {example}").into()),
+            None => Ok(Step::More),
+        }
     }
 
     fn urgency(&self, _: &Context) -> Urgency {
