@@ -89,7 +89,7 @@ pub fn judge(seen: &Seen) -> Verdict {
     let availability = Availability::of(seen, &profile);
     let (warnings, is_counted) = (warnings::of(seen, &availability), seen.is_counted());
     let sure = availability.sure_margin(seen);
-    let is_available = availability.unreadable == 0 && availability.leaderless == 0 && sure.is_some();
+    let is_available = availability.unreadable.is_empty() && availability.leaderless == 0 && sure.is_some();
     // Feature level 1 counts nothing, so the margin of the map is all that it can ever state.
     let sure = sure.filter(|_| is_counted || !map.has(Feature::WorkCounts));
     let Margin { domains: margin, drives: drive_margin } = sure.unwrap_or(Margin { domains: 0, drives: 0 });

@@ -11,6 +11,7 @@ use ashlar_datapath::{CensusAt, CountedChunk, query_error};
 use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
 use ashlar_types::{DriveId, Feature, GroupId, ObjectError, PgId, ShardOwner};
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -62,8 +63,9 @@ impl Affected {
         }
     }
 
+    /// The temporary copy of an archived version counts as one, because the version survives its loss.
     pub fn is_old_copy(&self) -> bool {
-        self.holder == Some(Holder::OldCopy)
+        matches!(self.holder, Some(Holder::OldCopy | Holder::RestoredCopy(_)))
     }
 }
 
@@ -143,17 +145,16 @@ impl Census<'_> {
         if !self.member.has(Feature::ChunkHolders) {
             let are_old =
                 metadata.ask(group, ask::AreOldCopies { rows }, DEADLINE).await.map_err(query_error)?;
-            let mut all = Vec::new();
-            for (it, is_old) in found.zip(are_old) {
+            let asking = found.zip(are_old).map(|(it, is_old)| async move {
                 let mut holder = is_old.then_some(Holder::OldCopy);
                 if let (ShardOwner::Part { upload, .. }, None) = (it.chunk.owner, holder) {
                     let question = ask::Upload { bucket: it.chunk.bucket, key: it.chunk.key.clone(), upload };
                     holder =
                         metadata.ask(group, question, DEADLINE).await.ok().flatten().map(|_| Holder::Upload);
                 }
-                all.push(Affected { holder, ..it });
-            }
-            return Ok(all);
+                Affected { holder, ..it }
+            });
+            return Ok(join_all(Vec::from_iter(asking)).await);
         }
         let holders = metadata.ask(group, ask::Holders { rows }, DEADLINE).await.map_err(query_error)?;
         Ok(found

@@ -57,6 +57,8 @@ pub struct Exposure {
     pub unavailable: u64,
     /// Chunks that are unreadable although all drives in service are counted.
     pub lost: u64,
+    /// Lost chunks that turned out to be old copies. They are not in `lost`.
+    pub lost_old_copies: u64,
 }
 
 impl Exposure {
@@ -70,6 +72,7 @@ impl Exposure {
             critical: BTreeSet::new(),
             unavailable: 0,
             lost: 0,
+            lost_old_copies: 0,
         };
         for (layout, chunks) in layouts {
             let profile = map.pgs.get(&layout.pg).and_then(|pg| map.profiles.get(&pg.profile));

@@ -9,14 +9,14 @@ use ashlar_placement::{
     ClusterMap, Domain, Margin, PlacementGroup,
     planted::{Plant, planted},
 };
-use ashlar_types::{DriveId, FailureDomain, GroupId, Profile, ReplicaId};
+use ashlar_types::{DriveId, FailureDomain, GroupId, PgId, Profile, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NONE: Margin = Margin { domains: 0, drives: 0 };
 
 pub(super) struct Availability {
     /// Placement groups of which fewer than k slots answer.
-    pub(super) unreadable: usize,
+    pub(super) unreadable: Vec<PgId>,
     /// Metadata groups without a leader.
     pub(super) leaderless: usize,
     /// Metadata groups whose leader has no room for new objects.
@@ -41,8 +41,11 @@ impl Availability {
         let in_use = map.drives.iter().filter(|(_, drive)| !drive.is_emptied()).map(|(id, _)| *id);
         let absent: BTreeSet<DriveId> =
             in_use.filter(|id| map.is_removed(*id) || !seen.answers(*id)).collect();
-        let in_use = || map.pgs.values().filter(|pg| !seen.only_old_copies.contains(&pg.profile));
-        let margins = |absent| in_use().map(move |pg| slots_margin(map, pg, domain, absent));
+        let in_use = || map.pgs.iter().filter(|(_, pg)| !seen.only_old_copies.contains(&pg.profile));
+        let margins = |absent| {
+            let mut present = Present::of(map, domain, absent);
+            in_use().map(move |(_, pg)| present.margin(map, pg))
+        };
         let least = |margins: &[Option<Margin>]| {
             margins.iter().map(|margin| margin.unwrap_or(NONE)).reduce(Margin::min).unwrap_or(NONE)
         };
@@ -51,7 +54,11 @@ impl Availability {
             if absent.is_empty() { least(&now) } else { least(&margins(&none).collect::<Vec<_>>()) };
         let voting = groups_margin(seen, domain, |group, voter| seen.votes(group, voter));
         Self {
-            unreadable: now.iter().filter(|margin| margin.is_none()).count(),
+            unreadable: in_use()
+                .zip(&now)
+                .filter(|(_, margin)| margin.is_none())
+                .map(|((id, _), _)| *id)
+                .collect(),
             leaderless: map.groups.keys().filter(|group| !seen.is_led(**group)).count(),
             short_of_space: seen.groups.values().filter(|group| !group.has_room).count(),
             taking: placeable().filter(|drive| seen.takes_shards(*drive)).count(),
@@ -97,9 +104,14 @@ impl Availability {
 
     /// The most serious reason why reads or writes fail.
     pub(super) fn outage(&self, seen: &Seen, reads: bool, writes: bool) -> Option<Outage> {
+        // Writes avoid drives that are down, so their placement groups may be empty while others are not.
+        let sizes = &seen.sizes.pgs;
+        let has_data = |pg: &PgId| sizes.bytes.is_empty() || sizes.of(*pg) > 0;
         Some(if self.leaderless > 0 {
             Outage::Leaderless { groups: self.leaderless }
-        } else if self.unreadable > 0 || seen.exposures().any(|exposure| exposure.unavailable > 0) {
+        } else if self.unreadable.iter().any(has_data)
+            || seen.exposures().any(|exposure| exposure.unavailable > 0)
+        {
             Outage::Unreadable
         } else if !reads {
             Outage::PossiblyUnreadable
@@ -120,33 +132,49 @@ impl Availability {
     }
 }
 
-/// `None`: fewer than k slots are there. A moving slot has old shards on one drive and new ones on the other, so it is
-/// lost with either.
-fn slots_margin(
-    map: &ClusterMap,
-    pg: &PlacementGroup,
-    domain: FailureDomain,
-    absent: &BTreeSet<DriveId>,
-) -> Option<Margin> {
-    let (mut good, mut domains): (usize, BTreeMap<_, usize>) = (0, BTreeMap::new());
-    for slot in &pg.slots {
-        let Some(current) = slot.current.filter(|drive| !absent.contains(drive)) else { continue };
-        if slot.next.is_some_and(|next| absent.contains(&next)) {
-            continue;
-        }
-        good += 1;
-        let here = map.domain_of(current, domain);
-        let there = slot.next.map(|next| map.domain_of(next, domain)).filter(|there| *there != here);
-        for place in there.into_iter().chain([here]) {
-            *domains.entry(place).or_default() += 1;
-        }
+/// The drives that are not absent. Every verdict judges all placement groups, so that allocates nothing.
+struct Present {
+    /// Each drive's domain, by number.
+    domains: BTreeMap<DriveId, usize>,
+    places: Vec<usize>,
+    held: Vec<usize>,
+}
+
+impl Present {
+    fn of(map: &ClusterMap, level: FailureDomain, absent: &BTreeSet<DriveId>) -> Self {
+        let mut numbers = BTreeMap::new();
+        let present = map.drives.keys().filter(|drive| !absent.contains(drive)).enumerate();
+        let numbered =
+            present.map(|(number, id)| (*id, *numbers.entry(map.domain_of(*id, level)).or_insert(number)));
+        Self { domains: numbered.collect(), places: Vec::new(), held: Vec::new() }
     }
-    let spare = good.checked_sub(usize::from(map.profiles.get(&pg.profile)?.k()))?;
-    Some(Margin { domains: survived(domains.into_values().collect(), spare), drives: spare })
+
+    /// `None`: fewer than k slots are there. A moving slot has old shards on one drive and new ones on the other, so it is
+    /// lost with either.
+    fn margin(&mut self, map: &ClusterMap, pg: &PlacementGroup) -> Option<Margin> {
+        let mut good = 0_usize;
+        self.places.clear();
+        for slot in &pg.slots {
+            let Some(here) = slot.current.and_then(|drive| self.domains.get(&drive)) else { continue };
+            let Some(there) = slot.next.map_or(Some(here), |drive| self.domains.get(&drive)) else {
+                continue;
+            };
+            good += 1;
+            self.places.push(*here);
+            if there != here {
+                self.places.push(*there);
+            }
+        }
+        let spare = good.checked_sub(usize::from(map.profiles.get(&pg.profile)?.k()))?;
+        self.places.sort_unstable();
+        self.held.clear();
+        self.held.extend(self.places.chunk_by(PartialEq::eq).map(<[usize]>::len));
+        Some(Margin { domains: survived(&mut self.held, spare), drives: spare })
+    }
 }
 
 /// How many domains may be lost, the fullest first, if so many of their items can be spared.
-fn survived(mut held: Vec<usize>, spare: usize) -> usize {
+fn survived(held: &mut [usize], spare: usize) -> usize {
     held.sort_unstable();
     held.iter().rev().scan(spare, |left, lost| left.checked_sub(*lost).map(|rest| *left = rest)).count()
 }
@@ -178,7 +206,7 @@ pub(crate) fn group_margin(
             *domains.entry(seen.map.node_domain(voter.node, level)).or_default() += 1;
         }
         let spare = domains.values().sum::<usize>().saturating_sub(voters.len() / 2 + 1);
-        survived(domains.into_values().collect(), spare)
+        survived(&mut Vec::from_iter(domains.into_values()), spare)
     };
     seen.voter_sets(group).map(margin).min().unwrap_or(0)
 }

@@ -3,7 +3,7 @@
 use super::Warning;
 use crate::running::Running;
 use ashlar_catalog::query::Work;
-use ashlar_jobs::{backup_grace::BackupGrace, restripe::room};
+use ashlar_jobs::{backup_grace::BackupGrace, totals::Sizes};
 use ashlar_member::{
     cluster::hold::Hold,
     key_state,
@@ -48,8 +48,8 @@ pub struct Seen {
     pub filling: BTreeSet<NodeId>,
     /// The highest feature level that all members support; `None` if one has not reported it.
     pub understood: Option<u32>,
-    /// The space on drives that old copies take.
-    pub old_copy_bytes: u64,
+    /// The sizes lag by half a minute or more, and are empty until they are first collected.
+    pub sizes: Arc<Sizes>,
     /// Closed profiles that hold old copies, and nothing else.
     pub only_old_copies: BTreeSet<ProfileId>,
     /// Warnings from other subsystems.
@@ -85,7 +85,7 @@ impl Seen {
             short: health.short(),
             filling: health.filling(),
             understood: running.understood(&map),
-            old_copy_bytes: running.jobs.sizes().map_or(0, |sizes| room::old_copies(&map, &sizes)),
+            sizes: running.jobs.sizes().unwrap_or_default(),
             only_old_copies: only_old_copies(running, &map),
             others: others(running, &map),
             map: Arc::clone(&map),

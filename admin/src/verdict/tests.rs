@@ -59,7 +59,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         short: BTreeSet::new(),
         filling: BTreeSet::new(),
         understood: Some(map.feature_level),
-        old_copy_bytes: 0,
+        sizes: Arc::default(),
         only_old_copies: BTreeSet::new(),
         others: Vec::new(),
         map: Arc::new(map),
@@ -473,6 +473,50 @@ fn a_refused_stop_says_what_would_happen() {
         outage.without("node 1"),
         "without node 1, 3 metadata groups would have no leader, making buckets unavailable"
     );
+}
+
+fn warning(seen: &Seen, code: &str) -> Option<String> {
+    judge(seen).warnings.into_iter().find(|warning| warning.code == code).map(|warning| warning.what)
+}
+
+#[test]
+fn placement_groups_that_were_empty_prove_no_outage() {
+    let mut seen = cluster(6, 2);
+    drives(&mut seen, [1, 3, 5], DriveSeen::Failed);
+    for (failed, outage) in [(2, Outage::PossiblyUnreadable), (3, Outage::Unreadable)] {
+        let is_failed = |slot: &&ashlar_placement::Slot| !seen.answers(slot.current.unwrap());
+        let pg = seen.map.pgs.iter().find(|(_, pg)| pg.slots.iter().filter(is_failed).count() == failed);
+        Arc::make_mut(&mut seen.sizes).pgs.bytes.insert(*pg.unwrap().0, 1);
+        assert_eq!(judge(&seen).outage, Some(outage));
+    }
+}
+
+#[test]
+fn no_rebuild_is_promised_for_lost_old_copies() {
+    let mut seen = cluster(6, 2);
+    let exposure = Exposure { lost_old_copies: 2, ..Exposure::of(&seen.map, &[], BTreeSet::new()) };
+    seen.groups.get_mut(&GroupId(1)).unwrap().exposure = Some(exposure);
+    for (repair_chunks, is_promised) in [(2, false), (3, true)] {
+        work(&mut seen, Some(Work { missing_slots: 7, repair_chunks, ..WALKED }));
+        assert_eq!(
+            warning(&seen, "old-copies-lost").unwrap(),
+            "chunks of old copies that cannot be rebuilt: 2"
+        );
+        assert_eq!(
+            (judge(&seen).level, warning(&seen, "shards-missing").is_some()),
+            (Level::Look, is_promised)
+        );
+    }
+}
+
+#[test]
+fn a_full_store_names_the_space_of_old_copies() {
+    let mut seen = cluster(6, 2);
+    drives(&mut seen, 1..=12, DriveSeen::Full);
+    let group = Arc::make_mut(&mut seen.sizes).groups.entry(GroupId(1)).or_default();
+    group.old.former.insert(seen.map.default_profile.unwrap(), 20 << 30);
+    let full = warning(&seen, "store-full").unwrap();
+    assert!(full.contains("; old copies take 30"), "{full}");
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn classes(seen: &Seen, warnings: &mut Vec<Warning>) {
 fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>) {
     let Availability { taking, full, needed, .. } = availability;
     if availability.is_full() {
-        let old = match seen.old_copy_bytes {
+        let old = match ashlar_jobs::restripe::room::old_copies(&seen.map, &seen.sizes) {
             0 => String::new(),
             bytes => format!(
                 "; old copies take {} until the `backup-grace` and a later backup release them",
@@ -367,7 +367,16 @@ fn drives(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
 
 fn work(seen: &Seen, warnings: &mut Vec<Warning>) {
     let Some(work) = seen.work() else { return };
-    if work.missing_slots > 0 {
+    let lost: u64 = seen.exposures().map(|exposure| exposure.lost_old_copies).sum();
+    if lost > 0 {
+        warnings.push(Warning::new(
+            "old-copies-lost",
+            format!("chunks of old copies that cannot be rebuilt: {lost}"),
+            "no object needs them, but metadata backups from before their re-striping or transition do; run \
+             `ashlar backup metadata DIR`, and they are deleted after the `backup-grace`",
+        ));
+    }
+    if work.missing_slots > 0 && lost + seen.lost_chunks() < work.repair_chunks.max(1) {
         warnings.push(Warning::new(
             "shards-missing",
             format!("missing shards: {}", work.missing_slots),

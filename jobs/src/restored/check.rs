@@ -87,7 +87,7 @@ impl Job<Context> for Check {
         };
         let page = census.page(Position { group, at: pass.counted }).await?;
         for found in
-            page.found.iter().filter(|found| !matches!(found.holder, Some(Holder::OldCopy | Holder::Upload)))
+            page.found.iter().filter(|found| !found.is_old_copy() && found.holder != Some(Holder::Upload))
         {
             if pass.unreadable.len() >= REMEMBERED_MAX {
                 pass.unreadable.clear();

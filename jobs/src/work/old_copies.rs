@@ -55,15 +55,11 @@ impl OldCopies {
         if is_readable || exposure.absent != self.absent {
             *self = Self { absent: exposure.absent.clone(), ..Self::default() };
         }
-        if !is_readable
-            && member
-                .env
-                .clock
-                .timeout(STEP_MAX, self.walk(member, group))
-                .await
-                .is_ok_and(|walked| walked.is_ok())
-        {
-            exposure.lost = self.last.lost.needed_of(exposure.lost);
+        if !is_readable {
+            // After a failure, the last complete pass still applies, and the next count repeats the page.
+            drop(member.env.clock.timeout(STEP_MAX, self.walk(member, group)).await);
+            let needed = self.last.lost.needed_of(exposure.lost);
+            (exposure.lost, exposure.lost_old_copies) = (needed, exposure.lost - needed);
             exposure.unavailable = self.last.unavailable.needed_of(exposure.unavailable);
         }
     }

@@ -70,6 +70,7 @@ pub(crate) fn exposure_to_wire(exposure: &Exposure) -> wire::Exposure {
         critical_drives: exposure.critical.iter().map(|drive| drive.0).collect(),
         unavailable_chunks: exposure.unavailable,
         lost_chunks: exposure.lost,
+        lost_old_copy_chunks: exposure.lost_old_copies,
     }
 }
 
@@ -82,5 +83,6 @@ pub(crate) fn exposure_from_wire(exposure: &wire::Exposure) -> Exposure {
         critical: exposure.critical_drives.iter().copied().map(DriveId).collect(),
         unavailable: exposure.unavailable_chunks,
         lost: exposure.lost_chunks,
+        lost_old_copies: exposure.lost_old_copy_chunks,
     }
 }
