@@ -75,7 +75,7 @@ impl SplitBucket<'_> {
             let RangeAnswer::Cut(span, versions) = cut else { return Err(WRONG_ANSWER) };
             (slice.span, slice.versions) = (span, versions);
         }
-        if slice.to != from && self.is_one_large_key(&slice).await? {
+        if slice.to != from && !self.count_single_key(&mut slice).await? {
             if directory.owners.iter().len() >= 2 * RANGES_MAX {
                 return Ok(Progress::TooManyLargeKeys);
             }
@@ -91,15 +91,18 @@ impl SplitBucket<'_> {
         }
     }
 
-    /// A cut ends right after its first key only if that key alone exceeds the limits.
-    async fn is_one_large_key(&self, Slice { span, from, .. }: &Slice) -> Result<bool, RangeError> {
-        if !span.end.as_ref().is_some_and(|end| end.ends_with('\0')) {
-            return Ok(false);
-        }
-        let open = KeySpan { start: span.start.clone(), end: None };
-        let cut =
-            RangeQuery::Cut { bucket: self.id, span: open, limit: KEY_ROWS_MAX, bytes_max: KEY_BYTES_MAX };
-        Ok(matches!(self.ask(*from, cut).await?, RangeAnswer::Cut(larger, _) if larger == *span))
+    /// A cut ends right after its first key only if that key alone exceeds the limits, and then has not counted all its
+    /// versions. Returns whether the slice is small enough to move.
+    async fn count_single_key(&self, slice: &mut Slice) -> Result<bool, RangeError> {
+        let Some(end) = slice.span.end.as_ref().filter(|end| end.ends_with('\0')) else { return Ok(true) };
+        // The end differs from the slice's, so that the answer shows whether the key was cut off again.
+        let span = KeySpan { start: slice.span.start.clone(), end: Some(format!("{end}\0")) };
+        let cut = RangeQuery::Cut { bucket: self.id, span, limit: KEY_ROWS_MAX, bytes_max: KEY_BYTES_MAX };
+        let RangeAnswer::Cut(span, versions) = self.ask(slice.from, cut).await? else {
+            return Err(WRONG_ANSWER);
+        };
+        slice.versions = versions;
+        Ok(span != slice.span)
     }
 
     async fn prepare_target(&self, directory: &Directory, target: GroupId) -> Result<(), RangeError> {

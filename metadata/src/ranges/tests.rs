@@ -119,8 +119,8 @@ async fn concurrent_writers_get_exactly_the_quota() {
 #[tokio::test]
 async fn a_key_with_too_many_versions_stays_while_its_neighbours_move() {
     let client = filled().await;
-    for number in 0..998 {
-        client.run(put("b", number)).await.unwrap();
+    for number in 0..998 + 100 {
+        client.run(put(if number < 998 { "b" } else { "d" }, number)).await.unwrap();
     }
     client.plan("", None, GROUPS[1]).await.unwrap();
     client.finish_moves().await.unwrap();
@@ -129,6 +129,7 @@ async fn a_key_with_too_many_versions_stays_while_its_neighbours_move() {
         Vec::from_iter(KEYS.into_iter().filter(|name| directory.owners.get(name) == Some(HOME))),
         ["b"]
     );
+    assert_eq!(directory.versions_moved, 27 + 100);
 }
 
 #[tokio::test]

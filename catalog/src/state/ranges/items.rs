@@ -20,6 +20,8 @@ use std::ops::ControlFlow;
 
 /// Twice the largest slice, so that one that has grown before its seal is still one page.
 const PAGE_BYTES: usize = 2 << 20;
+/// A part's entry in a manifest, with its rows in the indexes.
+const PART_BYTES: u64 = 256;
 
 pub(super) fn table_of(section: Section) -> Table {
     match section {
@@ -162,9 +164,13 @@ impl Reader<'_> {
             for item in self.bare_items(section, &rows_in(section, bucket, span), limit + 1)? {
                 let version = version_of(&item)?;
                 let object = version.as_ref().and_then(VersionRecord::object);
-                // A manifest takes about a byte for each MiB of its object.
-                let content =
-                    object.map_or(0, |is| if is.stored == Stored::Inline { is.size } else { is.size >> 20 });
+                let content = object.map_or(0, |is| match is.stored {
+                    Stored::Inline => is.size,
+                    // A manifest takes about a byte for each MiB of its object.
+                    Stored::Manifest | Stored::Nothing => {
+                        (is.size >> 20) + is.upload.map_or(0, |(_, parts)| u64::from(parts) * PART_BYTES)
+                    }
+                });
                 rows.push((key_of(&item)?, item.value.len() as u64 + content, version.is_some()));
             }
         }
