@@ -39,6 +39,10 @@ pub(super) struct Listener {
     home: Option<(GroupId, Duration)>,
     /// Each with the last event that was read.
     groups: Vec<(GroupId, u64)>,
+    /// Former members that are down or were read to their end, each with its last event.
+    idle: BTreeMap<GroupId, u64>,
+    /// The generation of the bucket's directory at the last look, unless a slice was moving or a group was unread.
+    generation: Option<u64>,
     /// By the monotonic clock.
     renewed: Duration,
     has_more: bool,
@@ -63,7 +67,16 @@ impl Listener {
             bucket.map(|is| (is.group, Duration::ZERO)),
         );
         let bucket = bucket.map(|bucket| bucket.id);
-        let mut listener = Self { gateway, bucket, home, groups, renewed: Duration::ZERO, has_more: false };
+        let mut listener = Self {
+            gateway,
+            bucket,
+            home,
+            groups,
+            idle: BTreeMap::new(),
+            generation: None,
+            renewed: Duration::ZERO,
+            has_more: false,
+        };
         listener.groups = listener.renew().await?;
         // A group that becomes a member from here on gets the lease from the home.
         if listener.follow_members().await? {
@@ -74,24 +87,30 @@ impl Listener {
 
     /// Follows the groups that a split has added to the bucket. Returns whether there are any.
     async fn follow_members(&mut self) -> Result<bool, ObjectError> {
-        let (member, known) = (&self.gateway.member, self.groups.len());
+        let member = &self.gateway.member;
         let (Some(bucket), Some((home, read))) = (self.bucket, &mut self.home) else { return Ok(false) };
         *read = member.env.clock.monotonic();
         let ranges = member.router.bucket(*home, bucket, DEADLINE);
         let Some(directory) = ranges.directory().await.map_err(query_error)? else { return Ok(false) };
-        // Former members too: one may get keys and lose them again between two looks.
         let members = ranges.members_in(&directory);
-        let is_needed = |group: &GroupId| {
-            members.contains(group) || member.health.group(*group).is_some_and(|view| view.leader.is_some())
-        };
+        let before = std::mem::replace(
+            &mut self.generation,
+            directory.slice.is_none().then_some(directory.generation),
+        );
+        let have_keys_moved = before != Some(directory.generation);
+        // A former member may have got keys and lost them again between two looks.
+        let has_unread = have_keys_moved || self.has_more;
+        let is_led = |group| member.health.group(group).is_some_and(|view| view.leader.is_some());
+        let is_needed = |group: &GroupId| members.contains(group) || has_unread && is_led(*group);
+        self.generation.take_if(|_| has_unread && !directory.members.keys().all(is_needed));
+        self.idle.extend(self.groups.extract_if(.., |(group, _)| !is_needed(group)));
+        let known = self.groups.len();
         for group in Vec::from_iter(directory.members.keys().copied().filter(is_needed)) {
             if self.groups.iter().all(|(followed, _)| *followed != group) {
                 ranges.finish_changes().await.map_err(|error| query_error(error.into_unavailable()))?;
                 let first = ask::Queued { queue: LISTENERS.to_owned(), after: 0, limit: 0 };
-                self.groups.push((
-                    group,
-                    member.metadata.ask(group, first, DEADLINE).await.map_err(query_error)?.removed,
-                ));
+                let removed = member.metadata.ask(group, first, DEADLINE).await.map_err(query_error)?.removed;
+                self.groups.push((group, self.idle.remove(&group).unwrap_or(0).max(removed)));
             }
         }
         Ok(self.groups.len() > known)
