@@ -289,6 +289,7 @@ impl Planner<'_> {
         !leader.changing
             && set(&leader.voters) == set(&group.voters)
             && set(&leader.learners).is_subset(&set(&group.learners))
+            && (self.map.has(Feature::MembersExist) || leader.learners.len() == group.learners.len())
     }
 }
 
