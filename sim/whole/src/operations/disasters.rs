@@ -42,7 +42,7 @@ impl World {
         let Some(backup) = backup.checked_rem(self.backups.len()) else { return Ok(false) };
         let backup = backup.max(self.first_complete_backup);
         let sample = self.sample()?;
-        let Some(map) = sample.map else { return Ok(false) };
+        let Some(map) = sample.map.filter(|_| backup < self.backups.len()) else { return Ok(false) };
         let k = map.default_profile.map_or(0, |profile| usize::from(map.profiles[&profile].k()));
         let is_in_use = |drive| map.drives.get(drive).is_some_and(|drive| drive.state == DriveState::In);
         let (chunks, expected) = (self.objects.chunks(), self.objects.expected());

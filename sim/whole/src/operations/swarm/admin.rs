@@ -44,6 +44,15 @@ impl World {
         request: Value,
     ) -> Result<Result<Value, String>, Failed> {
         let machine = self.any()?;
+        self.call_on(machine, method, request)
+    }
+
+    pub(super) fn call_on(
+        &mut self,
+        machine: usize,
+        method: &'static str,
+        request: Value,
+    ) -> Result<Result<Value, String>, Failed> {
         let config = self.cluster.machines[machine].config();
         let reply = self.on(machine, async move |running| {
             let (admin, _) = ashlar_admin::services(Arc::new(Member(running, config)));

@@ -13,10 +13,13 @@ use crate::{
         world::{Failed, World},
     },
 };
+use ashlar_types::{DriveId, ShardId};
 use serde_json::json;
 use std::collections::BTreeSet;
 
 const CHECKED_WITHIN_SECONDS: u64 = 60;
+/// More than a page of `check`.
+const SHARDS_MAX: usize = 4096;
 /// For events and replicas to arrive once nothing is wrong.
 const DELIVERED_WITHIN_MS: u64 = 90_000;
 
@@ -48,10 +51,41 @@ impl World {
             if self.seed.chance(70) {
                 self.oracle.frozen.clear();
                 self.answer("ConfirmRestore", json!({}))?;
+                self.delete_later_shards()?;
             }
             break;
         }
         Ok(())
+    }
+
+    /// Runs `check --delete-before-restore` on each drive of the machine in focus. Jobs delete shards too, so the
+    /// drive may lose more than the reported number.
+    fn delete_later_shards(&mut self) -> Result<(), Failed> {
+        self.wait(2)?;
+        // Existing backups may reference these shards.
+        self.first_complete_backup = self.backups.len();
+        let own = self.drives.iter().filter(|(_, (machine, _))| *machine == self.focus);
+        for drive in Vec::from_iter(own.map(|(drive, _)| *drive)) {
+            let before = self.shards_on(drive)?;
+            let request = json!({ "drive": drive.0, "delete_before_restore": true });
+            let Ok(reply) = self.call_on(self.focus, "CheckDrive", request)? else { continue };
+            let gone = before.difference(&self.shards_on(drive)?).count() as u64;
+            if reply["deleted"].as_u64().is_none_or(|deleted| deleted > gone)
+                || reply["before_restore"]["shards"] != 0
+            {
+                return Err(Failed(format!(
+                    "reports: drive {drive} has lost {gone} shards, and `check` says {reply}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn shards_on(&mut self, drive: DriveId) -> Result<BTreeSet<ShardId>, Failed> {
+        self.on(self.focus, async move |node| {
+            let Ok(store) = node.drives.get(drive) else { return BTreeSet::new() };
+            store.list(None, SHARDS_MAX).await.iter().flatten().map(|stat| stat.meta.id).collect()
+        })
     }
 
     pub(in crate::operations) fn confirm_lost_range(&mut self) -> Result<(), Failed> {
