@@ -1,6 +1,9 @@
 //! Scrub results: queues shards for repair that a drive found damaged before any reader did.
 
-use super::{chunks::next_chunks, reconcile::queue};
+use super::{
+    chunks::next_chunks,
+    reconcile::{is_only_moving, is_queued, queue},
+};
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
@@ -22,10 +25,12 @@ impl ObjectStore {
         let question = ask::Chunk { bucket, key: key.clone(), owner, chunk: id.chunk };
         let Some(found) = core.ask(group, question).await? else { return Ok(false) };
         let stands = found.chunk.slots.get(usize::from(id.slot.0)).copied().flatten();
-        if stands != Some(drive) || found.repairs.iter().any(|(slot, _)| *slot == id.slot) {
+        let slots = vec![MissingSlot { chunk: id.chunk, slot: id.slot, pg, interval }];
+        if stands != Some(drive)
+            || is_queued(&found, id.slot) && !is_only_moving(core, group, slots[0]).await?
+        {
             return Ok(false);
         }
-        let slots = vec![MissingSlot { chunk: id.chunk, slot: id.slot, pg, interval }];
         core.propose(group, None, PartitionCommand::ReportSlots { bucket, key, owner, slots }).await?;
         core.metrics.reported_slots.increment(1);
         Ok(true)

@@ -10,9 +10,9 @@ use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
     ask,
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
-    query::{ChunkAnswer, FoundChunk, ReversePosition, ReverseRow},
+    query::{ChunkAnswer, FoundChunk, RepairReason, ReversePosition, ReverseRow},
 };
-use ashlar_types::{DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
+use ashlar_types::{BlobId, ChunkId, DriveId, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +94,7 @@ impl ObjectStore {
     }
 }
 
-fn is_queued(found: &ChunkAnswer, slot: SlotIndex) -> bool {
+pub(super) fn is_queued(found: &ChunkAnswer, slot: SlotIndex) -> bool {
     found.repairs.iter().any(|(queued, _)| *queued == slot)
 }
 
@@ -109,7 +109,7 @@ async fn lacking(
     let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
     for FoundChunk { row, found, .. } in checked {
         for (drive, slot) in found.chunk.slots.iter().zip((0..).map(SlotIndex)) {
-            if let Some(drive) = drive.filter(|drive| is_asked(drive) && !is_queued(found, slot)) {
+            if let Some(drive) = drive.filter(is_asked) {
                 by_drive.entry(drive).or_default().push(ShardId { chunk: row.position.chunk, slot });
             }
         }
@@ -135,8 +135,26 @@ async fn lacking(
     Ok(lacking)
 }
 
-/// Queues a lost shard for repair. `false`: metadata no longer places it on this drive, or it is already
-/// queued.
+/// Whether the slot has a repair row that counts its shard as good.
+pub(super) async fn is_only_moving(
+    core: &Core,
+    group: GroupId,
+    slot: MissingSlot,
+) -> Result<bool, ObjectError> {
+    let last_of = |chunk| MissingSlot { chunk, slot: SlotIndex(u8::MAX), ..slot };
+    let before = match (slot.chunk, slot.slot.0) {
+        (ChunkId { blob, index: 0 }, 0) => {
+            blob.0.checked_sub(1).map(|id| last_of(ChunkId { blob: BlobId(id), index: u32::MAX }))
+        }
+        (ChunkId { blob, index }, 0) => Some(last_of(ChunkId { blob, index: index - 1 })),
+        (_, index) => Some(MissingSlot { slot: SlotIndex(index - 1), ..slot }),
+    };
+    Ok(super::repair::page(core, group, before, 1).await?.first().is_some_and(|(reason, row)| {
+        *reason == RepairReason::Crowded && (row.slot.chunk, row.slot.slot) == (slot.chunk, slot.slot)
+    }))
+}
+
+/// Queues a lost shard for repair. `false`: metadata no longer places it on this drive, or already knows of the loss.
 pub(crate) async fn queue(
     core: &Core,
     group: GroupId,
@@ -148,11 +166,11 @@ pub(crate) async fn queue(
     let question = ask::Chunk { bucket: *bucket, key: key.clone(), owner: *owner, chunk: *id };
     let Some(now) = core.ask(group, question).await? else { return Ok(false) };
     let stands = now.chunk.slots.get(usize::from(shard.slot.0)).copied().flatten();
-    if stands != Some(drive) || is_queued(&now, shard.slot) {
-        return Ok(false);
-    }
     let interval = core.map().pgs.get(&now.chunk.pg).map_or(now.chunk.interval, |pg| pg.interval);
     let slots = vec![MissingSlot { chunk: *id, slot: shard.slot, pg: now.chunk.pg, interval }];
+    if stands != Some(drive) || is_queued(&now, shard.slot) && !is_only_moving(core, group, slots[0]).await? {
+        return Ok(false);
+    }
     tracing::warn!(%drive, %shard, %key, "a shard is missing from its drive; queueing it for repair");
     let report = PartitionCommand::ReportSlots { bucket: *bucket, key: key.clone(), owner: *owner, slots };
     core.propose(group, None, report).await?;

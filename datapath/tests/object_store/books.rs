@@ -49,6 +49,21 @@ async fn shards_that_drives_have_lost_without_a_word_are_made_again() {
 }
 
 #[tokio::test]
+async fn a_shard_that_waits_to_move_is_checked_too() {
+    let world = world();
+    world.put("key", &world.bytes(30_000)).await.unwrap();
+    world.metadata.set_map(|map| {
+        map.pgs.values_mut().flat_map(|pg| &mut pg.slots).for_each(|slot| {
+            slot.next = slot.current.map(|drive| DriveId(drive.0 % 9 + 1));
+        });
+    });
+    world.store.queue_displaced(GROUP, Walk::Begin, |_| true).await.unwrap();
+    assert_eq!((world.repairs().len(), compare(&world).await.queued), (18, 0));
+    world.drives.shards().into_iter().for_each(|(drive, shard)| world.drives.remove(drive, shard));
+    assert_eq!([compare(&world).await.queued, compare(&world).await.queued], [18, 0]);
+}
+
+#[tokio::test]
 async fn shards_that_do_not_say_whose_they_are_are_found_by_their_number() {
     let world = world();
     for number in 0..30 {
