@@ -68,6 +68,8 @@ pub(crate) struct Core {
     pub(crate) coding: Pool,
     pub(crate) metrics: Metrics,
     pub(crate) reporter: Reporter,
+    /// Limits the log lines about unreadable chunks, which repair meets in every pass.
+    pub(crate) logged: Reporter,
     pub(crate) lanes: Lanes,
     pub(crate) rows: RowMemory,
     /// Places of writes that wait for missing slots, and of those being rebuilt.
@@ -103,7 +105,8 @@ impl ObjectStore {
         let metrics = Metrics::new(settings.node);
         let lanes = Lanes::new(&env.tasks, threads);
         let rows = RowMemory::new(settings.memory.writes.clone(), metrics.row_bytes.clone());
-        let reporter = Reporter::new(settings.reports_per_second, settings.report_again);
+        let [reporter, logged] =
+            [(); 2].map(|()| Reporter::new(settings.reports_per_second, settings.report_again));
         let incomplete = Arc::new(Semaphore::new(INCOMPLETE_MAX));
         let rebuilds = Semaphore::new(settings.rebuilds.max(1));
         Self(Arc::new(Core {
@@ -114,6 +117,7 @@ impl ObjectStore {
             coding,
             metrics,
             reporter,
+            logged,
             lanes,
             rows,
             incomplete,

@@ -34,7 +34,7 @@ pub(crate) struct ChunkReader {
     pub(crate) range: ChunkRange,
     pub(super) reach: Reach,
     has_slow_client: bool,
-    subject: Subject,
+    pub(super) subject: Subject,
     placed: Chunk,
     slots: Vec<SlotReader>,
     local: SlotSet,

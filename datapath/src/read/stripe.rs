@@ -210,7 +210,9 @@ impl ChunkReader {
 
     fn unreadable(&self, stripe: u32) -> ObjectError {
         self.core.metrics.unreadable_stripes.increment(1);
-        tracing::error!(chunk = %self.chunk, stripe, "too few slots of a stripe are readable");
+        if self.core.logged.admit((self.chunk, ashlar_types::SlotIndex(u8::MAX)), self.core.now()) {
+            tracing::error!(key = %self.subject.key, chunk = %self.chunk, stripe, "too few slots of a stripe are readable");
+        }
         ObjectError::Unreadable
     }
 }

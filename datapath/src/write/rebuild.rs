@@ -49,6 +49,8 @@ pub(crate) async fn rebuild(
     let Some(drive) = drive_for(core, chunk, usize::from(missing.slot.0)) else { return Rebuild::Later };
     match write(core, target, blob, chunk, (missing, source), drive, pacer).await {
         Ok(()) => Rebuild::Written(drive),
+        // The read has logged it.
+        Err(RebuildError::Read(ObjectError::Unreadable)) => Rebuild::Later,
         Err(error) => {
             tracing::info!(
                 %drive,
