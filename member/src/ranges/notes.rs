@@ -5,8 +5,11 @@ use crate::{
     member::Member,
     warning::Warning,
 };
-use ashlar_catalog::ranges::{Directory, KeySpan};
-use ashlar_types::{BucketId, GroupId};
+use ashlar_catalog::{
+    query::{Answer, Query},
+    ranges::{Directory, KeySpan, RangeAnswer, RangeQuery},
+};
+use ashlar_types::{BucketId, Feature, GroupId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -69,13 +72,27 @@ impl Member {
 
     /// Describes the ranges that are lost or may be, from the directories themselves: notes come a moment later.
     pub(crate) async fn lost_ranges(&self) -> Vec<String> {
-        let (map, mut asking) = (self.map.borrow().clone(), Vec::new());
-        for home in map.groups.keys().copied() {
-            let mut buckets = self.range_notes(Note::Split, home);
-            buckets.extend(self.range_notes(Note::Lost, home));
-            asking.extend(buckets.into_iter().map(|(id, name)| self.lost_ranges_of(home, id, name)));
+        let homes =
+            Vec::from_iter(self.map.borrow().groups.keys().copied().filter(|id| *id != GroupId::SYSTEM));
+        if homes.len() < 2 || !self.has(Feature::SplitBuckets) {
+            return Vec::new();
         }
-        join_all(asking).await.concat()
+        join_all(Vec::from_iter(homes.into_iter().map(|home| self.lost_ranges_in(home)))).await.concat()
+    }
+
+    /// The home itself is asked for its split buckets, because a recovered group 0 may lack their notes.
+    async fn lost_ranges_in(&self, home: GroupId) -> Vec<String> {
+        let asked = self.metadata.query(home, Query::Ranges { query: RangeQuery::Shares }, DEADLINE).await;
+        let Ok(Answer::Ranges(RangeAnswer::Shares(buckets))) = asked else {
+            return vec![format!(
+                "perhaps keys of split buckets of metadata group {home}, which does not answer"
+            )];
+        };
+        let own = buckets.into_iter().filter(|bucket| bucket.group == home);
+        let mut buckets = self.range_notes(Note::Split, home);
+        buckets.extend(own.map(|bucket| (bucket.id, bucket.name.to_string())));
+        let asking = buckets.into_iter().map(|(id, name)| self.lost_ranges_of(home, id, name));
+        join_all(Vec::from_iter(asking)).await.concat()
     }
 
     async fn lost_ranges_of(&self, home: GroupId, id: BucketId, name: String) -> Vec<String> {

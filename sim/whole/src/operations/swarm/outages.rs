@@ -163,6 +163,9 @@ impl World {
         for group in [GroupId::SYSTEM, group] {
             self.must("recover a group", async move |node| Ok(node.recover_group(group, || ()).await?))?;
         }
+        if self.call("ConfirmRestore", json!({ "force": true }))?.is_ok() {
+            return Err(Failed("reports: a recovery is confirmed while the bucket's home is down".into()));
+        }
         others.into_iter().try_for_each(|machine| self.boot(machine))?;
         self.review_restore().map(|()| true)
     }
