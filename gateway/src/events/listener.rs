@@ -12,7 +12,7 @@ use ashlar_catalog::{
 use ashlar_datapath::query_error;
 use ashlar_runtime::{ByteBudget, Reservation};
 use ashlar_s3api::events::Subscription;
-use ashlar_types::{BucketId, GroupId, ObjectError, event::ObjectEvent, service::BucketInfo};
+use ashlar_types::{BucketId, GroupId, ObjectError, Timestamp, event::ObjectEvent, service::BucketInfo};
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -43,6 +43,8 @@ pub(super) struct Listener {
     idle: BTreeMap<GroupId, u64>,
     /// The generation of the bucket's directory at the last look, unless a slice was moving or a group was unread.
     generation: Option<u64>,
+    /// Former members that were down when the listener began, with that time. Their earlier events are dropped.
+    late: BTreeMap<GroupId, Timestamp>,
     /// By the monotonic clock.
     renewed: Duration,
     has_more: bool,
@@ -74,6 +76,7 @@ impl Listener {
             groups,
             idle: BTreeMap::new(),
             generation: None,
+            late: BTreeMap::new(),
             renewed: Duration::ZERO,
             has_more: false,
         };
@@ -89,7 +92,7 @@ impl Listener {
     async fn follow_members(&mut self) -> Result<bool, ObjectError> {
         let member = &self.gateway.member;
         let (Some(bucket), Some((home, read))) = (self.bucket, &mut self.home) else { return Ok(false) };
-        *read = member.env.clock.monotonic();
+        let is_first = std::mem::replace(read, member.env.clock.monotonic()).is_zero();
         let ranges = member.router.bucket(*home, bucket, DEADLINE);
         let Some(directory) = ranges.directory().await.map_err(query_error)? else { return Ok(false) };
         let members = ranges.members_in(&directory);
@@ -103,6 +106,8 @@ impl Listener {
         let is_led = |group| member.health.group(group).is_some_and(|view| view.leader.is_some());
         let is_needed = |group: &GroupId| members.contains(group) || has_unread && is_led(*group);
         self.generation.take_if(|_| has_unread && !directory.members.keys().all(is_needed));
+        let late = directory.members.keys().filter(|group| is_first && !is_needed(group));
+        self.late.extend(late.map(|group| (*group, member.env.clock.wall())));
         self.idle.extend(self.groups.extract_if(.., |(group, _)| !is_needed(group)));
         let known = self.groups.len();
         for group in Vec::from_iter(directory.members.keys().copied().filter(is_needed)) {
@@ -188,12 +193,13 @@ impl Subscription for Listener {
         let end = pages.iter().filter_map(|page| Some(page.events.get(limit as usize - 1)?.time)).min();
         self.has_more = end.is_some();
         let mut events = Vec::new();
-        for ((_, cursor), mut page) in self.groups.iter_mut().zip(pages) {
+        for ((group, cursor), mut page) in self.groups.iter_mut().zip(pages) {
             if page.removed > *cursor {
                 return Err(MISSED);
             }
             while page.events.pop_if(|event| end.is_some_and(|end| event.time > end)).is_some() {}
             *cursor = page.events.last().map_or(*cursor, |event| event.number);
+            page.events.retain(|event| self.late.get(group).is_none_or(|began| event.time >= *began));
             events.extend(
                 page.events.into_iter().filter(|event| self.bucket.is_none_or(|id| id == event.bucket_id)),
             );
