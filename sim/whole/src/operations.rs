@@ -50,6 +50,10 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
     world.form()?;
     for step in plan.steps.iter().chain([&Step::Rest]) {
         world.write()?;
+        if world.is_swarm() {
+            // A claim may rest on a state that lasted only between two steps.
+            world.sample()?;
+        }
         world.note(format_args!("== {step:?}, machine {}", world.focus));
         let was_possible = match *step {
             Step::Focus(machine) => world.set_focus(machine),

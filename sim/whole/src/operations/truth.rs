@@ -289,7 +289,7 @@ impl Oracle {
         }
         claims.iter().try_for_each(|(node, claim)| {
             self.check(claim, several)
-                .map_err(|what| format!("node {node} says `{}`, but {what}: {truth:?}", claim.line))
+                .map_err(|what| format!("node {node} says `{}`, but {what}: {:?}", claim.line, self.recent))
         })
     }
 
