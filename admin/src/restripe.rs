@@ -130,6 +130,9 @@ fn estimate(
     if bytes > 0 && room.used >= room.limit() {
         warnings.push(format!("nothing is re-encoded while the drives are more than {FULL_PERCENT} % full"));
     }
+    warnings.extend(
+        room::awaited_drives(running, map).map(|drives| format!("re-encoding may have to wait for {drives}")),
+    );
     let rounds = before.div_ceil(room.budget.max(1));
     Ok(wire::RestripeReply {
         changed: false,

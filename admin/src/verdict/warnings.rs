@@ -107,10 +107,14 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
     let alone: Vec<GroupId> =
         seen.map.groups.iter().filter(|(_, group)| group.voters.len() == 1).map(|(id, _)| *id).collect();
     if !alone.is_empty() && seen.map.margin_domain() != FailureDomain::Drive {
-        warnings.push(Warning::new("single-voter", 
-            format!("metadata groups with a single voter, which stop if that node fails: {}", listed(&alone)),
-            "use at least three nodes; until then, `ashlar group recover` can continue from another node's replica",
-        ));
+        let to_do = if seen.map.nodes_in_service().count() >= 3 {
+            "they get more voters automatically once three nodes are up and have caught up"
+        } else {
+            "use at least three nodes; until then, `ashlar group recover` can continue from another node's replica"
+        };
+        let what =
+            format!("metadata groups with a single voter, which stop if that node fails: {}", listed(&alone));
+        warnings.push(Warning::new("single-voter", what, to_do));
     }
 }
 

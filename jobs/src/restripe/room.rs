@@ -64,7 +64,7 @@ pub fn successors(map: &ClusterMap) -> impl Iterator<Item = ProfileId> {
 }
 
 /// Names the drives that are down, if there are any.
-fn awaited_drives(member: &Member, map: &ClusterMap) -> Option<String> {
+pub fn awaited_drives(member: &Member, map: &ClusterMap) -> Option<String> {
     let down =
         Vec::from_iter(member.health.absent_drives(map).into_iter().filter(|drive| !map.is_removed(*drive)));
     (!down.is_empty()).then(|| format!("these drives to return or be replaced: {}", listed(&down)))

@@ -71,7 +71,7 @@ const SETTINGS: &[Spec] = &[
     Spec {
         key: BACKUP_GRACE,
         meaning: "how much older than the newest metadata backup another may be and still find objects \
-            that transitions have moved",
+            that transitions or re-striping have moved",
         default: || show_duration(BACKUP_GRACE_DEFAULT),
         storage: Storage::AsText { check: check_backup_grace },
     },
@@ -244,7 +244,7 @@ fn check_backup_grace(value: &str, caution: Caution) -> Result<String, SettingEr
     let grace = parse_grace(value)?;
     if grace < BACKUP_GRACE_MIN && caution == Caution::Careful {
         return Err(SettingError::Refused(
-            "with less than 1h, a restored backup may lose objects that transitions have moved; use \
+            "with less than 1h, a restored backup may lose objects that transitions or re-striping have moved; use \
              --force to set it anyway"
                 .into(),
         ));

@@ -36,6 +36,8 @@ impl Objects {
             wire::DamagedObjectsRequest { bucket: bucket.into(), degraded, after: String::new() };
         let (clock, mut found) = (RealClock::new(), BTreeMap::new());
         let (mut shown, mut old_copy_chunks) = (clock.monotonic(), 0);
+        let restore = admin.ask(wire::StatusRequest {}).await.ok().and_then(|status| status.verdict?.restore);
+        let gap = restore.and_then(|report| gap(&report, bucket));
         let incomplete = loop {
             let page = admin.ask(request.clone()).await?;
             for object in page.objects {
@@ -58,16 +60,19 @@ impl Objects {
         };
         let more = found.len() > limit;
         let objects: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
+        if let Some(gap) = &gap {
+            eprintln!("warning: objects can be missing from this list, because {gap}");
+        }
         if admin.json {
             return print_json(&json!({
-                "objects": objects, "more": more, "incomplete": incomplete, "old_copy_chunks": old_copy_chunks
+                "objects": objects, "more": more, "incomplete": incomplete || gap.is_some(), "old_copy_chunks": old_copy_chunks
             }));
         }
         print(&objects);
         let state = if degraded { "degraded" } else { "unreadable" };
         if old_copy_chunks > 0 {
             eprintln!(
-                "note: {state} chunks of old copies: {old_copy_chunks}. `ashlar status` counts them, but only \
+                "note: {state} chunks of old copies: {old_copy_chunks}. Only \
                  metadata backups from before a re-striping or transition need them"
             );
         }
@@ -79,12 +84,20 @@ impl Objects {
         }
         if more {
             eprintln!("there are more; raise --limit, or name a bucket");
-        } else if objects.is_empty() && !incomplete {
+        } else if objects.is_empty() && !incomplete && gap.is_none() {
             println!(
                 "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
             );
         }
         Ok(())
+    }
+}
+
+/// Why a restore makes the list of a bucket incomplete. An empty name stands for all buckets.
+fn gap(report: &wire::RestoreReport, bucket: &str) -> Option<String> {
+    match report.buckets_with_lost_ranges.iter().find(|lost| bucket.is_empty() || *lost == bucket) {
+        Some(lost) => Some(format!("a range of keys is lost; see `ashlar bucket info {lost}`")),
+        None => (!report.groups_left.is_empty()).then(|| "the restore is still being checked".to_owned()),
     }
 }
 

@@ -68,7 +68,11 @@ impl Merge {
             let end = self.follow(reply.cancelled_plans).await?;
             reply = wire::BucketRangesReply { changed: reply.changed, warnings: reply.warnings, ..end };
             let lacks_a_range = at.iter().any(|key| reply.ranges.iter().all(|range| range.start != *key));
+            // A key that stays ends a range of its own.
+            let has_an_island =
+                !at.is_empty() && reply.ranges.iter().any(|range| range.start.ends_with('\0'));
             if lacks_a_range
+                || has_an_island
                 || request.merge && reply.ranges.iter().any(|range| range.group != Some(reply.home_group))
             {
                 reply.warnings.push(

@@ -104,7 +104,7 @@ fn describe(reply: &wire::RestripeReply) -> String {
         "profile     {} to {}\n\
          re-encode   {} of objects\n\
          space       {} now, {} afterwards: {} {}\n\
-         old copies  at most {} at a time, kept for the `backup-grace` and the `read-grace`\n\
+         old copies  at most {} at a time, kept for the `backup-grace`, until the next backup if you take any, and for the `read-grace`\n\
          time        about {} of work at 100 MiB/s for each node, and at least {} of waiting for old copies\n",
         super::joined(&reply.old_profiles),
         reply.profile,
@@ -139,7 +139,11 @@ async fn progress(admin: &Admin) -> anyhow::Result<(Option<wire::RestripeProgres
     {
         match job.state.as_str() {
             "paused" => text += &format!("job {} is paused\n", job.name),
-            "failing" | "stuck" => text += &format!("{}\n", job.last_error),
+            "failing" | "stuck"
+                if progress.waiting.is_empty() || !job.last_error.contains(&progress.waiting) =>
+            {
+                text += &format!("{}\n", job.last_error)
+            }
             _ => {}
         }
     }
