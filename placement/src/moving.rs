@@ -5,6 +5,7 @@
 //! group, so that a writer with an older map is found out.
 
 use crate::{
+    crowding::margin,
     domains::drives_of_silent_domains,
     map::{ClusterMap, Domain, DriveState, NodeState, PlacementGroup, Slot},
     plan::{Move, plan_within},
@@ -175,10 +176,12 @@ pub fn count_lost(
             drive.state = state;
         }
     };
-    for drive in &drives {
-        if is(map, drive, DriveState::Lost) && answers(*drive) {
-            set(map, *drive, DriveState::In);
-        }
+    let back = BTreeSet::from_iter(
+        drives.iter().copied().filter(|id| is(map, id, DriveState::Lost) && answers(*id)),
+    );
+    if !back.is_empty() {
+        back.iter().for_each(|drive| set(map, *drive, DriveState::In));
+        reverse_crowding_rebuilds(map, &back);
     }
     // Those whose data is on other drives again do not count any more.
     let lost = drives.iter().filter(|drive| is(map, drive, DriveState::Lost) && is_placed_on(map, **drive));
@@ -196,6 +199,27 @@ pub fn count_lost(
         }
     }
     too_many
+}
+
+/// A rebuild may crowd a failure domain for lack of others. Once its drive is back, finishing it would lower the margin.
+fn reverse_crowding_rebuilds(map: &mut ClusterMap, back: &BTreeSet<DriveId>) {
+    let reversed = |slot: &Slot| match (slot.current, slot.next) {
+        (Some(drive), Some(_)) if back.contains(&drive) && !map.is_leaving(drive) => {
+            Slot { current: slot.next, next: slot.current }
+        }
+        _ => *slot,
+    };
+    let safer = map.pgs.iter().filter_map(|(id, pg)| {
+        let (profile, slots) =
+            (map.profiles.get(&pg.profile)?, Vec::from_iter(pg.slots.iter().map(reversed)));
+        let margin_of = |slots: &[Slot]| {
+            margin(map, profile, &Vec::from_iter(slots.iter().filter_map(|slot| slot.next.or(slot.current))))
+        };
+        (slots != pg.slots && margin_of(&slots) > margin_of(&pg.slots)).then_some((*id, slots))
+    });
+    for (id, slots) in Vec::from_iter(safer) {
+        change(map, id, |pg| pg.slots = slots);
+    }
 }
 
 /// The drives for which the timer of [`count_lost`] does not run.
@@ -393,5 +417,19 @@ mod tests {
         end_moves(&mut map, id, pg.interval);
         assert!(map.pgs[&id].slots.iter().all(|slot| slot.next.is_none()));
         assert!(map.pgs[&id].interval > pg.interval);
+    }
+
+    #[test]
+    fn a_rebuild_that_crowds_a_node_is_reversed_when_its_drives_return() {
+        for (nodes, is_reversed) in [(4, true), (5, false)] {
+            let profile = Profile::new(2, 2, FailureDomain::Node).unwrap();
+            let mut map = with_pgs(cluster(nodes, 2), profile, 32);
+            let away = BTreeSet::from_iter(map.drives.keys().copied().take(2));
+            count_lost(&mut map, &away, |drive| !away.contains(&drive));
+            begin_moves_within(&mut map, &Space::default(), Moves::Rebuilds);
+            count_lost(&mut map, &BTreeSet::new(), |_| true);
+            let targets = map.pgs.values().flat_map(|pg| &pg.slots).filter_map(|slot| slot.next);
+            assert_eq!(BTreeSet::from_iter(targets.map(|drive| away.contains(&drive))), [is_reversed].into());
+        }
     }
 }
