@@ -23,7 +23,7 @@ use ashlar_types::{FEATURE_LEVEL_FIRST, GroupId, NodeId, RequestId, SessionId, W
 use async_trait::async_trait;
 use attempt::{Ask, AskPropose, AskQuery};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -54,6 +54,8 @@ struct Inner {
     session: SessionId,
     sequence: AtomicU64,
     known: ReadMostly<BTreeMap<GroupId, Known>>,
+    /// The other nodes that did not answer their last attempt, in any group.
+    silent: ReadMostly<BTreeSet<NodeId>>,
 }
 
 /// What earlier replies told about a group.
@@ -80,7 +82,7 @@ impl MetadataClient {
         let session = SessionId(node.env().rng.u128());
         let map = node.watch_map();
         let (sequence, known) = (AtomicU64::new(0), ReadMostly::default());
-        Arc::new(Self(Arc::new(Inner { node, map, session, sequence, known })))
+        Arc::new(Self(Arc::new(Inner { node, map, session, sequence, known, silent: ReadMostly::default() })))
     }
 
     pub fn watch_map(&self) -> watch::Receiver<Arc<ClusterMap>> {

@@ -42,7 +42,9 @@ impl Inner {
             let mut next = Next::Over;
             if let Some(target) = turn.next() {
                 let left = (deadline - now).min(ATTEMPT_LIMIT);
-                let leader = match attempt(&ask, &self.node, group, target, left).await {
+                let tried = attempt(&ask, &self.node, group, target, left).await;
+                self.set_silent(target, matches!(tried, Tried::NotSent | Tried::Unknown));
+                let leader = match tried {
                     Tried::Done { value, write_epoch } => {
                         self.answered::<A>(group, target, write_epoch);
                         return Ok(value);
@@ -109,7 +111,16 @@ impl Inner {
         let here = self.node.node().filter(|_| !A::CHANGES && self.node.replica(group).is_some());
         let first = here.or(self.known(group).leader);
         let place = self.env().rng.below(nodes.len().max(1) as u64);
-        Turn::new(first, nodes, usize::try_from(place).unwrap_or(0))
+        Turn::new(first, nodes, usize::try_from(place).unwrap_or(0)).postponing(&self.silent.read())
+    }
+
+    fn set_silent(&self, node: NodeId, is_silent: bool) {
+        let was_silent = self.silent.read().contains(&node);
+        if was_silent && !is_silent {
+            self.silent.write().remove(&node);
+        } else if is_silent && !was_silent && self.node.node() != Some(node) {
+            self.silent.write().insert(node);
+        }
     }
 
     /// Notes a turn without an answer. `true`: such turns go on for longer than a group takes to elect a leader.

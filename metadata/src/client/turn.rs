@@ -3,6 +3,7 @@
 //! Pure. A turn goes through all nodes of a group once, each named leader first; then it begins anew.
 
 use ashlar_types::NodeId;
+use std::collections::BTreeSet;
 
 /// Hints followed in a row: nodes that name each other must not spin.
 const HINTS_IN_A_ROW: u32 = 2;
@@ -36,6 +37,12 @@ impl Turn {
         others.reverse();
         others.extend(first);
         Self { waiting: others, hint: None, hints: 0 }
+    }
+
+    /// These nodes are asked last, because one that has lost power costs a whole attempt.
+    pub(super) fn postponing(mut self, silent: &BTreeSet<NodeId>) -> Self {
+        self.waiting.sort_by_key(|node| !silent.contains(node));
+        self
     }
 
     pub(super) fn next(&mut self) -> Option<NodeId> {
@@ -77,6 +84,13 @@ mod tests {
         let mut turn = Turn::new(None, nodes(&[1, 2]), 7);
         assert_eq!(std::iter::from_fn(|| turn.next()).collect::<Vec<_>>(), nodes(&[2, 1]));
         assert_eq!(Turn::new(None, vec![], 7).next(), None);
+    }
+
+    #[test]
+    fn silent_nodes_are_asked_last() {
+        let silent = [NodeId(3), NodeId(4)].into();
+        let mut turn = Turn::new(Some(NodeId(3)), nodes(&[1, 2, 3, 4]), 1).postponing(&silent);
+        assert_eq!(std::iter::from_fn(|| turn.next()).collect::<Vec<_>>(), nodes(&[2, 1, 3, 4]));
     }
 
     #[test]

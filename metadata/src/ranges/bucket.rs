@@ -13,7 +13,10 @@ use ashlar_catalog::{
     },
 };
 use ashlar_types::{BucketId, Feature, GroupId};
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::{
+    FutureExt, TryFutureExt,
+    future::{join, join_all, select_ok, try_join_all},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -184,13 +187,15 @@ impl SplitBucket<'_> {
         self.router.directories.read().get(&self.id).cloned()
     }
 
-    /// A silent group may be down and no longer have the key, so the directory is renewed before anything waits for it.
+    /// A silent group may be down and no longer have the key, so this waits until it answers or the directory is renewed.
     pub(super) async fn likely_owner(&self, key: &str) -> Option<GroupId> {
         let owner = self.router.likely_owner(self.id, key)?;
         if owner == self.home || self.router.direct.has_answered_lately(owner) {
             return Some(owner);
         }
-        drop(Box::pin(self.router.bucket(self.home, self.id, REFRESH_DEADLINE).directory()).await);
+        drop(
+            select_ok([self.directory().map_ok(drop).boxed(), self.state(owner).map_ok(drop).boxed()]).await,
+        );
         self.router.likely_owner(self.id, key)
     }
 
