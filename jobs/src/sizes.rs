@@ -83,6 +83,8 @@ impl Job<Context> for Count {
 struct Collect {
     /// When the last pass ended, by the monotonic clock.
     ended: Option<Duration>,
+    /// The duration of the last collection. A single slow one has probably waited for an election.
+    took: Duration,
 }
 
 impl Job<Context> for Collect {
@@ -98,7 +100,8 @@ impl Job<Context> for Collect {
         }
         let (sizes, pause) = if member.leads(GroupId::SYSTEM) {
             let sizes = collect(member).await?;
-            let pause = (context.now().saturating_sub(began) * PAUSE_FACTOR).min(member.times.groups);
+            let before = std::mem::replace(&mut self.took, context.now().saturating_sub(began));
+            let pause = (before.min(self.took) * PAUSE_FACTOR).min(member.times.groups);
             (sizes.map(|sizes| Sizes { pause, ..sizes }), pause)
         } else {
             let sizes = fetch(member).await?;

@@ -242,8 +242,10 @@ impl Table {
 }
 
 fn with_end(row: wire::Job) -> wire::Job {
-    let is_known =
-        row.backlog > 0 && !row.backlog_is_partial && !row.paused && State::of(&row) != State::Failing;
+    let is_known = row.backlog > 0
+        && !row.backlog_is_partial
+        && !row.paused
+        && !matches!(State::of(&row), State::Failing | State::Waiting);
     let left = Duration::try_from_secs_f64(row.backlog as f64 / row.per_second).ok().filter(|_| is_known);
     wire::Job { ends_in_seconds: left.map(|left| left.as_secs()), ..row }
 }
