@@ -7,7 +7,7 @@ use ashlar_placement::ClusterMap;
 use ashlar_proto::admin::RestripeRequest;
 use ashlar_runtime::sync::lock;
 use ashlar_types::{
-    BodyFrame, GroupId, ObjectKey, ObjectMetadata, PgId, ProfileId, WriteCondition,
+    BodyFrame, GroupId, ObjectKey, ObjectMetadata, PgId, ProfileId, ReplicaId, WriteCondition,
     service::{BucketInfo, Payload, PutObject},
 };
 use bytes::Bytes;
@@ -97,7 +97,7 @@ pub(super) struct Seen {
     pgs: BTreeMap<PgId, ProfileId>,
     /// Those that a map had, and a later one did not.
     gone: BTreeSet<PgId>,
-    voters: BTreeMap<GroupId, usize>,
+    voters: BTreeMap<GroupId, Vec<ReplicaId>>,
     epoch: u64,
 }
 
@@ -126,7 +126,9 @@ impl Seen {
         let is_plain = !map.failure_domain().is_labelled() && map.nodes_in_service().count() >= 7;
         for (id, group) in &map.groups {
             let (now, needed) = (group.voters.len(), 2 * usize::from(parity.unwrap_or(0)) + 1);
-            if self.voters.insert(*id, now).is_some_and(|before| now < before && now < needed && is_plain) {
+            let before = self.voters.insert(*id, group.voters.clone()).unwrap_or_default();
+            let is_recovered = now == 1 && !before.contains(&group.voters[0]);
+            if now < before.len() && now < needed && is_plain && !is_recovered {
                 return Err(format!(
                     "group {id} has shrunk to {now} voters, which survive less than the data"
                 ));

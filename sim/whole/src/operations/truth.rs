@@ -10,7 +10,7 @@ use ashlar_admin::{
 };
 use ashlar_catalog::{
     query::{Answer, ContentWanted, Query, VersionAnswer},
-    ranges::{Directory, RangeAnswer, RangeQuery},
+    ranges::{Directory, RangeAnswer, RangeQuery, Share},
 };
 use ashlar_metadata::node::{Condition, GroupStatus, Role};
 use ashlar_placement::ClusterMap;
@@ -41,7 +41,8 @@ pub(super) struct Sample {
     pub(super) directory: Option<Box<Directory>>,
     /// From the newest leader of each group of the bucket, with its incarnation and term.
     manifests: BTreeMap<GroupId, (Tenure, BTreeMap<u64, Manifest>)>,
-    is_split: bool,
+    /// Its shares in the groups that have a leader.
+    pub(super) shares: BTreeMap<GroupId, Share>,
     pub(super) truth: Truth,
     /// A node that starts answers its peers shortly before it can be sampled.
     pub(super) is_any_starting: bool,
@@ -97,8 +98,9 @@ impl Sample {
         let leaders = replicas.iter().filter(|is| is.role == Role::Leader);
         for (leader, bucket) in leaders.filter_map(|leader| Some((leader, bucket?))) {
             let (group, tenure) = (leader.group, (newest_incarnation(leader), leader.term));
-            let has_share = has_share(running, group, bucket);
-            self.is_split |= has_share;
+            let share = share(running, group, bucket);
+            let has_share = share.is_some();
+            self.shares.extend(share.map(|share| (group, share)));
             if (has_share || group == bucket.group)
                 && self.manifests.get(&group).is_none_or(|(known, _)| *known < tenure)
             {
@@ -165,9 +167,9 @@ fn newest_incarnation(replica: &GroupStatus) -> u32 {
     replica.voters.iter().map(|voter| voter.incarnation.0).max().unwrap_or_default()
 }
 
-fn has_share(running: &Running, group: GroupId, bucket: &BucketInfo) -> bool {
+fn share(running: &Running, group: GroupId, bucket: &BucketInfo) -> Option<Share> {
     let answer = ask_ranges(running, group, RangeQuery::Share(bucket.id));
-    matches!(answer, Some(RangeAnswer::Share(state)) if state.share.is_some())
+    if let Some(RangeAnswer::Share(state)) = answer { state.share } else { None }
 }
 
 fn ask_ranges(running: &Running, group: GroupId, query: RangeQuery) -> Option<RangeAnswer> {
@@ -214,8 +216,8 @@ pub(super) struct Oracle {
     deferred: Vec<(NodeId, Verdict)>,
     /// Shards that must stay, because a restore is not confirmed yet.
     pub(super) frozen: BTreeSet<(ShardId, DriveId)>,
-    /// At the last sample, no group could have gone back to an earlier manifest.
-    was_steady: bool,
+    /// The map of the last sample, if no group could have gone back to an earlier manifest then.
+    steady_map: Option<Arc<ClusterMap>>,
 }
 
 impl Oracle {
@@ -226,13 +228,16 @@ impl Oracle {
     fn judge_jobs(&mut self, sample: &Sample, expected: &BTreeSet<u64>) -> Result<(), String> {
         let is_steady = !sample.claims.is_empty()
             && sample.claims.values().all(|claim| claim.restore.is_none() && claim.is_counted);
-        let was_steady = std::mem::replace(&mut self.was_steady, is_steady);
-        let Some(map) = sample.map.as_ref().filter(|_| was_steady && is_steady) else {
+        let earlier = std::mem::replace(&mut self.steady_map, sample.map.clone().filter(|_| is_steady));
+        let (Some(earlier), Some(map)) = (earlier, &self.steady_map) else {
             return Ok(());
         };
         for (object, new) in sample.manifests.values().flat_map(|(_, manifests)| manifests) {
             if let Some(old) = self.manifests.get(object).filter(|_| expected.contains(object)) {
-                super::margin::check(sample, map, old, new)
+                // A move between two samples may have followed either map.
+                let check = |map| super::margin::check(sample, map, old, new);
+                check(map)
+                    .or_else(|what| if old.id == new.id { check(&earlier) } else { Err(what) })
                     .map_err(|what| format!("{what} (object {object})"))?;
             }
         }
@@ -253,7 +258,7 @@ impl Oracle {
             let used = expected.iter().filter_map(|object| Some(manifests.get(object)?.chunk.pg)).collect();
             sample.map.iter().try_for_each(|map| self.maps.check(map, &used))?;
             // Keys that are moving, or whose group has no leader, keep their last manifest.
-            self.manifests.retain(|_, _| sample.is_split);
+            self.manifests.retain(|_, _| !sample.shares.is_empty());
             self.manifests.extend(manifests);
         }
         let all = || sample.map.iter().flat_map(|map| map.groups.keys());

@@ -104,7 +104,8 @@ impl World {
         failed.extend(unreadable.into_iter().map(|(object, error)| (object, format!("a read: {error}"))));
         match failed.iter().find(|(object, _)| is_served(*object, &before) && is_served(*object, &after)) {
             Some((object, error)) => Err(Failed(format!(
-                "availability: object {object} fails, though its groups and drives are up: {error}"
+                "availability: object {object} fails, though its groups and drives are up: {error}; home {home}, {:?}, {:?}",
+                after.directory, after.shares
             ))),
             None if [home, GroupId::SYSTEM]
                 .iter()
