@@ -65,6 +65,7 @@ struct Pass {
     took: Duration,
     bytes: u64,
     obstacle: Option<String>,
+    has_failed: bool,
 }
 
 /// The placement groups of closed profiles, beginning with this one.
@@ -141,6 +142,7 @@ impl Job<Context> for Restripe {
         self.pass.took += context.now().saturating_sub(began);
         if let Some(failure) = shared.failure {
             self.pass.obstacle = Some(format!("some objects cannot be re-encoded, such as {failure}"));
+            self.pass.has_failed = true;
         }
         if let Some(left) = shared.first_left {
             self.page = Some((versions.split_off(left), next));
@@ -151,12 +153,13 @@ impl Job<Context> for Restripe {
             return Ok(Step::More);
         }
         self.at = Walk::Begin;
-        let Pass { took, bytes, obstacle } = std::mem::take(&mut self.pass);
+        let Pass { took, bytes, obstacle, has_failed } = std::mem::take(&mut self.pass);
         if bytes > 0 {
             tracing::info!(group = %self.group, bytes, "objects were re-striped");
-            return Ok(Step::Passed { again: INTERVAL });
+        } else {
+            self.stalled = Some((context.now() + took * RESCAN_FACTOR, obstacle.clone()));
         }
-        self.stalled = Some((context.now() + took * RESCAN_FACTOR, obstacle.clone()));
+        let obstacle = obstacle.filter(|_| bytes == 0 || has_failed);
         obstacle.map_or(Ok(Step::Passed { again: INTERVAL }), |obstacle| Err(obstacle.into()))
     }
 
