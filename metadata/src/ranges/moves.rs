@@ -95,14 +95,19 @@ impl SplitBucket<'_> {
     /// versions. Returns whether the slice is small enough to move.
     async fn count_single_key(&self, slice: &mut Slice) -> Result<bool, RangeError> {
         let Some(end) = slice.span.end.as_ref().filter(|end| end.ends_with('\0')) else { return Ok(true) };
-        // The end differs from the slice's, so that the answer shows whether the key was cut off again.
-        let span = KeySpan { start: slice.span.start.clone(), end: Some(format!("{end}\0")) };
-        let cut = RangeQuery::Cut { bucket: self.id, span, limit: KEY_ROWS_MAX, bytes_max: KEY_BYTES_MAX };
-        let RangeAnswer::Cut(span, versions) = self.ask(slice.from, cut).await? else {
-            return Err(WRONG_ANSWER);
+        let cut = async |span| {
+            let cut =
+                RangeQuery::Cut { bucket: self.id, span, limit: KEY_ROWS_MAX, bytes_max: KEY_BYTES_MAX };
+            let RangeAnswer::Cut(span, versions) = self.ask(slice.from, cut).await? else {
+                return Err(WRONG_ANSWER);
+            };
+            Ok((span, versions))
         };
-        slice.versions = versions;
-        Ok(span != slice.span)
+        // The end differs from the slice's, so that the answer shows whether the key was cut off again.
+        let (wider, _) =
+            cut(KeySpan { start: slice.span.start.clone(), end: Some(format!("{end}\0")) }).await?;
+        (_, slice.versions) = cut(slice.span.clone()).await?;
+        Ok(wider != slice.span)
     }
 
     async fn prepare_target(&self, directory: &Directory, target: GroupId) -> Result<(), RangeError> {
