@@ -130,11 +130,11 @@ async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahea
         world.drives.until(|drives| drives.gets() == 4).await;
         world.clock.advance(ms(15));
         hold(false);
-        world.drives.until(|drives| drives.appended(drive) >= 32 + 4).await;
+        world.drives.until(|drives| drives.appended(drive) > 32).await;
         // 15 ms of work earn a pause of 85 ms.
         world.clock.advance(ms(84));
         settle().await;
-        assert_eq!((world.drives.appended(drive), world.drives.requested()), (32 + 4, 4 * 4));
+        assert_eq!((world.drives.appended(drive), world.drives.requested()), (32 + 1, 4));
         // A shard that has taken two minutes is finished without further pauses.
         hold(true);
         world.clock.advance(ms(120_000));
@@ -142,6 +142,8 @@ async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahea
         world.clock.advance(ms(15));
         hold(false);
         world.drives.until(|drives| drives.appended(drive) == 2 * 32).await;
+        // Each of the two slow stripes is followed by a single one. The other 29 are read four at a time.
+        assert_eq!(world.drives.gets(), 4 * (3 + 8));
     };
     let (repaired, ()) = tokio::join!(world.repair(1, ..), watch);
     assert_eq!(repaired.repaired, 1);

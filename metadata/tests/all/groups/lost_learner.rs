@@ -26,7 +26,11 @@ async fn returns_under_its_id(is_promoted: bool) -> bool {
         cluster.live().all(|member| has_voters(member, GROUP, 2)).then_some(())
     })
     .await;
-    let mut map = (**cluster.member(1).node.watch_map().borrow()).clone();
+    let mut map = until("node 1 has that map", async || {
+        Some((**cluster.member(1).node.watch_map().borrow()).clone())
+            .filter(|map| map.groups[&GROUP].voters.len() == 2)
+    })
+    .await;
     cluster.stop(NodeId(3)).await;
     std::fs::remove_dir_all(cluster.dirs[2].path()).unwrap();
     cluster.restart(NodeId(3)).await;
