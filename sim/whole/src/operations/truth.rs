@@ -211,6 +211,10 @@ pub(super) struct Oracle {
     /// Kept while the group has no leader.
     manifests: BTreeMap<u64, Manifest>,
     recent: VecDeque<(u64, Truth)>,
+    /// The drives that worked within the lag, each with the last time and its node.
+    lately_up: BTreeMap<DriveId, (u64, NodeId)>,
+    /// The truth if those still worked. A node may hear of a repair before it notices an earlier failure.
+    unnoticed: Option<Truth>,
     pub(super) maps: super::profiles::Seen,
     /// Claims that were made while a node started. They are judged with the next sample.
     deferred: Vec<(NodeId, Verdict)>,
@@ -265,18 +269,33 @@ impl Oracle {
         let groups = all().map(|group| sample.group_margin(*group, |node| node)).min().unwrap_or(-1);
         let group_racks =
             all().map(|group| sample.group_margin(*group, |node| sample.rack(node))).min().unwrap_or(-1);
-        let mut truth =
-            Truth { drives: i32::MAX, nodes: i32::MAX, racks: i32::MAX, groups, group_racks, is_whole: true };
-        for manifest in expected.iter().filter_map(|object| self.manifests.get(object)) {
-            let drives = sample.found(manifest);
-            let nodes: Vec<_> = drives.iter().map(|drive| sample.nodes.get(drive)).collect();
-            truth.drives = truth.drives.min(survived(&drives, manifest.k));
-            truth.nodes = truth.nodes.min(survived(&nodes, manifest.k));
-            let racks: Vec<_> = nodes.iter().map(|node| sample.rack(*(*node)?)).collect();
-            truth.racks = truth.racks.min(survived(&racks, manifest.k));
-            truth.is_whole &= drives.len() == manifest.chunk.slots.len();
-        }
-        sample.truth = truth;
+        self.lately_up.retain(|_, (at, _)| *at + LAG_MS >= now_ms);
+        self.lately_up.extend(sample.nodes.iter().map(|(drive, node)| (*drive, (now_ms, *node))));
+        let [truth, unnoticed] = [false, true].map(|is_unnoticed| {
+            let mut truth = Truth {
+                drives: i32::MAX,
+                nodes: i32::MAX,
+                racks: i32::MAX,
+                groups,
+                group_racks,
+                is_whole: true,
+            };
+            let seems_up = |drive: &&DriveId| {
+                is_unnoticed && !sample.nodes.contains_key(drive) && self.lately_up.contains_key(drive)
+            };
+            for manifest in expected.iter().filter_map(|object| self.manifests.get(object)) {
+                let mut drives = sample.found(manifest);
+                drives.extend(manifest.chunk.slots.iter().flatten().filter(seems_up));
+                let nodes: Vec<_> = drives.iter().map(|drive| self.lately_up[drive].1).collect();
+                truth.drives = truth.drives.min(survived(&drives, manifest.k));
+                truth.nodes = truth.nodes.min(survived(&nodes, manifest.k));
+                let racks: Vec<_> = nodes.iter().map(|node| sample.rack(*node)).collect();
+                truth.racks = truth.racks.min(survived(&racks, manifest.k));
+                truth.is_whole &= drives.len() == manifest.chunk.slots.len();
+            }
+            truth
+        });
+        (sample.truth, self.unnoticed) = (truth, Some(unnoticed));
         self.recent.retain(|(at, _)| at + LAG_MS >= now_ms);
         self.recent.push_back((now_ms, truth));
         let is_gone =
@@ -299,7 +318,9 @@ impl Oracle {
     }
 
     fn check(&self, claim: &Verdict, several_nodes: bool) -> Result<(), &'static str> {
-        let lately = |holds: &dyn Fn(Truth) -> bool| self.recent.iter().any(|(_, truth)| holds(*truth));
+        let lately = |holds: &dyn Fn(Truth) -> bool| {
+            self.recent.iter().map(|(_, truth)| *truth).chain(self.unnoticed).any(holds)
+        };
         // Until shards are counted there is no claim.
         let claimed = if claim.reads && claim.is_counted {
             i32::try_from(claim.margin).unwrap_or(i32::MAX)

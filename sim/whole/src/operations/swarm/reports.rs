@@ -66,19 +66,28 @@ impl World {
         self.first_complete_backup = self.backups.len();
         let own = self.drives.iter().filter(|(_, (machine, _))| *machine == self.focus);
         for drive in Vec::from_iter(own.map(|(drive, _)| *drive)) {
-            let before = self.shards_on(drive)?;
-            let request = json!({ "drive": drive.0, "delete_before_restore": true });
-            let Ok(reply) = self.call_on(self.focus, "CheckDrive", request)? else { continue };
-            let gone = before.difference(&self.shards_on(drive)?).count() as u64;
-            if reply["deleted"].as_u64().is_none_or(|deleted| deleted > gone)
-                || reply["before_restore"]["shards"] != 0
-            {
-                return Err(Failed(format!(
-                    "reports: drive {drive} has lost {gone} shards, and `check` says {reply}"
-                )));
+            if self.check_drive(drive)? > 0 {
+                // The jobs that the confirmation has resumed turn more shards into orphans at first.
+                self.wait(5)?;
+                if let left @ 1.. = self.check_drive(drive)? {
+                    return Err(Failed(format!("progress: `check` leaves {left} shards on drive {drive}")));
+                }
             }
         }
         Ok(())
+    }
+
+    /// Returns the shards that are reported as left.
+    fn check_drive(&mut self, drive: DriveId) -> Result<u64, Failed> {
+        let before = self.shards_on(drive)?;
+        let request = json!({ "drive": drive.0, "delete_before_restore": true });
+        let Ok(reply) = self.call_on(self.focus, "CheckDrive", request)? else { return Ok(0) };
+        let gone = before.difference(&self.shards_on(drive)?).count() as u64;
+        let is_true = reply["deleted"].as_u64().is_some_and(|deleted| deleted <= gone);
+        let left = reply["before_restore"]["shards"].as_u64().filter(|_| is_true);
+        left.ok_or_else(|| {
+            Failed(format!("reports: drive {drive} has lost {gone} shards, and `check` says {reply}"))
+        })
     }
 
     fn shards_on(&mut self, drive: DriveId) -> Result<BTreeSet<ShardId>, Failed> {
