@@ -16,6 +16,8 @@ from upgrades.protected import Protected, add_keys
 
 # Shards that a write did not wait for are finished within moments; others need a repair.
 NEXT_SECONDS = 5
+# Groups of a split bucket report repaired shards for ten more seconds; a count and a ping follow.
+REPORTED_SECONDS = 15
 # Each leader has its replicas compared when it has led for ten minutes; they have a few seconds to answer.
 MARK_MS = 620_000
 MARK_SECONDS = 900
@@ -33,12 +35,19 @@ def version(program):
 
 def expect_next(ashlar, cluster, node, command="next"):
     """The command names the node, and says yes or which objects, written while another was away, are in the way."""
-    words = ["upgrade", command, "--wait", f"{NEXT_SECONDS}s", "--json", "--admin", cluster.admin_socket()]
-    done = run(ashlar, *words, check=False)
-    assert done.stdout, done
-    answer = json.loads(done.stdout)
-    assert answer["node"] == (None if node is None else node + 1)
-    assert answer["may_stop"] or answer["objects"], answer
+
+    def ask(seconds):
+        words = ["upgrade", command, "--wait", f"{seconds}s", "--json", "--admin", cluster.admin_socket()]
+        done = run(ashlar, *words, check=False)
+        assert done.stdout, done
+        answer = json.loads(done.stdout)
+        assert answer["node"] == (None if node is None else node + 1)
+        return answer
+
+    answer = ask(NEXT_SECONDS)
+    if not answer["may_stop"] and not answer["objects"]:
+        # The repair has just ended, so the refusal must end too.
+        assert ask(REPORTED_SECONDS)["may_stop"], answer
 
 
 def wait_for_marks(cluster):
