@@ -73,17 +73,8 @@ impl Running {
         // Keys that move between two of those reads can be in neither answer.
         let may_move = groups.iter().any(|home| !self.range_notes(Note::Split, *home).is_empty());
         for (group, mut exposure) in groups.iter().zip(fresh) {
-            let has_old_copies =
-                seen.sizes.groups.get(group).is_some_and(|sizes| !sizes.old.former.is_empty());
             if let Some(group) = seen.groups.get_mut(group) {
                 include_earlier(&mut exposure, group.exposure.as_ref().filter(|_| may_move));
-                if let (Some(fresh), Some(reported)) = (&mut exposure, &group.exposure)
-                    && has_old_copies
-                    && fresh.absent == reported.absent
-                {
-                    // The leader has taken the old copies out of its count.
-                    fresh.unavailable = fresh.unavailable.min(reported.unavailable);
-                }
                 group.exposure = exposure;
             }
         }
