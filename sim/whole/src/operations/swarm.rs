@@ -40,8 +40,6 @@ pub(super) struct Swarm {
     /// Those that were switched on, and then did something.
     pub(super) used: Features,
     is_configured: bool,
-    /// The bytes that re-striping had written when it last seemed to stand still.
-    restriped: Option<u64>,
     receiver: Option<Receiver>,
     /// The objects that were acknowledged since the last restore or recovery.
     pub(super) recent: BTreeSet<u64>,

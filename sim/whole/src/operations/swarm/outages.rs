@@ -129,10 +129,7 @@ impl World {
         } else {
             ["drive", "uploads", "shards"].into_iter().any(names)
         };
-        // The bytes that are left lag behind the job's own count.
-        let has_advanced =
-            std::mem::replace(&mut self.swarm.restriped, job["done"].as_u64()) != job["done"].as_u64();
-        if has_advanced && job["state"] == "running" || is_true && job["ends_in_seconds"].is_null() {
+        if is_true && job["ends_in_seconds"].is_null() {
             return Ok(());
         }
         Err(Failed(format!(
