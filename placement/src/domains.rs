@@ -5,6 +5,7 @@
 use crate::{
     classes::survives_a_domain,
     map::{ClusterMap, Domain, Labels, NodeState},
+    moving::reverse_crowding_moves,
     planted::{Plant, planted},
 };
 use ashlar_types::{DriveId, FailureDomain, NodeId, Profile};
@@ -43,6 +44,7 @@ pub enum DomainError {
 pub fn set_failure_domain(map: &mut ClusterMap, level: FailureDomain) -> Result<(), DomainError> {
     let before = map.clone();
     map.profiles.values_mut().for_each(|profile| profile.domain = level);
+    review_moves(&before, map);
     if level < before.failure_domain() && !level.is_labelled() { Ok(()) } else { check(&before, map) }
 }
 
@@ -53,6 +55,7 @@ pub fn label_nodes(map: &mut ClusterMap, labels: &BTreeMap<NodeId, Labels>) -> R
         let Some(configured) = configured_labels(map, *id).cloned() else { continue };
         set_labels(map, *id, labels.clone(), configured);
     }
+    review_moves(&before, map);
     check(&before, map)
 }
 
@@ -70,7 +73,18 @@ pub fn with_configured_labels(
     };
     let mut next = map.clone();
     set_labels(&mut next, id, labels, now.clone());
+    review_moves(map, &mut next);
     Some(check(map, &next).map(|()| next))
+}
+
+/// The moves in progress were planned for the earlier failure domains.
+fn review_moves(before: &ClusterMap, after: &mut ClusterMap) {
+    let has_changed = |id: &DriveId| {
+        before.domain_of(*id, before.failure_domain()) != after.domain_of(*id, after.failure_domain())
+    };
+    if after.drives.keys().any(has_changed) {
+        reverse_crowding_moves(after, |_| true);
+    }
 }
 
 fn configured_labels(map: &ClusterMap, id: NodeId) -> Option<&Labels> {

@@ -40,7 +40,7 @@ pub use map::{
 pub use more_pgs::add_placement_groups;
 pub use moving::{
     Moves, begin_moves, begin_moves_within, count_lost, displaced_slots, end_moves, is_placed_on,
-    later_moves, stranded_slots, unrebuilt_drives,
+    later_moves, reverse_crowding_moves, stranded_slots, unrebuilt_drives,
 };
 pub use plan::{EXCESS_PERCENT, GAP_PERCENT, GAP_SLOTS, Move, Plan, Warning, plan, plan_initial, plan_moves};
 pub use restripe::{close_unused_profiles, retire_profile, seal_profile};

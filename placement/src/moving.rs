@@ -13,7 +13,7 @@ use crate::{
     space::Space,
 };
 use ashlar_types::{Chunk, DriveId, FailureDomain, Interval, PgId, SlotIndex};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Slots that may be under way at a time, those of lost drives not counted: a move that was begun is hard to take back.
 /// A cluster with more drives may move one slot for each, so that all its nodes have work.
@@ -82,14 +82,25 @@ pub fn begin_moves(map: &mut ClusterMap) -> bool {
 pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> bool {
     let mut changed = give_up(map, space);
     let mut moving = map.pgs.values().flat_map(|pg| &pg.slots).filter(|slot| slot.next.is_some()).count();
-    for Move { pg: id, slot, from, to } in plan_within(map, space).moves {
+    let planned = plan_within(map, space).moves;
+    let mut by_pg: BTreeMap<PgId, Vec<Move>> = BTreeMap::new();
+    planned.iter().for_each(|step| by_pg.entry(step.pg).or_default().push(*step));
+    for step @ Move { pg: id, slot, from, to } in planned {
         let Some(to) = to else { continue };
         let is_lost = from.is_none_or(|from| map.is_lost(from));
         let Some(pg) = map.pgs.get(&id) else { continue };
         // What is there moves one by one, and not while something of the group is missing.
         let is_busy =
             pg.slots.iter().any(|slot| slot.next.is_some() || slot.current.is_none_or(|at| map.is_lost(at)));
-        if !is_lost && (is_busy || moving >= MOVING_MAX.max(map.drives.len()) || moves == Moves::Rebuilds) {
+        // A move waits for another one of its group, if the margin would dip between the two.
+        let after = |steps: &[Move]| margin_after(map, pg, steps);
+        let is_early = || after(&[step]) < after(&[]).min(after(&by_pg[&id]));
+        if !is_lost
+            && (is_busy
+                || moving >= MOVING_MAX.max(map.drives.len())
+                || moves == Moves::Rebuilds
+                || is_early())
+        {
             continue;
         }
         change(map, id, |pg| {
@@ -107,6 +118,14 @@ pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> 
     changed
 }
 
+/// The margin of a placement group when its moves in progress, and these, have ended.
+fn margin_after(map: &ClusterMap, pg: &PlacementGroup, steps: &[Move]) -> Option<i32> {
+    let drives = pg.slots.iter().zip(0..).filter_map(|(slot, index)| {
+        steps.iter().find(|step| step.slot.0 == index).map_or(slot.next.or(slot.current), |step| step.to)
+    });
+    Some(margin(map, map.profiles.get(&pg.profile)?, &Vec::from_iter(drives)))
+}
+
 /// The moves that are left when those in progress have ended.
 pub fn later_moves(map: &ClusterMap, space: &Space) -> usize {
     let mut settled = map.clone();
@@ -118,7 +137,8 @@ pub fn later_moves(map: &ClusterMap, space: &Space) -> usize {
 
 /// Gives up moves to drives that are leaving or full. Where the old drive can keep the slot, the move is reversed: the
 /// map then still shows that shards may be on either drive, until a scan has found none. Otherwise the plan finds
-/// another drive. Repair takes shards that cannot wait for a full drive elsewhere.
+/// another drive. Repair takes shards that cannot wait for a full drive elsewhere. A move waits for space instead, if its
+/// placement group would have no margin without it.
 fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
     let takes = |drive: DriveId| !map.is_leaving(drive) && !space.full.contains(&drive);
     let instead = |slot: &Slot| match slot.next {
@@ -129,8 +149,12 @@ fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
         Some(_) | None => *slot,
     };
     let vain = map.pgs.iter().filter(|(_, pg)| pg.slots.iter().any(|slot| instead(slot) != *slot));
-    let vain: Vec<(PgId, Vec<Slot>)> =
-        vain.map(|(id, pg)| (*id, pg.slots.iter().map(instead).collect())).collect();
+    let vain = Vec::from_iter(vain.filter_map(|(id, pg)| {
+        let back = PlacementGroup { slots: pg.slots.iter().map(instead).collect(), ..*pg };
+        let can_wait = pg.slots.iter().filter_map(|slot| slot.next).all(|next| !map.is_leaving(next));
+        let is_needed = margin_after(map, &back, &[]) < margin_after(map, pg, &[]).min(Some(1));
+        (!(can_wait && is_needed)).then_some((*id, back.slots))
+    }));
     let is_changed = !vain.is_empty();
     for (id, slots) in vain {
         change(map, id, |pg| pg.slots = slots);
@@ -181,7 +205,7 @@ pub fn count_lost(
     );
     if !back.is_empty() {
         back.iter().for_each(|drive| set(map, *drive, DriveState::In));
-        reverse_crowding_rebuilds(map, &back);
+        reverse_crowding_moves(map, |drive| back.contains(&drive));
     }
     // Those whose data is on other drives again do not count any more.
     let lost = drives.iter().filter(|drive| is(map, drive, DriveState::Lost) && is_placed_on(map, **drive));
@@ -201,21 +225,25 @@ pub fn count_lost(
     too_many
 }
 
-/// A rebuild may crowd a failure domain for lack of others. Once its drive is back, finishing it would lower the margin.
-fn reverse_crowding_rebuilds(map: &mut ClusterMap, back: &BTreeSet<DriveId>) {
+/// Reverses the moves off these drives that lower the margin without need: the drive is back in service, or the failure
+/// domains have changed.
+pub fn reverse_crowding_moves(map: &mut ClusterMap, is_affected: impl Fn(DriveId) -> bool) {
     let reversed = |slot: &Slot| match (slot.current, slot.next) {
-        (Some(drive), Some(_)) if back.contains(&drive) && !map.is_leaving(drive) => {
+        (Some(drive), Some(_)) if is_affected(drive) && !map.is_leaving(drive) => {
             Slot { current: slot.next, next: slot.current }
         }
         _ => *slot,
     };
     let safer = map.pgs.iter().filter_map(|(id, pg)| {
         let (profile, slots) =
-            (map.profiles.get(&pg.profile)?, Vec::from_iter(pg.slots.iter().map(reversed)));
-        let margin_of = |slots: &[Slot]| {
-            margin(map, profile, &Vec::from_iter(slots.iter().filter_map(|slot| slot.next.or(slot.current))))
+            (*map.profiles.get(&pg.profile)?, Vec::from_iter(pg.slots.iter().map(reversed)));
+        let mut by_nodes = profile;
+        by_nodes.domain = FailureDomain::Node;
+        let margins = |slots: &[Slot]| {
+            let drives = Vec::from_iter(slots.iter().filter_map(|slot| slot.next.or(slot.current)));
+            [profile, by_nodes].map(|profile| margin(map, &profile, &drives))
         };
-        (slots != pg.slots && margin_of(&slots) > margin_of(&pg.slots)).then_some((*id, slots))
+        (slots != pg.slots && margins(&slots) > margins(&pg.slots)).then_some((*id, slots))
     });
     for (id, slots) in Vec::from_iter(safer) {
         change(map, id, |pg| pg.slots = slots);
@@ -417,6 +445,63 @@ mod tests {
         end_moves(&mut map, id, pg.interval);
         assert!(map.pgs[&id].slots.iter().all(|slot| slot.next.is_none()));
         assert!(map.pgs[&id].interval > pg.interval);
+    }
+
+    #[test]
+    fn no_step_of_a_rebalance_lowers_the_margin() {
+        for seed in 0..100 {
+            let pick = |salt, count: u64| u32::try_from(mix(seed, salt) % count).unwrap();
+            let profile: Profile = ["2+1", "2+2", "4+2", "3+3", "4+3"][pick(0, 5) as usize].parse().unwrap();
+            let mut map = with_pgs(cluster(4 + pick(1, 3) as usize, 3), profile, 40);
+            for (id, member) in &mut map.nodes {
+                *member = node(id.0, ["a", "b", "c", "d"][id.0 as usize % 4]);
+            }
+            let mut held = map.pgs.clone();
+            for round in 0..12 {
+                if round < 4 {
+                    for id in [10, 20].map(|salt| 1 + pick(salt + round, 8)) {
+                        map.nodes.entry(NodeId(id)).or_insert(node(id, "a"));
+                        add_drive(&mut map, NodeId(id), 2 * TIB);
+                    }
+                }
+                begin_moves(&mut map);
+                if round == u64::from(pick(9, 24)) {
+                    set_failure_domain(&mut map, FailureDomain::Rack).unwrap();
+                }
+                for (id, pg) in map.pgs.clone() {
+                    let of = |pg| margin_after(&map, pg, &[]);
+                    assert!(of(&pg) >= of(&held[&id]), "seed {seed}, round {round}: {pg:?}");
+                    end_moves(&mut map, id, pg.interval);
+                }
+                held.clone_from(&map.pgs);
+            }
+            settle(&mut map);
+            assert_eq!(plan_moves(&map), [], "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn drains_end_in_zones_whose_racks_have_the_same_names() {
+        let mut map = cluster(6, 1);
+        for (id, member) in &mut map.nodes {
+            (member.labels.zone, member.labels.rack) = ((id.0 % 3).to_string(), (id.0 % 2).to_string());
+        }
+        let mut map = with_pgs(map, Profile::new(2, 1, FailureDomain::Zone).unwrap(), 100);
+        set(&mut map, 1, DriveState::Draining);
+        set(&mut map, 2, DriveState::Draining);
+        settle(&mut map);
+        assert_eq!([1, 2].map(|drive| is_placed_on(&map, DriveId(drive))), [false; 2]);
+    }
+
+    #[test]
+    fn a_move_to_a_full_drive_is_kept_if_the_margin_depends_on_it() {
+        let mut map = with_pgs(cluster(2, 2), Profile::new(2, 1, FailureDomain::Node).unwrap(), 10);
+        map.nodes.insert(NodeId(3), node(3, ""));
+        add_drive(&mut map, NodeId(3), 2 * TIB);
+        assert!(begin_moves(&mut map));
+        assert!(!give_up(&mut map, &Space { full: [DriveId(5)].into(), ..Space::default() }));
+        set(&mut map, 5, DriveState::Lost);
+        assert!(give_up(&mut map, &Space::default()));
     }
 
     #[test]

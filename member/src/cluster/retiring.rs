@@ -166,6 +166,7 @@ pub fn retire(
         map.nodes.get_mut(&id).expect("it was found").state = node_state;
     }
     if step == Step::Keep {
+        ashlar_placement::reverse_crowding_moves(map, |drive| left.contains(&drive));
         return Ok(Cost { drives: left, ..Cost::default() });
     }
     // Plan as if the moves in progress had finished.
@@ -346,6 +347,17 @@ pub(super) mod tests {
         assert_eq!(map, before);
         let cost = retire(&mut map, Retired::Node(NodeId(2)), Step::Drain, there).unwrap();
         assert_eq!((cost.drives.len(), map.nodes[&NodeId(2)].state), (2, NodeState::Draining));
+    }
+
+    #[test]
+    fn a_cancelled_drain_takes_back_the_moves_that_crowd_other_nodes() {
+        let (mut map, node) = (cluster(6, 2), NodeId(2));
+        retire(&mut map, Retired::Node(node), Step::Drain, there).unwrap();
+        ashlar_placement::begin_moves(&mut map);
+        retire(&mut map, Retired::Node(node), Step::Keep, there).unwrap();
+        let targets = map.pgs.values().flat_map(|pg| &pg.slots).filter_map(|slot| slot.next);
+        let nodes = std::collections::BTreeSet::from_iter(targets.map(|drive| map.drives[&drive].node));
+        assert_eq!(nodes, [node].into());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::{
     planted::{Plant, planted},
     space::{Limits, Space},
 };
-use ashlar_types::{DriveId, PgId, Profile, ProfileId, SlotIndex};
+use ashlar_types::{DriveId, FailureDomain, PgId, Profile, ProfileId, SlotIndex};
 use std::{cmp::Reverse, collections::BTreeSet};
 
 pub(super) struct State<'a> {
@@ -287,18 +287,30 @@ impl<'a> State<'a> {
         self.bytes.add(drive, self.size(at));
     }
 
-    /// The drive of each slot after the plan. A drive that stays in the PG keeps its slot, so no move depends on
-    /// another one: they begin one at a time, and the next plan may decide otherwise.
+    /// The drive of each slot after the plan. A drive, node, rack or zone that stays in the PG keeps its slot, so no move
+    /// depends on another one: they begin one at a time, and the next plan may decide otherwise.
     fn targets(&self, pg: &PgState) -> Vec<Option<DriveId>> {
         let mut targets =
             Vec::from_iter(pg.slots.iter().map(|slot| slot.place.map(|drive| self.layout.id(drive))));
-        let moved = Vec::from_iter(
+        let mut moved = Vec::from_iter(
             (0..targets.len())
                 .filter(|at| !pg.slots[*at].is_moving() && targets[*at] != pg.slots[*at].current),
         );
-        for &at in moved.iter().filter(|at| pg.slots[**at].current.is_some()) {
-            if let Some(&other) = moved.iter().find(|other| targets[**other] == pg.slots[at].current) {
-                targets.swap(at, other);
+        for level in [FailureDomain::Drive, FailureDomain::Node, FailureDomain::Rack, FailureDomain::Zone] {
+            // Several zones can have a rack of the same name.
+            let domain = |drive: Option<DriveId>| {
+                self.map.domain_of(drive?, level).zip(self.map.domain_of(drive?, level.max(pg.rule.level)))
+            };
+            for at in moved.clone() {
+                let Some(own) = domain(pg.slots[at].current).filter(|_| targets[at].is_some()) else {
+                    continue;
+                };
+                let mut candidates = std::iter::once(&at).chain(&moved);
+                if let Some(&other) = candidates.find(|other| domain(targets[**other]).as_ref() == Some(&own))
+                {
+                    targets.swap(at, other);
+                    moved.retain(|slot| *slot != at);
+                }
             }
         }
         targets
