@@ -16,7 +16,7 @@ pub(super) fn moving_with(
     takes_shards: impl Fn(DriveId) -> bool,
 ) -> Vec<SlotIndex> {
     let mut homes = returning(map, found, &answers);
-    let Some(profile) = map.profiles.get(&found.profile).filter(|_| homes.len() > 1) else {
+    let Some(profile) = map.profiles.get(&found.profile).filter(|_| homes.contains_key(&slot)) else {
         return vec![slot];
     };
     let margin_after = |homes: &BTreeMap<SlotIndex, DriveId>, moves: &dyn Fn(DriveId) -> bool| {
@@ -26,12 +26,18 @@ pub(super) fn moving_with(
         });
         margin(map, profile, &Vec::from_iter(drives))
     };
-    let floor = margin_after(&homes, &|_| false).min(margin_after(&homes, &|_| true));
+    let (now, at_home) = (margin_after(&homes, &|_| false), margin_after(&homes, &|_| true));
+    let displaced = BTreeMap::from_iter(displaced_slots(map, &found.chunk));
+    // A chunk that is safer than its placement group waits for the rebalance, unless that waits for the chunk.
+    let is_rebalancing = || map.pgs.values().flat_map(|pg| &pg.slots).any(|slot| slot.next.is_some());
+    if at_home < now && displaced.is_empty() && is_rebalancing() {
+        return Vec::new();
+    }
+    let floor = now.min(at_home);
     // Other nodes repair other slots meanwhile. At worst, all arrive in a domain before any leaves it.
     let (all, domain) = (homes.clone(), |drive| map.domain_of(drive, profile.domain));
     homes.retain(|_, home| margin_after(&all, &|other| domain(other) == domain(*home)) < floor);
     // A shard that has to leave its drive goes elsewhere if its own drive is full.
-    let displaced = BTreeMap::from_iter(displaced_slots(map, &found.chunk));
     homes.retain(|slot, home| takes_shards(*home) || !displaced.contains_key(slot));
     if !homes.contains_key(&slot) {
         return vec![slot];
@@ -68,6 +74,11 @@ mod tests {
 
     /// The slots that each repair moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes, and 29 is draining.
     fn moves(drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
+        moves_in([10, 20, 30].map(|id| (id, None)), drives, down)
+    }
+
+    /// The same with the current and the next drive of each slot.
+    fn moves_in(pg: [(u32, Option<u32>); 3], drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
         let node = Node {
             rpc: String::new(),
             s3: String::new(),
@@ -83,7 +94,7 @@ mod tests {
             map.nodes.insert(NodeId(id / 10), node.clone());
             map.drives.insert(DriveId(id), Drive { uuid, node: NodeId(id / 10), capacity_bytes: 1, state });
         }
-        let slots = [10, 20, 30].map(|id| Slot { current: Some(DriveId(id)), next: None }).into();
+        let slots = pg.map(|(id, next)| Slot { current: Some(DriveId(id)), next: next.map(DriveId) }).into();
         map.pgs.insert(PgId(1), PlacementGroup { profile, interval, slots });
         let chunk = Chunk { pg: PgId(1), interval, slots: drives.map(|id| Some(DriveId(id))).into() };
         let repairs = stray_slots(&map, &chunk).map(|slot| (slot, interval)).collect();
@@ -102,6 +113,14 @@ mod tests {
         assert_eq!(moves([21, 31, 11], 0), [vec![0, 1, 2], vec![], vec![]]);
         assert_eq!(moves([21, 11, 31], 20), [vec![], vec![], vec![2]]);
         assert_eq!(moves([21, 41, 31], 0), [vec![0], vec![], vec![2]]);
+    }
+
+    #[test]
+    fn a_shard_returns_to_a_crowded_placement_group_only_when_the_rebalance_has_ended() {
+        let returns = |last, drive| moves_in([(10, None), (11, None), last], [10, 21, drive], 0)[1] == [1];
+        assert!(!returns((31, Some(30)), 30));
+        assert!(returns((30, None), 30));
+        assert!(returns((31, Some(30)), 31), "the rebalance waits for this chunk");
     }
 
     #[test]
