@@ -29,7 +29,7 @@ const REBUILD_SHARDS_PER_SECOND: f64 = 5000.0;
 /// Placement group slots of a drive, so the most nodes that receive its shards.
 const SLOTS_PER_DRIVE: f64 = 100.0;
 /// The share of its time that a rebuild keeps beside busy clients, with `background normal`.
-const BUSY_SHARE: f64 = 0.15;
+const BUSY_SHARE: f64 = 0.08;
 
 /// All numbers are at least 1, except `m`.
 #[derive(Clone, Copy, Debug)]
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!((plan.shards_per_node / 1_000_000, plan.index_memory_bytes >> 30), (5196, 19));
         assert_eq!(plan.node_metadata_disk_bytes / 1_000_000_000, 3955);
         // 28.4 TB through 100 ports of 25 Gbit/s, eight bytes for each.
-        assert_eq!(plan.drive_rebuild, Some(Rebuild { idle_seconds: 727, busy_seconds: 4844 }));
+        assert_eq!(plan.drive_rebuild, Some(Rebuild { idle_seconds: 727, busy_seconds: 9082 }));
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub(crate) struct Pacer<'a> {
     at_once: AtOnce<'a>,
     /// The concurrency limit when this repair began.
     admitted: usize,
+    /// The chunk survives the loss of another failure domain.
+    has_margin: bool,
     began: Duration,
     working_since: Duration,
     /// The stripes of the current slice, and when it began.
@@ -26,11 +28,12 @@ pub(crate) struct Pacer<'a> {
 }
 
 impl<'a> Pacer<'a> {
-    pub(crate) fn new(core: &'a Core, at_once: AtOnce<'a>, admitted: usize) -> Self {
+    pub(crate) fn new(core: &'a Core, at_once: AtOnce<'a>, admitted: usize, has_margin: bool) -> Self {
         Self {
             core,
             at_once,
             admitted,
+            has_margin,
             began: core.now(),
             working_since: core.now(),
             slice: (0..0, core.now()),
@@ -60,6 +63,8 @@ impl<'a> Pacer<'a> {
         let now = self.core.now();
         let crowding = u32::try_from(self.admitted / (self.at_once)().max(1)).unwrap_or(u32::MAX).max(1);
         let pause = self.core.way.rest_among(crowding, now.saturating_sub(self.working_since), now);
+        // The nodes that send the shards work about as long as this one. Their time counts too, unless data is at risk.
+        let pause = if self.has_margin && self.core.way.is_throttling(now) { 2 * pause } else { pause };
         if !pause.is_zero() && now < self.began + PACED_MAX {
             self.core.env.clock.sleep(pause).await;
         }

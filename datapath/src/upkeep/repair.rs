@@ -21,7 +21,7 @@ use ashlar_catalog::{
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse, WrittenSlot},
     query::{ChunkAnswer, RepairReason, RepairRow, ReversePosition, ReverseRow},
 };
-use ashlar_placement::{ClusterMap, Slot};
+use ashlar_placement::{ClusterMap, Slot, margin};
 use ashlar_types::{Blob, DriveId, Feature, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
 use futures_util::{StreamExt, stream};
 use std::{collections::VecDeque, ops::RangeBounds, sync::Arc, time::Duration};
@@ -379,7 +379,14 @@ async fn repair(
             }
         },
     };
-    let ChunkAnswer { profile, blob_len, chunk, repairs: _ } = found;
+    let ChunkAnswer { profile, blob_len, chunk, repairs } = found;
+    let is_good = |(drive, index): &(&Option<DriveId>, u8)| {
+        let is_queued = repairs.iter().any(|(queued, _)| queued.0 == *index);
+        drive.is_some_and(answers) && (reason == RepairReason::Crowded || !is_queued)
+    };
+    let good = Vec::from_iter(chunk.slots.iter().zip(0..).filter(is_good).filter_map(|(drive, _)| *drive));
+    let has_margin =
+        core.map().profiles.get(&profile).is_some_and(|profile| margin(&core.map(), profile, &good) > 0);
     let count = usize::try_from(slot.chunk.index).unwrap_or(usize::MAX).saturating_add(1);
     let blob = Blob {
         id: slot.chunk.blob,
@@ -393,7 +400,7 @@ async fn repair(
     let mut written = Vec::new();
     for slot in slots.iter().map(|index| MissingSlot { slot: *index, ..slot }) {
         // The permits are held during its pauses, so that fewer repairs run.
-        let mut pacer = Pacer::new(core, at_once, admitted);
+        let mut pacer = Pacer::new(core, at_once, admitted, has_margin);
         let rebuilt = rebuild(core, &target, &blob, (slot, source), Some(&mut pacer)).await;
         pacer.pause().await;
         let Rebuild::Written(drive) = rebuilt else {

@@ -114,7 +114,17 @@ async fn rebalance_leaves_chunks_that_lack_a_shard_to_repair() {
 
 #[tokio::test]
 async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahead() {
-    let world = World::new(Choice::of(profile(4, 2, 1000, 0)));
+    repair_beside_clients(1, 85).await;
+}
+
+#[tokio::test]
+async fn a_repair_beside_clients_pauses_twice_as_long_while_its_chunk_has_a_margin() {
+    repair_beside_clients(2, 170).await;
+}
+
+/// Expects this pause after 15 ms of work.
+async fn repair_beside_clients(m: u8, pause_ms: u64) {
+    let world = World::new(Choice::of(profile(4, m, 1000, 0)));
     world.put("key", &world.bytes(32 * 4096)).await.unwrap();
     let shards = world.drives.shards();
     let (drive, shard) = shards[0];
@@ -131,19 +141,25 @@ async fn a_repair_beside_clients_pauses_within_a_shard_and_requests_nothing_ahea
         world.clock.advance(ms(15));
         hold(false);
         world.drives.until(|drives| drives.appended(drive) > 32).await;
-        // 15 ms of work earn a pause of 85 ms.
-        world.clock.advance(ms(84));
+        world.clock.advance(ms(pause_ms - 1));
         settle().await;
         assert_eq!((world.drives.appended(drive), world.drives.requested()), (32 + 1, 4));
+        hold(true);
+        world.clock.advance(ms(1));
+        settle().await;
+        assert_eq!(world.drives.gets(), 8);
+        world.clock.advance(ms(15));
+        hold(false);
+        world.drives.until(|drives| drives.appended(drive) > 33).await;
         // A shard that has taken two minutes is finished without further pauses.
         hold(true);
         world.clock.advance(ms(120_000));
-        world.drives.until(|drives| drives.gets() == 8).await;
+        world.drives.until(|drives| drives.gets() == 12).await;
         world.clock.advance(ms(15));
         hold(false);
         world.drives.until(|drives| drives.appended(drive) == 2 * 32).await;
-        // Each of the two slow stripes is followed by a single one. The other 29 are read four at a time.
-        assert_eq!(world.drives.gets(), 4 * (3 + 8));
+        // Each of the three slow stripes is followed by a single one. The other 28 are read four at a time.
+        assert_eq!(world.drives.gets(), 4 * (4 + 7));
     };
     let (repaired, ()) = tokio::join!(world.repair(1, ..), watch);
     assert_eq!(repaired.repaired, 1);
