@@ -75,6 +75,9 @@ impl Running {
         for (group, mut exposure) in groups.iter().zip(fresh) {
             if let Some(group) = seen.groups.get_mut(group) {
                 include_earlier(&mut exposure, group.exposure.as_ref().filter(|_| may_move));
+                if let (Some(fresh), Some(reported)) = (&mut exposure, &group.exposure) {
+                    fresh.subtract_old_copies(reported);
+                }
                 group.exposure = exposure;
             }
         }

@@ -59,6 +59,8 @@ pub struct Exposure {
     pub lost: u64,
     /// Lost chunks that turned out to be old copies. They are not in `lost`.
     pub lost_old_copies: u64,
+    /// The same for `unavailable`.
+    pub unavailable_old_copies: u64,
 }
 
 impl Exposure {
@@ -73,6 +75,7 @@ impl Exposure {
             unavailable: 0,
             lost: 0,
             lost_old_copies: 0,
+            unavailable_old_copies: 0,
         };
         for (layout, chunks) in layouts {
             let profile = map.pgs.get(&layout.pg).and_then(|pg| map.profiles.get(&pg.profile));
@@ -92,6 +95,16 @@ impl Exposure {
             all.critical.extend(good.iter().copied().filter(|drive| good.len() >= k && outside(*drive) < k));
         }
         all
+    }
+
+    /// Takes the old copies that an earlier count has identified out of `unavailable`, if nothing has changed since.
+    pub fn subtract_old_copies(&mut self, earlier: &Self) {
+        if self.absent == earlier.absent
+            && self.unavailable == earlier.unavailable + earlier.unavailable_old_copies
+        {
+            (self.unavailable, self.unavailable_old_copies) =
+                (earlier.unavailable, earlier.unavailable_old_copies);
+        }
     }
 
     /// The margin that the readable chunks are sure to have while these drives are absent. `None`: one of them may
@@ -133,6 +146,18 @@ mod tests {
 
     fn drives(ids: impl IntoIterator<Item = u32>) -> BTreeSet<DriveId> {
         ids.into_iter().map(DriveId).collect()
+    }
+
+    #[test]
+    fn known_old_copies_never_hide_an_unavailable_object() {
+        let of =
+            |unavailable, absent| Exposure { unavailable, ..Exposure::of(&map(), &[], drives([absent])) };
+        let earlier = Exposure { unavailable_old_copies: 3, ..of(0, 1) };
+        let left = [of(3, 1), of(4, 1), of(2, 1), of(3, 2)].map(|mut fresh| {
+            fresh.subtract_old_copies(&earlier);
+            fresh.unavailable
+        });
+        assert_eq!(left, [0, 4, 2, 3]);
     }
 
     proptest! {

@@ -60,7 +60,8 @@ impl OldCopies {
             drop(member.env.clock.timeout(STEP_MAX, self.walk(member, group)).await);
             let needed = self.last.lost.needed_of(exposure.lost);
             (exposure.lost, exposure.lost_old_copies) = (needed, exposure.lost - needed);
-            exposure.unavailable = self.last.unavailable.needed_of(exposure.unavailable);
+            let needed = self.last.unavailable.needed_of(exposure.unavailable);
+            (exposure.unavailable, exposure.unavailable_old_copies) = (needed, exposure.unavailable - needed);
         }
     }
 

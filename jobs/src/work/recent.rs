@@ -59,6 +59,7 @@ mod tests {
             unavailable: 0,
             lost: 0,
             lost_old_copies: 0,
+            unavailable_old_copies: 0,
         };
         let margin = Margin { domains: 0, drives: 1 };
         let degraded = Exposure { margin, critical: [DriveId(2)].into(), lost: 1, ..healthy.clone() };

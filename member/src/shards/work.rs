@@ -71,6 +71,7 @@ pub(crate) fn exposure_to_wire(exposure: &Exposure) -> wire::Exposure {
         unavailable_chunks: exposure.unavailable,
         lost_chunks: exposure.lost,
         lost_old_copy_chunks: exposure.lost_old_copies,
+        unavailable_old_copy_chunks: exposure.unavailable_old_copies,
     }
 }
 
@@ -84,5 +85,6 @@ pub(crate) fn exposure_from_wire(exposure: &wire::Exposure) -> Exposure {
         unavailable: exposure.unavailable_chunks,
         lost: exposure.lost_chunks,
         lost_old_copies: exposure.lost_old_copy_chunks,
+        unavailable_old_copies: exposure.unavailable_old_copy_chunks,
     }
 }
