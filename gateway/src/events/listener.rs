@@ -39,7 +39,7 @@ pub(super) struct Listener {
     home: Option<(GroupId, Duration)>,
     /// Each with the last event that was read.
     groups: Vec<(GroupId, u64)>,
-    /// Former members that are down or were read to their end, each with its last event.
+    /// Former members that were read to their end, each with its last event.
     idle: BTreeMap<GroupId, u64>,
     /// The generation of the bucket's directory at the last look, unless a slice was moving or a group was unread.
     generation: Option<u64>,
@@ -104,7 +104,11 @@ impl Listener {
         // A former member may have got keys and lost them again between two looks.
         let has_unread = have_keys_moved || self.has_more;
         let is_led = |group| member.health.group(group).is_some_and(|view| view.leader.is_some());
-        let is_needed = |group: &GroupId| members.contains(group) || has_unread && is_led(*group);
+        // A group that fails with unread events ends the stream, so that the client knows of the gap.
+        let followed = Vec::from_iter(self.groups.iter().map(|(group, _)| *group));
+        let is_needed = |group: &GroupId| {
+            members.contains(group) || has_unread && (is_led(*group) || followed.contains(group))
+        };
         self.generation.take_if(|_| has_unread && !directory.members.keys().all(is_needed));
         let late = directory.members.keys().filter(|group| is_first && !is_needed(group));
         self.late.extend(late.map(|group| (*group, member.env.clock.wall())));
