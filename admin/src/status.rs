@@ -5,7 +5,7 @@ pub mod free_space;
 use crate::{
     host::Host,
     running::Running,
-    verdict::{Level, Verdict, verdict},
+    verdict::{Level, Outage, Verdict, verdict},
 };
 use ashlar_catalog::query::Work;
 use ashlar_member::{shards::device::Location, warning::Warning};
@@ -105,6 +105,8 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
         let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         wire::Warning { what, to_do, code: code.to_owned(), fields }
     };
+    // The repair includes the chunks that cannot be read.
+    let can_end = verdict.lost_chunks == 0 && verdict.outage != Some(Outage::Unreadable);
     wire::Verdict {
         level: verdict.level.name().into(),
         line: verdict.line,
@@ -116,15 +118,15 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
         lost_chunks: verdict.lost_chunks,
         restore: verdict.restore,
         warnings: verdict.warnings.into_iter().map(warning).collect(),
-        work: verdict.work.map(work_to_wire).map(|work| with_end(work, running)),
+        work: verdict.work.map(work_to_wire).map(|work| with_end(work, running, can_end)),
     }
 }
 
-fn with_end(work: wire::Work, running: &Running) -> wire::Work {
+fn with_end(work: wire::Work, running: &Running, can_end: bool) -> wire::Work {
     let rate = running.jobs.progress.rate();
     wire::Work {
         shards_per_second: rate.map(|rate| rate.shards_per_second),
-        ends_in_seconds: rate.map(|rate| rate.ends_in.as_secs()),
+        ends_in_seconds: rate.filter(|_| can_end).map(|rate| rate.ends_in.as_secs()),
         waiting_shards: running.jobs.progress.waiting(),
         ..work
     }

@@ -19,7 +19,7 @@ pub struct Verified {
 
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    #[error("drive {0} is not open on this node; run the command on the node that has it")]
+    #[error("drive {0} is not open on this node; `ashlar status` shows the drives of each node")]
     NotHere(DriveId),
     #[error(transparent)]
     Drive(#[from] StoreError),

@@ -90,7 +90,10 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
         warnings.push(
             Warning::new(
                 "replicas-damaged",
-                format!("node {node} has damaged replicas of these metadata groups: {}", listed(&groups)),
+                format!(
+                    "node {node} has damaged or outdated replicas of these metadata groups: {}",
+                    listed(&groups)
+                ),
                 "they are replaced automatically while their group has a leader; see `ashlar group list`",
             )
             .with("node", node),

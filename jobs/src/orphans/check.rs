@@ -30,7 +30,7 @@ pub struct Page {
 
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    #[error("drive {0} is not open on this node; run the command on the node that has it")]
+    #[error("drive {0} is not open on this node; `ashlar status` shows the drives of each node")]
     NotHere(DriveId),
     #[error("no shards are deleted {UNTIL_CONFIRMED}")]
     Held,

@@ -186,7 +186,8 @@ pub(super) fn repairing(status: &wire::StatusReply) -> Option<String> {
         (Some(rate), Some(seconds)) => {
             format!("{rate:.0} per second, about {} left", show_duration(rounded(seconds)))
         }
-        _ => "no time estimate yet".to_owned(),
+        (Some(rate), None) => format!("{rate:.0} per second, but unreadable objects cannot be rebuilt"),
+        (None, _) => "no time estimate yet".to_owned(),
     };
     let about = if work.waiting_shards > 0 { "about " } else { "" };
     (left > 0).then(|| format!("repair: {about}{left} shards to rebuild or move; {end}"))
@@ -405,6 +406,7 @@ mod tests {
         };
         assert_eq!(of(0, None, None), None);
         assert!(of(5, None, None).unwrap().ends_with("no time estimate yet"));
+        assert!(of(5, Some(2.0), None).unwrap().ends_with("unreadable objects cannot be rebuilt"));
         let text = of(90_000, Some(310.4), Some(290)).unwrap();
         assert_eq!(text, "repair: 90000 shards to rebuild or move; 310 per second, about 5min left");
     }
