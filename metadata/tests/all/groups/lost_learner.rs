@@ -4,7 +4,6 @@ use super::{
     cluster::{Cluster, GROUP, has_voters, replica, until},
     usual,
 };
-use ashlar_metadata::node::Condition;
 use ashlar_placement::{
     Group,
     planted::{Plant, plant},
@@ -38,9 +37,12 @@ async fn returns_under_its_id(is_promoted: bool) -> bool {
     if is_promoted {
         map.groups.insert(GROUP, Group { voters: (1..=3).map(replica).collect(), learners: vec![] });
     }
+    // The node must not follow a later map, which lists the replacement.
+    map.epoch.0 += 100;
     cluster.member(3).node.set_map_hint(map);
-    let status = until("node 3 decides", async || cluster.member(3).status(GROUP)).await;
-    status.replica == replica(3) && status.condition == Condition::Sound
+    until("node 3 decides", async || cluster.member(3).status(GROUP)).await;
+    // Its status would not show this for long: the leader's first message reveals the missing entries.
+    cluster.dir(NodeId(3), GROUP).exists()
 }
 
 /// One test, because a planted bug is in the whole process.
