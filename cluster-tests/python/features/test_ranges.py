@@ -123,6 +123,18 @@ def test_cancelled_split(cluster):
 
 
 @pytest.mark.release(part="features")
+def test_large_key_stays(cluster):
+    s3 = cluster.s3()
+    s3.create_bucket(Bucket="deep")
+    s3.put_bucket_versioning(Bucket="deep", VersioningConfiguration={"Status": "Enabled"})
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket="deep", Key=key), "anz" + "p" * 1001))
+    split = cluster.cli("bucket", "split", "deep", "--at", "m", "--wait")
+    assert sorted(group["versions"] for group in split["groups"]) == [2, 1002], split
+    assert "too many versions" in split["warnings"][0]
+
+
+@pytest.mark.release(part="features")
 def test_download_outlasts_move_and_delete(cluster):
     s3, where, body = cluster.s3(), {"Bucket": "held", "Key": "z"}, random.Random(1).randbytes(48 << 20)
     s3.create_bucket(Bucket="held")

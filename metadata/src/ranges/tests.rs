@@ -117,6 +117,18 @@ async fn concurrent_writers_get_exactly_the_quota() {
 }
 
 #[tokio::test]
+async fn the_limit_for_inline_objects_is_that_of_the_group_of_the_key() {
+    let client = filled().await;
+    client.plan("b", None, GROUPS[1]).await.unwrap();
+    client.finish_moves().await.unwrap();
+    client.run(put("d", 99)).await.unwrap();
+    assert_eq!(
+        ["a", "d"].map(|name| client.router.likely_group(&groups::bucket(), &key(name))),
+        [HOME, GROUPS[1]]
+    );
+}
+
+#[tokio::test]
 async fn a_key_with_too_many_versions_stays_while_its_neighbours_move() {
     let client = filled().await;
     for number in 0..998 + 100 {

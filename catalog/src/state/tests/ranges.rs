@@ -2,7 +2,7 @@
 
 use super::{
     ages,
-    fixture::{BUCKET, Dump, Group, blob, dump, if_absent, key, of_blob},
+    fixture::{BUCKET, Dump, Group, blob, completion, dump, if_absent, key, of_blob},
     notify, pages, replication, restripe, transfers, upkeep,
 };
 use crate::{
@@ -197,6 +197,22 @@ fn a_slice_waits_for_old_copies_and_a_repeated_fill_is_not_called_unwanted() {
     assert_eq!(seal(&mut home, 1), Err(Obstacle::OldCopies), "the home may have ended this slice");
     move_all(&mut home, &mut member, 2);
     assert_eq!(home.run(fill), Err(Refusal::NotOwner));
+}
+
+#[test]
+fn the_parts_of_a_version_count_towards_the_size_of_a_slice() {
+    let mut home = home(Versioning::Unversioned);
+    let upload = home.create_upload("k");
+    let parts = Vec::from_iter((1..=20).map(|number| {
+        let content = of_blob(&blob(number.into(), 5 << 20, &[&[true; 3]]));
+        (number, home.put_part("k", upload, number, content).unwrap())
+    }));
+    home.complete(completion("k", upload, &parts)).unwrap();
+    let span = |end: Option<&str>| KeySpan { start: String::new(), end: end.map(Into::into) };
+    for (bytes_max, end) in [(4096, Some("k\0")), (8192, None)] {
+        let cut = RangeQuery::Cut { bucket: BUCKET, span: span(None), limit: 100, bytes_max };
+        assert_eq!(ask(&home, cut), RangeAnswer::Cut(span(end), 1));
+    }
 }
 
 #[test]

@@ -63,6 +63,19 @@ impl State {
     }
 }
 
+pub(super) fn bucket() -> BucketInfo {
+    BucketInfo {
+        id: BUCKET,
+        name: BucketName::parse("bucket").unwrap(),
+        owner: "me".into(),
+        created: Timestamp(1),
+        location: String::new(),
+        group: HOME,
+        etags: Default::default(),
+        settings: Default::default(),
+    }
+}
+
 impl Groups {
     pub(super) fn new(seed: u64) -> Arc<Self> {
         let node = Node {
@@ -79,16 +92,7 @@ impl Groups {
             state.tables.insert(group, StateMachine::open(group, Arc::new(MemKv::new())).unwrap());
             state.apply(group, None, Command::SetFeatureLevel { level: FEATURE_LEVEL }).unwrap();
         }
-        let bucket = BucketInfo {
-            id: BUCKET,
-            name: BucketName::parse("bucket").unwrap(),
-            owner: "me".into(),
-            created: Timestamp(1),
-            location: String::new(),
-            group: HOME,
-            etags: Default::default(),
-            settings: Default::default(),
-        };
+        let bucket = bucket();
         state.apply(HOME, None, Command::Partition(PartitionCommand::CreateBucket { bucket })).unwrap();
         Arc::new(Self(Arc::new(map), Mutex::new(state)))
     }
