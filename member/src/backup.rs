@@ -23,8 +23,8 @@ use crate::{
     member::Member,
 };
 use ashlar_catalog::{Ask, MetadataApi, MetadataError, ask};
-use ashlar_metadata::node::copying::Copy;
 pub use ashlar_metadata::node::copying::Kept;
+use ashlar_metadata::node::copying::{Copy, EMPTY_BYTES};
 use ashlar_metadata::ranges::{Router, Standstill};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, OpenMode};
@@ -251,6 +251,9 @@ fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Res
         build,
         groups: files.collect(),
     };
+    if let Some(problem) = manifest.empty_groups().next() {
+        return Err(BackupError::Receive { path: dir.to_owned(), source: io::Error::other(problem) });
+    }
     manifest.store(disk, dir)?;
     // Removes files of the previous backup and leftovers of a crash.
     let is_old =
@@ -267,6 +270,14 @@ fn is_ours(name: &str) -> bool {
 }
 
 impl Manifest {
+    /// A message for each group that a node of an older build has sent from a new, empty replica.
+    pub fn empty_groups(&self) -> impl Iterator<Item = String> {
+        let empty = self.groups.iter().filter(|group| group.bytes == EMPTY_BYTES);
+        empty.map(|group| {
+            format!("{} is empty: the backup lacks all objects of metadata group {}", group.file, group.group)
+        })
+    }
+
     /// `None`: there is no backup in the directory.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, BackupError> {
         let path = dir.join(MANIFEST);
@@ -309,4 +320,28 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
     let mut bytes = vec![0; len.ok_or_else(|| failed(io::ErrorKind::FileTooLarge.into()))?];
     file.read_exact_at(&mut bytes, 0).map_err(failed)?;
     Ok(Some(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ashlar_catalog::state::StateMachine;
+    use ashlar_runtime::RealDisk;
+
+    #[test]
+    fn the_copy_of_a_new_replica_completes_no_backup() {
+        let (dir, group) = (tempfile::tempdir().unwrap(), GroupId(3));
+        let state = StateMachine::open(group, Arc::new(ashlar_kv::MemKv::new())).unwrap();
+        let mut snapshot = state.snapshot().unwrap();
+        let bytes =
+            std::iter::from_fn(|| snapshot.next_piece().unwrap()).map(|piece| 4 + piece.len() as u64).sum();
+        let origin = Origin { cluster: "c".into(), node: 1, at: Timestamp(1), build: String::new() };
+        let copy = Copy { group, name: "group-3-1.tables".into(), bytes, kept: false };
+        let error = finish(&RealDisk, dir.path(), origin, vec![copy]).unwrap_err();
+        assert!(
+            crate::text::with_causes(&error).ends_with("lacks all objects of metadata group 3"),
+            "{error}"
+        );
+        assert!(Manifest::load(&RealDisk, dir.path()).unwrap().is_none());
+    }
 }

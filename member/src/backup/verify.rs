@@ -21,7 +21,8 @@ pub fn verify(
     mut progress: impl FnMut(u64, u64),
 ) -> Result<(Manifest, Vec<String>), BackupError> {
     let manifest = Manifest::load(disk, dir)?.ok_or_else(|| BackupError::None { path: dir.to_owned() })?;
-    let (names, mut problems) = (disk.list_dir(dir).unwrap_or_default(), Vec::new());
+    let (names, mut problems) =
+        (disk.list_dir(dir).unwrap_or_default(), Vec::from_iter(manifest.empty_groups()));
     let (mut done, total) = (0, manifest.groups.iter().map(|group| group.bytes).sum());
     for group in &manifest.groups {
         if !names.contains(&group.file) {

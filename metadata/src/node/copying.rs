@@ -20,8 +20,12 @@ use std::{
 /// For the question whether the tables here hold all that was acknowledged.
 const RECENT_WITHIN: Duration = Duration::from_secs(10);
 const RECENT_PAUSE: Duration = Duration::from_millis(100);
+/// The node that a backup names as the asker. It gets only tables with all acknowledged changes.
+pub(super) const BACKUP: NodeId = NodeId(0);
 /// Only a restore or a recovery raises the write epoch beyond these bits.
 const LINEAGE_SHIFT: u32 = 20;
+/// The length of a file without rows: the copy of a replica that had received nothing.
+pub const EMPTY_BYTES: u64 = 46;
 /// No piece is longer; a file that says so is damaged.
 const PIECE_MAX: u32 = 512 << 20;
 
@@ -87,18 +91,27 @@ impl MetadataNode {
         reading.await.map_err(io::Error::other)?
     }
 
-    /// A group that has no replica on this node is fetched into a file in `spool` first.
+    /// Waits for an election, such as the one after a start.
     async fn export_through(self: &Arc<Self>, group: GroupId, spool: &Path) -> io::Result<Export> {
-        if let Some(replica) = self.replica(group) {
-            let clock = &self.shared.env.clock;
-            // After a start the group elects for a moment.
-            let asking = async {
-                while replica.query(Query::GroupState).await.is_err() {
-                    clock.sleep(RECENT_PAUSE).await;
+        let clock = &self.shared.env.clock;
+        let end = clock.monotonic() + RECENT_WITHIN;
+        loop {
+            match self.try_export(group, spool).await {
+                Err(error) if error.kind() == io::ErrorKind::Other && clock.monotonic() < end => {
+                    clock.sleep(RECENT_PAUSE).await
                 }
-            };
-            if clock.timeout(RECENT_WITHIN, asking).await.is_err() {
-                return Err(io::Error::other(format!("metadata group {group} has no leader")));
+                result => return result,
+            }
+        }
+    }
+
+    /// A group that has no replica on this node is fetched into a file in `spool` first.
+    async fn try_export(self: &Arc<Self>, group: GroupId, spool: &Path) -> io::Result<Export> {
+        let mut problem = io::Error::other(format!("metadata group {group} has no leader"));
+        if let Some(replica) = self.replica(group) {
+            let read = self.shared.env.clock.timeout(RECENT_WITHIN, replica.query(Query::GroupState));
+            if !matches!(read.await, Ok(Ok(_))) {
+                return Err(problem);
             }
             let state = replica.state_shared();
             let lineage = state.group_state().write_epoch.0 >> LINEAGE_SHIFT;
@@ -108,19 +121,19 @@ impl MetadataNode {
                     Err(error) => Box::new(std::iter::once(Err(io::Error::other(error)))),
                 }
             });
-            let name = name(group, replica.status().last_applied.unwrap_or(0), lineage);
+            let name = name(group, replica.applied().unwrap_or(0), lineage);
             return Ok(Export { name, pieces: Box::new(pieces) });
         }
         let voters =
             self.map.borrow().groups.get(&group).map(|group| group.voters.clone()).unwrap_or_default();
-        let mut problem = io::Error::other(format!("metadata group {group} has no voter"));
         for voter in voters {
-            let nobody = ReplicaId { node: NodeId(0), ..voter };
+            let nobody = ReplicaId { node: BACKUP, ..voter };
             match reinstall::fetch(self, group, nobody, voter.node, spool).await {
                 Ok(spool) => {
                     let name = name(group, self.shared.env.clock.wall().0, 0);
                     return Ok(Export { name, pieces: Box::new(spool.into_pieces()) });
                 }
+                Err(reinstall::ReinstallError::Io(error)) => return Err(error),
                 Err(error) => problem = io::Error::other(error),
             }
         }

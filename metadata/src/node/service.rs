@@ -3,12 +3,12 @@
 //! Snapshots arrive as a separate stream; everything else is a small call. [`crate::calls`] describes the
 //! payloads.
 
-use super::MetadataNode;
+use super::{MetadataNode, copying::BACKUP};
 use crate::{
     calls::{self, Address, Answered, Probed, Proposal, Question, Refused, understand},
-    raft::{machine::SnapshotData, replica::Replica, status::Condition, wire::SnapshotHead},
+    raft::{machine::SnapshotData, replica::Replica, status::Condition, types, wire::SnapshotHead},
 };
-use ashlar_catalog::encoding::encode;
+use ashlar_catalog::{encoding::encode, query::Query};
 use ashlar_proto::metadata::{
     FetchRequest, SnapshotPiece, SnapshotReply, metadata_service_server::MetadataService,
 };
@@ -169,6 +169,13 @@ impl MetadataService for Service {
         let sound = replica.filter(|replica| replica.status().condition == Condition::Sound);
         let replica =
             sound.ok_or_else(|| Status::not_found("this node has no healthy replica of the group"))?;
+        // A voter of the map may be new, cut off or behind. A replica that reinstalls may itself be needed for a quorum.
+        let is_backup = types::replica(asker).node == BACKUP;
+        if replica.status().last_applied.is_none()
+            || is_backup && replica.query(Query::GroupState).await.is_err()
+        {
+            return Err(Status::unavailable("the replica is not up to date, or its group has no leader"));
+        }
         let sending = replica.dump().await.map_err(|error| Status::aborted(error.to_string()))?;
         tracing::info!(
             group,

@@ -264,7 +264,7 @@ impl Replica {
         covered.is_some_and(|at| now.saturating_sub(at) <= limit)
     }
 
-    pub(super) fn applied(&self) -> Option<u64> {
+    pub(crate) fn applied(&self) -> Option<u64> {
         self.raft.watch_apply_progress().get().map(|id| id.index)
     }
 

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
 mod added;
+mod backup;
 mod cluster;
 mod control;
 mod divergence;

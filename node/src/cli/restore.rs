@@ -2,10 +2,10 @@
 
 use super::{Admin, print_json, status::size};
 use crate::restore::{Home, Present, Restored, restore, restore_node};
-use ashlar_member::{config::Config, tls::Outlook};
+use ashlar_member::{backup::Manifest, config::Config, tls::Outlook};
 use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
-use ashlar_runtime::Env;
+use ashlar_runtime::{Env, RealDisk};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -97,6 +97,9 @@ impl Metadata {
         let restored =
             restore(&Env::real(), home, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
         let Restored { cluster, node, groups, made, aside, is_held } = restored;
+        for problem in Manifest::load(&RealDisk, &dir)?.iter().flat_map(Manifest::empty_groups) {
+            eprintln!("warning: {problem}; restore another backup if you have one");
+        }
         if json {
             return print_json(&json!({
                 "cluster": cluster, "node": node.0, "groups": groups, "made_ms": made.0, "set_aside": aside,
