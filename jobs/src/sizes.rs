@@ -1,7 +1,7 @@
 //! The sizes of placement groups, for the plan and for writers. From feature level 5 on.
 //!
 //! The leader of each group has it count the chunks that are older than the counters. The leader of group 0 adds the
-//! groups up, and the other nodes fetch that sum. Sizes only steer choices and pace re-striping, so old ones lose no data.
+//! groups up, and the other nodes fetch that sum. Sizes steer choices and pace re-striping, so old ones lose no data.
 
 use crate::{
     context::Context,
@@ -99,7 +99,7 @@ impl Job<Context> for Collect {
             return Ok(Step::Idle { again: SOON });
         }
         let (sizes, pause) = if member.leads(GroupId::SYSTEM) {
-            let sizes = collect(member).await?;
+            let sizes = collect_verified(context).await?;
             let before = std::mem::replace(&mut self.took, context.now().saturating_sub(began));
             let pause = (before.min(self.took) * PAUSE_FACTOR).min(member.times.groups);
             (sizes.map(|sizes| Sizes { pause, ..sizes }), pause)
@@ -122,6 +122,20 @@ impl Job<Context> for Collect {
     fn urgency(&self, _: &Context) -> Urgency {
         Urgency::Prompt
     }
+}
+
+/// The margin in `status` leaves out a profile without objects. Keys that move between two reads are in neither, so
+/// that finding is repeated while no keys move.
+async fn collect_verified(context: &Context) -> Result<Option<Sizes>, JobError> {
+    let (member, sizes) = (&context.member, collect(&context.member).await?);
+    let map = member.map.borrow().clone();
+    let emptied = |sizes: Option<&Sizes>| sizes.map(|sizes| sizes.only_old_copies(&map)).unwrap_or_default();
+    if emptied(sizes.as_ref()).is_subset(&emptied(context.sizes().as_deref())) {
+        return Ok(sizes);
+    }
+    let still = member.router.stand_still(map.groups.keys().copied().collect(), DEADLINE).await?;
+    let sizes = collect(member).await?;
+    Ok(if still.has_held(DEADLINE).await? { sizes } else { None })
 }
 
 /// Asks all groups now. `None`: one is still counting.

@@ -228,11 +228,7 @@ impl Seen {
 /// None during a restore's hold, because the sizes may be those of before.
 fn only_old_copies(running: &Running, map: &ClusterMap) -> BTreeSet<ProfileId> {
     let sizes = running.jobs.sizes().filter(|_| running.restore_hold() == Hold::No);
-    let groups = || sizes.iter().flat_map(|sizes| sizes.groups.values());
-    let is_done = |id: &ProfileId| {
-        groups().all(|group| group.live(*id) == 0) && groups().any(|group| group.old.former.contains_key(id))
-    };
-    map.closed_profiles().filter(is_done).collect()
+    sizes.map(|sizes| sizes.only_old_copies(map)).unwrap_or_default()
 }
 
 /// Warnings about certificates, clocks, drive recovery, policies and rules of older builds, keys and backups.
