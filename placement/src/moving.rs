@@ -81,7 +81,8 @@ pub fn begin_moves(map: &mut ClusterMap) -> bool {
 /// The same, given how full the drives are.
 pub fn begin_moves_within(map: &mut ClusterMap, space: &Space, moves: Moves) -> bool {
     let mut changed = give_up(map, space);
-    let mut moving = map.pgs.values().flat_map(|pg| &pg.slots).filter(|slot| slot.next.is_some()).count();
+    let targets = map.pgs.values().flat_map(|pg| &pg.slots).filter_map(|slot| slot.next);
+    let mut moving = targets.filter(|next| !space.full.contains(next)).count();
     let planned = plan_within(map, space).moves;
     let mut by_pg: BTreeMap<PgId, Vec<Move>> = BTreeMap::new();
     planned.iter().for_each(|step| by_pg.entry(step.pg).or_default().push(*step));
@@ -137,8 +138,7 @@ pub fn later_moves(map: &ClusterMap, space: &Space) -> usize {
 
 /// Gives up moves to drives that are leaving or full. Where the old drive can keep the slot, the move is reversed: the
 /// map then still shows that shards may be on either drive, until a scan has found none. Otherwise the plan finds
-/// another drive. Repair takes shards that cannot wait for a full drive elsewhere. A move waits for space instead, if its
-/// placement group would have no margin without it.
+/// another drive. Repair takes shards that cannot wait for a full drive elsewhere.
 fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
     let takes = |drive: DriveId| !map.is_leaving(drive) && !space.full.contains(&drive);
     let instead = |slot: &Slot| match slot.next {
@@ -149,17 +149,31 @@ fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
         Some(_) | None => *slot,
     };
     let vain = map.pgs.iter().filter(|(_, pg)| pg.slots.iter().any(|slot| instead(slot) != *slot));
-    let vain = Vec::from_iter(vain.filter_map(|(id, pg)| {
-        let back = PlacementGroup { slots: pg.slots.iter().map(instead).collect(), ..*pg };
-        let can_wait = pg.slots.iter().filter_map(|slot| slot.next).all(|next| !map.is_leaving(next));
-        let is_needed = margin_after(map, &back, &[]) < margin_after(map, pg, &[]).min(Some(1));
-        (!(can_wait && is_needed)).then_some((*id, back.slots))
-    }));
+    let vain = vain.filter(|(id, pg)| !waits_for_space(map, (**id, pg), takes));
+    let vain: Vec<(PgId, Vec<Slot>)> =
+        vain.map(|(id, pg)| (*id, pg.slots.iter().map(instead).collect())).collect();
     let is_changed = !vain.is_empty();
     for (id, slots) in vain {
         change(map, id, |pg| pg.slots = slots);
     }
     is_changed
+}
+
+/// Whether a move to a full drive is kept: no drive with space gives its placement group a margin, and no drain waits for it.
+fn waits_for_space(
+    map: &ClusterMap,
+    (id, pg): (PgId, &PlacementGroup),
+    takes: impl Fn(DriveId) -> bool,
+) -> bool {
+    let has_margin = |steps: &[Move]| margin_after(map, pg, steps) > Some(0);
+    let has_no_alternative = |(slot, index): (&Slot, u8)| {
+        let step = |to| Move { pg: id, slot: SlotIndex(index), from: slot.current, to: Some(to) };
+        slot.next.is_some_and(|next| !takes(next))
+            && !map.drives_of(pg.profile).any(|to| takes(to) && has_margin(&[step(to)]))
+    };
+    pg.slots.iter().flat_map(|slot| [slot.current, slot.next]).flatten().all(|drive| !map.is_leaving(drive))
+        && has_margin(&[])
+        && pg.slots.iter().zip(0..).any(has_no_alternative)
 }
 
 /// Ends the moves of a placement group, if it is still as it was when nothing of it was found on the old drives.
@@ -499,9 +513,13 @@ mod tests {
         map.nodes.insert(NodeId(3), node(3, ""));
         add_drive(&mut map, NodeId(3), 2 * TIB);
         assert!(begin_moves(&mut map));
-        assert!(!give_up(&mut map, &Space { full: [DriveId(5)].into(), ..Space::default() }));
-        set(&mut map, 5, DriveState::Lost);
-        assert!(give_up(&mut map, &Space::default()));
+        let space = Space { full: [DriveId(5)].into(), ..Space::default() };
+        assert!(!give_up(&mut map, &space));
+        let mut draining = map.clone();
+        set(&mut draining, 1, DriveState::Draining);
+        assert!(give_up(&mut draining, &space));
+        add_drive(&mut map, NodeId(3), TIB);
+        assert!(give_up(&mut map, &space));
     }
 
     #[test]

@@ -28,12 +28,21 @@ pub(super) fn moving_with(
     };
     let (now, at_home) = (margin_after(&homes, &|_| false), margin_after(&homes, &|_| true));
     let displaced = BTreeMap::from_iter(displaced_slots(map, &found.chunk));
-    // A chunk that is safer than its placement group waits for the rebalance, unless that waits for the chunk.
-    let is_rebalancing = || map.pgs.values().flat_map(|pg| &pg.slots).any(|slot| slot.next.is_some());
-    if at_home < now && displaced.is_empty() && is_rebalancing() {
-        return Vec::new();
+    // Shards that are safer outside a crowded placement group wait until the rebalance has spread it. A group that stays
+    // crowded for lack of space gets them back, unless it has no margin.
+    let is_rebalancing =
+        || map.pgs.values().flat_map(|pg| &pg.slots).any(|slot| slot.next.is_some_and(&takes_shards));
+    if at_home < now && (at_home == 0 || is_rebalancing()) {
+        let mut required = homes.clone();
+        required.retain(|slot, _| displaced.contains_key(slot));
+        if margin_after(&required, &|_| true) > at_home {
+            homes = required;
+        }
+        if !homes.contains_key(&slot) {
+            return Vec::new();
+        }
     }
-    let floor = now.min(at_home);
+    let floor = now.min(margin_after(&homes, &|_| true));
     // Other nodes repair other slots meanwhile. At worst, all arrive in a domain before any leaves it.
     let (all, domain) = (homes.clone(), |drive| map.domain_of(drive, profile.domain));
     homes.retain(|_, home| margin_after(&all, &|other| domain(other) == domain(*home)) < floor);
@@ -74,11 +83,11 @@ mod tests {
 
     /// The slots that each repair moves. The profile is 2+1 on drives 10, 20 and 30; tens are nodes, and 29 is draining.
     fn moves(drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
-        moves_in([10, 20, 30].map(|id| (id, None)), drives, down)
+        moves_in(2, [10, 20, 30].map(|id| (id, None)), drives, down)
     }
 
-    /// The same with the current and the next drive of each slot.
-    fn moves_in(pg: [(u32, Option<u32>); 3], drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
+    /// The same with `k` data slots of three, and the current and the next drive of each.
+    fn moves_in(k: u8, pg: [(u32, Option<u32>); 3], drives: [u32; 3], down: u32) -> [Vec<u8>; 3] {
         let node = Node {
             rpc: String::new(),
             s3: String::new(),
@@ -87,7 +96,7 @@ mod tests {
         };
         let (mut map, profile, interval) =
             (ClusterMap::forming(ClusterId(1), node.clone()), ProfileId(1), Interval(1));
-        map.profiles.insert(profile, Profile::new(2, 1, FailureDomain::Node).unwrap());
+        map.profiles.insert(profile, Profile::new(k, 3 - k, FailureDomain::Node).unwrap());
         for id in 10..50_u32 {
             let (uuid, state) =
                 (DriveUuid(id.into()), if id == 29 { DriveState::Draining } else { DriveState::In });
@@ -117,10 +126,13 @@ mod tests {
 
     #[test]
     fn a_shard_returns_to_a_crowded_placement_group_only_when_the_rebalance_has_ended() {
-        let returns = |last, drive| moves_in([(10, None), (11, None), last], [10, 21, drive], 0)[1] == [1];
-        assert!(!returns((31, Some(30)), 30));
-        assert!(returns((30, None), 30));
-        assert!(returns((31, Some(30)), 31), "the rebalance waits for this chunk");
+        let returns =
+            |k, last, drive| moves_in(k, [(10, None), (11, None), last], [10, 21, drive], 0)[1] == [1];
+        assert!(!returns(1, (31, Some(30)), 30));
+        assert!(returns(1, (30, None), 30));
+        let displaced = moves_in(2, [(10, None), (11, None), (31, Some(30))], [10, 21, 31], 0);
+        assert_eq!(displaced[1..], [vec![], vec![2]], "the rebalance waits for the last shard");
+        assert!(!returns(2, (30, None), 30), "it would have no margin");
     }
 
     #[test]
