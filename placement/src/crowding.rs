@@ -2,8 +2,8 @@
 //!
 //! Owns no state. Judges where shards are now by the map as it is now, whatever the placement group wants.
 
-use crate::map::{ClusterMap, Domain, PlacementGroup};
-use ashlar_types::{Chunk, DriveId, FailureDomain, Profile, SlotIndex};
+use crate::map::{ClusterMap, Domain, PlacementGroup, Slot};
+use ashlar_types::{Chunk, DriveId, FailureDomain, Interval, PgId, Profile, SlotIndex};
 use std::collections::BTreeMap;
 
 /// The fewest slots that have to move so that no failure domain of the profile's level holds more shards of the chunk
@@ -59,6 +59,39 @@ pub fn widen_domains(map: &mut ClusterMap) {
         {
             map.profiles.insert(id, wider);
         }
+    }
+}
+
+/// Reverses the moves off these drives that lower the margin without need: the drive is back in service, or the failure
+/// domains have changed.
+pub fn reverse_crowding_moves(map: &mut ClusterMap, is_affected: impl Fn(DriveId) -> bool) {
+    let reversed = |slot: &Slot| match (slot.current, slot.next) {
+        (Some(drive), Some(_)) if is_affected(drive) && !map.is_leaving(drive) => {
+            Slot { current: slot.next, next: slot.current }
+        }
+        _ => *slot,
+    };
+    let safer = map.pgs.iter().filter_map(|(id, pg)| {
+        let (profile, slots) =
+            (*map.profiles.get(&pg.profile)?, Vec::from_iter(pg.slots.iter().map(reversed)));
+        let mut by_nodes = profile;
+        by_nodes.domain = FailureDomain::Node;
+        let margins = |slots: &[Slot]| {
+            let drives = Vec::from_iter(slots.iter().filter_map(|slot| slot.next.or(slot.current)));
+            [profile, by_nodes].map(|profile| margin(map, &profile, &drives))
+        };
+        (slots != pg.slots && margins(&slots) > margins(&pg.slots)).then_some((*id, slots))
+    });
+    for (id, slots) in Vec::from_iter(safer) {
+        change(map, id, |pg| pg.slots = slots);
+    }
+}
+
+/// Changes a placement group and raises its interval.
+pub(crate) fn change(map: &mut ClusterMap, pg: PgId, change: impl FnOnce(&mut PlacementGroup)) {
+    if let Some(pg) = map.pgs.get_mut(&pg) {
+        change(pg);
+        pg.interval = Interval(pg.interval.0 + 1);
     }
 }
 

@@ -4,8 +4,8 @@
 
 use crate::{
     classes::survives_a_domain,
+    crowding::reverse_crowding_moves,
     map::{ClusterMap, Domain, Labels, NodeState},
-    moving::reverse_crowding_moves,
     planted::{Plant, planted},
 };
 use ashlar_types::{DriveId, FailureDomain, NodeId, Profile};

@@ -26,7 +26,7 @@ mod what_if;
 
 pub use choose::{choose_light_pg, choose_pg, handoff, is_exposed, is_safe_place, safe_pg};
 pub use classes::{TooFewDrives, assign_class, label_drives, release_class, survives_a_domain};
-pub use crowding::{crowded_slots, margin, stray_slots, widen_domains};
+pub use crowding::{crowded_slots, margin, reverse_crowding_moves, stray_slots, widen_domains};
 pub use default_profile::{default_pg_count, default_profile};
 pub use domains::{
     DomainError, admits_labels, domain_members, label_nodes, set_failure_domain, usable_bytes,
@@ -40,7 +40,7 @@ pub use map::{
 pub use more_pgs::add_placement_groups;
 pub use moving::{
     Moves, begin_moves, begin_moves_within, count_lost, displaced_slots, end_moves, is_placed_on,
-    later_moves, reverse_crowding_moves, stranded_slots, unrebuilt_drives,
+    later_moves, stranded_slots, unrebuilt_drives,
 };
 pub use plan::{EXCESS_PERCENT, GAP_PERCENT, GAP_SLOTS, Move, Plan, Warning, plan, plan_initial, plan_moves};
 pub use restripe::{close_unused_profiles, retire_profile, seal_profile};

@@ -5,7 +5,7 @@
 //! group, so that a writer with an older map is found out.
 
 use crate::{
-    crowding::margin,
+    crowding::{change, margin, reverse_crowding_moves},
     domains::drives_of_silent_domains,
     map::{ClusterMap, Domain, DriveState, NodeState, PlacementGroup, Slot},
     plan::{Move, plan_within},
@@ -203,13 +203,6 @@ pub fn end_moves(map: &mut ClusterMap, pg: PgId, seen: Interval) {
     }
 }
 
-fn change(map: &mut ClusterMap, pg: PgId, change: impl FnOnce(&mut PlacementGroup)) {
-    if let Some(pg) = map.pgs.get_mut(&pg) {
-        change(pg);
-        pg.interval = Interval(pg.interval.0 + 1);
-    }
-}
-
 /// Marks drives that have long been silent as lost, and takes back those that answer. At most m nodes are lost at a time
 /// (drives, in a cluster of one node), by the smallest m in use: more suggest a common cause. A silent rack or zone is never lost, because its
 /// rebuild would fill the others. Returns the drives that are too many.
@@ -251,31 +244,6 @@ pub fn count_lost(
         }
     }
     too_many
-}
-
-/// Reverses the moves off these drives that lower the margin without need: the drive is back in service, or the failure
-/// domains have changed.
-pub fn reverse_crowding_moves(map: &mut ClusterMap, is_affected: impl Fn(DriveId) -> bool) {
-    let reversed = |slot: &Slot| match (slot.current, slot.next) {
-        (Some(drive), Some(_)) if is_affected(drive) && !map.is_leaving(drive) => {
-            Slot { current: slot.next, next: slot.current }
-        }
-        _ => *slot,
-    };
-    let safer = map.pgs.iter().filter_map(|(id, pg)| {
-        let (profile, slots) =
-            (*map.profiles.get(&pg.profile)?, Vec::from_iter(pg.slots.iter().map(reversed)));
-        let mut by_nodes = profile;
-        by_nodes.domain = FailureDomain::Node;
-        let margins = |slots: &[Slot]| {
-            let drives = Vec::from_iter(slots.iter().filter_map(|slot| slot.next.or(slot.current)));
-            [profile, by_nodes].map(|profile| margin(map, &profile, &drives))
-        };
-        (slots != pg.slots && margins(&slots) > margins(&pg.slots)).then_some((*id, slots))
-    });
-    for (id, slots) in Vec::from_iter(safer) {
-        change(map, id, |pg| pg.slots = slots);
-    }
 }
 
 /// The drives for which the timer of [`count_lost`] does not run.
