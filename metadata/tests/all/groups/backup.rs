@@ -10,9 +10,9 @@ use ashlar_types::NodeId;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_is_behind_is_not_backed_up() {
     let (mut cluster, dir) = (Cluster::of_three(usual).await, tempfile::tempdir().unwrap());
-    cluster.join().await;
     make_bucket(&cluster.member(1).client).await;
     cluster.settle(GROUP).await;
+    cluster.join().await;
     cluster.stop(NodeId(2)).await;
     partition(&cluster.member(1).client, put("latest-key", 1)).await.unwrap();
     cluster.stop(NodeId(1)).await;
