@@ -50,7 +50,6 @@ mod scrub;
 mod scrub_file;
 mod sharing;
 pub mod sizes;
-mod space;
 pub mod totals;
 mod transfer_work;
 mod transfers;

@@ -18,7 +18,6 @@ use crate::{
     packed::{pack, unpack},
     records,
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Record, Scope, Spec, Step, Urgency},
-    space,
 };
 use ashlar_catalog::command::Walk;
 use ashlar_member::{
@@ -103,7 +102,7 @@ impl Inputs {
         let is_narrow = map.live_profiles().any(|(_, profile)| profile.domain == FailureDomain::Drive);
         Self {
             abandoned,
-            space: space::of(member, &map),
+            space: member.space(&map),
             moves: if member.restore_hold() == Hold::No { Moves::All } else { Moves::Rebuilds },
             is_placed: is_narrow
                 && map.groups.keys().filter(|group| **group != GroupId::SYSTEM).all(is_placed),

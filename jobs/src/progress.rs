@@ -1,6 +1,5 @@
 //! The rate and the estimated end of repair and rebalance in the whole cluster, for `ashlar status`.
 
-use crate::space;
 use ashlar_member::member::Member;
 use ashlar_runtime::sync::lock;
 use ashlar_types::MapEpoch;
@@ -50,7 +49,7 @@ impl Progress {
         let planned = match known {
             Some((_, planned)) => planned,
             None if slots().any(|slot| slot.next.is_some()) => {
-                ashlar_placement::later_moves(&map, &space::of(member, &map)) as u64
+                ashlar_placement::later_moves(&map, &member.space(&map)) as u64
             }
             None => 0,
         };

@@ -32,6 +32,7 @@ use tokio::sync::{Mutex, watch};
 mod map_change;
 mod roster;
 mod settings;
+mod space;
 pub mod start;
 mod system;
 
