@@ -149,7 +149,7 @@ async fn start(member: &Member) -> Result<(), JobError> {
 /// Whether the group has a leader, and all its voters work.
 fn is_running(member: &Member, id: GroupId, group: &Group) -> bool {
     let replicas = member.health.replicas(id);
-    replicas.members().is_some()
+    replicas.members(None).is_some()
         && group.voters.iter().all(|voter| replicas.0.get(&voter.node).is_some_and(|is| is.works_as(*voter)))
 }
 

@@ -102,7 +102,7 @@ impl Seen {
             self.failed_replicas.extend((report.state == ReplicaState::Failed).then_some((id, *node)));
             self.damaged_replicas.extend((report.state == ReplicaState::Damaged).then_some((id, *node)));
         }
-        let members = replicas.members().cloned();
+        let members = replicas.members(leader).cloned();
         let voters = listed.voters.iter().chain(members.iter().flat_map(|members| &members.voters));
         let is_absent =
             |voter: &&ReplicaId| !replicas.0.get(&voter.node).is_some_and(|report| report.works_as(**voter));

@@ -33,6 +33,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_INTERVAL_DOWN: Duration = Duration::from_millis(250);
 /// A peer that takes longer is treated as down: five missed heartbeats' worth, within which leaders move too.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// A group's counts outlast an election, but not a longer time without a leader: they lack its last commits.
+const LEADERLESS_MAX: Duration = Duration::from_secs(4);
 
 /// What is known of one drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,8 @@ struct State {
     exposures: BTreeMap<GroupId, Exposure>,
     certificates: BTreeMap<NodeId, Outlook>,
     work: BTreeMap<GroupId, Work>,
+    /// Since when each group has no leader, by the monotonic clock.
+    leaderless: BTreeMap<GroupId, Duration>,
     table_bytes: BTreeMap<GroupId, u64>,
     feature_levels: BTreeMap<NodeId, u32>,
     policies_are_checked: bool,
@@ -407,7 +411,19 @@ impl Health {
         let pings = nodes.iter().map(|(id, node)| self.ping(env, peers, **id, node.rpc.clone()));
         futures_util::future::join_all(pings).await;
         self.write(|state| state.confirmed_slow = state.slowness.confirmed());
+        map.groups.keys().for_each(|group| self.expire_counts(*group, env.clock.monotonic()));
         nodes.iter().all(|(id, _)| self.is_up(**id))
+    }
+
+    fn expire_counts(&self, group: GroupId, now: Duration) {
+        let is_led = self.group(group).is_some_and(|view| view.leader.is_some());
+        self.write(|state| {
+            if is_led {
+                state.leaderless.remove(&group);
+            } else if now >= *state.leaderless.entry(group).or_insert(now) + LEADERLESS_MAX {
+                state.work.entry(group).and_modify(|work| work.walked = false);
+            }
+        });
     }
 
     fn has_all_voters(&self, map: &ClusterMap) -> bool {
@@ -444,6 +460,17 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_counts_of_a_group_without_a_leader_expire() {
+        let (health, group) = (Health::new(NodeId(1)), GroupId(1));
+        health.set_work(group, Some(work::none()), None);
+        let is_complete = |second| {
+            health.expire_counts(group, Duration::from_secs(second));
+            health.work(group).unwrap().walked
+        };
+        assert_eq!([10, 13, 14].map(is_complete), [true, true, false]);
+    }
 
     #[test]
     fn a_clock_is_wrong_only_against_a_majority() {

@@ -35,14 +35,13 @@ pub struct Members {
 pub struct ReplicaReport {
     pub view: GroupView,
     pub state: ReplicaState,
-    /// Older builds do not report these two. Only a leader reports the members.
+    /// Older builds do not report these two, or only a leader's members.
     pub incarnation: Option<Incarnation>,
     pub members: Option<Members>,
 }
 
 impl ReplicaReport {
     pub(crate) fn of(status: GroupStatus) -> Self {
-        let leads = status.leader == Some(status.replica.node);
         Self {
             view: GroupView {
                 leader: status.leader,
@@ -56,7 +55,8 @@ impl ReplicaReport {
                 Condition::Failed => ReplicaState::Failed,
             },
             incarnation: Some(status.replica.incarnation),
-            members: leads.then_some(Members { voters: status.voters, is_changing: status.changing }),
+            members: Some(Members { voters: status.voters, is_changing: status.changing })
+                .filter(|members| !members.voters.is_empty()),
         }
     }
 
@@ -141,8 +141,9 @@ impl Replicas {
         own.or(self.claimed().map(|claim| claim.view)).or_else(newest)
     }
 
-    pub fn members(&self) -> Option<&Members> {
-        self.claimed()?.members.as_ref()
+    /// A `leader` that was just elected has not claimed to lead yet.
+    pub fn members(&self, leader: Option<NodeId>) -> Option<&Members> {
+        self.claimed().or_else(|| self.0.get(&leader?))?.members.as_ref()
     }
 }
 
@@ -175,6 +176,15 @@ mod tests {
             Some(2),
             "it was just elected"
         );
+    }
+
+    #[test]
+    fn the_voters_are_known_as_soon_as_the_leader_is() {
+        let voters = vec![ReplicaId { node: NodeId(2), incarnation: Incarnation(1) }];
+        let members = Some(Members { voters, is_changing: false });
+        let elected = ReplicaReport { members: members.clone(), ..report(0, 4, ReplicaState::Working) };
+        let replicas = Replicas([(THIS, report(2, 5, ReplicaState::Working)), (NodeId(2), elected)].into());
+        assert_eq!(replicas.members(replicas.view(THIS).unwrap().leader), members.as_ref());
     }
 
     #[test]
