@@ -140,24 +140,33 @@ impl Job<Context> for Restripe {
         batch.done = shared.written_bytes;
         self.pass.bytes += shared.written_bytes;
         self.pass.took += context.now().saturating_sub(began);
+        let mut more = Ok(Step::More);
         if let Some(failure) = shared.failure {
-            self.pass.obstacle = Some(format!("some objects cannot be re-encoded, such as {failure}"));
-            self.pass.has_failed = true;
+            let obstacle = format!("some objects cannot be re-encoded: {failure}");
+            // A pass takes weeks, so its first failure is reported at once. Reporting each would slow it down.
+            if !self.pass.has_failed {
+                more = Err(obstacle.clone().into());
+            }
+            (self.pass.obstacle, self.pass.has_failed) = (Some(obstacle), true);
         }
         if let Some(left) = shared.first_left {
             self.page = Some((versions.split_off(left), next));
-            return Ok(Step::More);
+            return more;
         }
         if next != Walk::Ended {
             self.at = next;
-            return Ok(Step::More);
+            return more;
         }
         self.at = Walk::Begin;
         let Pass { took, bytes, obstacle, has_failed } = std::mem::take(&mut self.pass);
         if bytes > 0 {
             tracing::info!(group = %self.group, bytes, "objects were re-striped");
+            self.stalled = None;
         } else {
-            self.stalled = Some((context.now() + took * RESCAN_FACTOR, obstacle.clone()));
+            // A single failed pass may have waited for a node that has just gone down.
+            let pause =
+                if has_failed && self.stalled.is_none() { Duration::ZERO } else { took * RESCAN_FACTOR };
+            self.stalled = Some((context.now() + pause, obstacle.clone()));
         }
         let obstacle = obstacle.filter(|_| bytes == 0 || has_failed);
         obstacle.map_or(Ok(Step::Passed { again: INTERVAL }), |obstacle| Err(obstacle.into()))

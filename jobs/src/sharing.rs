@@ -80,13 +80,20 @@ pub(crate) async fn share<T>(
             } else {
                 send(context, node, group, rows).await
             };
-            let failed =
-                |failure| WorkReply { failed: indexes.len() as u64, failure, ..WorkReply::default() };
-            (reply.unwrap_or_else(failed), indexes)
+            (node, reply, indexes)
         }
     });
-    let calls: Vec<_> = calls.collect();
-    sum(join_all(calls).await)
+    let replies = join_all(Vec::from_iter(calls)).await.into_iter().map(|(node, reply, indexes)| {
+        let rows = indexes.len() as u64;
+        let reply = match reply {
+            Ok(reply) => reply,
+            // The next page gives them to the other nodes.
+            Err(_) if !context.member.health.is_up(node) => WorkReply { left: rows, ..WorkReply::default() },
+            Err(failure) => WorkReply { failed: rows, failure, ..WorkReply::default() },
+        };
+        (reply, indexes)
+    });
+    sum(replies.collect())
 }
 
 /// Each reply comes with the indexes of its rows.
