@@ -14,6 +14,7 @@ use crate::{
     upkeep::{
         give_way::{Background, Felt, GiveWay},
         left_rows::LeftRows,
+        outlook::Outlook,
     },
 };
 use ashlar_catalog::{
@@ -24,7 +25,7 @@ use ashlar_catalog::{
 };
 use ashlar_erasure::Geometry;
 use ashlar_hashing::Lanes;
-use ashlar_placement::{ClusterMap, PgSizes};
+use ashlar_placement::{ClusterMap, PgSizes, Space};
 use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
     cause::current_cause,
@@ -85,6 +86,7 @@ pub(crate) struct Core {
     inline_max: ReadMostly<BTreeMap<GroupId, u64>>,
     /// See [`ObjectStore::set_pg_sizes`].
     pub(crate) pg_sizes: ReadMostly<Arc<PgSizes>>,
+    pub(crate) outlook: Outlook,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -128,6 +130,7 @@ impl ObjectStore {
             keeps_all_shards: AtomicBool::new(false),
             inline_max: ReadMostly::default(),
             pg_sizes: ReadMostly::default(),
+            outlook: Outlook::default(),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -149,6 +152,11 @@ impl ObjectStore {
     /// The size up to which each group stores objects in its metadata, at most [`INLINE_MAX`], which is also the default.
     pub fn set_inline_max(&self, by_group: BTreeMap<GroupId, u64>) {
         *self.0.inline_max.write() = by_group;
+    }
+
+    /// Jobs wait for a placement group to be spread only if the drives have space for that.
+    pub fn set_space(&self, space: Space) {
+        self.0.outlook.set_space(space);
     }
 
     /// Writes prefer the lighter placement groups.

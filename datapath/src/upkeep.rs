@@ -15,6 +15,7 @@ pub(crate) mod found;
 pub(crate) mod garbage;
 pub(crate) mod give_way;
 pub(crate) mod left_rows;
+pub(crate) mod outlook;
 pub(crate) mod pacer;
 pub(crate) mod reconcile;
 pub(crate) mod repair;

@@ -132,6 +132,7 @@ impl Member {
         self.health.set_share(self.identity.node, self.store.background_share());
         self.store.set_background(self.upkeep.pace().background(), self.health.others_share());
         let map = Arc::clone(&self.map.borrow());
+        self.store.set_space(self.space(&map));
         self.store.set_inline_max(inline::limits(&map, &self.upkeep, &self.health.filling()));
         let reports = status.into_iter().map(|status| (status.group, ReplicaReport::of(status)));
         self.health.set_replicas(self.identity.node, reports.collect());

@@ -87,20 +87,20 @@ fn is_spread_waived(map: &ClusterMap, id: ProfileId, profile: &Profile) -> bool 
             .any(|(id, other)| can_spread(map, &other, ever(id).filter(|drive| !map.is_removed(*drive))))
 }
 
-/// A PG whose drives are all usable and [a safe place](is_safe_place): the preferred one, or else a random one.
-pub fn safe_pg(
+/// The PGs whose drives are all usable and [a safe place](is_safe_place): the preferred one, then others at random.
+pub fn safe_pgs(
     map: &ClusterMap,
     profile: ProfileId,
     usable: impl Fn(DriveId) -> bool,
     preferred: Option<PgId>,
     random: u64,
-) -> Option<PgId> {
-    let is_safe = |(_, pg): &(PgId, &PlacementGroup)| {
+) -> impl Iterator<Item = PgId> {
+    let is_safe = move |(_, pg): &(PgId, &PlacementGroup)| {
         targets(pg).all(|drive| usable(drive) && !map.is_leaving(drive))
             && is_safe_place(map, profile, &Vec::from_iter(targets(pg)))
     };
     let preferred = preferred.and_then(|id| Some((id, map.pgs.get(&id)?)));
-    preferred.into_iter().chain(candidates(map, profile, random)).find(is_safe).map(|(id, _)| id)
+    preferred.into_iter().chain(candidates(map, profile, random)).filter(is_safe).map(|(id, _)| id)
 }
 
 /// PGs of a profile: some drawn, then all in turn from a random one on. Drawing first keeps the PG behind a run

@@ -15,6 +15,7 @@ pub mod map;
 pub mod more_groups;
 mod more_pgs;
 mod moving;
+mod outlook;
 mod plan;
 pub mod planted;
 mod restripe;
@@ -24,7 +25,7 @@ mod testing;
 mod voters;
 mod what_if;
 
-pub use choose::{choose_light_pg, choose_pg, handoff, is_exposed, is_safe_place, safe_pg};
+pub use choose::{choose_light_pg, choose_pg, handoff, is_exposed, is_safe_place, safe_pgs};
 pub use classes::{TooFewDrives, assign_class, label_drives, release_class, survives_a_domain};
 pub use crowding::{crowded_slots, margin, reverse_crowding_moves, stray_slots, widen_domains};
 pub use default_profile::{default_pg_count, default_profile};
@@ -40,8 +41,9 @@ pub use map::{
 pub use more_pgs::add_placement_groups;
 pub use moving::{
     Moves, begin_moves, begin_moves_within, count_lost, displaced_slots, end_moves, is_placed_on,
-    later_moves, stranded_slots, unrebuilt_drives,
+    stranded_slots, unrebuilt_drives,
 };
+pub use outlook::{later_moves, pg_margin, planned_margins};
 pub use plan::{EXCESS_PERCENT, GAP_PERCENT, GAP_SLOTS, Move, Plan, Warning, plan, plan_initial, plan_moves};
 pub use restripe::{close_unused_profiles, retire_profile, seal_profile};
 pub use space::{PgSizes, Space};

@@ -12,7 +12,7 @@ use crate::{
     planted::{Plant, planted},
     space::Space,
 };
-use ashlar_types::{Chunk, DriveId, FailureDomain, Feature, Interval, PgId, SlotIndex};
+use ashlar_types::{Chunk, DriveId, FailureDomain, Interval, PgId, SlotIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Slots that may be under way at a time, those of lost drives not counted: a move that was begun is hard to take back.
@@ -127,15 +127,6 @@ fn margin_after(map: &ClusterMap, pg: &PlacementGroup, steps: &[Move]) -> Option
     Some(margin(map, map.profiles.get(&pg.profile)?, &Vec::from_iter(drives)))
 }
 
-/// The moves that are left when those in progress have ended.
-pub fn later_moves(map: &ClusterMap, space: &Space) -> usize {
-    let mut settled = map.clone();
-    for slot in settled.pgs.values_mut().flat_map(|pg| &mut pg.slots) {
-        *slot = Slot { current: slot.next.or(slot.current), next: None };
-    }
-    plan_within(&settled, space).moves.len()
-}
-
 /// Gives up moves to drives that are leaving or full. Where the old drive can keep the slot, the move is reversed: the
 /// map then still shows that shards may be on either drive, until a scan has found none. Otherwise the plan finds
 /// another drive. Repair takes shards that cannot wait for a full drive elsewhere.
@@ -150,27 +141,13 @@ fn give_up(map: &mut ClusterMap, space: &Space) -> bool {
     };
     let vain = map.pgs.iter().filter(|(_, pg)| pg.slots.iter().any(|slot| instead(slot) != *slot));
     let vain = vain.filter(|(id, pg)| !waits_for_space(map, (**id, pg), takes));
-    let vain = Vec::from_iter(vain.filter_map(|(id, pg)| {
-        let back = PlacementGroup { slots: pg.slots.iter().map(instead).collect(), ..*pg };
-        (!ends_on_draining_drive(map, pg, &back)).then_some((*id, back.slots))
-    }));
+    let vain: Vec<(PgId, Vec<Slot>)> =
+        vain.map(|(id, pg)| (*id, pg.slots.iter().map(instead).collect())).collect();
     let is_changed = !vain.is_empty();
     for (id, slots) in vain {
         change(map, id, |pg| pg.slots = slots);
     }
     is_changed
-}
-
-/// Whether a move to a draining drive is kept, because going `back` would lower the margin. It ends with the next scan, which
-/// queues the unmoved shards as strays. The drain then finds the slot another drive.
-fn ends_on_draining_drive(map: &ClusterMap, pg: &PlacementGroup, back: &PlacementGroup) -> bool {
-    let can_end = |slot: &Slot| {
-        slot.current.is_some_and(|current| !map.is_lost(current))
-            && slot.next.is_none_or(|next| map.is_leaving(next) && !map.is_lost(next))
-    };
-    map.has(Feature::ChunkLayouts)
-        && pg.slots.iter().all(can_end)
-        && margin_after(map, back, &[]) < margin_after(map, pg, &[])
 }
 
 /// Whether a move to a full drive is kept: no drive with space gives its placement group a margin, and no drain waits for it.
@@ -502,26 +479,6 @@ mod tests {
         assert!(give_up(&mut draining, &space));
         add_drive(&mut map, NodeId(3), TIB);
         assert!(give_up(&mut map, &space));
-    }
-
-    #[test]
-    fn a_drain_sends_no_slot_back_to_the_crowded_node_that_it_is_leaving() {
-        let mut map = with_pgs(cluster(2, 2), Profile::new(2, 1, FailureDomain::Node).unwrap(), 10);
-        map.feature_level = Feature::ChunkLayouts.level();
-        map.nodes.insert(NodeId(3), node(3, ""));
-        add_drive(&mut map, NodeId(3), 2 * TIB);
-        begin_moves(&mut map);
-        add_drive(&mut map, NodeId(3), 2 * TIB);
-        set(&mut map, 5, DriveState::Draining);
-        begin_moves(&mut map);
-        for (id, pg) in &map.pgs {
-            assert_eq!(
-                (margin_after(&map, pg, &[]), displaced_slots(&map, &chunk(&map, *id))),
-                (Some(1), vec![])
-            );
-        }
-        settle(&mut map);
-        assert!(!is_placed_on(&map, DriveId(5)));
     }
 
     #[test]

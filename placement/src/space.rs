@@ -21,6 +21,9 @@ const SPREAD_SHARE_MAX: u64 = 300;
 const TAKES_SHARE_MIN: u64 = 110;
 const SHEDS_SHARE_MIN: u64 = 125;
 
+/// Percent of its limit up to which a drive takes slots in a cautious plan.
+const CAUTIOUS_PERCENT: u64 = 95;
+
 /// The default knows nothing, and limits nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Space {
@@ -30,6 +33,8 @@ pub struct Space {
     pub full: BTreeSet<DriveId>,
     /// Empty while they are not known: all slots of a profile then count the same.
     pub sizes: Arc<PgSizes>,
+    /// The plan predicts that of another node, whose sizes differ a little. It leaves out moves that barely fit.
+    pub is_cautious: bool,
 }
 
 /// The data in placement groups, without parity.
@@ -69,9 +74,10 @@ impl Space {
         let used = (*self.used_percent.get(&profile)?).max(1);
         let share = |percent: u64| Fill(mean.0 * u128::from(percent) / 100);
         let takes = (TAKES_PERCENT * 100 / used).max(TAKES_SHARE_MIN);
+        let trusted = if self.is_cautious { CAUTIOUS_PERCENT } else { 100 };
         Some(Limits {
-            takes: share(takes.min(SPREAD_SHARE_MAX)),
-            takes_for_safety: share(takes),
+            takes: share(takes.min(SPREAD_SHARE_MAX) * trusted / 100),
+            takes_for_safety: share(takes * trusted / 100),
             keeps: share((SHEDS_PERCENT * 100 / used).max(SHEDS_SHARE_MIN)),
         })
     }

@@ -15,7 +15,7 @@ use ashlar_catalog::{
     command::{CrowdedChunk, PartitionCommand, Walk, WalkReverse},
     query::{DrivePage, FoundChunk, ReversePosition, ReverseRow},
 };
-use ashlar_placement::{ClusterMap, displaced_slots};
+use ashlar_placement::{ClusterMap, displaced_slots, margin, pg_margin};
 use ashlar_types::{Chunk, DriveId, GroupId, ObjectError, PgId, ShardId, SlotIndex};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeSet;
@@ -107,6 +107,7 @@ async fn judge(core: &Core, map: &ClusterMap, chunk: FoundChunk) -> (Displaced, 
     let waiting: BTreeSet<_> = slots.iter().chain(&leaving).copied().collect();
     let mut blocking = slots.clone();
     blocking.retain(|(slot, drive)| map.is_leaving(*drive) || !is_place_taken(map, chunk, *slot));
+    blocking.retain(|(_, drive)| !waits_for_later_moves(core, map, chunk, *drive));
     for (slot, drive) in waiting {
         if is_beyond_repair(core, map, ShardId { chunk: id, slot }, &found).await {
             blocking.retain(|(other, _)| *other != slot);
@@ -128,6 +129,17 @@ async fn judge(core: &Core, map: &ClusterMap, chunk: FoundChunk) -> (Displaced, 
     slots.retain(|(slot, _)| found.repairs.iter().all(|(queued, _)| queued != slot));
     let row = CrowdedChunk { bucket, key, owner, chunk: id, slots };
     (displaced, Some(row).filter(|row| !row.slots.is_empty()))
+}
+
+/// Whether the chunk is safer than its placement group, which has yet to be spread. That begins only when this move has
+/// ended, so the shard on this drive stays behind with its repair row.
+fn waits_for_later_moves(core: &Core, map: &ClusterMap, chunk: &Chunk, drive: DriveId) -> bool {
+    let Some(pg) = map.pgs.get(&chunk.pg).filter(|_| !map.is_lost(drive)) else { return false };
+    let kept =
+        Vec::from_iter(chunk.slots.iter().flatten().copied().filter(|drive| core.shards.answers(*drive)));
+    let placed = pg_margin(map, pg);
+    map.profiles.get(&pg.profile).is_some_and(|profile| placed < margin(map, profile, &kept))
+        && core.outlook.goal(map, chunk).is_some_and(|goal| placed < goal)
 }
 
 /// Whether another shard of the chunk is on the drive that the slot moves to. The move must be able to end without

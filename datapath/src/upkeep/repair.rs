@@ -22,9 +22,16 @@ use ashlar_catalog::{
     query::{ChunkAnswer, RepairReason, RepairRow, ReversePosition, ReverseRow},
 };
 use ashlar_placement::{ClusterMap, Slot, margin};
-use ashlar_types::{Blob, DriveId, Feature, GroupId, MissingSlot, ObjectError, ShardId, SlotIndex};
+use ashlar_types::{
+    Blob, ChunkId, DriveId, Feature, GroupId, MissingSlot, ObjectError, PgId, ShardId, SlotIndex,
+};
 use futures_util::{StreamExt, stream};
-use std::{collections::VecDeque, ops::RangeBounds, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::RangeBounds,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Rows of one page for each node that works on it, and at most.
@@ -44,6 +51,9 @@ const TURN_BYTES: u64 = 64 << 10;
 const FILLS_MAX: usize = 256;
 const NOT_REBUILT: ObjectError =
     ObjectError::Unavailable("too few other shards are readable, or the target drive is busy");
+const LESS_SAFE: ObjectError = ObjectError::Unavailable(
+    "the move would make an object less safe; it waits for other moves, or for drives that are down or full",
+);
 
 /// A page of repair rows.
 #[derive(Clone, Debug, Default)]
@@ -80,9 +90,12 @@ impl ObjectStore {
         lacking: impl RangeBounds<usize> + Send,
     ) -> Result<RepairPage, ObjectError> {
         let (core, limit) = (&self.0, PAGE.saturating_mul(nodes).clamp(PAGE, PAGE_MAX));
-        let rows = page(core, group, after, limit).await?;
-        let next = rows.last().map(|(_, row)| row.slot).filter(|_| rows.len() == limit as usize);
-        let hopeful = select(core, &rows, lacking);
+        let mut rows = page(core, group, after, limit).await?;
+        // The rows of a chunk stay together.
+        let cut = rows.get(limit as usize - 1).map(|(_, row)| row.slot.chunk);
+        rows.retain(|(_, row)| Some(row.slot.chunk) != cut);
+        let next = cut.and(rows.last()).map(|(_, row)| row.slot);
+        let hopeful = select(core, &rows, &lost_strays(core, group, &rows).await?, lacking);
         let map = core.map();
         let home = |(_, row): &(RepairReason, RepairRow)| {
             Some((ShardId { chunk: row.slot.chunk, slot: row.slot.slot }, placed(&map, row.slot)?))
@@ -136,7 +149,7 @@ impl ObjectStore {
             made.ready_chunks(FILLS_MAX).right_stream()
         };
         let repaired = batches
-            .map(|made| record(core, group, made.into_iter().flatten().collect()))
+            .map(|made| record(core, group, made))
             // More shards are rebuilt in the meantime.
             .buffer_unordered(2)
             .fold(0, |sum, repaired| std::future::ready(sum + repaired))
@@ -205,17 +218,45 @@ pub(super) fn chunk_of(row: &RepairRow) -> ReverseRow {
     ReverseRow { position, bucket: row.bucket, key: row.key.clone() }
 }
 
+/// The shards on lost drives, of each chunk that seems to lack none. A row does not say where a stray is.
+async fn lost_strays(
+    core: &Core,
+    group: GroupId,
+    rows: &[(RepairReason, RepairRow)],
+) -> Result<BTreeMap<ChunkId, usize>, ObjectError> {
+    let (map, answers, mut lost) = (core.map(), |drive| core.shards.answers(drive), BTreeMap::new());
+    let is_lost = |drive: &&DriveId| map.is_lost(**drive) && !answers(**drive);
+    if !map.drives.iter().any(|(id, drive)| is_lost(&id) && !drive.is_emptied()) {
+        return Ok(lost);
+    }
+    let chunks = rows.chunk_by(|(_, a), (_, b)| a.slot.chunk == b.slot.chunk);
+    let whole = Vec::from_iter(
+        chunks.filter(|rows| lacked(&map, rows, answers) == 0).map(|rows| chunk_of(&rows[0].1)),
+    );
+    for rows in whole.chunks(LOOKUPS) {
+        for (found, row) in look_up(core, group, rows.to_vec()).await?.into_iter().zip(rows) {
+            lost.extend(found.map(|found| {
+                (row.position.chunk, found.chunk.slots.iter().flatten().filter(is_lost).count())
+            }));
+        }
+    }
+    Ok(lost)
+}
+
 /// The rows of the chunks that lack so many shards, without those that no drive can take.
 fn select(
     core: &Core,
     rows: &[(RepairReason, RepairRow)],
+    lost_strays: &BTreeMap<ChunkId, usize>,
     lacking: impl RangeBounds<usize>,
 ) -> Vec<(RepairReason, RepairRow)> {
     let map = core.map();
     // The rows of one chunk follow each other.
     let chunks = rows.chunk_by(|(_, a), (_, b)| a.slot.chunk == b.slot.chunk);
-    let wanted =
-        chunks.filter(|rows| lacking.contains(&lacked(&map, rows, |drive| core.shards.answers(drive))));
+    let wanted = chunks.filter(|rows| {
+        let strays = lost_strays.get(&rows[0].1.slot.chunk).unwrap_or(&0);
+        lacking.contains(&(strays + lacked(&map, rows, |drive| core.shards.answers(drive))))
+    });
     let mut elsewhere = 0;
     let is_any_leaving = map.drives.iter().any(|(id, drive)| map.is_leaving(*id) && !drive.is_emptied());
     let is_hopeful = |(reason, row): &&(RepairReason, RepairRow)| {
@@ -249,6 +290,7 @@ fn lacked(map: &ClusterMap, rows: &[(RepairReason, RepairRow)], answers: impl Fn
 
 /// A slot whose shard is written but not yet recorded in metadata.
 struct Rebuilt {
+    pg: PgId,
     slot: WrittenSlot,
     destination: Destination,
     place: Place,
@@ -265,8 +307,14 @@ enum Destination {
 }
 
 /// Records the shards in metadata, and returns how many slots were repaired.
-async fn record(core: &Core, group: GroupId, made: Vec<Rebuilt>) -> usize {
-    let (own, elsewhere): (Vec<_>, Vec<_>) = made.into_iter().partition(|made| made.place == Place::Own);
+async fn record(core: &Core, group: GroupId, mut made: Vec<Vec<Rebuilt>>) -> usize {
+    // After a change of their placement group, metadata might accept only some of the shards that move together.
+    let map = core.map();
+    let is_current =
+        |made: &Rebuilt| map.pgs.get(&made.pg).is_some_and(|pg| pg.interval == made.slot.fill.interval);
+    made.retain(|together| together.len() == 1 || together.iter().all(is_current));
+    let (own, elsewhere): (Vec<_>, Vec<_>) =
+        made.into_iter().flatten().partition(|made| made.place == Place::Own);
     record_at(core, group, own, Place::Own).await + record_at(core, group, elsewhere, Place::Elsewhere).await
 }
 
@@ -311,6 +359,14 @@ fn is_place_full(core: &Core, slot: MissingSlot) -> bool {
         .is_some_and(|drive| core.shards.answers(drive) && !core.shards.takes_shards(drive))
 }
 
+/// Whether a shard has to leave this drive, while the shard in its place may be waiting for space.
+fn cannot_wait(core: &Core, slot: MissingSlot, drive: DriveId) -> bool {
+    let map = core.map();
+    let slots = (0..=u8::MAX).map(SlotIndex).take(map.pgs.get(&slot.pg).map_or(0, |pg| pg.slots.len()));
+    map.is_leaving(drive)
+        && slots.map(|other| MissingSlot { slot: other, ..slot }).any(|slot| is_place_full(core, slot))
+}
+
 /// Whether metadata may record this drive for the slot. A drive that is being drained may have been declared
 /// empty since the write began; where the drive is the slot's own, fences prevent that.
 pub(crate) fn may_stand(map: &ClusterMap, slot: MissingSlot, drive: DriveId) -> bool {
@@ -346,7 +402,7 @@ async fn repair(
         let stays = destination == Destination::Unmoved;
         let place = if stays { Place::Own } else { Place::of(&core.map(), slot, drive) };
         let slot = WrittenSlot { fill: target.fill(slot, drive), written: request.write_epoch, stays };
-        Rebuilt { slot, destination, place }
+        Rebuilt { pg: row.slot.pg, slot, destination, place }
     };
     let (answers, takes_shards) =
         (|drive| core.shards.answers(drive), |drive| core.shards.takes_shards(drive));
@@ -359,11 +415,14 @@ async fn repair(
             {
                 return Ok(None);
             }
-            Course::Go => {
-                (Source::Itself, moving_with(&core.map(), &found, slot.slot, answers, takes_shards))
+            Course::Wait if !stands.is_some_and(|drive| cannot_wait(core, slot, drive)) => return Ok(None),
+            Course::Go | Course::Wait => {
+                let map = core.map();
+                let goal = || core.outlook.goal(&map, &found.chunk);
+                let slots = moving_with(&map, (&found, slot.slot), goal, answers, takes_shards);
+                (Source::Itself, slots.ok_or(LESS_SAFE)?)
             }
             Course::Stay(drive) => return Ok(Some(vec![made(slot, drive, Destination::Unmoved)])),
-            Course::Wait => return Ok(None),
             Course::After(other, drive) => {
                 let crowded = CrowdedChunk {
                     bucket: *bucket,
@@ -388,7 +447,7 @@ async fn repair(
     let has_margin =
         core.map().profiles.get(&profile).is_some_and(|profile| margin(&core.map(), profile, &good) > 0);
     let count = usize::try_from(slot.chunk.index).unwrap_or(usize::MAX).saturating_add(1);
-    let blob = Blob {
+    let mut blob = Blob {
         id: slot.chunk.blob,
         len: blob_len,
         crc64: 0,
@@ -410,11 +469,10 @@ async fn repair(
         {
             return Ok(None);
         }
-        written.push(made(
-            slot,
-            drive,
-            if stands == Some(drive) { Destination::SameDrive } else { Destination::New },
-        ));
+        // The next slot may go to the drive that this one leaves.
+        let held = blob.chunks.last_mut().and_then(|chunk| chunk.slots.get_mut(usize::from(slot.slot.0)));
+        let is_same = held.and_then(|held| held.replace(drive)) == Some(drive);
+        written.push(made(slot, drive, if is_same { Destination::SameDrive } else { Destination::New }));
     }
     Ok(Some(written).filter(|written| !written.is_empty()))
 }

@@ -21,7 +21,7 @@ use ashlar_catalog::{
     command::{PartitionCommand, Transfer, TransferBlob, TransferKind},
     query::Transferred,
 };
-use ashlar_placement::{ClusterMap, is_safe_place, safe_pg};
+use ashlar_placement::{ClusterMap, is_safe_place, margin, safe_pgs};
 use ashlar_types::{
     Blob, BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, ProfileId,
     StorageClass,
@@ -45,8 +45,7 @@ impl ObjectStore {
 
     /// Whether a copy in this profile could replace another now.
     pub fn has_safe_place(&self, profile: ProfileId) -> bool {
-        safe_pg(&self.0.map(), profile, |drive| self.0.shards.takes_shards(drive), None, 0).is_some()
-            || planted(Plant::CopiesLikeClients)
+        has_place(&self.0, profile, 0) || planted(Plant::CopiesLikeClients)
     }
 
     /// Performs the transfer, removes its row, and returns the bytes written. `ConditionalConflict`: the
@@ -61,11 +60,12 @@ impl ObjectStore {
         let has_to_move = |blob: &&Blob| {
             if is_restripe { map.is_closed(blob.profile) } else { is_restore || blob.profile != profile }
         };
-        let writer =
-            if is_restore || planted(Plant::CopiesLikeClients) { Writer::Job } else { Writer::Replacing };
+        let replaces = !is_restore && !planted(Plant::CopiesLikeClients);
         for (index, owner, entry) in entries {
             let Some(from) = entry.blob().filter(has_to_move) else { continue };
-            if writer == Writer::Replacing && !self.has_safe_place(profile) {
+            let margin = best_margin(&map, from);
+            let writer = if replaces { Writer::Replacing { margin } } else { Writer::Job };
+            if replaces && !has_place(core, profile, margin) {
                 return Err(NO_SAFE_PLACE);
             }
             let (from, began, group) = (from.id, core.now(), core.home(group, transfer.bucket).await?);
@@ -77,9 +77,7 @@ impl ObjectStore {
             if !is_restore {
                 core.rest(core.now().saturating_sub(began)).await;
             }
-            if writer == Writer::Replacing
-                && !content.manifest.blobs().all(|blob| is_safe(core, &core.map(), blob))
-            {
+            if replaces && !content.manifest.blobs().all(|blob| is_safe(core, &core.map(), blob, margin)) {
                 return Err(ObjectError::Unavailable(
                     "a drive failed or a slot moved while the new copy was written",
                 ));
@@ -96,11 +94,30 @@ impl ObjectStore {
     }
 }
 
-fn is_safe(core: &Core, map: &ClusterMap, blob: &Blob) -> bool {
+/// Of any chunk of the blob, when all its drives are up.
+fn best_margin(map: &ClusterMap, blob: &Blob) -> i32 {
+    let margins = blob.chunks.iter().filter_map(|chunk| {
+        Some(margin(
+            map,
+            map.profiles.get(&blob.profile)?,
+            &Vec::from_iter(chunk.slots.iter().flatten().copied()),
+        ))
+    });
+    margins.max().unwrap_or(0)
+}
+
+fn has_place(core: &Core, profile: ProfileId, margin: i32) -> bool {
+    let map = core.map();
+    safe_pgs(&map, profile, |drive| core.shards.takes_shards(drive), None, 0)
+        .any(|pg| core.outlook.keeps(&map, pg, margin))
+}
+
+fn is_safe(core: &Core, map: &ClusterMap, blob: &Blob, margin: i32) -> bool {
     blob.chunks.iter().all(|chunk| {
         let drives =
             Vec::from_iter(chunk.slots.iter().flatten().copied().filter(|drive| core.shards.answers(*drive)));
         is_safe_place(map, blob.profile, &drives)
+            && core.outlook.keeps(map, chunk.pg, margin)
             && misplaced(map, &map.profiles[&blob.profile], chunk).is_empty()
     })
 }

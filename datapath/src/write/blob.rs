@@ -179,7 +179,8 @@ impl BlobWriter {
         let Some((chunk, late)) = fan_out.finish(&mut self.refused).await? else { return Ok(()) };
         self.touched.extend_from_slice(fan_out.touched());
         self.open = None;
-        let is_useless = self.target.writer == Writer::Replacing && chunk.slots.contains(&None);
+        let is_useless =
+            matches!(self.target.writer, Writer::Replacing { .. }) && chunk.slots.contains(&None);
         self.chunks.push(chunk);
         self.late.extend(late);
         if is_useless { Err(NO_SAFE_PLACE) } else { Ok(()) }

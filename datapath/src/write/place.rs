@@ -74,8 +74,10 @@ impl Placement {
                 core.env.rng.u64(),
             )
         });
-        let pg = if writer == Writer::Replacing {
-            ashlar_placement::safe_pg(&map, profile, usable, pg, core.env.rng.u64()).ok_or(NO_SAFE_PLACE)?
+        let pg = if let Writer::Replacing { margin } = writer {
+            ashlar_placement::safe_pgs(&map, profile, usable, pg, core.env.rng.u64())
+                .find(|pg| core.outlook.keeps(&map, *pg, margin))
+                .ok_or(NO_SAFE_PLACE)?
         } else {
             pg.ok_or_else(|| shortage(core, profile, refused))?
         };
@@ -115,7 +117,7 @@ impl Placement {
 
     /// Another drive for a slot whose own is down, full or failing.
     pub(crate) fn handoff(&mut self, core: &Core, refused: &Refused) -> Option<DriveId> {
-        if self.writer == Writer::Replacing {
+        if matches!(self.writer, Writer::Replacing { .. }) {
             return None;
         }
         let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
@@ -141,7 +143,7 @@ impl Placement {
         can_replay: bool,
         refused: &Refused,
     ) -> Lagging {
-        if self.writer == Writer::Replacing {
+        if matches!(self.writer, Writer::Replacing { .. }) {
             return Lagging::Wait;
         }
         if !self.is_exposed(core, holding, refused) {

@@ -9,7 +9,10 @@ pub(crate) enum Writer {
     Client,
     Job,
     /// A job whose blob takes the place of another. It needs every shard on its own drive.
-    Replacing,
+    Replacing {
+        /// Of the copy that it replaces.
+        margin: i32,
+    },
 }
 
 #[derive(Clone)]

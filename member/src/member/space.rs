@@ -33,6 +33,7 @@ impl Member {
             used_percent: used_percent.collect(),
             full: full.map(|(id, _)| id).collect(),
             sizes: self.store.pg_sizes(),
+            is_cautious: false,
         }
     }
 }
