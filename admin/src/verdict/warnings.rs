@@ -76,7 +76,7 @@ fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {
         warnings.push(Warning::new(
             "objects-unreadable",
             format!("chunks of objects that have too few shards to be read: {chunks}"),
-            "`ashlar objects --unreadable` lists the objects; upload them again, or delete them",
+            "`ashlar objects --unreadable` lists the objects; upload them again or delete them, and abort incomplete uploads",
         ));
     }
 }

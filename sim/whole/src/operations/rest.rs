@@ -6,7 +6,10 @@ use super::{
     world::{Failed, World},
 };
 use ashlar_admin::verdict::{Level, Verdict};
-use ashlar_catalog::{Ask, ask, query::RepairRow};
+use ashlar_catalog::{
+    Ask, ask,
+    query::{RepairRow, ReversePosition, ReverseRow},
+};
 use ashlar_member::cluster::retiring::{Retired, Step};
 use ashlar_placement::{ClusterMap, DriveState, NodeState};
 use ashlar_types::DriveId;
@@ -70,11 +73,14 @@ impl World {
                 let rows =
                     node.metadata.ask(group, ask::RepairsByReason { after: None, limit: 10 }, deadline).await;
                 for (reason, RepairRow { slot, bucket, key, owner }) in rows.unwrap_or_default() {
+                    let position = ReversePosition { owner, chunk: slot.chunk };
+                    let rows = vec![ReverseRow { position, bucket, key: key.clone() }];
+                    let holder = node.metadata.ask(group, ask::Holders { rows }, deadline).await;
                     let question = ask::Chunk { bucket, key, owner, chunk: slot.chunk };
                     let chunk = node.metadata.ask(group, question, deadline).await;
                     let pg = node.map.borrow().pgs.get(&slot.pg).cloned();
                     trace.event(format_args!(
-                        "repair in group {group}: {reason:?} {slot:?} of {chunk:?} in {pg:?}"
+                        "repair in group {group}: {reason:?} {slot:?} of {chunk:?} in {pg:?}, {bucket} {holder:?}"
                     ));
                 }
             }

@@ -139,6 +139,6 @@ impl World {
         if codes.contains(&"objects-unreadable") {
             self.delete_unreadable()?;
         }
-        self.abort_uploads()
+        self.abort_uploads(codes.contains(&"objects-unreadable"))
     }
 }

@@ -149,10 +149,21 @@ impl Sample {
 
     /// In the places that the nodes are mapped to.
     pub(super) fn group_margin<T: Ord>(&self, group: GroupId, place: impl Fn(NodeId) -> T) -> i32 {
+        self.group_margin_with(group, &BTreeSet::new(), place)
+    }
+
+    /// The same if the voters on these nodes worked too.
+    fn group_margin_with<T: Ord>(
+        &self,
+        group: GroupId,
+        nodes: &BTreeSet<NodeId>,
+        place: impl Fn(NodeId) -> T,
+    ) -> i32 {
         let replicas = || self.replicas.iter().filter(move |is| is.group == group && has_data(is));
         let newest = replicas().max_by_key(|is| (newest_incarnation(is), is.term, is.last_log));
         let Some(voters) = newest.map(|is| &is.voters) else { return -1 };
-        let works = |voter: &&ReplicaId| replicas().any(|is| is.replica == **voter);
+        let works =
+            |voter: &&ReplicaId| nodes.contains(&voter.node) || replicas().any(|is| is.replica == **voter);
         let places: Vec<T> = voters.iter().filter(works).map(|voter| place(voter.node)).collect();
         survived(&places, voters.len() / 2 + 1)
     }
@@ -213,7 +224,7 @@ pub(super) struct Oracle {
     recent: VecDeque<(u64, Truth)>,
     /// The drives that worked within the lag, each with the last time and its node.
     lately_up: BTreeMap<DriveId, (u64, NodeId)>,
-    /// The truth if those still worked. A node may hear of a repair before it notices an earlier failure.
+    /// The truth if those still worked. A node may hear of a repair or a new voter before it notices an earlier failure.
     unnoticed: Option<Truth>,
     pub(super) maps: super::profiles::Seen,
     /// Claims that were made while a node started. They are judged with the next sample.
@@ -238,10 +249,12 @@ impl Oracle {
         };
         for (object, new) in sample.manifests.values().flat_map(|(_, manifests)| manifests) {
             if let Some(old) = self.manifests.get(object).filter(|_| expected.contains(object)) {
-                // A move between two samples may have followed either map.
+                // A step between two samples may have followed either map.
                 let check = |map| super::margin::check(sample, map, old, new);
                 check(map)
-                    .or_else(|what| if old.id == new.id { check(&earlier) } else { Err(what) })
+                    .or_else(|what| {
+                        if earlier.pgs.contains_key(&new.chunk.pg) { check(&earlier) } else { Err(what) }
+                    })
                     .map_err(|what| format!("{what} (object {object})"))?;
             }
         }
@@ -266,12 +279,14 @@ impl Oracle {
             self.manifests.extend(manifests);
         }
         let all = || sample.map.iter().flat_map(|map| map.groups.keys());
-        let groups = all().map(|group| sample.group_margin(*group, |node| node)).min().unwrap_or(-1);
-        let group_racks =
-            all().map(|group| sample.group_margin(*group, |node| sample.rack(node))).min().unwrap_or(-1);
         self.lately_up.retain(|_, (at, _)| *at + LAG_MS >= now_ms);
         self.lately_up.extend(sample.nodes.iter().map(|(drive, node)| (*drive, (now_ms, *node))));
         let [truth, unnoticed] = [false, true].map(|is_unnoticed| {
+            let nodes = self.lately_up.values().map(|(_, node)| *node);
+            let nodes = nodes.filter(|node| is_unnoticed && !sample.claims.contains_key(node)).collect();
+            let groups = all().map(|group| sample.group_margin_with(*group, &nodes, |node| node));
+            let racks = all().map(|group| sample.group_margin_with(*group, &nodes, |node| sample.rack(node)));
+            let (groups, group_racks) = (groups.min().unwrap_or(-1), racks.min().unwrap_or(-1));
             let mut truth = Truth {
                 drives: i32::MAX,
                 nodes: i32::MAX,

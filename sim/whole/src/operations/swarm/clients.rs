@@ -233,16 +233,17 @@ impl World {
         })
     }
 
-    /// Those of failed writes. A failure is left to the next call.
-    pub(super) fn abort_uploads(&mut self) -> Result<(), Failed> {
-        let (machine, bucket) = (self.any()?, self.bucket()?);
+    /// Those of failed writes, or with `all` those of replication too. A failure is left to the next call.
+    pub(super) fn abort_uploads(&mut self, all: bool) -> Result<(), Failed> {
+        let machine = self.any()?;
         self.on(machine, async move |node| {
-            let page = node
-                .store
-                .list_uploads(&bucket, UploadQuery { max_entries: 100, ..UploadQuery::default() })
-                .await;
-            for open in page.map(|page| page.uploads).unwrap_or_default() {
-                drop(node.store.abort_upload(&bucket, &open.key, open.upload).await);
+            let buckets = buckets(&node).await.unwrap_or_default();
+            for bucket in buckets.iter().filter(|bucket| all || bucket.name.as_str() == BUCKET) {
+                let query = UploadQuery { max_entries: 100, ..UploadQuery::default() };
+                let page = node.store.list_uploads(bucket, query).await;
+                for open in page.map(|page| page.uploads).unwrap_or_default() {
+                    drop(node.store.abort_upload(bucket, &open.key, open.upload).await);
+                }
             }
         })
     }
