@@ -41,6 +41,7 @@ pub use upkeep::{
     give_way::Background,
     pacer::AtOnce,
     reconcile::Compared,
-    repair::{RepairPage, Repaired},
+    repair::Repaired,
+    repair_page::RepairPage,
     standing::{EPOCHS_OF_ONE_HISTORY, Floors, Standing},
 };

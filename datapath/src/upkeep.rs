@@ -19,5 +19,6 @@ pub(crate) mod outlook;
 pub(crate) mod pacer;
 pub(crate) mod reconcile;
 pub(crate) mod repair;
+pub(crate) mod repair_page;
 pub(crate) mod standing;
 pub(crate) mod transfer;

@@ -4,7 +4,7 @@
 
 use super::{
     chunks::{look_up, next_chunks},
-    repair,
+    repair_page,
 };
 use crate::store::{Core, ObjectStore};
 use ashlar_catalog::{
@@ -58,7 +58,7 @@ impl ObjectStore {
         let core = &self.0;
         match from {
             CensusAt::Queued { after } => {
-                let (wanted, next) = queued(&repair::page(core, group, after, repair::PAGE).await?);
+                let (wanted, next) = queued(&repair_page::page(core, group, after, repair_page::PAGE).await?);
                 let found =
                     look_up(core, group, wanted.iter().map(|wanted| wanted.row.clone()).collect()).await?;
                 let counted =
@@ -79,14 +79,14 @@ impl ObjectStore {
 fn queued(rows: &[(RepairReason, RepairRow)]) -> (Vec<Wanted>, Option<CensusAt>) {
     let mut chunks: Vec<_> = rows.chunk_by(|(_, a), (_, b)| a.slot.chunk == b.slot.chunk).collect();
     let mut next = CensusAt::Others(Walk::Begin);
-    if rows.len() == repair::PAGE as usize {
+    if rows.len() == repair_page::PAGE as usize {
         // The last chunk may have more rows on the next page.
         chunks.pop();
         next =
             CensusAt::Queued { after: chunks.last().and_then(|rows| rows.last()).map(|(_, row)| row.slot) };
     }
     let wanted = chunks.into_iter().filter_map(|rows| {
-        let row = repair::chunk_of(&rows.first()?.1);
+        let row = repair_page::chunk_of(&rows.first()?.1);
         let missing =
             rows.iter().filter(|(reason, _)| *reason == RepairReason::Missing).map(|(_, row)| row.slot.slot);
         Some(Wanted { row, missing: Some(missing.collect()) })

@@ -149,7 +149,7 @@ pub(super) async fn is_only_moving(
         (ChunkId { blob, index }, 0) => Some(last_of(ChunkId { blob, index: index - 1 })),
         (_, index) => Some(MissingSlot { slot: SlotIndex(index - 1), ..slot }),
     };
-    Ok(super::repair::page(core, group, before, 1).await?.first().is_some_and(|(reason, row)| {
+    Ok(super::repair_page::page(core, group, before, 1).await?.first().is_some_and(|(reason, row)| {
         *reason == RepairReason::Crowded && (row.slot.chunk, row.slot.slot) == (slot.chunk, slot.slot)
     }))
 }
