@@ -23,7 +23,7 @@ fn queued(world: &World, reason: RepairReason) -> Vec<ShardId> {
     slots.map(|slot| ShardId { chunk: slot.chunk, slot: slot.slot }).collect()
 }
 
-fn blobs(world: &World, name: &str) -> Vec<Blob> {
+pub fn blobs(world: &World, name: &str) -> Vec<Blob> {
     let (bucket, key) = (world.bucket.id, key(name));
     let question = ask::Version { bucket, key, version: None, content: ContentWanted::Yes };
     let answer = world.metadata.answer(question);

@@ -11,6 +11,7 @@ mod contract;
 mod crowding;
 mod garbage;
 mod large;
+mod margins;
 mod memory;
 mod metadata;
 mod moving;

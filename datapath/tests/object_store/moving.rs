@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 const LEFT: DriveId = DriveId(1);
 
-async fn look(world: &World) -> Displaced {
+pub async fn look(world: &World) -> Displaced {
     let (mut found, mut at) = (Displaced::default(), Walk::Begin);
     while at != Walk::Ended {
         let (displaced, next) = world.store.queue_displaced(GROUP, at, |_| true).await.unwrap();
