@@ -1,6 +1,7 @@
 //! Adding drives, and draining or removing drives and nodes.
 
 use crate::{Admin, check_lasting, verdict::verdict};
+use ashlar_jobs::restripe::room::awaited_drives;
 use ashlar_member::{
     cluster::{
         added_drives::AddDriveError,
@@ -56,8 +57,10 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
     // What is removed is absent already, and what is drained stays readable: the margin does not change.
     let now = verdict(running);
     let few = domains::too_few(&running.map.borrow(), Some(NodeId(node)).filter(|_| step != Step::Keep));
+    let down = awaited_drives(running, &running.map.borrow()).filter(|_| step == Step::Drain);
+    let wait = down.map(|drives| format!("the drain may have to wait for {drives}"));
     Ok(wire::RetireReply {
-        warnings: few.into_iter().collect(),
+        warnings: few.into_iter().chain(wait).collect(),
         objects_at_risk: cost.risk.objects,
         old_copies_at_risk: cost.risk.old_copies,
         risk_unknown: cost.risk.unknown.unwrap_or_default(),

@@ -142,7 +142,7 @@ impl Job<Context> for Repair {
             tracing::info!(%group, shards = ended.repaired, lacking, "shards were rebuilt");
         }
         if lacking == 1 {
-            return Ok(Step::Passed { again: ended.again(context, "rebuild")? });
+            return Ok(Step::Passed { again: ended.again(context, "rebuild or move")? });
         }
         // What it could not repair is part of the last scan too, which reports it.
         let again = if ended.repaired > 0 { SOON } else { (ended.took * RESCAN_FACTOR).max(SOON) };

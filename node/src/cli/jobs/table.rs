@@ -8,7 +8,7 @@ const HEADINGS: [&str; 8] =
     ["JOB", "STATE", "BACKLOG", "OLDEST", "RATE", "ENDS IN", "LAST PASS", "LAST ERROR"];
 const NONE: &str = "-";
 
-/// The table, then pauses, the text of errors, and the nodes that are not included.
+/// The table, then pauses, waits, the text of errors, and the nodes that are not included.
 pub(super) fn show(reply: &wire::JobsReply) -> String {
     let ago = |ms: u64| time(reply.now_ms.saturating_sub(ms) / 1000);
     let mut rows = vec![HEADINGS.map(str::to_owned)];
@@ -32,7 +32,17 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
     let missing = reply.missing_nodes.iter().map(|reason| {
         format!("warning: {reason}; its jobs and groups are not included. See `ashlar status`")
     });
-    let notes: Vec<String> = pauses.chain(errors).chain(missing).collect();
+    let waits = reply
+        .jobs
+        .iter()
+        .filter(|job| job.state == "waiting" && matches!(&*job.name, "repair" | "rebalance"));
+    let waits = waits.map(|job| {
+        format!(
+            "{} waits for its next pass, or for drives that `ashlar status` lists as down or full",
+            job.name
+        )
+    });
+    let notes: Vec<String> = pauses.chain(waits).chain(errors).chain(missing).collect();
     if !notes.is_empty() {
         lines.push(String::new());
     }
@@ -71,6 +81,15 @@ fn time(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_waiting_repair_says_where_its_reason_is() {
+        let job =
+            |name: &str| wire::Job { name: name.into(), state: "waiting".into(), ..wire::Job::default() };
+        let text =
+            show(&wire::JobsReply { jobs: vec![job("repair"), job("lifecycle")], ..Default::default() });
+        assert!(text.contains("\nrepair waits for") && !text.contains("lifecycle waits"), "{text}");
+    }
 
     #[test]
     fn a_job_shows_its_progress_and_an_error_with_an_object_key_stays_on_one_line() {
