@@ -116,11 +116,13 @@ pub struct Repair {
     group: GroupId,
     /// By the number of shards that its chunks lack at least.
     scans: BTreeMap<usize, Scan>,
+    /// The last pass only failed, as it does with lost objects, and nothing was repaired since. Other jobs do not yield then.
+    is_failing: bool,
 }
 
 impl Repair {
     pub fn new(group: GroupId) -> Self {
-        Self { group, scans: BTreeMap::new() }
+        Self { group, scans: BTreeMap::new(), is_failing: false }
     }
 
     /// Which scan the next step continues.
@@ -137,11 +139,14 @@ impl Job<Context> for Repair {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let (group, lacking) = (self.group, self.lacking(context));
         let scan = self.scans.entry(lacking).or_default();
-        let Some(ended) = scan.step(context, group, lacking.., batch).await? else { return Ok(Step::More) };
+        let ended = scan.step(context, group, lacking.., batch).await?;
+        self.is_failing &= batch.done == 0;
+        let Some(ended) = ended else { return Ok(Step::More) };
         if ended.repaired > 0 {
             tracing::info!(%group, shards = ended.repaired, lacking, "shards were rebuilt");
         }
         if lacking == 1 {
+            self.is_failing = ended.repaired == 0 && ended.failed > 0;
             return Ok(Step::Passed { again: ended.again(context, "rebuild or move")? });
         }
         // What it could not repair is part of the last scan too, which reports it.
@@ -151,7 +156,7 @@ impl Job<Context> for Repair {
     }
 
     fn urgency(&self, context: &Context) -> Urgency {
-        if self.backlog(context).items == 0 {
+        if self.backlog(context).items == 0 || self.is_failing {
             Urgency::Routine
         } else {
             Urgency::Rebuild { lacking: self.lacking(context) }

@@ -7,6 +7,8 @@ use ashlar_proto::admin as wire;
 const HEADINGS: [&str; 8] =
     ["JOB", "STATE", "BACKLOG", "OLDEST", "RATE", "ENDS IN", "LAST PASS", "LAST ERROR"];
 const NONE: &str = "-";
+const YIELDING: &str =
+    "repair goes first: routine jobs, such as restripe, wait for it for up to 30s between their steps";
 
 /// The table, then pauses, waits, the text of errors, and the nodes that are not included.
 pub(super) fn show(reply: &wire::JobsReply) -> String {
@@ -42,7 +44,9 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
             job.name
         )
     });
-    let notes: Vec<String> = pauses.chain(waits).chain(errors).chain(missing).collect();
+    let is_repairing = |job: &wire::Job| job.name == "repair" && job.state == "running" && job.backlog > 0;
+    let yielding = reply.jobs.iter().any(is_repairing).then(|| YIELDING.to_owned());
+    let notes: Vec<String> = pauses.chain(waits).chain(yielding).chain(errors).chain(missing).collect();
     if !notes.is_empty() {
         lines.push(String::new());
     }
@@ -112,12 +116,13 @@ mod tests {
         });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[1], "repair  running  9000 shards  10min   12/s  12min    -          5s ago");
+        assert_eq!(lines[3], YIELDING);
         assert!(
-            lines[3].starts_with("last error of repair, 5s ago: key a") && lines[3].ends_with('b'),
+            lines[4].starts_with("last error of repair, 5s ago: key a") && lines[4].ends_with('b'),
             "{text}"
         );
         assert_eq!(
-            lines[4..],
+            lines[5..],
             ["warning: node 3 is down; its jobs and groups are not included. See `ashlar status`"]
         );
     }
