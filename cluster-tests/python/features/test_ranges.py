@@ -145,7 +145,8 @@ def test_download_outlasts_move_and_delete(cluster):
     s3.put_object(Bucket="held", Key="y", Body=body[:50_000])
 
     def garbage():
-        return cluster.cli("status")["verdict"]["work"]["garbage_rows"]
+        # `work` is null until every group of a new cluster has reported.
+        return (cluster.cli("status")["verdict"]["work"] or {}).get("garbage_rows")
 
     until("earlier garbage to go", garbage, 60, equals=0)
     cluster.cli("jobs", "pause", "garbage-collection")
@@ -153,7 +154,7 @@ def test_download_outlasts_move_and_delete(cluster):
         s3.delete_object(Bucket="held", Key=key)
     until("the new garbage", garbage, equals=2)
     cluster.cli("jobs", "resume", "garbage-collection")
-    until("the garbage that nobody reads to go", garbage, accept=lambda rows: rows < 2)
+    until("the garbage that nobody reads to go", garbage, accept=lambda rows: rows in (0, 1))
     assert download.read() == body
     until("the rest to go", garbage, equals=0)
     cluster.cli("cluster", "set", "read-grace", "1h")
