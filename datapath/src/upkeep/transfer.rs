@@ -94,7 +94,7 @@ impl ObjectStore {
     }
 }
 
-/// Of any chunk of the blob, when all its drives are up.
+/// The highest margin among the chunks of the blob, when all its drives are up.
 fn best_margin(map: &ClusterMap, blob: &Blob) -> i32 {
     let margins = blob.chunks.iter().filter_map(|chunk| {
         Some(margin(

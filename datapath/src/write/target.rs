@@ -10,7 +10,7 @@ pub(crate) enum Writer {
     Job,
     /// A job whose blob takes the place of another. It needs every shard on its own drive.
     Replacing {
-        /// Of the copy that it replaces.
+        /// The margin of the copy that is replaced.
         margin: i32,
     },
 }

@@ -1,4 +1,4 @@
-//! How full the drives are, as the planner needs to know it.
+//! The placement planner's view of drive space: the used percentage by profile, full drives, and placement group sizes.
 
 use super::Member;
 use ashlar_placement::{ClusterMap, Space};
