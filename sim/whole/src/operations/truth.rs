@@ -249,12 +249,10 @@ impl Oracle {
         };
         for (object, new) in sample.manifests.values().flat_map(|(_, manifests)| manifests) {
             if let Some(old) = self.manifests.get(object).filter(|_| expected.contains(object)) {
-                // A step between two samples may have followed either map.
+                // A move between two samples may have followed either map.
                 let check = |map| super::margin::check(sample, map, old, new);
                 check(map)
-                    .or_else(|what| {
-                        if earlier.pgs.contains_key(&new.chunk.pg) { check(&earlier) } else { Err(what) }
-                    })
+                    .or_else(|what| if old.id == new.id { check(&earlier) } else { Err(what) })
                     .map_err(|what| format!("{what} (object {object})"))?;
             }
         }

@@ -233,7 +233,7 @@ impl World {
         })
     }
 
-    /// Those of failed writes, or with `all` those of replication too. A failure is left to the next call.
+    /// Aborts the uploads of failed writes, and with `all` those of replication. A failure is left to the next call.
     pub(super) fn abort_uploads(&mut self, all: bool) -> Result<(), Failed> {
         let machine = self.any()?;
         self.on(machine, async move |node| {

@@ -120,23 +120,20 @@ impl World {
     fn check_stalled_restripe(&mut self, waiting: &str) -> Result<(), Failed> {
         let is_held = self.sample()?.claims.values().any(|claim| claim.restore.is_some());
         let jobs = self.answer("Jobs", json!({}))?;
-        let [job, repair] = ["restripe", "repair"].map(|name| {
-            entries(&jobs["jobs"]).iter().find(|job| job["name"] == name).expect("the job exists")
-        });
-        // `ashlar jobs` derives this reason from the same fields.
-        let yields = job["state"] == "running" && repair["state"] == "running" && repair["backlog"] != 0;
+        let job =
+            entries(&jobs["jobs"]).iter().find(|job| job["name"] == "restripe").expect("the job exists");
         let names =
             |word| waiting.contains(word) || waiting.is_empty() && text(&job["last_error"]).contains(word);
         let is_true = if is_held {
             names("restore confirm")
         } else {
-            ["drive", "uploads", "shards"].into_iter().any(names) || yields && waiting.is_empty()
+            ["drive", "uploads", "shards"].into_iter().any(names)
         };
         if is_true && job["ends_in_seconds"].is_null() {
             return Ok(());
         }
         Err(Failed(format!(
-            "progress: re-striping stands still with a node down, and says {waiting:?} and {job}, beside {repair}"
+            "progress: re-striping stands still with a node down, and says {waiting:?} and {job}"
         )))
     }
 
