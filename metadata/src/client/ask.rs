@@ -43,7 +43,8 @@ impl Inner {
             if let Some(target) = turn.next() {
                 let left = (deadline - now).min(ATTEMPT_LIMIT);
                 let tried = attempt(&ask, &self.node, group, target, left).await;
-                self.set_silent(target, matches!(tried, Tried::NotSent | Tried::Unknown));
+                let is_silent = matches!(tried, Tried::NotSent | Tried::Unknown);
+                self.set_silent(target, is_silent);
                 let leader = match tried {
                     Tried::Done { value, write_epoch } => {
                         self.answered::<A>(group, target, write_epoch);
@@ -73,7 +74,7 @@ impl Inner {
                     }
                     Tried::Malformed => return Err(MetadataError::Failed("a reply could not be decoded")),
                 };
-                next = turn.missed(target, leader);
+                next = if is_silent { turn.missed_in_silence() } else { turn.missed(target, leader) };
                 self.learn(group, |known| known.leader = leader.filter(|leader| *leader != target));
             }
             if next != Next::Over {

@@ -14,6 +14,8 @@ pub(super) struct Turn {
     waiting: Vec<NodeId>,
     hint: Option<NodeId>,
     hints: u32,
+    /// The last node that has answered in this turn.
+    answering: Option<NodeId>,
 }
 
 /// What follows an answer that was none.
@@ -36,7 +38,7 @@ impl Turn {
         // Taken from the end.
         others.reverse();
         others.extend(first);
-        Self { waiting: others, hint: None, hints: 0 }
+        Self { waiting: others, ..Self::default() }
     }
 
     /// These nodes are asked last, because one that has lost power costs a whole attempt.
@@ -54,8 +56,19 @@ impl Turn {
         self.waiting.pop()
     }
 
-    /// `asked` gave no answer, but perhaps the name of the leader.
+    /// A node was silent. An election may have ended meanwhile, so one that has answered is asked again before the
+    /// next attempt is spent on a node that may be down too.
+    pub(super) fn missed_in_silence(&mut self) -> Next {
+        if self.waiting.is_empty() {
+            return Next::Over;
+        }
+        self.waiting.extend(self.answering.take().filter(|_| self.hints == 0));
+        Next::Other
+    }
+
+    /// `asked` does not lead, but has perhaps named the leader.
     pub(super) fn missed(&mut self, asked: NodeId, leader: Option<NodeId>) -> Next {
+        self.answering = Some(asked);
         match leader.filter(|leader| *leader != asked) {
             Some(leader) if self.hints < HINTS_IN_A_ROW => {
                 self.hints += 1;
@@ -91,6 +104,17 @@ mod tests {
         let silent = [NodeId(3), NodeId(4)].into();
         let mut turn = Turn::new(Some(NodeId(3)), nodes(&[1, 2, 3, 4]), 1).postponing(&silent);
         assert_eq!(std::iter::from_fn(|| turn.next()).collect::<Vec<_>>(), nodes(&[2, 1, 3, 4]));
+    }
+
+    #[test]
+    fn an_election_costs_a_request_one_silent_node_and_not_all() {
+        let mut turn = Turn::new(None, nodes(&[1, 2, 3, 4]), 0);
+        assert_eq!((turn.next(), turn.missed(NodeId(1), None)), (Some(NodeId(1)), Next::Other));
+        assert_eq!((turn.next(), turn.missed_in_silence()), (Some(NodeId(2)), Next::Other));
+        assert_eq!((turn.next(), turn.missed(NodeId(1), Some(NodeId(4)))), (Some(NodeId(1)), Next::Hint));
+        // A node that names a silent leader is not asked again, so the turn ends.
+        assert_eq!((turn.next(), turn.missed_in_silence()), (Some(NodeId(4)), Next::Other));
+        assert_eq!((turn.next(), turn.missed_in_silence()), (Some(NodeId(3)), Next::Over));
     }
 
     #[test]
