@@ -72,7 +72,7 @@ impl World {
             if restripe["left_bytes"].as_u64() != left {
                 (left, since) = (restripe["left_bytes"].as_u64(), self.cluster.millis());
             } else if left > Some(0) && self.cluster.millis() > since + LAG_MS && first.truth.groups >= 0 {
-                self.check_stalled_restripe(text(&restripe["waiting"]))?;
+                self.check_stalled_restripe(text(&restripe["waiting"]), left)?;
             }
         }
         machines.iter().try_for_each(|machine| self.boot(*machine)).map(|()| true)
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    fn check_stalled_restripe(&mut self, waiting: &str) -> Result<(), Failed> {
+    fn check_stalled_restripe(&mut self, waiting: &str, left: Option<u64>) -> Result<(), Failed> {
         let is_held = self.sample()?.claims.values().any(|claim| claim.restore.is_some());
         let jobs = self.answer("Jobs", json!({}))?;
         let job =
@@ -131,6 +131,13 @@ impl World {
         };
         if is_true && job["ends_in_seconds"].is_null() {
             return Ok(());
+        }
+        // The count lags behind a job that has just resumed.
+        if job["state"] == "running" {
+            self.tick_for(LAG_MS)?;
+            if self.answer("Status", json!({}))?["restripe"]["left_bytes"].as_u64() < left {
+                return Ok(());
+            }
         }
         Err(Failed(format!(
             "progress: re-striping stands still with a node down, and says {waiting:?} and {job}"
