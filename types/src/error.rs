@@ -96,6 +96,9 @@ pub enum ObjectError {
     /// Replication cannot do this, or forbids it. The text is for the client.
     #[error("{0}")]
     Replication(&'static str),
+    /// The text is the name of the remote that leads to the primary.
+    #[error("this site is a standby: change users, buckets and their settings on the primary site, {0}")]
+    Standby(String),
     /// Nodes of the release before could not read what this would write.
     #[error(transparent)]
     NotBeforeFinalized(#[from] MissingFeature),

@@ -26,6 +26,14 @@ pub enum EventName {
     Transition,
     /// Only for listeners of all buckets.
     BucketCreated,
+    /// This and the following exist from feature level 6 on.
+    Replicated,
+    ReplicationFailed,
+    ReplicationSkipped,
+    ReplicationOverdue,
+    ReplicatedLate,
+    /// Only in the cause of a stored event: its version arrived after a newer one.
+    Superseded,
 }
 
 /// A set of [`EventName`]s, one bit each.
@@ -87,6 +95,16 @@ pub struct Cause {
     pub host_id: String,
     /// Replaces the name of the event, where the metadata command is the same for several operations.
     pub name: Option<EventName>,
+}
+
+/// The `User-Agent` of the plain S3 requests of replication.
+pub const REPLICATION_AGENT: &str = "ashlar-replication";
+
+impl Cause {
+    /// Whether the replication of Ashlar or MinIO has sent the request.
+    pub fn is_replication(&self) -> bool {
+        [REPLICATION_AGENT, "minio-replication-target"].iter().any(|agent| self.user_agent.contains(agent))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

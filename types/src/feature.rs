@@ -149,6 +149,9 @@ features! {
     MembersExist = 6, "recognising lost learners";
     FenceBatches = 6, "fencing several placement groups with one command";
     EventsOnlyTargets = 6, "targets that are closed to Object Lambda";
+    /// Handshakes, refills, forwarded replicas and deletes, skipped versions, and merges that do not depend on order.
+    VerifiedReplication = 6, "verified replication, skipping versions and replicating deletes";
+    Sites = 6, "a standby site";
 }
 
 impl Feature {

@@ -64,6 +64,8 @@ impl CredentialKind {
     }
 }
 
+pub const ROOT_USER: &str = "root";
+
 /// What an identity provider said about a user at one login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {

@@ -15,15 +15,41 @@ pub struct Lineage {
     pub origin: Option<Origin>,
     pub changed: Changed,
     pub deliveries: Vec<Delivery>,
+    #[serde(skip)]
+    pub details: Details,
 }
+
+/// The fields of a lineage that exist from feature level 6 on. They are stored apart, and only if one is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// The bucket that sent this replica.
+    pub from: Option<Fingerprint>,
+    /// The paired site sent it.
+    pub is_of_pair: bool,
+    /// A replication wrote it with a plain S3 request, so no version id would stop a loop.
+    pub is_plain_copy: bool,
+    /// For the marker of a lifecycle rule: the version that it has expired, directly above which it ranks.
+    pub expired: Option<(Timestamp, VersionId)>,
+    /// The last change of the GOVERNANCE retention, while the version has a COMPLIANCE one.
+    pub governance_changed: Timestamp,
+    /// The last change of the ACL.
+    pub access_changed: Timestamp,
+}
+
+/// A hash of a [`Peer`](crate::replication::Peer).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint(pub [u8; 8]);
+
+/// The numbers of skipped rows begin here, beyond the queue of their lane.
+pub const SKIPPED: u64 = 1 << 63;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     #[default]
     Client,
-    /// A delete marker of a lifecycle rule. It is never sent.
+    /// A delete marker of a lifecycle rule. Only a site that is being filled gets it.
     Lifecycle,
-    /// Only its later changes are sent.
+    /// Only its later changes are sent, unless a rule forwards replicas.
     Replica,
     /// Copied by this run of an import, from a version with this time. It is sent like a client's.
     Import { run: u64, time: Timestamp },
@@ -65,7 +91,18 @@ pub struct Delivery {
     pub remote_id: Option<String>,
 }
 
+impl Delivery {
+    pub fn is_skipped(&self) -> bool {
+        self.pending.is_some_and(|number| number >= SKIPPED)
+    }
+}
+
 impl Lineage {
+    /// The time by which owners and ACLs are merged. A replica that came without them has the lowest.
+    pub fn access_changed(&self) -> Timestamp {
+        self.details.access_changed.max(Timestamp((self.source != Source::Replica).into()))
+    }
+
     /// The run of the import that has written the version.
     pub fn import_run(&self) -> Option<u64> {
         if let Source::Import { run, .. } = self.source { Some(run) } else { None }
@@ -76,13 +113,14 @@ impl Lineage {
     }
 
     pub fn is_pending(&self) -> bool {
-        self.deliveries.iter().any(|delivery| delivery.pending.is_some())
+        self.deliveries.iter().any(|delivery| delivery.pending.is_some() && !delivery.is_skipped())
     }
 
     /// The value of `x-amz-replication-status`.
     pub fn status(&self) -> Option<&'static str> {
         match self.source {
             Source::Replica => Some("REPLICA"),
+            _ if self.details.is_plain_copy => Some("REPLICA"),
             _ if self.deliveries.iter().any(|delivery| delivery.has_failed) => Some("FAILED"),
             _ if self.is_pending() => Some("PENDING"),
             Source::Client | Source::Lifecycle | Source::Import { .. } => {
@@ -92,10 +130,17 @@ impl Lineage {
     }
 
     pub(crate) fn to_text(&self) -> String {
-        STANDARD_NO_PAD.encode(postcard::to_stdvec(self).expect("all its lengths are known"))
+        let bytes = match self.details == Details::default() {
+            true => postcard::to_stdvec(self),
+            false => postcard::to_stdvec(&(self, self.details)),
+        };
+        STANDARD_NO_PAD.encode(bytes.expect("all its lengths are known"))
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        postcard::from_bytes(&STANDARD_NO_PAD.decode(text).ok()?).ok()
+        match postcard::take_from_bytes(&STANDARD_NO_PAD.decode(text).ok()?).ok()? {
+            (lineage, []) => Some(lineage),
+            (lineage, rest) => Some(Self { details: postcard::from_bytes(rest).ok()?, ..lineage }),
+        }
     }
 }

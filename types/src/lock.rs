@@ -42,6 +42,8 @@ pub struct Lock {
     pub period: Option<RetentionPeriod>,
     /// `None`: it was never set.
     pub legal_hold: Option<bool>,
+    /// The end of a GOVERNANCE retention that applies after a shorter COMPLIANCE one. Two sites have set one each.
+    pub then: Option<Timestamp>,
 }
 
 impl LockMode {
@@ -61,6 +63,25 @@ impl LockMode {
 }
 
 impl Lock {
+    /// The retention that clients see at this time.
+    pub fn retention_at(&self, now: Timestamp) -> Option<Retention> {
+        let then = self.then.map(|until| Retention { mode: LockMode::Governance, until });
+        self.retention.filter(|kept| kept.until > now).or(then).or(self.retention)
+    }
+
+    /// The end of the retention of this mode.
+    pub fn until(&self, mode: LockMode) -> Option<Timestamp> {
+        let then = self.then.filter(|_| mode == LockMode::Governance);
+        self.retention.filter(|kept| kept.mode == mode).map(|kept| kept.until).or(then)
+    }
+
+    /// Replaces the retention that applies now. A longer one that follows it stays.
+    pub fn set_retention(&mut self, retention: Option<Retention>, now: Timestamp) {
+        let is_waiting = self.retention.is_some_and(|kept| kept.until > now);
+        self.then = self.then.filter(|then| is_waiting && retention.is_some_and(|new| new.until < *then));
+        self.retention = retention;
+    }
+
     /// This lock after it has followed another as far as it may. Only with `lifts` does it get weaker, and never COMPLIANCE.
     #[must_use]
     pub fn following(
@@ -76,7 +97,7 @@ impl Lock {
             .is_some_and(|(own, other)| other.mode == LockMode::Compliance && other.until >= own.until);
         if self.may_become(retention, now, if lifts || grows { Bypass::Governance } else { Bypass::Nothing })
         {
-            self.retention = retention;
+            self.set_retention(retention, now);
         }
         if lifts || self.legal_hold != Some(true) {
             self.legal_hold = legal_hold;
@@ -92,12 +113,12 @@ impl Lock {
     pub fn holds(&self, now: Timestamp, bypass: Bypass) -> bool {
         let is_bypassed = |mode| bypass == Bypass::Governance && mode == LockMode::Governance;
         self.legal_hold == Some(true)
-            || self.retention.is_some_and(|kept| kept.until > now && !is_bypassed(kept.mode))
+            || self.retention_at(now).is_some_and(|kept| kept.until > now && !is_bypassed(kept.mode))
     }
 
     /// Whether another retention may take the place of this one. Longer is always allowed.
     pub fn may_become(&self, other: Option<Retention>, now: Timestamp, bypass: Bypass) -> bool {
-        match self.retention.filter(|kept| kept.until > now) {
+        match self.retention_at(now).filter(|kept| kept.until > now) {
             None => true,
             Some(kept) => {
                 let is_longer =
@@ -127,7 +148,8 @@ impl Lock {
         let retention = self.retention.map(|kept| format!("{}={}", mode(kept.mode), kept.until.0));
         let period = self.period.map(|period| format!("{}+{}", mode(period.mode), period.millis));
         let hold = self.legal_hold.map(|on| if on { "hold" } else { "no-hold" }.to_owned());
-        [retention, period, hold].into_iter().flatten().collect::<Vec<_>>().join(" ")
+        let then = self.then.map(|until| format!("then={}", until.0));
+        [retention, period, hold, then].into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
     /// `None`: a later release wrote it, or nobody did.
@@ -137,6 +159,9 @@ impl Lock {
             match word {
                 "hold" => lock.legal_hold = Some(true),
                 "no-hold" => lock.legal_hold = Some(false),
+                _ if word.starts_with("then=") => {
+                    lock.then = Some(Timestamp(word["then=".len()..].parse().ok()?))
+                }
                 _ => {
                     let at = word.find(['=', '+'])?;
                     let mode = match &word[..at] {
@@ -171,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_version_is_held_until_its_time_or_as_long_as_somebody_wants() {
-        let lock = |retention, legal_hold| Lock { retention, legal_hold, period: None };
+        let lock = |retention, legal_hold| Lock { retention, legal_hold, ..Lock::default() };
         for (lock, holds, holds_bypassed) in [
             (lock(None, None), false, false),
             (lock(None, Some(false)), false, false),
@@ -213,7 +238,7 @@ mod tests {
         let period = Some(RetentionPeriod { mode: Governance, millis: 50 });
         let lock = Lock { period, ..Lock::default() };
         assert_eq!(lock.committed(NOW), Lock { retention: retention(Governance, 1050), ..Lock::default() });
-        let own = Lock { retention: retention(Compliance, 1001), period, legal_hold: None };
+        let own = Lock { retention: retention(Compliance, 1001), period, ..Lock::default() };
         assert_eq!(own.committed(NOW), Lock { period: None, ..own });
     }
 
@@ -223,12 +248,14 @@ mod tests {
             until in proptest::option::of((any::<bool>(), any::<u64>())),
             millis in proptest::option::of((any::<bool>(), any::<u64>())),
             legal_hold: Option<bool>,
+            then: Option<u64>,
         ) {
             let mode = |strict| if strict { Compliance } else { Governance };
             let lock = Lock {
                 retention: until.map(|(strict, at)| Retention { mode: mode(strict), until: Timestamp(at) }),
                 period: millis.map(|(strict, millis)| RetentionPeriod { mode: mode(strict), millis }),
                 legal_hold,
+                then: then.map(Timestamp),
             };
             prop_assert_eq!(Lock::parse(&lock.to_text()), (!lock.is_unset()).then_some(lock));
         }

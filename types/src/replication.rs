@@ -1,8 +1,13 @@
 //! The rules of replication, and the messages from a source to a destination that is Ashlar.
 
+mod route;
+
+pub use route::{Peer, Route};
+
 use crate::{
-    BucketName, Checksum, Lock, ObjectHeaders, PieceTag, Retention, Seal, UploadId, VersionInfo,
-    lineage::{Changed, Origin},
+    Acl, BucketName, Checksum, Lock, ObjectHeaders, PieceTag, Retention, Seal, Timestamp, UploadId,
+    VersionId, VersionInfo,
+    lineage::{Changed, Details, Fingerprint, Origin},
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -35,6 +40,30 @@ pub struct Rule {
     pub storage_class: Option<String>,
     /// The destination's named key, for objects that have a named key here.
     pub key_name: Option<String>,
+    /// Deletes by version id cross.
+    #[serde(skip)]
+    pub deletes: bool,
+    /// The rule leads to the paired site. It is in no document, and does not depend on the author.
+    #[serde(skip)]
+    pub is_pair: bool,
+}
+
+impl Rule {
+    /// The rule that selects all old and new versions.
+    pub fn everything(destination: Destination) -> Self {
+        Self {
+            destination,
+            prefix: String::new(),
+            tags: Vec::new(),
+            delete_markers: true,
+            existing: true,
+            replica_changes: true,
+            storage_class: None,
+            key_name: None,
+            deletes: false,
+            is_pair: false,
+        }
+    }
 }
 
 /// The user whose rights the replication has.
@@ -49,10 +78,13 @@ pub struct Author {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "route::Stored", into = "route::Stored")]
 pub struct Rules {
     /// By descending priority.
     pub rules: Vec<Rule>,
     pub author: Author,
+    /// One for each destination at most, from feature level 6 on.
+    pub routes: Vec<Route>,
 }
 
 impl Rules {
@@ -83,7 +115,7 @@ pub struct Changeable {
 
 impl Changeable {
     pub fn of(info: &VersionInfo) -> Self {
-        let Lock { retention, legal_hold, period: _ } = info.metadata.lock;
+        let Lock { retention, legal_hold, .. } = info.metadata.lock;
         let changed = info.metadata.lineage.as_ref().map(|lineage| lineage.changed).unwrap_or_default();
         Self { tags: info.metadata.tags.clone(), retention, legal_hold, changed }
     }
@@ -157,6 +189,31 @@ pub enum Message {
     Part(UploadId, Piece),
     Complete(UploadId, Vec<(u16, PieceTag)>),
     Abort(UploadId),
+    /// Merges the lock of a version, and deletes it. This and the following go only to a verified destination.
+    Delete(Box<Replica>, crate::Bypass),
+    /// Asks where a version came from, and whether the bucket has something pending for the sender.
+    Describe(VersionId),
+}
+
+/// The part of a request that follows its message from feature level 6 on. Older releases ignore it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    /// Any other bucket refuses the message.
+    pub to: Option<Fingerprint>,
+    pub details: Details,
+    /// See [`Lock::then`].
+    pub then: Option<Timestamp>,
+    /// The owner and the ACL, between paired sites.
+    pub access: Option<(String, Acl)>,
+}
+
+/// The answer to a probe with an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handshake {
+    pub peer: Peer,
+    /// A restore waits for its confirmation.
+    pub is_held: bool,
+    pub bucket_age_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,4 +221,16 @@ pub enum Receipt {
     Done,
     Version(Presence),
     Upload(UploadId),
+    Handshake(Handshake),
+    /// The bucket is not the one that the envelope names, or is being restored. Nothing was stored.
+    OtherPeer,
+    /// A lock or MFA delete keeps the version.
+    Protected,
+    Described {
+        /// A lifecycle rule wrote the version.
+        is_expiry: bool,
+        /// The version came from the sender, or was sent to it. `None`: its sender is unknown.
+        is_shared: Option<bool>,
+        has_pending: bool,
+    },
 }

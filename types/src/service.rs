@@ -51,6 +51,11 @@ pub struct BucketSettings {
     pub documents: BTreeMap<String, String>,
 }
 
+/// The empty document of a bucket that may have version ids of other stores.
+pub const FOREIGN_IDS: &str = "foreign-ids";
+/// The document with the id that a bucket shares with its copy on the paired site.
+pub const PAIR_ID: &str = "pairing";
+
 /// A bucket to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateBucket {

@@ -1,6 +1,6 @@
 //! S3 version ids.
 
-use crate::ids::Sequence;
+use crate::{ids::Sequence, time::Timestamp};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
@@ -26,6 +26,12 @@ impl VersionId {
     /// Whether it is a UUID or 32 hexadecimal digits, which an import keeps.
     pub fn is_foreign(self) -> bool {
         matches!(self, Self::Id { sequence: UUID | HEX, .. })
+    }
+
+    /// The id that names a version of this time on every site. A `null` version takes it when a newer one arrives.
+    #[must_use]
+    pub fn unique(self, time: Timestamp) -> Self {
+        if self == Self::Null { Self::Id { sequence: Sequence(0), salt: time.0.into() } } else { self }
     }
 
     pub fn is_uuid(self) -> bool {
