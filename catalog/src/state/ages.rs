@@ -337,7 +337,7 @@ impl Apply<'_> {
         if let Err(Halt::Refused(Refusal::Locked)) = &done
             && place.keeps_ages
         {
-            let retention = found.object().and_then(|object| object.metadata.lock.retention);
+            let retention = found.object().and_then(|object| object.metadata.lock.retention_at(self.now()));
             let until = retention.map(|retention| retention.until).filter(|until| *until > self.now());
             let again = until.unwrap_or(Timestamp(self.now().0.saturating_add(LOCKED_AGAIN_MS)));
             self.look_again(place.bucket, again, key);

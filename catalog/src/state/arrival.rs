@@ -5,6 +5,8 @@
 //! the id to it. Versions that are in the way get a higher sequence: those of the same millisecond, and newer ones from
 //! before the bucket took replicas.
 
+mod merge;
+
 use super::{
     StateError,
     apply::{Applied, Apply},
@@ -17,16 +19,15 @@ use crate::{
     replication::{Offer, Placed, ReplicationRefusal},
     tables::{
         self,
-        record::{BucketRecord, ManifestRecord, ObjectRecord, Stored, VersionBody, VersionRecord},
+        record::{BucketRecord, ManifestRecord, ObjectRecord, Stored, VersionRecord},
         replication as rows,
     },
 };
 use ashlar_kv::{KeyRange, KvRead, Table};
 use ashlar_types::{
-    Archived, BucketId, Bypass, Lock, LockMode, ObjectKey, ObjectMetadata, Retention, Sequence, Timestamp,
-    VersionId, Versioning,
+    Archived, BucketId, Bypass, ObjectKey, ObjectMetadata, Sequence, Timestamp, VersionId, Versioning,
     lineage::{Origin, Source},
-    replication::{Changeable, Grants, Presence},
+    replication::{Envelope, Presence},
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -51,6 +52,8 @@ pub(super) struct Slot {
     pub(super) time: Timestamp,
     pub(super) is_latest: bool,
     pub(super) is_replica: bool,
+    /// For the marker of a lifecycle rule: the version that it ranks directly above.
+    pub(super) expired: Option<(Timestamp, VersionId)>,
     /// The versions in its way with their new sequences, the oldest first.
     moves: Vec<(VersionRecord, Sequence)>,
 }
@@ -64,7 +67,7 @@ pub(super) fn is_timed(sequence: Sequence) -> bool {
 }
 
 /// The first sequence of a millisecond.
-fn floor(time: Timestamp) -> Sequence {
+pub(super) fn floor(time: Timestamp) -> Sequence {
     Sequence(TIMED | time.0.min(TIME_MAX) << SLOT_BITS)
 }
 
@@ -73,12 +76,15 @@ fn above(time: Timestamp, below: Option<Sequence>) -> Sequence {
 }
 
 /// The id has the sequence that its origin counted, and a random salt that separates two origins.
-fn rank(time: Timestamp, id: VersionId) -> (Timestamp, u64, u128) {
+fn rank(own: (Timestamp, VersionId), expired: Option<(Timestamp, VersionId)>) -> Rank {
+    let (time, id) = expired.unwrap_or(own);
     match id {
-        VersionId::Null => (time, 0, 0),
-        VersionId::Id { sequence, salt } => (time, sequence.0, salt),
+        VersionId::Id { sequence, salt } => (time, sequence.0, salt, expired.is_some()),
+        VersionId::Null => (time, 0, 0, expired.is_some()),
     }
 }
+
+type Rank = (Timestamp, u64, u128, bool);
 
 impl BucketRecord {
     pub(super) fn receives(&self) -> bool {
@@ -97,6 +103,14 @@ impl VersionRecord {
         } else {
             (Table::Versions, tables::version(bucket, key, self.sequence))
         }
+    }
+
+    fn expired(&self) -> Option<(Timestamp, VersionId)> {
+        self.lineage()?.details.expired
+    }
+
+    fn rank(&self) -> Rank {
+        rank((self.last_modified, self.version_id), self.expired())
     }
 
     fn has_foreign_time(&self) -> bool {
@@ -138,11 +152,24 @@ impl Apply<'_> {
             Some(origin) if self.presence(place, origin)?.0 != Presence::Absent => {
                 return Err(Refusal::Conflict.into());
             }
-            Some(origin) => return self.slot_by_origin(place, current, origin),
+            Some(origin) => {
+                let mut slot = self.slot_by_origin(place, current, origin)?;
+                if self.other_null(place, &slot)?.is_some_and(|null| null.last_modified > slot.time) {
+                    slot.version_id = slot.version_id.unique(slot.time);
+                }
+                return Ok(slot);
+            }
             None => {}
         }
         let (mut sequence, mut time) = (place.next_sequence(), self.now());
         let version_id = place.version_id(sequence, salt);
+        let is_ranked = place.expires
+            && self.verifies()
+            && version_id != VersionId::Null
+            && (place.receives || place.replicates);
+        let expired = current
+            .filter(|_| is_ranked)
+            .map(|current| (current.last_modified, current.version_id.unique(current.last_modified)));
         if place.receives {
             let marker =
                 if current.is_none() { self.newest_noncurrent(place.bucket, place.key)? } else { None };
@@ -151,9 +178,26 @@ impl Apply<'_> {
             let least =
                 newest.map_or(0, |newest| newest.last_modified.0 + u64::from(newest.has_foreign_time()));
             time = time.max(Timestamp(least));
-            sequence = above(time, newest.map(|newest| newest.sequence));
+            sequence = above(expired.map_or(time, |(time, _)| time), newest.map(|newest| newest.sequence));
         }
-        Ok(Slot { sequence, version_id, time, is_latest: true, is_replica: false, moves: Vec::new() })
+        Ok(Slot {
+            sequence,
+            version_id,
+            time,
+            is_latest: true,
+            is_replica: false,
+            expired,
+            moves: Vec::new(),
+        })
+    }
+
+    /// The `null` version of the key, if the replica of this slot has that id too.
+    fn other_null(&self, place: &KeyContext<'_>, slot: &Slot) -> Applied<Option<VersionRecord>> {
+        if slot.is_replica && slot.version_id == VersionId::Null {
+            self.version_by_id(place.bucket, place.key, VersionId::Null)
+        } else {
+            Ok(None)
+        }
     }
 
     pub(super) fn slot_by_origin(
@@ -163,11 +207,13 @@ impl Apply<'_> {
         origin: &Origin,
     ) -> Applied<Slot> {
         let (bucket, key, Origin { version_id, time, .. }) = (place.bucket, place.key, origin.clone());
+        let expired = place.sent.and_then(|sent| sent.expired);
+        let own @ (ranked_at, ..) = rank((time, version_id), expired);
         // Rows from the next millisecond on are newer and not in the way.
-        let (next, own) = (floor(Timestamp(time.0 + 1)), rank(time, version_id));
+        let next = floor(Timestamp(ranked_at.0.saturating_add(1)));
         let (mut newer, mut older) = (Vec::new(), None);
         let mut visit = |version: VersionRecord| {
-            if rank(version.last_modified, version.version_id) < own {
+            if version.rank() < own {
                 older = Some(version.sequence);
                 return ControlFlow::Break(());
             }
@@ -186,7 +232,7 @@ impl Apply<'_> {
             Some(current) => Some(current.sequence),
             None => self.newest_noncurrent(bucket, key)?.map(|marker| marker.sequence),
         };
-        let sequence = above(time, older);
+        let sequence = above(ranked_at, older);
         let (mut waiting, mut moves, mut below) = (newer, Vec::new(), sequence);
         let mut seen: std::collections::BTreeSet<_> =
             waiting.iter().map(|version| version.sequence).collect();
@@ -194,7 +240,7 @@ impl Apply<'_> {
             if seen.len() > MOVES_MAX {
                 return Err(Refusal::Replication(ReplicationRefusal::TooManyNewer).into());
             }
-            below = above(version.last_modified, Some(below)).max(version.sequence);
+            below = above(version.rank().0, Some(below)).max(version.sequence);
             if seen.insert(below) || below == version.sequence {
                 let there = match current.filter(|current| current.sequence == below) {
                     None => self.record(Table::Versions, &tables::version(bucket, key, below))?,
@@ -217,6 +263,7 @@ impl Apply<'_> {
             time,
             is_latest: latest == older,
             is_replica: place.imported.is_none(),
+            expired,
             moves,
         })
     }
@@ -228,8 +275,16 @@ impl Apply<'_> {
         current: Option<VersionRecord>,
         slot: &Slot,
     ) -> Applied<Option<VersionRecord>> {
-        if slot.moves.is_empty() {
+        let null = self.other_null(place, slot)?;
+        if slot.moves.is_empty() && null.is_none() {
             return Ok(current);
+        }
+        // It is older than the replica, so it is not among those that move.
+        if let Some(null) = null {
+            let renamed = VersionRecord { version_id: null.version_id.unique(null.last_modified), ..null };
+            self.remove(Table::Null, tables::object(place.bucket, place.key));
+            self.rename_pending(place.bucket, &renamed)?;
+            self.put_placed(place, &renamed);
         }
         for (version, sequence) in slot.moves.iter().rev() {
             let (table, row) = version.row(place.bucket, place.key);
@@ -298,8 +353,9 @@ impl Apply<'_> {
     }
 
     pub(super) fn index_timed(&mut self, place: &KeyContext<'_>, version: &VersionRecord) {
-        if is_timed(version.sequence) && !version.is_null() {
-            let placed = Placed { sequence: version.sequence, deleted: None };
+        let was_null = self.verifies() && version.version_id == VersionId::Null.unique(version.last_modified);
+        if is_timed(version.sequence) && !version.is_null() || was_null {
+            let placed = Placed { sequence: version.sequence, deleted: None, kept: Default::default() };
             self.put(Table::Outbox, rows::placed(place.bucket, place.key, version.version_id), &placed);
         }
     }
@@ -310,12 +366,28 @@ impl Apply<'_> {
         place: &KeyContext<'_>,
         version: &VersionRecord,
     ) -> Result<(), StateError> {
+        // Forwarding can bring back any version, not only one that arrived.
+        if self.verifies() && place.receives {
+            self.put_deleted(place, version.version_id.unique(version.last_modified), version.sequence)?;
+            if !version.is_null() {
+                return Ok(());
+            }
+        }
         if !is_timed(version.sequence) || version.is_null() && !version.is_replica() {
             return Ok(());
         }
-        let (row, now) = (rows::placed(place.bucket, place.key, version.version_id), self.now());
+        self.put_deleted(place, version.version_id, version.sequence)
+    }
+
+    pub(super) fn put_deleted(
+        &mut self,
+        place: &KeyContext<'_>,
+        id: VersionId,
+        sequence: Sequence,
+    ) -> Result<(), StateError> {
+        let (row, now) = (rows::placed(place.bucket, place.key, id), self.now());
         self.tables.put(Table::Outbox, rows::deleted(now, &row), Bytes::new());
-        self.put(Table::Outbox, row, &Placed { sequence: version.sequence, deleted: Some(now) });
+        self.put(Table::Outbox, row, &Placed { sequence, deleted: Some(now), kept: Default::default() });
         self.forget_deleted(FORGOTTEN_PER_DELETE)
     }
 
@@ -325,11 +397,13 @@ impl Apply<'_> {
         for row in self.keys(Table::Outbox, &range, limit)? {
             let (time, placed) = rows::parse_deleted(&row).ok_or(StateError::Key { table: Table::Outbox })?;
             // It may have been sent again since.
-            if self
-                .record::<Placed>(Table::Outbox, placed)?
-                .is_some_and(|placed| placed.deleted == Some(time))
-            {
-                self.remove(Table::Outbox, placed.to_vec());
+            match self.record::<Placed>(Table::Outbox, placed)?.filter(|found| found.deleted == Some(time)) {
+                Some(found) if !self.reader().pending_deletes(placed, &found)?.is_empty() => {
+                    self.tables.put(Table::Outbox, rows::deleted(self.now(), placed), Bytes::new());
+                    self.put(Table::Outbox, placed.to_vec(), &Placed { deleted: Some(self.now()), ..found });
+                }
+                Some(_) => self.remove(Table::Outbox, placed.to_vec()),
+                None => {}
             }
             self.remove(Table::Outbox, row);
         }
@@ -346,15 +420,33 @@ impl Apply<'_> {
         if place.versioning != Versioning::Enabled || !place.receives {
             return refused(ReplicationRefusal::NotVersioned);
         }
-        match self.version_by_id(place.bucket, place.key, origin.version_id)? {
+        let (bucket, key) = (place.bucket, place.key);
+        let id = if self.verifies() { origin.version_id.unique(origin.time) } else { origin.version_id };
+        let mut found = self.version_by_id(bucket, key, id)?;
+        let mut placed = None;
+        if found.is_none() && self.verifies() && id == VersionId::Null.unique(origin.time) {
+            found = self
+                .version_by_id(bucket, key, VersionId::Null)?
+                .filter(|null| null.last_modified == origin.time);
+            if found.as_ref().and_then(VersionRecord::object).is_some_and(|null| null.crc64 != origin.crc64) {
+                return refused(ReplicationRefusal::OtherNullVersion);
+            }
+            let is_of_origin =
+                |null: &Placed| null.sequence.0 >> SLOT_BITS == floor(origin.time).0 >> SLOT_BITS;
+            placed = query::placed(&self.tables, bucket, key, VersionId::Null)?.filter(is_of_origin);
+        }
+        match found {
             Some(null) if null.is_null() && null.last_modified != origin.time => {
                 refused(ReplicationRefusal::OtherNullVersion)
             }
             Some(found) => Ok((Presence::Present, Some(found))),
-            None if origin.is_resent => Ok((Presence::Absent, None)),
             None => {
-                let placed = query::placed(&self.tables, place.bucket, place.key, origin.version_id)?;
-                Ok((if placed.is_some() { Presence::Deleted } else { Presence::Absent }, None))
+                let Some(placed) = query::placed(&self.tables, bucket, key, id)?.or(placed) else {
+                    return Ok((Presence::Absent, None));
+                };
+                let may_return = origin.is_resent
+                    && self.reader().pending_deletes(&rows::placed(bucket, key, id), &placed)?.is_empty();
+                Ok((if may_return { Presence::Absent } else { Presence::Deleted }, None))
             }
         }
     }
@@ -371,12 +463,29 @@ impl Apply<'_> {
         Ok(record)
     }
 
-    pub(super) fn offer(&mut self, bucket: BucketId, offer: &Offer) -> Applied {
-        let Offer { key, origin, marker_of, changeable, grants } = offer;
+    /// With `delete`, the version is deleted after its changes were merged.
+    pub(super) fn offer(
+        &mut self,
+        bucket: BucketId,
+        offer: &Offer,
+        envelope: &Envelope,
+        delete: Option<Bypass>,
+    ) -> Applied {
+        let Offer { key, origin, marker_of, .. } = offer;
         let mut place = self.place(bucket, &self.open_bucket(bucket)?, key)?;
+        place.sent = Some(envelope.details);
         match (self.presence(&place, origin)?, marker_of) {
+            ((Presence::Absent, _), _) if delete.is_some() => {
+                self.put_deleted(&place, origin.version_id.unique(origin.time), floor(origin.time))?;
+            }
             ((Presence::Absent, _), Some(owner)) => {
-                let current = self.current(bucket, key)?;
+                let (current, expired) = (self.current(bucket, key)?, envelope.details.expired);
+                // The rule of this site has expired the same version.
+                if expired.is_some()
+                    && self.newest_noncurrent(bucket, key)?.is_some_and(|own| own.expired() == expired)
+                {
+                    return Ok(Done::Presence(Presence::Present));
+                }
                 let slot = self.slot(&mut place, current.as_ref(), 0, Some(origin))?;
                 let current = self.clear_slot(&place, current, &slot)?;
                 self.insert_marker(&mut place, current, &slot, owner)?;
@@ -384,47 +493,23 @@ impl Apply<'_> {
             }
             ((_, Some(mut version)), _) => {
                 let before = version.clone();
-                merge(&mut version, changeable, *grants, self.now());
+                self.merge(&mut version, offer, envelope);
+                delete.map_or(Ok(()), |bypass| self.check_unlocked(&version, bypass))?;
                 if version != before {
+                    self.queue_merged(&place, &mut version, envelope.details.from)?;
                     let (table, row) = version.row(bucket, key);
                     self.put(table, row, &version);
                     if place.keeps_ages {
                         self.look_again(bucket, self.now(), key);
                     }
                 }
+                if let Some(bypass) = delete {
+                    self.delete_version(&mut place, version.version_id, &Default::default(), bypass)?;
+                    self.put_counters(bucket, &place.counts);
+                }
             }
             ((presence, None), _) => return Ok(Done::Presence(presence)),
         }
-        Ok(Done::Presence(Presence::Present))
+        Ok(Done::Presence(if delete.is_some() { Presence::Deleted } else { Presence::Present }))
     }
-}
-
-/// Takes each part that was changed later at the source. Of two changes of the same time, the greater value wins.
-fn merge(version: &mut VersionRecord, other: &Changeable, grants: Grants, now: Timestamp) {
-    let mut lineage = version.lineage().unwrap_or_default();
-    let VersionBody::Object(object) = &mut version.body else { return };
-    let (ObjectMetadata { tags, lock, .. }, changed) = (&mut object.metadata, &mut lineage.changed);
-    if (other.changed.tags, &other.tags) > (changed.tags, tags) {
-        (changed.tags, *tags) = (other.changed.tags, other.tags.clone());
-    }
-    let strength =
-        |retention: Option<Retention>| retention.map(|kept| (kept.mode == LockMode::Compliance, kept.until));
-    let is_later =
-        (other.changed.retention, strength(other.retention)) > (changed.retention, strength(lock.retention));
-    let grows = |lock: &Lock| {
-        let both = strength(lock.retention).zip(strength(other.retention));
-        both.is_some_and(|(own, other)| other.0 >= own.0 && other.1 >= own.1)
-    };
-    let bypass = if grants.shorten_governance { Bypass::Governance } else { Bypass::Nothing };
-    // A longer COMPLIANCE is taken whatever its time, because the other site can never take the shorter one.
-    let is_binding = other.retention.is_some_and(|kept| kept.mode == LockMode::Compliance) && grows(lock);
-    if is_binding || is_later && (grows(lock) || lock.may_become(other.retention, now, bypass)) {
-        (changed.retention, lock.retention) =
-            (changed.retention.max(other.changed.retention), other.retention);
-    }
-    let is_later = (other.changed.legal_hold, other.legal_hold) > (changed.legal_hold, lock.legal_hold);
-    if is_later && (grants.lift_hold || lock.legal_hold != Some(true) || other.legal_hold == Some(true)) {
-        (changed.legal_hold, lock.legal_hold) = (other.changed.legal_hold, other.legal_hold);
-    }
-    version.set_lineage(&lineage);
 }

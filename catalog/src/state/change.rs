@@ -73,7 +73,11 @@ impl Apply<'_> {
                 if !lock.may_become(*retention, now, *bypass) {
                     return Err(Refusal::Locked.into());
                 }
-                lock.retention = *retention;
+                let before = *lock;
+                lock.set_retention(*retention, now);
+                if self.verifies() {
+                    record.date_governance(&before, now);
+                }
             }
         }
         if place.imports() && !matches!(change, ObjectChange::Seal(_) | ObjectChange::Restore(_)) {

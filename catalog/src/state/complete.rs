@@ -79,6 +79,7 @@ impl Apply<'_> {
         {
             return Err(Refusal::Conflict.into());
         }
+        place.note_sender(&begun.metadata);
         self.admit_import(&mut place, current.as_ref(), begun.metadata.lineage.as_deref())?;
         // Its bytes are counted already, as bytes of the upload.
         let replaced = self.replaced(&place, current.as_ref())?;

@@ -124,6 +124,9 @@ impl Apply<'_> {
         } else {
             self.drop_noncurrent(place, &found)?;
         }
+        if place.replicates {
+            self.queue_delete(place, &found, bypass)?;
+        }
         if is_current || !has_current {
             self.promote(place)?;
         }

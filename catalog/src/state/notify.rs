@@ -16,6 +16,7 @@ use crate::{
     command::{Done, Refusal},
     encoding::{Extensions, encode_row},
     notify::{EventPage, LISTENERS, NotifyCommand, Queue, Queues, TARGET_NAME_LEN_MAX, TARGETS_MAX, Target},
+    rights::Secret,
     tables::{
         self,
         record::{BucketRecord, VersionRecord},
@@ -52,6 +53,12 @@ fn events_after(queue: &str, number: u64) -> KeyRange {
     KeyRange { from: tables::queued(queue, number.saturating_add(1)), to }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    All,
+    Listeners,
+}
+
 impl Apply<'_> {
     /// Whether changes of the bucket can have events. Reads no row.
     pub(super) fn notifies(&self, bucket: &BucketRecord) -> bool {
@@ -71,14 +78,29 @@ impl Apply<'_> {
         key: &str,
         version: Option<&VersionRecord>,
     ) -> Result<(), StateError> {
+        self.notify_for(Audience::All, bucket, name, key, version)
+    }
+
+    pub(super) fn notify_for(
+        &mut self,
+        audience: Audience,
+        bucket: BucketId,
+        name: EventName,
+        key: &str,
+        version: Option<&VersionRecord>,
+    ) -> Result<(), StateError> {
         let record: Option<BucketRecord> = self.record(Table::Buckets, &tables::bucket(bucket))?;
         let Some(record) = record.filter(|record| self.notifies(record)) else { return Ok(()) };
         let cause = self.cause.as_deref().cloned();
-        let cause =
+        let mut cause =
             cause.unwrap_or_else(|| Cause { bucket_owner: record.info.owner.clone(), ..Cause::default() });
         let name = cause.name.unwrap_or(name);
+        let is_new = matches!(name, EventName::Put | EventName::CompleteUpload | EventName::DeleteMarker);
+        if self.verifies() && is_new && version.is_some_and(|version| version.noncurrent_since.is_some()) {
+            cause.name = Some(EventName::Superseded);
+        }
         let mut rules = self.rules(bucket)?;
-        rules.retain(|rule| rule.matches(name, key));
+        rules.retain(|rule| audience == Audience::All && rule.matches(name, key));
         if self.is_listened(&record) {
             rules.push(EventRule { target: LISTENERS.to_owned(), ..EventRule::default() });
         }
@@ -274,10 +296,21 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    pub(super) fn change_target(&mut self, kind: &[u8], name: &str, expected: &str, config: &str) -> Applied {
+    pub(super) fn change_remote(
+        &mut self,
+        name: &str,
+        expected: &str,
+        config: &str,
+        secret: Option<&Secret>,
+    ) -> Applied {
+        let kind = tables::REMOTES;
         let known = self.record::<Target>(Table::Identities, &row_key(kind, name)?)?;
         let known = known.filter(|known| known.config == expected).ok_or(Refusal::Conflict)?;
-        self.put_target(kind, &Target { config: config.to_owned(), ..known }, true)
+        self.put_target(
+            kind,
+            &Target { config: config.to_owned(), secret: secret.cloned().unwrap_or(known.secret), ..known },
+            true,
+        )
     }
 
     /// Refused with `Conflict` if there is none.

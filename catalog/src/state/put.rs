@@ -5,6 +5,7 @@ use super::{
     apply::{Applied, Apply},
     arrival::{Slot, is_timed, origin},
     fence::Fenced,
+    notify::Audience,
     overlay::Overlay,
     pages,
     quota::Growth,
@@ -30,7 +31,7 @@ use ashlar_types::{
     condition::ConditionOutcome,
     event::EventName,
     limits::PUT_MAX_LEN,
-    lineage::{Changed, Lineage, Source},
+    lineage::{Changed, Details, Lineage, Source},
     seal::sealed_len,
     service::Quota,
 };
@@ -59,9 +60,19 @@ pub(super) struct KeyContext<'a> {
     pub(super) marks_changes: bool,
     /// An import makes the change.
     pub(super) imported: Option<Source>,
+    /// Another bucket has sent the change, with these details.
+    pub(super) sent: Option<Details>,
 }
 
 impl KeyContext<'_> {
+    pub(super) fn note_sender(&mut self, metadata: &ObjectMetadata) {
+        self.sent = metadata.lineage.as_ref().map(|lineage| lineage.details);
+    }
+
+    pub(super) fn is_of_pair(&self) -> bool {
+        self.sent.is_some_and(|sent| sent.is_of_pair)
+    }
+
     pub(super) fn next_sequence(&mut self) -> Sequence {
         let sequence = self.counts.next_sequence;
         self.counts.next_sequence = Sequence(sequence.0 + 1);
@@ -100,6 +111,7 @@ impl Apply<'_> {
             receives: record.receives(),
             marks_changes: record.imports(),
             imported: None,
+            sent: None,
         })
     }
 
@@ -117,7 +129,9 @@ impl Apply<'_> {
             (true, EventName::DeleteMarker) => EventName::ExpiredWithMarker,
             _ => name,
         };
-        self.notify(place.bucket, name, place.key.as_str(), Some(version))
+        // The rules of the other site have reported it.
+        let audience = if place.is_of_pair() { Audience::Listeners } else { Audience::All };
+        self.notify_for(audience, place.bucket, name, place.key.as_str(), Some(version))
     }
 
     pub(super) fn put_version(&mut self, put: &PutVersion) -> Applied {
@@ -132,6 +146,7 @@ impl Apply<'_> {
         let current = self.current(place.bucket, place.key)?;
         self.check_condition(&place, current.as_ref(), &put.condition)?;
         self.check_lock(&put.metadata)?;
+        place.note_sender(&put.metadata);
         self.admit_import(&mut place, current.as_ref(), put.metadata.lineage.as_deref())?;
         let replaced = self.replaced(&place, current.as_ref())?;
         place.check_quota(Growth {
@@ -254,14 +269,22 @@ impl Apply<'_> {
             (false, true) => counters.objects += 1,
             (false, false) => counters.noncurrent += 1,
         }
+        let mut details = Details { expired: slot.expired, ..place.sent.unwrap_or_default() };
+        let is_expiry = slot.expired.is_some() || place.expires && place.replicates;
         if let Some(source) = place.imported.or(slot.is_replica.then_some(Source::Replica)) {
-            record.set_lineage(&Lineage { source, changed, ..Lineage::default() });
+            let source = if is_expiry { Source::Lifecycle } else { source };
+            record.set_lineage(&Lineage { source, changed, details, ..Lineage::default() });
             // Its age may be one that the lifecycle rules have passed already.
             if place.keeps_ages {
                 self.look_again(place.bucket, self.now(), place.key);
             }
+        } else {
+            details.is_plain_copy =
+                self.verifies() && self.cause.as_ref().is_some_and(|cause| cause.is_replication());
+            let source = if is_expiry { Source::Lifecycle } else { Source::Client };
+            record.set_lineage(&Lineage { source, details, ..Lineage::default() });
         }
-        if place.replicates && !slot.is_replica {
+        if place.replicates && !is_expiry {
             self.queue_new(place, &mut record)?;
         }
         self.put_placed(place, &record);

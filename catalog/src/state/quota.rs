@@ -23,6 +23,8 @@ impl KeyContext<'_> {
             .minus(Usage { bytes: growth.bytes_freed, objects: growth.objects_freed });
         match Usage::from(self.counts.counters).may_grow(needed, self.quota) {
             true => Ok(()),
+            // The other site has acknowledged it already.
+            false if self.is_of_pair() => Ok(()),
             false if self.is_split => Err(Refusal::AllowanceExceeded(needed).into()),
             false => Err(Refusal::QuotaExceeded.into()),
         }

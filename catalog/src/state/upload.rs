@@ -80,6 +80,7 @@ impl Apply<'_> {
         let row = tables::part(place.bucket, place.key, part.upload, part.part_number);
         let owner = ShardOwner::Part { upload: part.upload, part_number: part.part_number };
         let replaced = self.record::<PartRecord>(Table::Parts, &row)?;
+        place.note_sender(&upload.metadata);
         place.check_quota(Growth {
             bytes_added: part.size,
             bytes_freed: replaced.as_ref().map_or(0, |replaced| replaced.size),
