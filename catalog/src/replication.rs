@@ -2,14 +2,15 @@
 //! and queries about it. All exist from feature level 5 on: `docs/formats/replication.md`.
 
 use crate::{
-    encoding::Row,
+    encoding::{Extensions, Row, kept},
     import::{ImportAnswer, ImportCommand, ImportQuery},
 };
 use ashlar_types::{
-    BucketId, ObjectKey, Sequence, Timestamp, VersionId,
+    BucketId, Bypass, ObjectKey, Sequence, Timestamp, VersionId, Versioning,
+    event::EventRule,
     lineage::{LaneId, Origin},
-    replication::{Changeable, Destination, Grants, Rules},
-    service::BucketInfo,
+    replication::{Changeable, Destination, Envelope, Grants, Peer, Rules},
+    service::{BucketInfo, Quota},
 };
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,46 @@ pub enum ReplicationCommand {
     /// Stores a delete marker, or merges changes. Answers `Presence`.
     Offer(Box<Offer>),
     Import(Box<ImportCommand>),
+    /// Records the result of a handshake. This and the following exist from feature level 6 on.
+    Meet(LaneId, Met),
+    /// Adds, changes or removes the rule that leads to the paired site.
+    Pair(Option<Pairing>),
+    /// `Offer` with its envelope. With a bypass it then deletes the version, or is refused with `Locked`.
+    Arrive(Box<(Offer, Envelope)>, Option<Bypass>),
+    /// Changes the row of one version, in the group that owns its key.
+    Version(LaneId, ObjectKey, VersionId, VersionStep),
+    /// Raises the events of rows that have become overdue. Answers `Purged`.
+    ReportOverdue(LaneId),
+}
+
+/// A pending row is overdue at this age, as with the Replication Time Control of S3.
+pub const OVERDUE: std::time::Duration = std::time::Duration::from_mins(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Met {
+    /// The destination is the one that the lane has filled.
+    Same(Peer),
+    /// The destination is gone, another one, or being restored.
+    Other,
+    /// A new lane sends everything again, to this destination.
+    Refill(Option<Peer>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pairing {
+    pub destination: Destination,
+    pub peer: Peer,
+    pub deletes: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VersionStep {
+    /// Takes the row out of the queue, with this reason or that of its failure. Answers `Filled`.
+    Skip(Option<String>),
+    /// Queues a copy with this time, which makes the version current at the destination. Answers `Filled`.
+    Repeat(Timestamp),
+    /// A store that orders versions by their arrival has stored this revision. Answers like `Acknowledge`.
+    Stored { revision: u32, remote_id: Option<String> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +118,8 @@ pub struct Lane {
     pub dropped: u64,
     /// Rows below this number may have come from another group, and be as old as this.
     pub moved: Option<(u64, Timestamp)>,
+    #[serde(skip)]
+    pub kept: Extensions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,18 +134,58 @@ pub struct Pending {
     pub failure: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PendingKind {
     Written,
     Existing,
     Resent,
+    /// See [`VersionStep::Repeat`].
+    Repeated(Timestamp),
+    Deleted(Box<DeletedVersion>),
+}
+
+/// What a destination needs to delete a version that no longer exists here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedVersion {
+    /// Only its identity, its lock and its lineage are set.
+    pub info: ashlar_types::VersionInfo,
+    pub bypass: Bypass,
+    /// A refill may replace the lane while the row moves between groups.
+    pub destination: Destination,
+    pub remote_id: Option<String>,
+}
+
+impl Pending {
+    /// Whether the row is younger than what it stands for, so that its time is no recovery point.
+    pub fn is_existing(&self) -> bool {
+        !matches!(self.kind, PendingKind::Written | PendingKind::Deleted(_))
+    }
+
+    /// The id by which commands name the row.
+    pub fn id(&self) -> VersionId {
+        let PendingKind::Deleted(deleted) = &self.kind else { return self.version_id };
+        self.version_id.unique(deleted.info.last_modified)
+    }
+}
+
+/// The settings of a bucket that its home group keeps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeSettings {
+    pub versioning: Versioning,
+    pub quota: Quota,
+    pub events: (Vec<EventRule>, Option<String>),
+    pub rules: Rules,
+    pub lanes: Vec<LaneId>,
+    pub receives: bool,
 }
 
 /// The sequence of a version, where it differs from the one in its id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
     pub sequence: Sequence,
     pub deleted: Option<Timestamp>,
+    #[serde(skip)]
+    pub kept: Extensions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,7 +232,7 @@ pub enum ReplicationQuery {
     Lanes(Option<BucketId>),
     Rules(BucketId),
     Document(BucketId),
-    /// Rows from this number on.
+    /// Rows from this number on: those of the queue, or skipped ones.
     Pending {
         bucket: BucketId,
         lane: LaneId,
@@ -159,6 +242,7 @@ pub enum ReplicationQuery {
     /// The imports of all buckets.
     Imports,
     Import(BucketId, ImportQuery),
+    Settings(BucketId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,6 +252,7 @@ pub enum ReplicationAnswer {
     Document(Option<String>),
     Pending(Vec<Pending>),
     Import(ImportAnswer),
+    Settings(Option<Box<HomeSettings>>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,7 +270,6 @@ pub enum ReplicationRefusal {
 }
 
 impl Row for Rules {}
-impl Row for Lane {}
+kept!(Lane, Placed);
 impl Row for Pending {}
-impl Row for Placed {}
 impl Row for Vec<LaneId> {}

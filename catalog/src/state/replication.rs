@@ -3,7 +3,10 @@
 //! Invariants: a row exists exactly while its version's delivery has its number, and a lane's counts match its rows. A
 //! row goes only when that very revision is acknowledged, its version is deleted, or its lane is removed.
 
+mod deletes;
 mod moved;
+mod routes;
+mod steps;
 
 use super::{
     StateError,
@@ -16,8 +19,8 @@ use crate::{
     command::{Done, Refusal},
     ranges::LaneName,
     replication::{
-        DESTINATIONS_MAX, Lane, LaneState, Pending, PendingKind, ReplicationAnswer, ReplicationCommand,
-        ReplicationQuery, ReplicationRefusal, Report,
+        DESTINATIONS_MAX, HomeSettings, Lane, LaneState, OVERDUE, Pending, PendingKind, ReplicationAnswer,
+        ReplicationCommand, ReplicationQuery, ReplicationRefusal, Report,
     },
     tables::{
         self,
@@ -25,10 +28,14 @@ use crate::{
         replication as rows,
     },
 };
-use ashlar_kv::{KeyRange, Table, Table::Outbox};
+use ashlar_kv::{
+    KeyRange,
+    Table::{self, Outbox},
+};
 use ashlar_types::{
-    BucketId, ListEntry, ObjectKey, Timestamp, VersionId, VersionQuery, Versioning,
-    lineage::{Changed, Delivery, LaneId, Lineage, Source},
+    BucketId, Feature, ListEntry, ObjectKey, Timestamp, VersionId, VersionQuery, Versioning,
+    event::EventName,
+    lineage::{Changed, Delivery, Fingerprint, LaneId, Lineage, SKIPPED, Source},
     replication::{Destination, Rule, Rules},
     service::ObjectChange,
 };
@@ -62,6 +69,10 @@ fn rows_of(bucket: BucketId, id: LaneId, lane: &Lane, from: u64) -> KeyRange {
     }
 }
 
+fn skipped_rows(bucket: BucketId, id: LaneId, from: u64) -> KeyRange {
+    KeyRange { from: rows::pending(bucket, id, from), to: Some(rows::pending(bucket, id, u64::MAX)) }
+}
+
 /// A version with the rest of what a change of its deliveries needs.
 struct Tracked<'a> {
     key: &'a ObjectKey,
@@ -72,6 +83,9 @@ struct Tracked<'a> {
 impl Apply<'_> {
     pub(super) fn replication_command(&mut self, bucket: BucketId, command: &ReplicationCommand) -> Applied {
         match command {
+            ReplicationCommand::Configure(configuration) if self.verifies() => {
+                self.replace_replication(bucket, configuration.as_ref())
+            }
             ReplicationCommand::Configure(configuration) => {
                 self.configure(self.open_bucket(bucket)?, configuration.as_ref(), None)
             }
@@ -79,12 +93,25 @@ impl Apply<'_> {
             ReplicationCommand::Acknowledge(id, reports) => self.acknowledge(bucket, *id, reports),
             ReplicationCommand::Resend(id, versions) => self.resend(bucket, *id, versions),
             ReplicationCommand::Receive => self.receive(bucket).map(|_| Done::Nothing),
-            ReplicationCommand::Offer(offer) => self.offer(bucket, offer),
+            ReplicationCommand::Offer(offer) => self.offer(bucket, offer, &Default::default(), None),
+            ReplicationCommand::Arrive(arrival, delete) => {
+                self.offer(bucket, &arrival.0, &arrival.1, *delete)
+            }
+            ReplicationCommand::Meet(id, met) => self.meet(bucket, *id, *met),
+            ReplicationCommand::Pair(pairing) => self.pair(bucket, pairing.as_ref()),
+            ReplicationCommand::Version(id, key, version, step) => {
+                self.version_step(bucket, *id, (key, *version), step)
+            }
+            ReplicationCommand::ReportOverdue(id) => self.report_overdue(bucket, *id),
             ReplicationCommand::Import(command) => self.import_command(bucket, command),
         }
     }
 
-    /// `names`: the lanes of the bucket's home, if this is another group.
+    pub(super) fn verifies(&self) -> bool {
+        self.group.has(Feature::VerifiedReplication)
+    }
+
+    /// `names`: the lanes that may stay. Another group than the bucket's home also names its new ones after them.
     pub(super) fn configure(
         &mut self,
         mut record: BucketRecord,
@@ -97,14 +124,17 @@ impl Apply<'_> {
             return Err(Refusal::Replication(ReplicationRefusal::NotVersioned).into());
         }
         let mut wanted = rules.destinations();
-        if wanted.len() > DESTINATIONS_MAX {
+        if wanted.len() > DESTINATIONS_MAX + usize::from(rules.pair().is_some()) {
             return Err(Refusal::EntityTooLarge.into());
         }
         let before = self.replication_rules(bucket)?;
         let of = |rules: &Rules, to: &Destination| -> Vec<Rule> {
             rules.rules.iter().filter(|rule| rule.destination == *to).cloned().collect()
         };
-        let walk = |to: &Destination| of(rules, to).iter().any(|rule| rule.existing).then(Default::default);
+        let walk = |to: &Destination| {
+            (rules.route(to).began.is_some() || of(rules, to).iter().any(|rule| rule.existing))
+                .then(Default::default)
+        };
         let mut live = Vec::new();
         for (id, mut lane) in self.lanes(bucket)? {
             lane.is_removed = !wanted.contains(&&lane.destination)
@@ -133,6 +163,7 @@ impl Apply<'_> {
                 sent_bytes: 0,
                 dropped: 0,
                 moved: None,
+                kept: Default::default(),
             };
             let id = name.map_or_else(|| LaneId(self.next_revision().0), |name| name.id);
             // A recovered home may bring back a lane whose rows are still being deleted here.
@@ -160,9 +191,14 @@ impl Apply<'_> {
         Ok(Done::Nothing)
     }
 
-    /// Before an empty bucket is purged, whose lanes have no rows. Returns whether there was something to remove.
+    /// Before an empty bucket is purged, whose lanes have only rows of deletes. Returns whether there was something to remove.
     pub(super) fn drop_replication(&mut self, bucket: BucketId) -> Result<bool, StateError> {
         let mut found = Vec::new();
+        found.extend(self.keys(
+            Outbox,
+            &KeyRange::prefix(&rows::of_bucket(rows::PENDING, bucket)),
+            STEP as usize,
+        )?);
         for kind in [rows::RULES, rows::DOCUMENT, rows::LIVE, rows::LANES] {
             found.extend(self.keys(Outbox, &KeyRange::prefix(&rows::of_bucket(kind, bucket)), usize::MAX)?);
         }
@@ -195,7 +231,7 @@ impl Apply<'_> {
         &mut self,
         (bucket, id, lane): (BucketId, LaneId, &mut Lane),
         tracked: &mut Tracked<'_>,
-        kind: PendingKind,
+        kind: &PendingKind,
     ) {
         let Tracked { key, version, lineage } = tracked;
         if lineage.delivery(id).is_none() {
@@ -207,27 +243,67 @@ impl Apply<'_> {
             if delivery.pending.is_some() {
                 continue;
             }
-            delivery.is_sent &= kind != PendingKind::Resent;
-            let (number, size) = (lane.next, if delivery.is_sent { 0 } else { version.size() });
-            delivery.pending = Some(number);
-            (lane.next, lane.pending, lane.pending_bytes) =
-                (number + 1, lane.pending + 1, lane.pending_bytes + size);
-            lane.existing += u64::from(kind != PendingKind::Written);
-            let (key, version_id) = ((*key).clone(), version.version_id);
-            let row = Pending { number, key, version_id, size, since: self.now(), kind, failure: None };
-            self.tables.put_first(
-                Outbox,
-                rows::pending(bucket, id, number),
-                crate::encoding::encode_row(&row),
-            );
+            delivery.is_sent &= *kind != PendingKind::Resent;
+            let size = if delivery.is_sent { 0 } else { version.size() };
+            let (key, version_id, kind) = ((*key).clone(), version.version_id, kind.clone());
+            let row = Pending { number: 0, key, version_id, size, since: self.now(), kind, failure: None };
+            delivery.pending = Some(self.put_row((bucket, id, lane), row));
         }
         version.set_lineage(lineage);
     }
 
+    /// Queues a version that the rules select. They decide whether a replica or a plain copy is sent on.
+    fn select(
+        &mut self,
+        rules: &Rules,
+        (bucket, id, lane): (BucketId, LaneId, &mut Lane),
+        tracked: &mut Tracked<'_>,
+        kind: &PendingKind,
+    ) {
+        let Tracked { key, version, lineage } = tracked;
+        if lineage.delivery(id).is_none()
+            && (lineage.source != Source::Replica || rules.forwards(&lane.destination, lineage.details.from))
+        {
+            let has_failed = lineage.details.is_plain_copy && !rules.is_pair(&lane.destination);
+            let pending = has_failed.then(|| {
+                let failure = Some(
+                    "another replication wrote it with a plain request, so sending it on could loop".into(),
+                );
+                let (key, version_id, size, since) =
+                    ((*key).clone(), version.version_id, version.size(), self.now());
+                self.put_row(
+                    (bucket, id, lane),
+                    Pending { number: SKIPPED, key, version_id, size, since, kind: kind.clone(), failure },
+                )
+            });
+            lineage.deliveries.push(Delivery { lane: id, pending, has_failed, ..Delivery::default() });
+        }
+        self.queue((bucket, id, lane), tracked, kind);
+    }
+
+    /// Writes a row under a new number, which it returns. A skipped row stays skipped, and is not counted.
+    fn put_row(&mut self, (bucket, id, lane): (BucketId, LaneId, &mut Lane), mut row: Pending) -> u64 {
+        row.number = row.number & SKIPPED | lane.next;
+        lane.next += 1;
+        if row.number < SKIPPED {
+            (lane.pending, lane.pending_bytes) = (lane.pending + 1, lane.pending_bytes + row.size);
+            lane.existing += u64::from(row.is_existing());
+            lane.failed += u64::from(row.failure.is_some());
+        }
+        self.tables.put_first(
+            Outbox,
+            rows::pending(bucket, id, row.number),
+            crate::encoding::encode_row(&row),
+        );
+        row.number
+    }
+
     fn unqueue(&mut self, (bucket, id, lane): (BucketId, LaneId, &mut Lane), row: &Pending) {
-        (lane.pending, lane.pending_bytes) = (lane.pending - 1, lane.pending_bytes - row.size);
-        lane.existing -= u64::from(row.kind != PendingKind::Written);
-        lane.failed -= u64::from(row.failure.is_some());
+        if row.number < SKIPPED {
+            (lane.pending, lane.pending_bytes) = (lane.pending - 1, lane.pending_bytes - row.size);
+            lane.existing -= u64::from(row.is_existing());
+            lane.failed -= u64::from(row.failure.is_some());
+        }
         self.remove(Outbox, rows::pending(bucket, id, row.number));
     }
 
@@ -237,15 +313,14 @@ impl Apply<'_> {
         place: &KeyContext<'_>,
         version: &mut VersionRecord,
     ) -> Result<(), StateError> {
-        if place.expires {
-            version.set_lineage(&Lineage { source: Source::Lifecycle, ..Lineage::default() });
-            return Ok(());
-        }
         let rules = self.replication_rules(place.bucket)?;
         let mut tracked = Tracked { key: place.key, lineage: version.lineage().unwrap_or_default(), version };
         for (id, mut lane) in self.lanes(place.bucket)? {
-            if rule_for(&rules, &lane.destination, place.key, tracked.version).is_some() {
-                self.queue((place.bucket, id, &mut lane), &mut tracked, PendingKind::Written);
+            let Lineage { source, details, .. } = tracked.lineage;
+            if rule_for(&rules, &lane.destination, place.key, tracked.version).is_some()
+                && (source != Source::Replica || rules.forwards(&lane.destination, details.from))
+            {
+                self.select(&rules, (place.bucket, id, &mut lane), &mut tracked, &PendingKind::Written);
                 self.put_lane(place.bucket, id, &lane);
             }
         }
@@ -268,23 +343,46 @@ impl Apply<'_> {
             ObjectChange::Tags(_) => &mut lineage.changed.tags,
             ObjectChange::Retention { .. } => &mut lineage.changed.retention,
             ObjectChange::LegalHold(_) => &mut lineage.changed.legal_hold,
+            ObjectChange::Acl(_) if self.verifies() => &mut lineage.details.access_changed,
             ObjectChange::Acl(_) | ObjectChange::Seal(_) | ObjectChange::Restore(_) => return Ok(()),
         };
         *stamp = self.now().max(Timestamp(stamp.0.saturating_add(1)));
         version.set_lineage(&lineage);
-        let (bucket, mut tracked) = (bucket.info.id, Tracked { key, version, lineage });
+        let is_acl = matches!(change, ObjectChange::Acl(_));
+        self.queue_changed(bucket.info.id, key, version, &|rules, to| !is_acl || rules.is_pair(to))
+    }
+
+    /// Forwards a change that another bucket has sent, before the row of the version is written.
+    pub(super) fn queue_merged(
+        &mut self,
+        place: &KeyContext<'_>,
+        version: &mut VersionRecord,
+        from: Option<Fingerprint>,
+    ) -> Result<(), StateError> {
+        self.queue_changed(place.bucket, place.key, version, &|rules, to| rules.forwards(to, from))
+    }
+
+    fn queue_changed(
+        &mut self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        version: &mut VersionRecord,
+        concerns: &dyn Fn(&Rules, &Destination) -> bool,
+    ) -> Result<(), StateError> {
+        let mut tracked = Tracked { key, lineage: version.lineage().unwrap_or_default(), version };
         let rules = self.replication_rules(bucket)?;
         for (id, mut lane) in self.lanes(bucket)? {
             let rule = rule_for(&rules, &lane.destination, key, tracked.version);
             let is_due = match tracked.lineage.source {
                 Source::Replica => rule.is_some_and(|rule| rule.replica_changes),
                 Source::Client | Source::Lifecycle | Source::Import { .. } => {
-                    let is_new = tracked.version.last_modified >= lane.created;
+                    let is_new = tracked.version.last_modified
+                        >= rules.route(&lane.destination).began.unwrap_or(lane.created);
                     tracked.lineage.delivery(id).is_some() || rule.is_some_and(|rule| rule.existing || is_new)
                 }
             };
-            if is_due {
-                self.queue((bucket, id, &mut lane), &mut tracked, PendingKind::Written);
+            if is_due && concerns(&rules, &lane.destination) {
+                self.select(&rules, (bucket, id, &mut lane), &mut tracked, &PendingKind::Written);
                 self.put_lane(bucket, id, &lane);
             }
         }
@@ -348,18 +446,28 @@ impl Apply<'_> {
     fn advance(&mut self, bucket: BucketId, id: LaneId) -> Applied<bool> {
         let Some(mut lane) = self.record::<Lane>(Outbox, &rows::lane(bucket, id))? else { return Ok(false) };
         if lane.is_removed {
-            for row in self.keys(Outbox, &rows_of(bucket, id, &lane, 0), STEP as usize)? {
-                let row: Pending = self.promised(Outbox, &row)?;
-                self.track(bucket, (&row.key, row.version_id), |_, tracked| {
-                    tracked.lineage.deliveries.retain(|delivery| delivery.lane != id);
-                })?;
+            let skipped = self.keys(Outbox, &skipped_rows(bucket, id, SKIPPED), STEP as usize)?;
+            for row in
+                self.keys(Outbox, &rows_of(bucket, id, &lane, 0), STEP as usize)?.iter().chain(&skipped)
+            {
+                let row: Pending = self.promised(Outbox, row)?;
+                if let PendingKind::Deleted(_) = row.kind {
+                    self.take_delete(bucket, id, &row)?;
+                } else {
+                    self.track(bucket, (&row.key, row.version_id), |_, tracked| {
+                        tracked.lineage.deliveries.retain(|delivery| delivery.lane != id);
+                    })?;
+                }
                 self.unqueue((bucket, id, &mut lane), &row);
-                lane.first = row.number + 1;
+                lane.first = if row.number < SKIPPED { row.number + 1 } else { lane.first };
             }
-            if lane.pending == 0 {
+            if lane.pending == 0 && skipped.len() < STEP as usize {
                 self.remove(Outbox, rows::lane(bucket, id));
                 return Ok(false);
             }
+        } else if let Some(before) = self.replaced_lane(bucket, &lane)? {
+            // Its deletes belong to this lane, and must be queued before the walk ends.
+            return self.advance(bucket, before).map(|_| true);
         } else if let Some((key_after, version_after)) = lane.walk.take() {
             let query =
                 VersionQuery { key_after, version_after, max_entries: STEP, ..VersionQuery::default() };
@@ -385,14 +493,26 @@ impl Apply<'_> {
         tracked: &mut Tracked<'_>,
     ) {
         let rule = rule_for(rules, &lane.destination, tracked.key, tracked.version);
-        let is_due = rule.filter(|rule| rule.existing).is_some_and(|rule| match tracked.lineage.source {
-            Source::Client | Source::Import { .. } => true,
-            // Its tags or lock may have been changed here before this lane existed.
-            Source::Replica => rule.replica_changes && tracked.lineage.changed != Changed::default(),
-            Source::Lifecycle => false,
-        });
-        if is_due && tracked.lineage.delivery(id).is_none() {
-            self.queue((bucket, id, lane), tracked, PendingKind::Existing);
+        let (lineage, time) = (&tracked.lineage, tracked.version.last_modified);
+        // A refill sends what the lanes before it have sent, whose imported versions may have any time.
+        let was_selected = rules
+            .route(&lane.destination)
+            .began
+            .is_some_and(|began| time >= began || lineage.source != Source::Client);
+        let is_due =
+            rule.filter(|rule| rule.existing || was_selected).is_some_and(|rule| match lineage.source {
+                Source::Client | Source::Import { .. } => true,
+                // Its tags or lock may have been changed here before this lane existed.
+                Source::Replica => {
+                    rules.forwards(&lane.destination, lineage.details.from)
+                        || rule.replica_changes && lineage.changed != Changed::default()
+                        || rule.is_pair && lineage.access_changed().0 > 1
+                }
+                // Without it, the version below would be current there.
+                Source::Lifecycle => rule.is_pair && time <= lane.created,
+            });
+        if is_due && lineage.delivery(id).is_none() {
+            self.select(rules, (bucket, id, lane), tracked, &PendingKind::Existing);
         }
     }
 
@@ -402,9 +522,12 @@ impl Apply<'_> {
     }
 
     fn acknowledge(&mut self, bucket: BucketId, id: LaneId, reports: &[Report]) -> Applied {
-        let (mut lane, keeps_ages) = (self.live_lane(bucket, id)?, self.bucket(bucket)?.keeps_ages()?);
+        let (mut lane, record) = (self.live_lane(bucket, id)?, self.bucket(bucket)?);
+        let keeps_ages = record.keeps_ages()?;
         let mut more = false;
-        for Report { number, version, revision, result } in reports {
+        for Report { number, version, revision, result } in
+            reports.iter().filter(|report| report.number < SKIPPED)
+        {
             let Some(mut row) = self.record::<Pending>(Outbox, &rows::pending(bucket, id, *number))? else {
                 continue;
             };
@@ -412,15 +535,26 @@ impl Apply<'_> {
                 more = true;
                 continue;
             }
-            let is_done = self.track(bucket, (&row.key, row.version_id), |_, tracked| {
-                let delivery = tracked.lineage.deliveries.iter_mut().find(|delivery| delivery.lane == id)?;
-                delivery.has_failed = result.is_err();
-                let remote_id = result.as_ref().ok()?;
-                (delivery.is_sent, delivery.remote_id) =
-                    (true, remote_id.clone().or(delivery.remote_id.take()));
-                delivery.pending.take_if(|_| delivery.revision == *revision)
-            })?;
-            if is_done.flatten().is_some() {
+            let is_done = if let PendingKind::Deleted(_) = row.kind {
+                result.is_ok()
+            } else {
+                self.track(bucket, (&row.key, row.version_id), |_, tracked| {
+                    let delivery =
+                        tracked.lineage.deliveries.iter_mut().find(|delivery| delivery.lane == id)?;
+                    delivery.has_failed = result.is_err();
+                    let remote_id = result.as_ref().ok()?;
+                    (delivery.is_sent, delivery.remote_id) =
+                        (true, remote_id.clone().or(delivery.remote_id.take()));
+                    delivery.pending.take_if(|_| delivery.revision == *revision)
+                })?
+                .flatten()
+                .is_some()
+            };
+            if is_done {
+                self.notify_row(&record, &row, EventName::Replicated)?;
+                if !row.is_existing() && row.since.plus(OVERDUE) < self.now() {
+                    self.notify_row(&record, &row, EventName::ReplicatedLate)?;
+                }
                 self.unqueue((bucket, id, &mut lane), &row);
                 (lane.sent, lane.sent_bytes) = (lane.sent + 1, lane.sent_bytes.saturating_add(row.size));
                 if keeps_ages {
@@ -429,6 +563,9 @@ impl Apply<'_> {
                 continue;
             }
             more |= result.is_ok();
+            if result.is_err() && row.failure.is_none() {
+                self.notify_row(&record, &row, EventName::ReplicationFailed)?;
+            }
             lane.failed = lane.failed - u64::from(row.failure.is_some()) + u64::from(result.is_err());
             row.failure = result.clone().err();
             self.put(Outbox, rows::pending(bucket, id, *number), &row);
@@ -437,18 +574,6 @@ impl Apply<'_> {
         lane.first = first.and_then(|row| row.last_chunk().copied()).map_or(lane.next, u64::from_be_bytes);
         self.put_lane(bucket, id, &lane);
         Ok(Done::Purged { more })
-    }
-
-    fn resend(&mut self, bucket: BucketId, id: LaneId, versions: &[(ObjectKey, VersionId)]) -> Applied {
-        let (mut lane, mut queued) = (self.live_lane(bucket, id)?, Vec::new());
-        for (key, version) in versions {
-            let found = self.track(bucket, (key, *version), |apply, tracked| {
-                apply.queue((bucket, id, &mut lane), tracked, PendingKind::Resent);
-            })?;
-            queued.push(found.is_some());
-        }
-        self.put_lane(bucket, id, &lane);
-        Ok(Done::Filled(queued))
     }
 }
 
@@ -465,7 +590,13 @@ impl Reader<'_> {
                 ReplicationAnswer::Rules(self.record(Outbox, &rows::of_bucket(rows::RULES, bucket))?)
             }
             ReplicationQuery::Document(bucket) => {
-                ReplicationAnswer::Document(self.record(Outbox, &rows::of_bucket(rows::DOCUMENT, bucket))?)
+                // The rule for the paired site has none.
+                let document: Option<String> =
+                    self.record(Outbox, &rows::of_bucket(rows::DOCUMENT, bucket))?;
+                ReplicationAnswer::Document(document.filter(|document| !document.is_empty()))
+            }
+            ReplicationQuery::Settings(bucket) => {
+                ReplicationAnswer::Settings(self.home_settings(bucket)?.map(Box::new))
             }
             ReplicationQuery::Pending { bucket, lane: id, from, limit } => {
                 let lane =
@@ -502,6 +633,22 @@ impl Reader<'_> {
         })
     }
 
+    fn home_settings(&self, bucket: BucketId) -> Result<Option<HomeSettings>, StateError> {
+        let Some(record) = self.bucket(bucket)?.filter(|record| !record.sealed) else { return Ok(None) };
+        let settings = self.bucket_settings(&record)?;
+        Ok(Some(HomeSettings {
+            versioning: settings.versioning,
+            quota: settings.quota,
+            events: (
+                settings.event_rules,
+                self.record(Outbox, &tables::of_events(tables::EVENT_DOCUMENT, bucket))?,
+            ),
+            rules: settings.replication.unwrap_or_default(),
+            lanes: settings.lanes.iter().map(|lane| lane.id).collect(),
+            receives: settings.receives,
+        }))
+    }
+
     fn pending(
         &self,
         (bucket, id): (BucketId, LaneId),
@@ -509,6 +656,9 @@ impl Reader<'_> {
         from: u64,
         limit: u32,
     ) -> Result<Vec<Pending>, StateError> {
+        if from >= SKIPPED {
+            return self.collect(Outbox, &skipped_rows(bucket, id, from), limit, |_, row| Some(row));
+        }
         if lane.pending == 0 || from >= lane.next {
             return Ok(Vec::new());
         }

@@ -3,12 +3,14 @@
 use super::Tracked;
 use crate::{
     ranges::planted::{Plant, planted},
-    replication::{Lane, Pending, PendingKind},
+    replication::{Lane, Pending},
     state::{StateError, apply::Apply, put::KeyContext},
-    tables::{record::VersionRecord, replication as rows},
+    tables::record::VersionRecord,
 };
-use ashlar_kv::Table::Outbox;
-use ashlar_types::lineage::LaneId;
+use ashlar_types::{
+    BucketId,
+    lineage::{LaneId, SKIPPED},
+};
 
 impl Apply<'_> {
     /// Gives the rows numbers of this group, before the row of the version is written.
@@ -29,10 +31,7 @@ impl Apply<'_> {
         for (id, mut lane) in lanes {
             let delivery = tracked.lineage.deliveries.iter_mut().find(|delivery| delivery.lane == id);
             if let Some((delivery, (_, row))) = delivery.zip(pending.iter().find(|(lane, _)| *lane == id)) {
-                let row = Pending { number: lane.next, ..row.clone() };
-                delivery.pending = Some(row.number);
-                count(&mut lane, &row);
-                self.put(Outbox, rows::pending(bucket, id, row.number), &row);
+                delivery.pending = Some(self.put_old_row((bucket, id, &mut lane), row.clone()));
             }
             // The source's walk may not have reached the key, and this group's may have passed it.
             self.queue_existing(&rules, (bucket, id, &mut lane), &mut tracked);
@@ -41,16 +40,17 @@ impl Apply<'_> {
         tracked.version.set_lineage(&tracked.lineage);
         Ok(())
     }
-}
 
-fn count(lane: &mut Lane, row: &Pending) {
-    let earlier = lane.moved.filter(|(below, _)| lane.pending > 0 && lane.first < *below);
-    lane.next += 1;
-    lane.pending += 1;
-    lane.pending_bytes += row.size;
-    lane.existing += u64::from(row.kind != PendingKind::Written);
-    lane.failed += u64::from(row.failure.is_some());
-    if !planted(Plant::PendingTimeLost) {
-        lane.moved = Some((lane.next, earlier.map_or(row.since, |(_, since)| since.min(row.since))));
+    /// Queues a row that may be older than those before it. Returns its number.
+    pub(super) fn put_old_row(
+        &mut self,
+        (bucket, id, lane): (BucketId, LaneId, &mut Lane),
+        row: Pending,
+    ) -> u64 {
+        let earlier = lane.moved.filter(|(below, _)| lane.pending > 0 && lane.first < *below);
+        if row.number < SKIPPED && !planted(Plant::PendingTimeLost) {
+            lane.moved = Some((lane.next + 1, earlier.map_or(row.since, |(_, since)| since.min(row.since))));
+        }
+        self.put_row((bucket, id, lane), row)
     }
 }
