@@ -3,9 +3,11 @@
 //! Invariants: a user's groups exist; a group and a provider's group have only policies that exist; every service account
 //! has a row in the index by user. Every check comes before the first write.
 
+mod copy;
 mod external;
 mod import;
 mod read;
+mod revocations;
 
 use super::{
     StateError,

@@ -42,6 +42,16 @@ impl Apply<'_> {
         binding: Option<&Binding>,
     ) -> Applied {
         self.provider_row(provider)?;
+        self.rebind_user(provider, user, expected, binding)
+    }
+
+    pub(super) fn rebind_user(
+        &mut self,
+        provider: &str,
+        user: &str,
+        expected: Option<&Binding>,
+        binding: Option<&Binding>,
+    ) -> Applied {
         let known = self.external(user)?.binding;
         set(&mut known.as_ref(), binding)?;
         let index = |binding: Option<&Binding>| {
