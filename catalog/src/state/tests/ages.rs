@@ -49,7 +49,7 @@ pub(super) fn aged(group: &Group, awaited: bool, until: u64) -> Vec<ObjectKey> {
     }
 }
 
-fn versions(group: &Group, name: &str) -> Vec<AgingVersion> {
+pub(super) fn versions(group: &Group, name: &str) -> Vec<AgingVersion> {
     let query = Query::KeyVersions { bucket: BUCKET, keys: vec![key(name)], before: None };
     let Ok(Answer::KeyVersions(mut found)) = group.state.query(&query) else { panic!("another answer") };
     found.remove(0).versions
@@ -62,7 +62,12 @@ fn state(group: &Group) -> AgesState {
     state
 }
 
-fn expire(group: &mut Group, name: &str, version: &AgingVersion, due: u64) -> Result<Deleted, Refusal> {
+pub(super) fn expire(
+    group: &mut Group,
+    name: &str,
+    version: &AgingVersion,
+    due: u64,
+) -> Result<Deleted, Refusal> {
     let what = if version.noncurrent_since.is_none() && !version.is_delete_marker {
         Expired::Latest
     } else {

@@ -120,7 +120,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         .prop_map(|kept| kept.map(|(mode, until)| Retention { mode, until: Timestamp(1_000 + until * 10) }));
     let bypass = prop_oneof![Just(Bypass::Nothing), Just(Bypass::Governance)];
     let lock = (retention.clone(), proptest::option::of(any::<bool>()))
-        .prop_map(|(retention, legal_hold)| Lock { retention, legal_hold, period: None });
+        .prop_map(|(retention, legal_hold)| Lock { retention, legal_hold, ..Lock::default() });
     let step = prop_oneof![
         4 => lock.prop_map(Step::Put),
         5 => (0..5usize, bypass.clone()).prop_map(|(which, bypass)| Step::Delete { which, bypass }),

@@ -11,7 +11,7 @@ use ashlar_types::{
     event::{EventName, EventRule},
 };
 
-fn notify(group: &mut Group, command: NotifyCommand) -> Done {
+pub(super) fn notify(group: &mut Group, command: NotifyCommand) -> Done {
     group.run(PartitionCommand::Notify(command)).unwrap()
 }
 

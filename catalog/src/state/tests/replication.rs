@@ -1,5 +1,7 @@
 //! Replicas are ordered by their origin, and a pending row lasts until its very revision is acknowledged.
 
+mod two_sites;
+
 use super::fixture::{BUCKET, Group, blob, dump, etag, inline, key, of_blob};
 use crate::{
     command::{ChangeVersion, Done, Outcome, PartitionCommand, PutVersion, Refusal},
@@ -30,12 +32,16 @@ fn id(number: u64) -> VersionId {
 }
 
 fn arrive(group: &mut Group, number: u64, time: u64) -> Outcome {
+    arrive_as(group, id(number), number, time)
+}
+
+fn arrive_as(group: &mut Group, version_id: VersionId, number: u64, time: u64) -> Outcome {
     let fresh = group.fresh();
     let content =
         if number.is_multiple_of(2) { inline(b"replica") } else { of_blob(&blob(fresh, 100, &[&[true; 3]])) };
     let (size, etag) = (content.manifest.len(), etag(number));
     let origin = Origin {
-        version_id: id(number),
+        version_id,
         time: Timestamp(time),
         size,
         etag: etag.clone(),
@@ -114,16 +120,7 @@ pub(super) fn lanes(group: &Group) -> Vec<LaneState> {
 }
 
 pub(super) fn configure(group: &mut Group) -> LaneId {
-    let rule = Rule {
-        destination: Destination { remote: None, bucket: BucketName::parse("other").unwrap() },
-        prefix: String::new(),
-        tags: Vec::new(),
-        delete_markers: true,
-        existing: true,
-        replica_changes: true,
-        storage_class: None,
-        key_name: None,
-    };
+    let rule = Rule::everything(Destination { remote: None, bucket: BucketName::parse("other").unwrap() });
     run(
         group,
         ReplicationCommand::Configure(Some((Rules { rules: vec![rule], ..Rules::default() }, String::new()))),
