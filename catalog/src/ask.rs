@@ -88,6 +88,7 @@ questions! {
     AccessKey { id: String } => AccessKey(Option<service::AccessKey>);
     User { id: String } => User(Option<service::User>);
     AllBucketsPage { prefix: String, after: String, limit: u32 } => Buckets(Vec<query::BucketRow>);
+    Site { query: crate::site::SiteQuery } => Site(crate::site::SiteAnswer);
     Rights { query: crate::rights::RightsQuery } => Rights(crate::rights::RightsAnswer);
     Users => Users(Vec<query::UserRow>);
     Policies => Policies(Vec<service::PolicyDocument>);

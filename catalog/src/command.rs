@@ -301,6 +301,19 @@ pub enum SystemCommand {
     /// `UpdateMap` without the unchanged entries. It needs [`Feature::MapDifferences`] of the stored map, not of the group:
     /// the map has to stay changeable while the group's level lags.
     ChangeMap(Box<MapDifference>),
+    /// `ChangeRemote` with a new secret key.
+    ReplaceRemote {
+        name: String,
+        expected: String,
+        config: String,
+        secret: crate::rights::Secret,
+    },
+    Site(crate::site::SiteCommand),
+    /// A change by which a standby follows its primary. Refused with `Conflict` after another promotion.
+    Following {
+        promotion: u64,
+        command: Box<Self>,
+    },
 }
 
 impl SystemCommand {

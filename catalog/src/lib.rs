@@ -17,6 +17,7 @@ pub mod ranges;
 pub mod replication;
 pub mod retired;
 pub mod rights;
+pub mod site;
 pub mod state;
 pub mod tables;
 mod values;

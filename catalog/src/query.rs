@@ -286,6 +286,10 @@ pub enum Query {
     Holders {
         rows: Vec<ReverseRow>,
     },
+    /// Group 0.
+    Site {
+        query: crate::site::SiteQuery,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -351,6 +355,7 @@ impl Query {
             | Self::Queues
             | Self::NotificationDocument { .. }
             | Self::GroupState => false,
+            Self::Site { query } => *query != crate::site::SiteQuery::Record,
             Self::Rights { query } => !query.names_one(),
             Self::Ranges { query } => !matches!(query, RangeQuery::Share(_)),
             Self::OfShare { query, .. } => query.scans(),

@@ -58,6 +58,7 @@ mod rescan;
 mod restripe;
 mod rights;
 mod scans;
+mod site;
 mod snapshot;
 mod system;
 mod transfers;

@@ -406,6 +406,14 @@ pub const REMOTES: &[u8] = &[11];
 pub const EXTERNAL_USERS: &[u8] = &[12];
 /// Provider, a zero byte, and the id of a directory entry.
 pub const BOUND_ENTRIES: &[u8] = &[13];
+/// The beginning of the next six kinds of rows, which exist while the site is paired.
+pub const OF_SITE: &[u8] = &[14];
+pub const SITE: &[u8] = &[14, 0];
+pub const SITE_LAST_CHANGE: &[u8] = &[14, 1];
+pub const SITE_CHANGES: &[u8] = &[14, 2];
+pub const REVOKED_USERS: &[u8] = &[14, 3];
+pub const REVOKED_KEYS: &[u8] = &[14, 4];
+pub const REVOKED_SESSIONS: &[u8] = &[14, 5];
 /// Begins the rows of `Outbox` that belong to event notifications.
 pub const NOTIFICATIONS: u8 = u8::MAX;
 const EVENT_QUEUE: u8 = 0;

@@ -40,6 +40,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         }
         Refusal::Conflict => ObjectError::ConditionalConflict,
         Refusal::NoSuchUser => ObjectError::NoSuchUser,
+        Refusal::Standby(primary) => ObjectError::Standby(primary),
         Refusal::Locked => ObjectError::Locked,
         Refusal::RetentionInPast => ObjectError::RetentionInPast,
         Refusal::NotArchived => ObjectError::NotArchived,

@@ -59,6 +59,11 @@ fn tag(etag: &ETag) -> PieceTag {
 }
 
 impl Outgoing {
+    /// A delete marker, or a version that was deleted.
+    pub fn without_bytes(info: VersionInfo) -> Self {
+        Self { info, content: Content::default(), parts: Vec::new() }
+    }
+
     pub fn has_customer_key(&self) -> bool {
         has_customer_key(&self.info.metadata)
     }

@@ -82,6 +82,8 @@ fn of_system(command: &SystemCommand) -> Gate {
         SystemCommand::PutRemote { .. }
         | SystemCommand::DeleteRemote { .. }
         | SystemCommand::ChangeRemote { .. } => Gate::Group(Feature::Remotes),
+        SystemCommand::ReplaceRemote { .. } => Gate::Group(Feature::VerifiedReplication),
+        SystemCommand::Site(_) | SystemCommand::Following { .. } => Gate::Group(Feature::Sites),
         SystemCommand::ChangeMap(..) => Gate::Map(Feature::MapDifferences),
     }
 }
@@ -200,6 +202,14 @@ fn of_notify(command: &NotifyCommand) -> Gate {
 
 fn of_replication(command: &ReplicationCommand) -> Gate {
     match command {
+        ReplicationCommand::Configure(Some((rules, _))) if rules.has_later_fields() => {
+            Gate::Group(Feature::VerifiedReplication)
+        }
+        ReplicationCommand::Meet(..)
+        | ReplicationCommand::Arrive(..)
+        | ReplicationCommand::Version(..)
+        | ReplicationCommand::ReportOverdue(_) => Gate::Group(Feature::VerifiedReplication),
+        ReplicationCommand::Pair(_) => Gate::Group(Feature::Sites),
         ReplicationCommand::Configure(..)
         | ReplicationCommand::Advance(..)
         | ReplicationCommand::Acknowledge(..)

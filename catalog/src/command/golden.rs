@@ -606,10 +606,13 @@ fn replication() -> Vec<(PartitionCommand, &'static str)> {
         replica_changes: true,
         storage_class: None,
         key_name: Some("k".into()),
+        deletes: false,
+        is_pair: false,
     };
     let rules = Rules {
         rules: vec![rule],
         author: Author { user: "u".into(), limits: vec![], buckets: vec![BUCKET] },
+        routes: Vec::new(),
     };
     let origin = Origin {
         version_id: VersionId::Null,

@@ -53,7 +53,10 @@ impl SystemCommand {
             | Self::DeleteTarget { .. }
             | Self::PutRemote { .. }
             | Self::DeleteRemote { .. }
-            | Self::ChangeRemote { .. } => Ok(()),
+            | Self::ChangeRemote { .. }
+            | Self::ReplaceRemote { .. }
+            | Self::Site(_) => Ok(()),
+            Self::Following { command, .. } => command.check_lengths(),
             Self::JoinNode(join) => check_node(&join.rpc, &join.s3, &join.labels),
             Self::ReserveBucket { name: _, owner, location, group: _, documents } => {
                 name("user id", owner)?;

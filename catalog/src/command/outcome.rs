@@ -138,4 +138,6 @@ pub enum Refusal {
     NotOwner,
     /// The group's part of the quota has no room for this growth. The blobs are not touched.
     AllowanceExceeded(crate::ranges::Usage),
+    /// Only the primary site, to which this remote leads, may make the change.
+    Standby(String),
 }

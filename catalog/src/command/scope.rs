@@ -99,8 +99,15 @@ fn of_replication(bucket: BucketId, command: &ReplicationCommand) -> Scope<'_> {
                 Scope::Keys(bucket)
             }
         }
-        ReplicationCommand::Configure(_) | ReplicationCommand::Receive => Scope::Bucket(bucket),
-        ReplicationCommand::Advance(_) | ReplicationCommand::Acknowledge(..) => Scope::Group,
+        ReplicationCommand::Arrive(arrival, _) => Scope::Key(bucket, &arrival.0.key),
+        ReplicationCommand::Version(_, key, ..) => Scope::Key(bucket, key),
+        ReplicationCommand::Configure(_)
+        | ReplicationCommand::Receive
+        | ReplicationCommand::Meet(..)
+        | ReplicationCommand::Pair(_) => Scope::Bucket(bucket),
+        ReplicationCommand::Advance(_)
+        | ReplicationCommand::ReportOverdue(_)
+        | ReplicationCommand::Acknowledge(..) => Scope::Group,
         ReplicationCommand::Import(command) => match &**command {
             ImportCommand::PutMarker { key, .. } | ImportCommand::Change { key, .. } => {
                 Scope::Key(bucket, key)

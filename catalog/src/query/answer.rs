@@ -85,6 +85,7 @@ pub enum Answer {
     AreOldCopies(Vec<bool>),
     /// `None`: nothing in this group references the chunk any more.
     Holders(Vec<Option<Holder>>),
+    Site(crate::site::SiteAnswer),
 }
 
 /// The version, upload or old copy that holds a chunk.

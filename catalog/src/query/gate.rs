@@ -55,6 +55,7 @@ impl Query {
             Self::Targets | Self::Queues | Self::Queued { .. } | Self::NotificationDocument { .. } => {
                 Some(Feature::Events)
             }
+            Self::Site { .. } => Some(Feature::Sites),
             Self::Remotes => Some(Feature::Remotes),
             Self::Replication { query } => Some(of_replication(query)),
             Self::PgSizes { .. } => Some(Feature::PgSizes),
@@ -96,6 +97,7 @@ fn of_replication(query: &ReplicationQuery) -> Feature {
         | ReplicationQuery::Document(..)
         | ReplicationQuery::Pending { .. } => Feature::Replication,
         ReplicationQuery::Import(_, query) => of_import(query),
+        ReplicationQuery::Settings(_) => Feature::VerifiedReplication,
         ReplicationQuery::Imports => Feature::Import,
     }
 }

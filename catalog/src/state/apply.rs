@@ -187,7 +187,7 @@ impl<'a> Apply<'a> {
         }
         self.check_owner(command)?;
         match command {
-            Command::System(command) if self.id == GroupId::SYSTEM => self.system(command),
+            Command::System(command) if self.id == GroupId::SYSTEM => self.system_of_site(command),
             Command::Partition(command) if self.id != GroupId::SYSTEM => self.partition(command),
             Command::System(_) | Command::Partition(_) => Err(Refusal::NotUnderstood.into()),
             Command::AdvanceWriteEpoch { from } => {
@@ -217,8 +217,10 @@ impl<'a> Apply<'a> {
         }
     }
 
-    fn system(&mut self, command: &SystemCommand) -> Applied {
+    pub(super) fn system(&mut self, command: &SystemCommand) -> Applied {
         match command {
+            SystemCommand::Site(command) => self.site_command(command),
+            SystemCommand::Following { .. } => Err(Refusal::NotUnderstood.into()),
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
             SystemCommand::ChangeMap(difference) => self.change_map(difference),
@@ -237,7 +239,10 @@ impl<'a> Apply<'a> {
             ),
             SystemCommand::DeleteRemote { name } => self.delete_target(tables::REMOTES, name),
             SystemCommand::ChangeRemote { name, expected, config } => {
-                self.change_target(tables::REMOTES, name, expected, config)
+                self.change_remote(name, expected, config, None)
+            }
+            SystemCommand::ReplaceRemote { name, expected, config, secret } => {
+                self.change_remote(name, expected, config, Some(secret))
             }
             SystemCommand::JoinNode(join) => self.join_node(join),
             SystemCommand::PutJoinToken { token_hash, expires } => self.put_join_token(token_hash, *expires),

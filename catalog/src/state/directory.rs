@@ -137,6 +137,7 @@ impl Apply<'_> {
         Ok(Done::Bucket(known.info))
     }
 
+    /// From feature level 6 on, an absent document counts as an empty one.
     pub(super) fn replace_bucket_document(
         &mut self,
         bucket: BucketId,
@@ -147,9 +148,9 @@ impl Apply<'_> {
         self.bucket_name(bucket)?.ok_or(Refusal::NoSuchBucket)?;
         let record: Option<SettingsRecord> =
             self.record(Table::Directory, &tables::directory_settings(bucket))?;
-        if record
-            .is_none_or(|record| record.settings.documents.get(name).is_none_or(|known| known != expected))
-        {
+        let absent = self.group.has(ashlar_types::Feature::Sites).then_some("");
+        let known = record.as_ref().and_then(|record| record.settings.documents.get(name));
+        if known.map(String::as_str).or(absent) != Some(expected) {
             return Err(Refusal::Conflict.into());
         }
         self.set_bucket_document(bucket, name, Some(&document.to_owned()))
@@ -169,7 +170,7 @@ impl Apply<'_> {
         Ok(found)
     }
 
-    fn bucket_name(&self, bucket: BucketId) -> Result<Option<BucketName>, StateError> {
+    pub(super) fn bucket_name(&self, bucket: BucketId) -> Result<Option<BucketName>, StateError> {
         self.record(Table::Directory, &tables::directory_id(bucket))
     }
 }

@@ -58,6 +58,7 @@ impl<'a> Reader<'a> {
                 Answer::Buckets(state.owners.page(&*state.kv, owner, (prefix, after), *limit)?)
             }
             Query::AccessKey { id } => Answer::AccessKey(self.access_key(id)?),
+            Query::Site { query } => Answer::Site(self.site(query)?),
             Query::Rights { query } => Answer::Rights(self.rights(query)?),
             Query::AllBucketsPage { prefix, after, limit } => {
                 Answer::Buckets(self.bucket_page(prefix, after, ROWS_MAX.min(*limit as usize))?)

@@ -426,13 +426,22 @@ impl Row for PolicyDocument {}
 
 /// Tag of the field of a [`VersionRecord`] with its [`Lineage`].
 const LINEAGE: u32 = 1;
+/// Tag of the field with the details of that lineage.
+const DETAILS: u32 = 2;
 
 impl VersionRecord {
     pub fn lineage(&self) -> Option<Lineage> {
-        decode(self.kept.get(LINEAGE)?).ok()
+        let lineage = decode(self.kept.get(LINEAGE)?).ok()?;
+        let details = self.kept.get(DETAILS).and_then(|field| decode(field).ok()).unwrap_or_default();
+        Some(Lineage { details, ..lineage })
     }
 
     pub(crate) fn set_lineage(&mut self, lineage: &Lineage) {
+        if lineage.details == Default::default() {
+            self.kept.remove(DETAILS);
+        } else {
+            self.kept.put(DETAILS, encode(&lineage.details));
+        }
         if *lineage == Lineage::default() {
             self.kept.remove(LINEAGE)
         } else {

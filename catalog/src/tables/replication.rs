@@ -6,7 +6,7 @@ pub const REPLICATION: u8 = 0xfe;
 pub const RULES: u8 = 0;
 pub const DOCUMENT: u8 = 1;
 pub const LANES: u8 = 2;
-const PENDING: u8 = 3;
+pub const PENDING: u8 = 3;
 pub const PLACED: u8 = 4;
 const DELETED: u8 = 5;
 /// The lanes of a bucket that are not removed, so that a write finds them without a scan.

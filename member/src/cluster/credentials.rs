@@ -15,7 +15,7 @@ const SECRET_LEN: usize = 40;
 const TOKEN_LEN: usize = 43;
 
 /// The user that `cluster init` creates.
-pub const ROOT_USER: &str = "root";
+pub use ashlar_types::identity::ROOT_USER;
 
 fn text(rng: &dyn Rng, alphabet: &[u8], len: usize) -> String {
     let bound = u64::try_from(alphabet.len()).expect("an alphabet is small");

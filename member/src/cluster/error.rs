@@ -104,6 +104,9 @@ impl From<ChangeError> for Status {
     fn from(error: ChangeError) -> Self {
         let text = with_causes(&error);
         match error {
+            ChangeError::Metadata(standby @ ObjectError::Standby(_)) => {
+                Status::failed_precondition(standby.to_string())
+            }
             ChangeError::Metadata(_) => Status::unavailable(text),
             ChangeError::Length(_) | ChangeError::Invalid(_) => Status::invalid_argument(text),
             ChangeError::NotFound(_)

@@ -46,6 +46,11 @@ pub struct Checked {
     pub unreadable: u64,
 }
 
+/// The setting with the id of the last hold that was confirmed.
+fn confirmed_setting() -> String {
+    format!("{JOB_RECORD}restore-check/confirmed")
+}
+
 pub fn drive_setting(drive: DriveId) -> String {
     format!("{JOB_RECORD}restore-search/result/{drive}")
 }
@@ -58,6 +63,11 @@ impl Member {
     /// The number of restores and recoveries of group 0 that led to this node's map.
     pub fn history(&self) -> u64 {
         history_of(self.map.borrow().epoch)
+    }
+
+    /// A number that every confirmed restore or recovery changes, by which other sites recognise one. 0: there was none.
+    pub fn restore_count(&self) -> u64 {
+        self.history() << 32 | self.result::<u64>(&confirmed_setting()).unwrap_or(0)
     }
 
     pub fn restore_hold(&self) -> Hold {
@@ -153,6 +163,9 @@ impl Member {
                     left => format!("{left} metadata groups are not checked yet; see `ashlar status`"),
                 },
             });
+        }
+        if let Some(id) = self.upkeep.get(SETTING).filter(|_| self.has(Feature::VerifiedReplication)) {
+            self.put_setting(confirmed_setting(), Some(id)).await?;
         }
         self.put_setting(SETTING.into(), None).await?;
         tracing::info!(

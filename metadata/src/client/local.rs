@@ -35,7 +35,11 @@ fn names_one(query: &Query) -> bool {
     }
     matches!(
         query,
-        Query::Bucket { .. } | Query::AccessKey { .. } | Query::User { .. } | Query::BucketSettings { .. }
+        Query::Bucket { .. }
+            | Query::AccessKey { .. }
+            | Query::User { .. }
+            | Query::BucketSettings { .. }
+            | Query::Site { query: ashlar_catalog::site::SiteQuery::Record }
     )
 }
 
@@ -46,5 +50,11 @@ fn is_there(answer: &Answer) -> bool {
     if let Answer::Bucket(row) = answer {
         return row.as_ref().is_some_and(|row| row.phase == BucketPhase::Active);
     }
-    matches!(answer, Answer::AccessKey(Some(_)) | Answer::User(Some(_)) | Answer::BucketSettings(Some(_)))
+    matches!(
+        answer,
+        Answer::AccessKey(Some(_))
+            | Answer::User(Some(_))
+            | Answer::BucketSettings(Some(_))
+            | Answer::Site(_)
+    )
 }

@@ -114,6 +114,9 @@ impl Reader<'_> {
     }
 
     fn add_content(&self, bucket: BucketId, item: &mut Item) -> Result<(), StateError> {
+        if item.section == Section::Placed {
+            item.pending = self.pending_deletes(&item.row, &decode(Table::Outbox, &item.value)?)?;
+        }
         let Some(version) = version_of(item)? else { return Ok(()) };
         let missing = |table| StateError::MissingRow { table };
         let row = tables::version(bucket, &key_of(item)?, version.sequence);

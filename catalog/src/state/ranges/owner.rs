@@ -49,7 +49,7 @@ pub(in crate::state) fn may_write(share: &Share, key: &ObjectKey) -> bool {
 }
 
 impl Apply<'_> {
-    pub(super) fn reader(&self) -> Reader<'_> {
+    pub(in crate::state) fn reader(&self) -> Reader<'_> {
         Reader::new(self.id, &self.tables)
     }
 

@@ -82,9 +82,15 @@ impl Apply<'_> {
                 );
             }
             Section::Placed => {
-                if let Some(deleted) = decode::<Placed>(Table::Outbox, &item.value)?.deleted {
+                let placed: Placed = decode(Table::Outbox, &item.value)?;
+                if let Some(deleted) = placed.deleted {
                     self.tables.put(Table::Outbox, rows::deleted(deleted, &item.row), Bytes::new());
                 }
+                self.put(Table::Outbox, item.row.to_vec(), &Placed { kept: Extensions::default(), ..placed });
+                item.pending
+                    .iter()
+                    .try_for_each(|(lane, row)| self.take_delete(bucket.info.id, *lane, row))?;
+                return Ok(counts);
             }
             Section::Changed if !bucket.imports() => return Ok(counts),
             Section::Changed => {}
@@ -170,6 +176,8 @@ impl Apply<'_> {
             self.drop_pending(place.bucket, &version, false)?;
             self.remove_content(&place, &version)?;
             counts = counts_of(item, &version);
+        } else if item.section == Section::Placed {
+            self.drop_deletes(bucket.info.id, &item.row)?;
         } else if item.section == Section::Parts {
             counts.upload_bytes = self.purge_part(&item.row)?;
         }

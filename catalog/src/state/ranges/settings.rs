@@ -24,7 +24,7 @@ use ashlar_kv::Table::{self, Outbox};
 use ashlar_types::{BucketId, Versioning, lineage::LaneId, service::Quota};
 
 impl Reader<'_> {
-    pub(super) fn bucket_settings(&self, record: &BucketRecord) -> Result<Settings, StateError> {
+    pub(in crate::state) fn bucket_settings(&self, record: &BucketRecord) -> Result<Settings, StateError> {
         let (bucket, mut lanes) = (record.info.id, Vec::new());
         for id in
             self.record::<Vec<LaneId>>(Outbox, &rows::of_bucket(rows::LIVE, bucket))?.unwrap_or_default()
