@@ -255,6 +255,9 @@ impl Request<'_> {
         object: Option<&VersionInfo>,
         prefix: Option<&str>,
     ) -> Decision {
+        if self.is_of_pair() {
+            return Decision::Allowed;
+        }
         let Right { action, as_part_of } = right;
         let context = RequestContext { request: self, action, object, prefix };
         let [of_user, of_bucket, of_limits] = self.verdicts(&context, resource);

@@ -124,7 +124,8 @@ impl Shared {
         let answer =
             acting(&identity.user.id, administration.administer(caller, signer, method, document)).await;
         let outcome = answer.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
-        if parts.extensions.get::<crate::pages::ForPage>().is_none() {
+        // Pages and the paired site call every few seconds.
+        if parts.extensions.get::<crate::pages::ForPage>().is_none() && method != "AskSite" {
             tracing::info!(user = identity.user.id, method, outcome, "admin call over the S3 port");
         }
         let reply = Bytes::from(answer?);

@@ -21,6 +21,8 @@ use crate::error::{S3Error, S3Result};
 use http::{HeaderMap, HeaderName, HeaderValue, header::GetAll};
 
 pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
+/// Marks the requests of the paired site.
+pub const SITE: &str = "x-amz-ashlar-site";
 
 /// The name of a header that is there. Most that are asked for are not: comparing the few names of a request is cheaper
 /// than making one of text to look up.

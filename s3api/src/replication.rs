@@ -13,7 +13,7 @@ pub use rights::BucketRights;
 use crate::error::S3Result;
 use ashlar_types::{
     BodyStream, ObjectError, ObjectKey,
-    replication::{Message, Receipt, Rules},
+    replication::{Envelope, Message, Receipt, Rules},
     service::BucketInfo,
 };
 use async_trait::async_trait;
@@ -25,6 +25,8 @@ pub struct Arrival {
     pub key: ObjectKey,
     pub terms: Terms,
     pub message: Message,
+    /// `None`: the sender is below feature level 6.
+    pub envelope: Option<Envelope>,
     pub body: BodyStream,
 }
 

@@ -75,8 +75,7 @@ pub(crate) trait Document: Sized {
 /// The subresources that are kept by a name here and have no [`Document`].
 pub(crate) const POLICY: &str = "policy";
 pub(crate) const ACL: &str = "acl";
-/// An empty document that marks a bucket whose versions may have the ids of another store.
-pub const FOREIGN_IDS: &str = "foreign-ids";
+pub use ashlar_types::service::FOREIGN_IDS;
 pub const MFA_DELETE: &str = "mfa-delete";
 
 /// Whether a bucket with this [`MFA_DELETE`] document deletes versions and changes its versioning only with a code.

@@ -38,6 +38,12 @@ impl Client {
         Self { pool: Arc::new(Pool::new(env.clone(), endpoint)), signer, silence_max }
     }
 
+    /// A client with the same connections.
+    #[must_use]
+    pub fn with_signer(&self, signer: Arc<dyn Signer>) -> Self {
+        Self { signer, ..self.clone() }
+    }
+
     /// Sends a request once. `target` is the encoded path and query. Any status but 2xx is an error.
     #[ashlar_runtime::boxed]
     pub async fn send(

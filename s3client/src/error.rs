@@ -26,15 +26,17 @@ pub enum Error {
 impl Error {
     /// From an error document, whose text is untrusted.
     pub fn refused(status: StatusCode, server: &str, document: &[u8]) -> Self {
-        let text = |before, after| {
-            let text = between(document, before, after).unwrap_or_default();
+        // Ashlar refuses admin calls in JSON.
+        let text = |marks: [(&str, &str); 2]| {
+            let text =
+                marks.iter().find_map(|(before, after)| between(document, before, after)).unwrap_or_default();
             let text = text.replace("&apos;", "'").replace("&quot;", "\"").replace("&#39;", "'");
             text.chars().filter(|sign| !sign.is_control()).take(300).collect()
         };
         Self::Refused {
             status,
-            code: text("<Code>", "</Code>"),
-            message: text("<Message>", "</Message>"),
+            code: text([("<Code>", "</Code>"), ("{\"code\":\"", "\"")]),
+            message: text([("<Message>", "</Message>"), ("\"message\":\"", "\"}")]),
             server: server.to_owned(),
         }
     }

@@ -6,11 +6,35 @@
 use super::{Decision, Request, RequestContext};
 use crate::{
     action::{Action, Level},
+    headers::SITE,
     policy::{Context, Known, Policy, Principal, Question, Values, Verdict},
+    table::Operation,
 };
-use ashlar_types::VersionInfo;
+use ashlar_types::{VersionInfo, identity::ROOT_USER, service::PAIR_ID};
 
 impl Request<'_> {
+    /// Whether the paired site replicates or compares a bucket, which no policy of a user may prevent. It signs with an
+    /// unrestricted key of root, which could also obtain the keys of the bucket's owner.
+    pub(crate) fn is_of_pair(&self) -> bool {
+        use Operation::*;
+        self.bucket.is_some_and(|bucket| bucket.settings.document(PAIR_ID).is_some())
+            && self.headers.contains_key(SITE)
+            && self.identity.user.id == ROOT_USER
+            && self.identity.mode == crate::auth::AuthMode::Header
+            && self.limits.is_empty()
+            && matches!(
+                self.operation,
+                PutReplica
+                    | ListObjectVersions
+                    | GetObject
+                    | HeadObject
+                    | GetObjectTagging
+                    | GetObjectRetention
+                    | GetObjectLegalHold
+                    | GetBucketLifecycleConfiguration
+            )
+    }
+
     /// Whether `action` is allowed by name, and therefore does not need `ordinary`.
     pub(crate) fn is_granted_by_name(&self, action: Action, ordinary: Action) -> bool {
         let key = self.key.filter(|_| action.level() == Level::Object);

@@ -60,6 +60,7 @@ impl From<ObjectError> for S3Error {
                 .element("StorageClass", class.name()),
             ObjectError::NotArchived => Self::new(ErrorCode::InvalidObjectState)
                 .message("Restore is not allowed for the object's current storage class. It can be read as it is."),
+            ObjectError::Standby(_) => Self::new(ErrorCode::InvalidBucketState).message(error.to_string()),
             ObjectError::Replication(why) => Self::new(ErrorCode::InvalidBucketState).message(why),
             ObjectError::RestoreInProgress => ErrorCode::RestoreAlreadyInProgress.into(),
             ObjectError::RetentionInPast => {

@@ -110,12 +110,14 @@ struct Object<'a> {
 
 /// Of fixed width. The time comes first, so that it also grows when a bucket is created again or metadata is restored.
 fn sequencer(event: &ObjectEvent) -> String {
-    format!("{:012X}{:012X}", event.time.0, event.number)
+    // A version that arrives after a newer one sorts before every other event of its key.
+    let time = if event.cause.name == Some(EventName::Superseded) { 0 } else { event.time.0 };
+    format!("{time:012X}{:012X}", event.number)
 }
 
 /// The same in every delivery of an event, and different for every other event.
 pub fn event_id(event: &ObjectEvent) -> String {
-    format!("{}-{:X}", sequencer(event), event.bucket_id.0)
+    format!("{:012X}{:012X}-{:X}", event.time.0, event.number, event.bucket_id.0)
 }
 
 /// What a target receives. `region` is that of buckets without a location.

@@ -8,7 +8,7 @@ use ashlar_types::event::{
 };
 
 /// Each event with its name at AWS, and at MinIO if that differs. Without the prefix `s3:`.
-const NAMES: [(EventName, &str, Option<&str>); 18] = [
+const NAMES: [(EventName, &str, Option<&str>); 23] = [
     (Put, "ObjectCreated:Put", None),
     (Post, "ObjectCreated:Post", None),
     (Copy, "ObjectCreated:Copy", None),
@@ -27,19 +27,23 @@ const NAMES: [(EventName, &str, Option<&str>); 18] = [
     (ExpiredWithMarker, "LifecycleExpiration:DeleteMarkerCreated", Some("ObjectRemoved:DeleteMarkerCreated")),
     (Transition, "LifecycleTransition", Some("ObjectTransition:Complete")),
     (BucketCreated, "BucketCreated:*", None),
+    (Replicated, "Replication:OperationCompletedReplication", None),
+    (ReplicationFailed, "Replication:OperationFailedReplication", None),
+    (ReplicationSkipped, "Replication:OperationNotTracked", None),
+    (ReplicationOverdue, "Replication:OperationMissedThreshold", None),
+    (ReplicatedLate, "Replication:OperationReplicatedAfterThreshold", None),
 ];
 
 /// `mc` asks for these by default, so they are accepted beside others. A read has no commit, and no event.
 const READS: &str = "ObjectAccessed:";
 /// Beginnings of names that are valid elsewhere, of events that never happen here.
-const NEVER: [&str; 8] = [
+const NEVER: [&str; 7] = [
     READS,
     "BucketRemoved:",
     "IntelligentTiering",
     "LifecycleDelMarkerExpiration:",
     "ObjectTransition:Failed",
     "ReducedRedundancyLostObject",
-    "Replication:",
     "Scanner:",
 ];
 

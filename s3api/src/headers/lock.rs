@@ -46,7 +46,7 @@ pub(crate) fn of_object(headers: &HeaderMap) -> S3Result<Lock> {
             return Err(S3Error::invalid_argument(HOLD, other, "Legal Hold must be either of 'ON' or 'OFF'"));
         }
     };
-    Ok(Lock { retention, legal_hold, period: None })
+    Ok(Lock { retention, legal_hold, ..Lock::default() })
 }
 
 pub(crate) fn show_retention(retention: Retention, out: &mut HeaderMap) {

@@ -261,7 +261,7 @@ fn show_lock(call: &Call<'_>, info: &VersionInfo, out: &mut HeaderMap) {
     let request = call.request(RequestTags::InHeaders);
     let [retention, hold] =
         request.to_see_locks().map(|right| request.decide(right, Some(info)) == Decision::Allowed);
-    if let Some(kept) = info.metadata.lock.retention.filter(|_| retention) {
+    if let Some(kept) = info.metadata.lock.retention_at(request.now).filter(|_| retention) {
         lock::show_retention(kept, out);
     }
     if let Some(on) = info.metadata.lock.legal_hold.filter(|_| hold) {

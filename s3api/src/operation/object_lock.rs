@@ -80,7 +80,12 @@ pub(super) fn get_configuration(call: &Call<'_>) -> S3Result<Answer> {
 pub(super) async fn get_retention(call: Call<'_>) -> S3Result<Answer> {
     let found = head(&call, Selection::Whole).await?;
     check_locked(&call)?;
-    let retention = found.info.metadata.lock.retention.ok_or(ErrorCode::NoSuchObjectLockConfiguration)?;
+    let retention = found
+        .info
+        .metadata
+        .lock
+        .retention_at(call.shared.env.clock.wall())
+        .ok_or(ErrorCode::NoSuchObjectLockConfiguration)?;
     let mut xml = XmlWriter::new("Retention");
     xml.element("Mode", retention.mode.name())
         .element("RetainUntilDate", http_date::format_iso(retention.until));

@@ -43,7 +43,7 @@ pub(super) async fn delete(call: Call<'_>) -> S3Result<Answer> {
 
 pub(super) async fn receive(mut call: Call<'_>) -> S3Result<Answer> {
     let ((body, _), mut charge) = (call.stream()?, call.charge());
-    let (mut message, body) =
+    let ((mut message, envelope), body) =
         wire::decode(text(&call.headers, wire::HEADER)?.unwrap_or_default(), body, &mut charge).await?;
     let wanted = Wanted { rights: &[], bucket: call.bucket(), key: call.key(), version: retagged(&message) };
     let mut existing = None;
@@ -56,8 +56,15 @@ pub(super) async fn receive(mut call: Call<'_>) -> S3Result<Answer> {
             .or_else(|error| if tells_of_keys(&error) { Ok(None) } else { Err(error) })?;
     }
     let request = call.request(RequestTags::InHeaders);
-    let terms = admit(call.place(), Some(&request), &mut message, existing.as_ref(), request.now)?;
-    let arrival = Arrival { bucket: call.bucket().clone(), key: call.key().clone(), terms, message, body };
+    let terms = admit(
+        call.place(),
+        Some(&request),
+        (&mut message, envelope.as_ref()),
+        existing.as_ref(),
+        request.now,
+    )?;
+    let arrival =
+        Arrival { bucket: call.bucket().clone(), key: call.key().clone(), terms, message, envelope, body };
     let receipt = call.shared.replication()?.receive(arrival).await?;
     Ok(Answer { body: AnswerBody::Bytes(wire::encode_receipt(receipt)), ..Answer::empty(StatusCode::OK) })
 }

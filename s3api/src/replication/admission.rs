@@ -7,12 +7,14 @@ use crate::{
     error::{ErrorCode, S3Error, S3Result, denied},
     headers::{self, metadata, tagging},
     policy::Known,
+    settings::{MFA_DELETE, requires_mfa},
     table::Operation,
 };
 use ashlar_types::{
-    Lock, NamedKey, ObjectMetadata, RetentionPeriod, SealWith, Timestamp, VersionId, VersionInfo,
+    Lock, LockMode, NamedKey, ObjectMetadata, Retention, RetentionPeriod, SealWith, Timestamp, VersionId,
+    VersionInfo,
     lineage::Changed,
-    replication::{Encryption, Grants, Message, Replica},
+    replication::{Encryption, Envelope, Grants, Message, Replica},
 };
 use http::{HeaderMap, header};
 use std::time::Duration;
@@ -31,6 +33,7 @@ pub struct Terms {
     pub takes_customer_keys: bool,
     pub has_object_lock: bool,
     pub has_foreign_ids: bool,
+    pub has_mfa_delete: bool,
     pub period: Option<RetentionPeriod>,
     pub seal: Option<SealWith>,
 }
@@ -44,8 +47,11 @@ pub fn check_time(time: Timestamp, now: Timestamp) -> S3Result<()> {
         .message("The version is dated more than 15 minutes in the future; check the clocks of both stores."))
 }
 
-/// The version whose tags a message would change, if it exists. Its admission then needs that version.
+/// The version whose tags a message would change or delete, if it exists. Its admission then needs that version.
 pub fn retagged(message: &Message) -> Option<VersionId> {
+    if let Message::Delete(replica, _) = message {
+        return Some(replica.origin.version_id);
+    }
     let (Message::Offer(replica) | Message::Put(replica, _)) = message else { return None };
     (!replica.changeable.tags.is_empty() || replica.changeable.changed.tags.0 > 0)
         .then_some(replica.origin.version_id)
@@ -55,31 +61,54 @@ pub fn retagged(message: &Message) -> Option<VersionId> {
 pub(crate) fn admit(
     bucket: &Bucket,
     request: Option<&Request<'_>>,
-    message: &mut Message,
+    (message, envelope): (&mut Message, Option<&Envelope>),
     existing: Option<&VersionInfo>,
     now: Timestamp,
 ) -> S3Result<Terms> {
     let mut grants = Grants { shorten_governance: true, lift_hold: true };
     let mut may_change_key = true;
+    let is_of_pair = envelope.is_some_and(|envelope| envelope.details.is_of_pair);
+    if is_of_pair && !request.is_some_and(Request::is_of_pair) {
+        return Err(
+            denied().message("The bucket is not paired, or the key is not an unrestricted key of root.")
+        );
+    }
+    let (request, is_delete) = (request.filter(|_| !is_of_pair), matches!(message, Message::Delete(..)));
     match message {
         // It would be authorised as a delete, and stored as an object.
         Message::Put(replica, _) | Message::Begin(replica) if replica.is_delete_marker => {
             return Err(S3Error::new(ErrorCode::InvalidRequest).message("A delete marker has no bytes."));
         }
-        Message::Offer(replica) | Message::Put(replica, _) | Message::Begin(replica) => {
+        Message::Offer(replica)
+        | Message::Put(replica, _)
+        | Message::Begin(replica)
+        | Message::Delete(replica, _) => {
             check_limits(replica, now)?;
+            envelope.map_or(Ok(()), |envelope| check_envelope(envelope, replica, now))?;
             if let Some(request) = request {
                 if request.denies(Action::ReplicateTags) {
                     (replica.changeable.tags, replica.changeable.changed.tags) = Default::default();
                 }
                 grants = check_rights(request, replica, &replica.encryption, existing)?;
+                if let Some(until) = envelope.and_then(|envelope| envelope.then) {
+                    let mut later = replica.clone();
+                    later.changeable.retention = Some(Retention { mode: LockMode::Governance, until });
+                    check_rights(request, &later, &later.encryption, existing)?;
+                }
+                if is_delete {
+                    check_delete(request, replica, existing)?;
+                }
                 if let Encryption::Named { .. } = replica.encryption {
                     may_change_key = check_rights(request, replica, &Encryption::Store, existing).is_ok();
                 }
             }
         }
         // Conditions on the new object were checked when its upload began.
-        Message::Probe { .. } | Message::Part(..) | Message::Complete(..) | Message::Abort(_) => {
+        Message::Probe { .. }
+        | Message::Part(..)
+        | Message::Complete(..)
+        | Message::Abort(_)
+        | Message::Describe(_) => {
             if let Some(request) = request {
                 let request = Request { origin: Origin::Unknown, tags: RequestTags::InBody, ..*request };
                 let may_put = request.decide(Action::PutObject, None) != Decision::Denied;
@@ -91,10 +120,12 @@ pub(crate) fn admit(
     Ok(Terms {
         grants,
         may_change_key,
-        takes_customer_keys: !bucket.settings.blocks_customer_keys(),
+        takes_customer_keys: is_of_pair || !bucket.settings.blocks_customer_keys(),
         has_object_lock: lock.is_some(),
         has_foreign_ids: bucket.settings.has_foreign_ids(),
-        period: lock.and_then(|lock| lock.period(now)),
+        has_mfa_delete: requires_mfa(bucket.settings.document(MFA_DELETE)),
+        // The other site has applied the same default, if the version is not older than that.
+        period: lock.filter(|_| !is_of_pair).and_then(|lock| lock.period(now)),
         seal: bucket.settings.encryption().cloned(),
     })
 }
@@ -107,6 +138,33 @@ fn check_limits(replica: &Replica, now: Timestamp) -> S3Result<()> {
         tagging::add(&mut tags, key, value, tagging::Tagged::Object)?;
     }
     metadata::check_stored(&replica.headers, &replica.user)
+}
+
+fn check_envelope(envelope: &Envelope, replica: &Replica, now: Timestamp) -> S3Result<()> {
+    let Envelope { details, then, access, .. } = envelope;
+    let retention = replica.changeable.retention.filter(|kept| kept.mode == LockMode::Compliance);
+    let is_valid = then.is_none_or(|then| retention.is_some_and(|kept| kept.until < then))
+        && details.expired.is_none_or(|(time, _)| replica.is_delete_marker && time <= replica.origin.time)
+        && (details.is_of_pair
+            || access.is_none() && details.expired.is_none() && details.access_changed.0 == 0);
+    if !is_valid {
+        return Err(S3Error::new(ErrorCode::InvalidRequest).message("The envelope does not fit its message."));
+    }
+    check_time(details.governance_changed.max(details.access_changed), now)
+}
+
+/// No right to replicate implies this one, so that a source cannot destroy a backup that only takes its versions.
+fn check_delete(sent: &Request<'_>, replica: &Replica, existing: Option<&VersionInfo>) -> S3Result<()> {
+    let version = replica.origin.version_id.to_string();
+    let request = Request { operation: Operation::DeleteObject, version: Some(&version), ..*sent };
+    let lacks = |action: &Action| request.decide(*action, existing) != Decision::Allowed;
+    [Action::ReplicateDelete, Action::DeleteObjectVersion].into_iter().find(lacks).map_or(Ok(()), |action| {
+        Err(denied().message(format!(
+            "the user {} needs {} on the destination",
+            sent.identity.user.id,
+            action.name()
+        )))
+    })
 }
 
 fn require(request: &Request<'_>, action: Action, ordinary: Action, may_ordinary: bool) -> S3Result<()> {

@@ -80,8 +80,6 @@ fn rule(rule: &Element) -> S3Result<Rule> {
     }
     let why = if markers == Some(true) && !tags.is_empty() {
         "Delete marker replication is not supported if any Tag filter is specified."
-    } else if is_enabled(rule.child("DeleteReplication"))? == Some(true) {
-        "Deletes by version id are never replicated: disable DeleteReplication."
     } else if prefix.len() >= KEY_MAX_LEN || rule.child_text("ID").is_some_and(|id| id.len() > ID_LEN_MAX) {
         "The ID or the prefix of a rule is too long."
     } else {
@@ -98,6 +96,8 @@ fn rule(rule: &Element) -> S3Result<Rule> {
             replica_changes: is_enabled(changes)?.unwrap_or(true),
             storage_class: class.map(str::to_owned),
             key_name: key_name.map(|name| name.trimmed().to_owned()),
+            deletes: is_enabled(rule.child("DeleteReplication"))?.unwrap_or(false),
+            is_pair: false,
         });
     };
     Err(invalid(why))
@@ -135,7 +135,8 @@ pub(crate) fn read(root: &Element, author: Author) -> S3Result<(Rules, String)> 
     let end = document.split_off(document.len() - ROOT.len() - "</>".len());
     let mut document = String::from_utf8_lossy(&document).into_owned();
     root.children("Rule").for_each(|rule| write(rule, &mut document));
-    let rules = Rules { rules: enabled.into_iter().map(|(_, rule)| rule).collect(), author };
+    let rules =
+        Rules { rules: enabled.into_iter().map(|(_, rule)| rule).collect(), author, routes: Vec::new() };
     Ok((rules, document + &String::from_utf8_lossy(&end)))
 }
 
@@ -171,15 +172,23 @@ fn write(element: &Element, out: &mut String) {
 }
 
 /// The stored document, or a new one, with a rule that sends everything to this destination.
-pub fn with_destination(stored: Option<&str>, to: &Destination, author: Author) -> S3Result<(Rules, String)> {
+/// With `deletes`, also deletes by version id.
+pub fn with_destination(
+    stored: Option<&str>,
+    to: &Destination,
+    author: Author,
+    deletes: bool,
+) -> S3Result<(Rules, String)> {
     let schema = documents::of(Operation::PutBucketReplication);
     let stored = stored.map_or_else(|| format!("<{ROOT}></{ROOT}>"), str::to_owned);
     let highest =
         schema.read(stored.as_bytes())?.children("Rule").filter_map(|rule| priority(rule).ok()?).max();
     let on = "<Status>Enabled</Status>";
+    let deletes =
+        if deletes { format!("<DeleteReplication>{on}</DeleteReplication>") } else { String::new() };
     let rule = format!(
         "<Rule><ID>{to}</ID>{on}<Priority>{}</Priority><Filter></Filter><DeleteMarkerReplication>{on}\
-         </DeleteMarkerReplication><ExistingObjectReplication>{on}</ExistingObjectReplication><Destination><Bucket>{}\
+         </DeleteMarkerReplication>{deletes}<ExistingObjectReplication>{on}</ExistingObjectReplication><Destination><Bucket>{}\
          </Bucket></Destination></Rule></{ROOT}>",
         highest.unwrap_or(0) + 1,
         arn(to)

@@ -44,7 +44,7 @@ pub fn headers(
         let tags = of.tags.iter().map(|(key, value)| format!("{}={}", encoded(key), encoded(value)));
         out.insert("x-amz-tagging", plain(tags.collect::<Vec<_>>().join("&")));
     }
-    if let Some(retention) = in_force(of.lock.retention, now) {
+    if let Some(retention) = in_force(of.lock.retention_at(now), now) {
         lock::show_retention(retention, &mut out);
     }
     if of.lock.legal_hold == Some(true) {

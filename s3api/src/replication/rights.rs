@@ -15,7 +15,7 @@ use crate::{
 use ashlar_types::{
     ObjectKey, Timestamp, VersionInfo,
     identity::Credentials,
-    replication::Message,
+    replication::{Envelope, Message},
     service::{BucketInfo, BucketSettings},
 };
 use http::HeaderMap;
@@ -130,7 +130,7 @@ impl BucketRights {
     pub fn admit(
         &self,
         key: &ObjectKey,
-        message: &mut Message,
+        message: (&mut Message, Option<&Envelope>),
         existing: Option<&VersionInfo>,
     ) -> S3Result<Terms> {
         self.decide(Operation::PutReplica, key, None, |request| {

@@ -1,6 +1,7 @@
 //! `POST /BUCKET/KEY?ashlar-replica`, by which one Ashlar cluster sends a [`Message`] to another.
 //!
-//! The body is the message and then the bytes of its piece. A signed header has the message's length and SHA-256.
+//! The body is the message, its envelope, and the bytes of its piece. A signed header has the length and SHA-256 of the
+//! first two.
 
 use crate::{
     document_memory::Charge,
@@ -9,11 +10,13 @@ use crate::{
 use ashlar_types::{
     BodyFrame, BodyStream, Checksum, Sealer, StorageClass,
     object::LATER,
-    replication::{Encryption, Message, Piece, Receipt, Replica},
+    replication::{Encryption, Envelope, Message, Piece, Receipt, Replica},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+
+pub use crate::headers::SITE;
 
 pub const PARAMETER: &str = "ashlar-replica";
 pub const HEADER: &str = "x-amz-ashlar-message";
@@ -25,8 +28,10 @@ const TEXT_LEN_MAX: usize = 48 << 10;
 const TIME_MAX: u64 = 253_402_300_799_999;
 
 /// The value of [`HEADER`], and the front of the body.
-pub fn encode(message: &Message) -> (String, Bytes) {
-    let bytes = postcard::to_stdvec(message).expect("all its lengths are known");
+pub fn encode(message: &Message, envelope: Option<&Envelope>) -> (String, Bytes) {
+    let bytes = envelope
+        .map_or_else(|| postcard::to_stdvec(message), |envelope| postcard::to_stdvec(&(message, envelope)));
+    let bytes = bytes.expect("all its lengths are known");
     (describe(&bytes), bytes.into())
 }
 
@@ -47,7 +52,7 @@ pub(crate) async fn decode(
     header: &str,
     mut body: BodyStream,
     charge: &mut Charge,
-) -> S3Result<(Message, BodyStream)> {
+) -> S3Result<((Message, Option<Envelope>), BodyStream)> {
     let malformed = || {
         S3Error::new(ErrorCode::InvalidRequest)
             .message("The replication message is malformed, or of a newer release.")
@@ -62,19 +67,31 @@ pub(crate) async fn decode(
         charge.grow_to(front.len() + bytes.len()).await?;
         front.extend_from_slice(&bytes);
     }
-    let message =
-        postcard::from_bytes(&front).ok().filter(|message| describe(&front) == header && is_valid(message));
+    let message = parse(&front).filter(|(message, _)| describe(&front) == header && is_valid(message));
     Ok((message.ok_or_else(malformed)?, Box::pin(stream::iter([Ok(BodyFrame::Data(rest))]).chain(body))))
+}
+
+fn parse(front: &[u8]) -> Option<(Message, Option<Envelope>)> {
+    let (message, rest) = postcard::take_from_bytes(front).ok()?;
+    let envelope: Option<Envelope> =
+        if rest.is_empty() { None } else { Some(postcard::from_bytes(rest).ok()?) };
+    envelope
+        .as_ref()
+        .and_then(|envelope| envelope.then)
+        .is_none_or(|then| then.0 <= TIME_MAX)
+        .then_some((message, envelope))
 }
 
 /// Whether it has only what a client could have stored.
 fn is_valid(message: &Message) -> bool {
     let is_piece = |piece: &Piece| piece.checksum.as_ref().is_none_or(is_checksum);
     match message {
-        Message::Offer(replica) | Message::Begin(replica) => is_replica(replica),
+        Message::Offer(replica) | Message::Begin(replica) | Message::Delete(replica, _) => {
+            is_replica(replica)
+        }
         Message::Put(replica, piece) => is_replica(replica) && is_piece(piece),
         Message::Part(_, piece) => is_piece(piece),
-        Message::Probe { .. } | Message::Complete(..) | Message::Abort(_) => true,
+        Message::Probe { .. } | Message::Complete(..) | Message::Abort(_) | Message::Describe(_) => true,
     }
 }
 

@@ -12,7 +12,7 @@ use ashlar_types::{
 async fn a_replica_s_message_is_only_the_one_that_its_signed_header_names() {
     let client = Client::with_bucket().await;
     let [(header, signed), (_, other)] =
-        [false, true].map(|has_locks| wire::encode(&Message::Probe { has_locks }));
+        [false, true].map(|has_locks| wire::encode(&Message::Probe { has_locks }, None));
     let send = |body: &[u8]| {
         let ask = client.post("/bucket/key?ashlar-replica").header(wire::HEADER, &header);
         ask.body(String::from_utf8(body.to_vec()).unwrap()).send()
@@ -46,7 +46,7 @@ async fn a_replica_has_the_limits_of_a_put() {
             encryption: Encryption::None,
         };
         change(&mut replica);
-        let (header, body) = wire::encode(&Message::Begin(Box::new(replica)));
+        let (header, body) = wire::encode(&Message::Begin(Box::new(replica)), None);
         client.post("/bucket/key?ashlar-replica").header(wire::HEADER, &header).body(body).send().await
     };
     fn pairs(count: usize) -> Vec<(String, String)> {

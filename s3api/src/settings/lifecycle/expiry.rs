@@ -3,7 +3,7 @@
 //! Where S3's documents leave a question open, the answer here keeps more.
 
 use super::{Expiring, Lifecycle, Noncurrent, Rule, When, json};
-use crate::settings::Document;
+use crate::{error::S3Result, settings::Document};
 use ashlar_types::{ObjectKey, StorageClass, Timestamp};
 
 pub use super::calendar::Calendar;
@@ -137,6 +137,36 @@ impl ExpiryRules {
     /// Whether a rule may be about versions of the key.
     pub fn concern(&self, key: &ObjectKey) -> bool {
         self.enabled().any(|rule| rule.filter.has_prefix(key))
+    }
+
+    /// Whether a rule may delete versions of the key.
+    pub fn may_expire(&self, key: &ObjectKey) -> bool {
+        self.enabled().any(|rule| {
+            rule.filter.has_prefix(key) && (rule.expiration.is_some() || rule.noncurrent_expiration.is_some())
+        })
+    }
+
+    /// A bucket's document with the rule that `ashlar site add` offers, or without it for `None` days.
+    pub fn with_site_rule(document: Option<&str>, days: Option<u32>) -> S3Result<Option<String>> {
+        const ID: &str = "ashlar-site";
+        let mut rules = document.map(Lifecycle::of_text).transpose()?.map_or_else(Vec::new, |own| own.rules);
+        let before = rules.len();
+        rules.retain(|rule| rule.id != ID);
+        // Rules that an operator has yet to start stay as they are.
+        let smallest = document.map_or(Some(Smallest::default()), |text| parted(text).1);
+        let Some(smallest) = smallest.filter(|_| days.is_some() || rules.len() < before) else {
+            return Ok(document.map(str::to_owned));
+        };
+        if let Some(days) = days.filter(|_| rules.iter().all(|rule| rule.noncurrent_expiration.is_none())) {
+            rules.extend(Lifecycle::of_text(&format!(
+                "<LifecycleConfiguration><Rule><ID>{ID}</ID><Status>Enabled</Status><Filter></Filter><Expiration>\
+                 <ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration><NoncurrentVersionExpiration>\
+                 <NoncurrentDays>{days}</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+            ))?.rules);
+        }
+        let text = (!rules.is_empty()).then(|| in_force(&Lifecycle { rules }.to_text(), smallest));
+        text.as_deref().map(Lifecycle::of_text).transpose()?;
+        Ok(text)
     }
 
     /// Spans of time: versions that are as they are since then may have become due after `last` and until `now`, both of them
