@@ -3,22 +3,25 @@
 pub mod listing;
 
 use anyhow::{Context, bail, ensure};
-use ashlar_catalog::{Ask, ask, notify::Target, rights::Secret};
+use ashlar_catalog::{Ask, ask, command::SystemCommand, notify::Target, rights::Secret};
 use ashlar_datapath::query_error;
 use ashlar_member::{http_client::trust_pem, member::Member};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Opaque, sync::lock};
 use ashlar_s3api::{
     auth::sign::{SigV4Signer, SignedPayload},
-    replication::plain::encoded,
+    replication::{plain::encoded, wire::SITE},
 };
 use ashlar_s3client::{Client, Endpoint, Error, Signer};
-use ashlar_types::{BucketId, BucketName, Feature, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp};
+use ashlar_types::{
+    BucketId, BucketName, Feature, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp,
+    event::REPLICATION_AGENT,
+};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::{HeaderMap, Method, Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use std::{
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 use tokio_rustls::TlsConnector;
@@ -32,11 +35,17 @@ const BANDWIDTH_MIN: u64 = 64 << 10;
 /// Bytes that a paced stream sends at a time.
 const PACED_LEN: usize = 64 << 10;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A remote of another kind is asked so often whether it is Ashlar.
+const IDENTIFY_INTERVAL: Duration = Duration::from_secs(600);
+/// The hash of the body of an admin call, in hexadecimal. Other bodies are not signed.
+const BODY_HASH: &str = "x-amz-content-sha256";
+
+/// In the order of what they keep of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    Ashlar,
-    Minio,
     S3,
+    Minio,
+    Ashlar,
 }
 
 pub struct Remotes {
@@ -53,14 +62,21 @@ pub struct Remote {
     pub kind: Kind,
     pub client: Client,
     /// By the monotonic clock: when this node's share of the bandwidth is free again.
-    free: Mutex<Duration>,
+    free: Arc<Mutex<Duration>>,
+    /// By the monotonic clock: when it is next asked whether it is Ashlar.
+    next_identified: Mutex<Duration>,
+    as_site: OnceLock<Arc<Self>>,
 }
 
-struct Keys(SigV4Signer);
+/// The keys, and the headers that every request gets.
+struct Keys(SigV4Signer, HeaderMap);
 
 impl Signer for Keys {
     fn sign(&self, request: &mut Request<()>, now: Timestamp) -> Result<(), String> {
-        self.0.sign(request, now, &SignedPayload::Unsigned).map(drop).map_err(|error| error.message)
+        request.headers_mut().extend(self.1.clone());
+        let hash = request.headers().get(BODY_HASH).and_then(|hash| blake3::Hash::from_hex(hash).ok());
+        let payload = hash.map_or(SignedPayload::Unsigned, |hash| SignedPayload::Sha256(hash.into()));
+        self.0.sign(request, now, &payload).map(drop).map_err(|error| error.message)
     }
 }
 
@@ -130,16 +146,92 @@ impl Remote {
             !(1..BANDWIDTH_MIN).contains(&config.bandwidth),
             "the bandwidth limit is at least 64 KiB a second"
         );
-        let region = if config.region.is_empty() { "us-east-1" } else { &config.region };
-        let keys = Arc::new(Keys(SigV4Signer::new(&config.access_key, &secret.0, region)));
+        let keys = Self::keys(&config, &secret, HeaderMap::new());
         Ok(Self {
             client: Client::new(&member.env, Endpoint { host, tls }, keys, SILENCE_MAX),
             stored: Target { name: config.name.clone(), config: serde_json::to_string(&config)?, secret },
             member: Arc::clone(member),
             config,
             kind,
-            free: Mutex::default(),
+            free: Arc::default(),
+            next_identified: Mutex::default(),
+            as_site: OnceLock::new(),
         })
+    }
+
+    fn keys(config: &wire::Remote, secret: &Secret, mut headers: HeaderMap) -> Arc<Keys> {
+        let region = if config.region.is_empty() { "us-east-1" } else { &config.region };
+        headers.insert(header::USER_AGENT, HeaderValue::from_static(REPLICATION_AGENT));
+        Arc::new(Keys(SigV4Signer::new(&config.access_key, &secret.0, region), headers))
+    }
+
+    /// The same remote, whose requests have the rights of the paired site.
+    pub(crate) fn as_site(&self) -> Arc<Self> {
+        Arc::clone(self.as_site.get_or_init(|| {
+            let headers = [(SITE, "paired"), ("x-amz-request-payer", "requester")];
+            let headers = headers.map(|(name, value)| {
+                (header::HeaderName::from_static(name), HeaderValue::from_static(value))
+            });
+            let keys = Self::keys(&self.config, &self.stored.secret, HeaderMap::from_iter(headers));
+            Arc::new(Self {
+                member: Arc::clone(&self.member),
+                stored: self.stored.clone(),
+                config: self.config.clone(),
+                kind: Kind::Ashlar,
+                client: self.client.with_signer(keys),
+                free: Arc::clone(&self.free),
+                next_identified: Mutex::default(),
+                as_site: OnceLock::new(),
+            })
+        }))
+    }
+
+    /// Whether secrets may be sent to it: it has TLS, or is on this machine.
+    pub(crate) fn is_private(&self) -> bool {
+        let url: Uri = self.config.url.parse().unwrap_or_default();
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        url.scheme_str() == Some("https")
+            || host == "localhost"
+            || host.parse().is_ok_and(|host: std::net::IpAddr| host.is_loopback())
+    }
+
+    /// Calls an admin method of an Ashlar cluster, in JSON.
+    pub(crate) async fn administer(
+        &self,
+        method: &str,
+        request: Vec<u8>,
+        reply_len_max: usize,
+    ) -> Result<Bytes, Error> {
+        let (hash, mut headers) =
+            (blake3::Hash::from(ashlar_hashing::sha256(&request)).to_hex(), HeaderMap::new());
+        headers.insert(BODY_HASH, hash.parse().expect("it is hexadecimal"));
+        self.client
+            .retrying(Method::POST, &format!("/-/admin/{method}"), headers, request.into())
+            .await?
+            .bytes(reply_len_max)
+            .await
+    }
+
+    pub(crate) fn is_due_to_identify(&self) -> bool {
+        *lock(&self.next_identified) <= self.member.env.clock.monotonic()
+    }
+
+    /// Records whether a remote of another kind has answered like Ashlar.
+    pub(crate) async fn identified(&self, is_ashlar: bool) -> Result<(), ObjectError> {
+        if !is_ashlar {
+            *lock(&self.next_identified) = self.member.env.clock.monotonic() + IDENTIFY_INTERVAL;
+            return Ok(());
+        }
+        let config = wire::Remote { kind: "ashlar".into(), ..self.config.clone() };
+        let config = serde_json::to_string(&config).expect("its maps have text keys");
+        let Target { name, config: expected, .. } = self.stored.clone();
+        if self.member.propose_system(SystemCommand::ChangeRemote { name, expected, config }).await?.is_ok() {
+            tracing::info!(
+                remote = self.config.name,
+                "the remote answers like Ashlar, which is now its kind"
+            );
+        }
+        Ok(())
     }
 
     pub fn stored(&self) -> &Target {
@@ -169,6 +261,13 @@ impl Remote {
             Err(Error::Refused { code, server, .. }) if code == "AccessDenied" => (server, false),
             Err(error) => return Err(error),
         };
+        // A proxy replaces that header. Every release refuses this request in the same words.
+        let admin =
+            self.client.send(Method::GET, "/-/admin/Status", HeaderMap::new(), Bytes::new().into()).await;
+        if matches!(admin, Err(Error::Refused { message, .. }) if message.starts_with("Methods of administration"))
+        {
+            return Ok(("ashlar", lists));
+        }
         let server = server.to_ascii_lowercase();
         Ok((["ashlar", "minio"].into_iter().find(|kind| server.starts_with(kind)).unwrap_or("s3"), lists))
     }

@@ -65,7 +65,7 @@ impl Trouble {
 
 impl From<Trouble> for Failure {
     fn from(trouble: Trouble) -> Self {
-        Self { is_outage: trouble.is_outage(), why: trouble.to_string() }
+        Self { is_outage: trouble.is_outage(), ..Self::refused(trouble.to_string()) }
     }
 }
 

@@ -9,7 +9,7 @@ use ashlar_s3api::{
     xml::{self, Element},
 };
 use ashlar_s3client::Error;
-use ashlar_types::{BucketName, ETag, ObjectKey, Timestamp, replication::Changeable};
+use ashlar_types::{BucketName, ETag, LockMode, ObjectKey, Retention, Timestamp, replication::Changeable};
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use percent_encoding::percent_decode_str;
@@ -66,6 +66,67 @@ impl Remote {
         // Some stores list all versions of a page before its delete markers.
         entries.sort_by(|a, b| a.key.cmp(&b.key).then((b.is_latest, b.time).cmp(&(a.is_latest, a.time))));
         Ok((entries, next))
+    }
+
+    /// The versions of one key, the newest first, at least back to this time.
+    #[ashlar_runtime::boxed]
+    pub async fn versions_since(
+        &self,
+        bucket: &BucketName,
+        key: &ObjectKey,
+        since: Timestamp,
+    ) -> Result<Vec<Listed>, Error> {
+        let (prefix, mut marker, mut found) =
+            (format!("&prefix={}", encoded(key.as_str())), Marker::default(), Vec::new());
+        loop {
+            let (page, next) = self
+                .versions(bucket.as_str(), &marker, if found.is_empty() { 10 } else { 1000 }, &prefix)
+                .await?;
+            let is_end = page.iter().any(|listed| listed.key != key.as_str() || listed.time < since);
+            found.extend(page.into_iter().filter(|listed| listed.key == key.as_str()));
+            let Some(next) = next.filter(|next| !is_end && *next != marker) else { return Ok(found) };
+            marker = next;
+        }
+    }
+
+    /// The tags of a version, sorted, and with `has_locks` its lock.
+    #[ashlar_runtime::boxed]
+    pub async fn changeable(
+        &self,
+        bucket: &BucketName,
+        key: &ObjectKey,
+        version: &str,
+        has_locks: bool,
+    ) -> Result<Changeable, Error> {
+        let read = async |name: &str| match self
+            .document(&format!("{}?{name}=&versionId={}", path(bucket, key), encoded(version)))
+            .await
+        {
+            Err(error)
+                if [
+                    "NoSuchObjectLockConfiguration",
+                    "ObjectLockConfigurationNotFoundError",
+                    "NoSuchObjectLegalHold",
+                    "NoSuchTagSet",
+                ]
+                .iter()
+                .any(|code| error.has_code(code)) =>
+            {
+                Ok(None)
+            }
+            found => found.map(Some),
+        };
+        let tags =
+            read("tagging").await?.as_ref().map(object::tags).transpose().map_err(|_| Error::Malformed)?;
+        let mut found = Changeable { tags: tags.unwrap_or_default(), ..Changeable::default() };
+        if has_locks {
+            found.retention = read("retention").await?.and_then(|root| {
+                let until = http_date::parse_iso(root.child_text("RetainUntilDate")?)?;
+                Some(Retention { mode: LockMode::from_name(root.child_text("Mode")?)?, until })
+            });
+            found.legal_hold = read("legal-hold").await?.map(|root| root.child_text("Status") == Some("ON"));
+        }
+        Ok(found)
     }
 
     /// A page of ListObjectsV2 in the store's own order. The second half of its marker is a continuation token.
