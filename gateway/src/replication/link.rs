@@ -10,8 +10,8 @@ use ashlar_s3api::{
 };
 use ashlar_s3client::{Body, Error};
 use ashlar_types::{
-    BodyError, BodyFrame, BucketName, ObjectError, ObjectKey, ReadStream,
-    replication::{Author, Destination, Message, Receipt, Rules},
+    BodyError, BodyFrame, BucketName, Feature, ObjectError, ObjectKey, ReadStream,
+    replication::{Author, Destination, Envelope, Handshake, Message, Presence, Receipt, Rules},
     service::{BucketInfo, BucketSettings},
 };
 use futures_util::{StreamExt, stream};
@@ -24,11 +24,18 @@ pub struct Failure {
     pub why: String,
     /// A store is down or busy. The version is not at fault, and stays PENDING.
     pub is_outage: bool,
+    /// The destination bucket does not exist.
+    #[serde(skip)]
+    pub is_gone: bool,
 }
 
 impl Failure {
     pub fn refused(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_outage: false }
+        Self { why: why.into(), is_outage: false, is_gone: false }
+    }
+
+    pub fn outage(why: impl Into<String>) -> Self {
+        Self { is_outage: true, ..Self::refused(why) }
     }
 }
 
@@ -45,7 +52,7 @@ impl From<Error> for Failure {
                 error.to_string()
             }
         };
-        Self { why, is_outage }
+        Self { why, is_outage, is_gone: error.has_code("NoSuchBucket") }
     }
 }
 
@@ -56,8 +63,15 @@ impl From<ObjectError> for Failure {
             error,
             Ambiguous(_) | BucketBusy | SlowDown(_) | StoreFull | TooFewDrives | Unavailable(_)
         );
-        Self { why: error.to_string(), is_outage }
+        Self { why: error.to_string(), is_outage, is_gone: false }
     }
+}
+
+/// The result of a delete by version id at the destination.
+#[derive(PartialEq, Eq)]
+pub(super) enum Deletion {
+    Done,
+    Protected,
 }
 
 pub(super) enum Peer {
@@ -76,7 +90,10 @@ pub(super) struct Link<'a> {
 async fn rights(gateway: &Gateway, author: &Author, name: &BucketName) -> Result<BucketRights, Failure> {
     let info = match gateway.buckets.get_fresh(name).await {
         Err(ObjectError::NoSuchBucket) => {
-            return Err(Failure::refused(format!("the bucket {name} does not exist")));
+            return Err(Failure {
+                is_gone: true,
+                ..Failure::refused(format!("the bucket {name} does not exist"))
+            });
         }
         found => found?,
     };
@@ -119,6 +136,9 @@ impl<'a> Link<'a> {
         rules: &'a Rules,
         destination: &'a Destination,
     ) -> Result<Self, Failure> {
+        if rules.is_pair(destination) {
+            return Self::to_compare(gateway, bucket, rules, destination).await;
+        }
         let (author, to) = (&rules.author, &destination.bucket);
         let source = rights(gateway, author, &bucket.name).await?;
         let peer = match &destination.remote {
@@ -128,7 +148,10 @@ impl<'a> Link<'a> {
             }
             None => {
                 let rights = rights(gateway, author, to).await?;
-                gateway.check_pinned(bucket, author, rights.bucket()).await?;
+                // An administrator may have accepted it since.
+                if rules.route(destination).peer.is_none_or(|peer| peer.bucket != rights.bucket().id) {
+                    gateway.check_pinned(bucket, author, rights.bucket()).await?;
+                }
                 Peer::Local(Box::new(rights))
             }
             Some(name) => {
@@ -145,7 +168,7 @@ impl<'a> Link<'a> {
         Ok(Self { gateway, rules, destination, source, peer })
     }
 
-    /// For an operator who only reads, so the destination need not be allowed.
+    /// For an operator who only reads, or for the paired site. Neither needs the destination to be allowed.
     pub(super) async fn to_compare(
         gateway: &'a Gateway,
         bucket: &BucketInfo,
@@ -155,15 +178,16 @@ impl<'a> Link<'a> {
         let operator = Author::default();
         let peer = match &destination.remote {
             None => Peer::Local(Box::new(rights(gateway, &operator, &destination.bucket).await?)),
+            Some(name) if rules.is_pair(destination) => {
+                Peer::Remote(gateway.site_remote(name).await?.as_site())
+            }
             Some(name) => Peer::Remote(remote(gateway, name).await?),
         };
-        Ok(Self {
-            gateway,
-            rules,
-            destination,
-            source: rights(gateway, &operator, &bucket.name).await?,
-            peer,
-        })
+        let source = rights(gateway, &operator, &bucket.name).await?;
+        if source.bucket().id != bucket.id {
+            return Err(ObjectError::BucketBusy.into());
+        }
+        Ok(Self { gateway, rules, destination, source, peer })
     }
 
     /// `None`: the destination is Ashlar.
@@ -172,6 +196,19 @@ impl<'a> Link<'a> {
             Peer::Remote(remote) if remote.kind != Kind::Ashlar => Some(remote),
             Peer::Remote(_) | Peer::Local(_) => None,
         }
+    }
+
+    /// The remote that has, or is to get, a version by plain requests. It may have become of the kind Ashlar since it
+    /// gave the version an id.
+    pub(super) fn plain(&self, remote_id: Option<&String>) -> Option<&Arc<Remote>> {
+        match &self.peer {
+            Peer::Remote(remote) if remote_id.is_some() => Some(remote),
+            Peer::Remote(_) | Peer::Local(_) => self.foreign(),
+        }
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.rules.route(self.destination).peer.is_some()
     }
 
     pub(super) fn may_not_read(&self) -> Failure {
@@ -183,8 +220,8 @@ impl<'a> Link<'a> {
     }
 
     /// Checks the rights below each rule's prefix, and that the destination takes replicas.
-    pub(super) async fn probe(&self) -> Result<(), Failure> {
-        let has_locks = self.source.has_object_lock();
+    pub(super) async fn probe(&self) -> Result<Option<Handshake>, Failure> {
+        let (has_locks, mut receipt) = (self.source.has_object_lock(), None);
         let rules = self.rules.rules.iter().filter(|rule| rule.destination == *self.destination);
         for prefix in rules.map(|rule| &rule.prefix).collect::<std::collections::BTreeSet<_>>() {
             let key = ObjectKey::parse(&format!("{prefix}*"))
@@ -192,13 +229,28 @@ impl<'a> Link<'a> {
             if !self.source.may_read(&key, None) {
                 return Err(self.may_not_read());
             }
-            if self.foreign().is_none() {
-                self.exchange(&key, Message::Probe { has_locks }, None).await?;
+            let probing = self.exchange(&key, Message::Probe { has_locks }, Envelope::default(), None);
+            match self.foreign() {
+                None => receipt = Some(probing.await?),
+                Some(remote) if remote.is_due_to_identify() => {
+                    receipt = probing.await.ok();
+                    if receipt.is_none() {
+                        self.probe_foreign(remote, has_locks).await?;
+                    }
+                    remote.identified(receipt.is_some()).await?;
+                }
+                Some(_) => {}
             }
         }
-        match self.foreign() {
-            Some(remote) => self.probe_foreign(remote, has_locks).await,
-            None => Ok(()),
+        match (receipt, self.foreign()) {
+            (Some(Receipt::Handshake(answer)), _)
+                if answer.peer.is_same_bucket(self.gateway.peer(self.source.bucket())) =>
+            {
+                Err(Failure::refused("the remote leads to this very bucket of this cluster"))
+            }
+            (Some(Receipt::Handshake(answer)), _) => Ok(Some(answer)),
+            (None, Some(remote)) => self.probe_foreign(remote, has_locks).await.map(|()| None),
+            _ => Ok(None),
         }
     }
 
@@ -206,7 +258,46 @@ impl<'a> Link<'a> {
     pub(super) async fn exchange(
         &self,
         key: &ObjectKey,
+        message: Message,
+        mut envelope: Envelope,
+        bytes: Option<(ReadStream, u64)>,
+    ) -> Result<Receipt, Failure> {
+        envelope.to = self.rules.route(self.destination).peer.map(|peer| peer.fingerprint());
+        envelope.details.from = Some(self.gateway.peer(self.source.bucket()).fingerprint());
+        envelope.details.is_of_pair = self.rules.is_pair(self.destination);
+        let fits: fn(&Receipt) -> bool = match &message {
+            Message::Probe { .. } => |receipt| matches!(receipt, Receipt::Done | Receipt::Handshake(_)),
+            Message::Offer(replica) if !replica.is_delete_marker => {
+                |receipt| matches!(receipt, Receipt::Version(_))
+            }
+            Message::Offer(_) => {
+                |receipt| matches!(receipt, Receipt::Version(Presence::Present | Presence::Deleted))
+            }
+            Message::Put(..) | Message::Complete(..) => |receipt| {
+                matches!(receipt, Receipt::Done | Receipt::Version(Presence::Present | Presence::Deleted))
+            },
+            Message::Begin(_) => |receipt| matches!(receipt, Receipt::Upload(_)),
+            Message::Part(..) | Message::Abort(_) => |receipt| *receipt == Receipt::Done,
+            Message::Delete(..) => {
+                |receipt| matches!(receipt, Receipt::Version(Presence::Deleted) | Receipt::Protected)
+            }
+            Message::Describe(_) => |receipt| matches!(receipt, Receipt::Described { .. }),
+        };
+        let envelope = self.gateway.member.has(Feature::VerifiedReplication).then_some(envelope);
+        let receipt = Box::pin(self.transmit(key, message, envelope, bytes)).await?;
+        if receipt == Receipt::OtherPeer {
+            return Err(Failure::outage("the destination was replaced or restored"));
+        }
+        Some(receipt).filter(fits).ok_or_else(|| {
+            Failure::refused(format!("the destination did not confirm the request: {receipt:?}"))
+        })
+    }
+
+    async fn transmit(
+        &self,
+        key: &ObjectKey,
         mut message: Message,
+        envelope: Option<Envelope>,
         bytes: Option<(ReadStream, u64)>,
     ) -> Result<Receipt, Failure> {
         let has_bytes = bytes.is_some();
@@ -225,17 +316,23 @@ impl<'a> Link<'a> {
                     None => None,
                 };
                 let terms = rights
-                    .admit(key, &mut message, existing.as_ref())
+                    .admit(key, (&mut message, envelope.as_ref()), existing.as_ref())
                     .map_err(|error| Failure::refused(error.message))?;
                 let body = Box::pin(
                     bytes.map(|bytes| bytes.map(BodyFrame::Data).map_err(|_| BodyError::Incomplete)),
                 );
-                let arrival =
-                    Arrival { bucket: Arc::clone(rights.bucket()), key: key.clone(), terms, message, body };
+                let arrival = Arrival {
+                    bucket: Arc::clone(rights.bucket()),
+                    key: key.clone(),
+                    terms,
+                    message,
+                    envelope,
+                    body,
+                };
                 return Ok(Box::pin(self.gateway.receive(arrival)).await?);
             }
         };
-        let (header, front) = wire::encode(&message);
+        let (header, front) = wire::encode(&message, envelope.as_ref());
         let mut headers = HeaderMap::new();
         headers.insert(wire::HEADER, header.parse().expect("it is a number and base64"));
         let target = format!("{}?{}=", path(&self.destination.bucket, key), wire::PARAMETER);

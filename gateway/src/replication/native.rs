@@ -1,11 +1,12 @@
 //! Sends a version to a destination that is Ashlar, with all that it has.
 
-use super::link::{Failure, Link};
+use super::link::{Deletion, Failure, Link};
+use ashlar_catalog::replication::{DeletedVersion, PendingKind};
 use ashlar_datapath::{Outgoing, sent_len};
 use ashlar_types::{
-    Sealer, VersionInfo,
-    lineage::Origin,
-    replication::{Changeable, Encryption, Message, Piece, Presence, Receipt, Replica, Rule},
+    Sealer, Timestamp, VersionInfo,
+    lineage::{Details, Origin, Source},
+    replication::{Changeable, Encryption, Envelope, Message, Piece, Presence, Receipt, Replica, Rule},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -45,17 +46,51 @@ fn replica(info: &VersionInfo, rule: Option<&Rule>, is_resent: bool) -> Box<Repl
 }
 
 impl Link<'_> {
+    fn envelope(&self, info: &VersionInfo) -> Envelope {
+        let (metadata, lineage) = (&info.metadata, info.metadata.lineage.clone().unwrap_or_default());
+        let details = Details { access_changed: Timestamp(0), expired: None, ..lineage.details };
+        let mut envelope = Envelope { details, then: metadata.lock.then, ..Envelope::default() };
+        if self.rules.is_pair(self.destination) {
+            envelope.details = Details { access_changed: lineage.access_changed(), ..lineage.details };
+            envelope.access =
+                (!metadata.owner.is_empty()).then(|| (metadata.owner.clone(), metadata.acl.clone()));
+        }
+        envelope
+    }
+
+    pub(super) async fn delete_native(
+        &self,
+        DeletedVersion { info, bypass, .. }: &DeletedVersion,
+    ) -> Result<Deletion, Failure> {
+        if !self.is_verified() {
+            return Err(Failure::refused("the destination needs feature level 6 for deletes by version id"));
+        }
+        let receipt = self
+            .exchange(
+                &info.key,
+                Message::Delete(replica(info, None, false), *bypass),
+                self.envelope(info),
+                None,
+            )
+            .await?;
+        Ok(if receipt == Receipt::Protected { Deletion::Protected } else { Deletion::Done })
+    }
+
     /// A version that `is_sent` is not stored again: the destination may have deleted it.
     pub(super) async fn send_native(
         &self,
         version: &Outgoing,
         rule: Option<&Rule>,
         is_sent: bool,
-        is_resent: bool,
+        kind: &PendingKind,
     ) -> Result<(), Failure> {
-        let (key, replica) = (&version.info.key, replica(&version.info, rule, is_resent && !is_sent));
-        if version.info.delete_marker || is_sent || version.info.size > SMALL_LEN_MAX {
-            let receipt = self.exchange(key, Message::Offer(replica.clone()), None).await?;
+        let (info, route) = (&version.info, self.rules.route(self.destination));
+        let replica = replica(info, rule, *kind == PendingKind::Resent && !is_sent);
+        let send = |message| self.exchange(&info.key, message, self.envelope(info), None);
+        let may_be_there = *kind == PendingKind::Existing && route.began.is_some()
+            || info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.source == Source::Replica);
+        if info.delete_marker || is_sent || may_be_there || info.size > SMALL_LEN_MAX {
+            let receipt = send(Message::Offer(replica.clone())).await?;
             if receipt != Receipt::Version(Presence::Absent) || is_sent {
                 return Ok(());
             }
@@ -64,7 +99,7 @@ impl Link<'_> {
         if let [whole @ Piece { number: 0, .. }] = &pieces[..] {
             return self.send_piece(version, whole, Message::Put(replica, whole.clone())).await;
         }
-        let Receipt::Upload(upload) = self.exchange(key, Message::Begin(replica.clone()), None).await? else {
+        let Receipt::Upload(upload) = send(Message::Begin(replica.clone())).await? else {
             return Err(Failure::refused("the destination did not begin an upload"));
         };
         let tags = pieces.iter().map(|piece| (piece.number, piece.tag)).collect();
@@ -73,15 +108,15 @@ impl Link<'_> {
         });
         let sent = async {
             parts.buffer_unordered(PARTS_AT_ONCE).boxed().try_collect::<()>().await?;
-            self.exchange(key, Message::Complete(upload, tags), None).await
+            send(Message::Complete(upload, tags)).await
         };
         match sent.await {
             Ok(Receipt::Done) => Ok(()),
             // Another attempt was faster, possibly with older tags.
-            Ok(_) => self.exchange(key, Message::Offer(replica), None).await.map(drop),
+            Ok(_) => send(Message::Offer(replica)).await.map(drop),
             Err(failure) => {
                 // If this fails too, the next attempt's Begin aborts it.
-                drop(self.exchange(key, Message::Abort(upload), None).await);
+                drop(send(Message::Abort(upload)).await);
                 Err(failure)
             }
         }
@@ -89,6 +124,13 @@ impl Link<'_> {
 
     async fn send_piece(&self, version: &Outgoing, piece: &Piece, message: Message) -> Result<(), Failure> {
         let bytes = self.gateway.member.store.read_piece(self.source.bucket(), version, piece).await?;
-        self.exchange(&version.info.key, message, Some((bytes, sent_len(piece)))).await.map(drop)
+        self.exchange(
+            &version.info.key,
+            message,
+            self.envelope(&version.info),
+            Some((bytes, sent_len(piece))),
+        )
+        .await
+        .map(drop)
     }
 }
