@@ -108,12 +108,12 @@ impl Job<Context> for Replication {
             let known = before.remove(&(state.bucket.id, state.id)).filter(|(task, _)| task.runs());
             let (task, gauges) =
                 known.unwrap_or_else(|| (LaneTask::start(context, self.group, &state), None));
-            let (done, error) = task.renew(context.now(), &state.lane);
+            let (done, error) = task.renew(context.now(), &state);
             batch.done += done;
             let gauges = (!state.lane.is_removed)
                 .then(|| gauges.unwrap_or_else(|| Gauges::new(member, self.group, &state)));
             if let Some(Gauges(gauges)) = &gauges {
-                let point = state.recovery_point().map_or(0, |point| point.seconds());
+                let point = task.recovery_point().map_or(0, |point| point.seconds());
                 gauges
                     .iter()
                     .zip([point, state.lane.pending, state.lane.failed])

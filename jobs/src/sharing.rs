@@ -157,10 +157,9 @@ pub(crate) async fn import(
     if node == gateway.member.identity.node || batch.versions() > SENT_VERSIONS_MAX {
         return batch.run(gateway).await;
     }
-    let outage = |why| Failure { why, is_outage: true };
     let rows = work_request::Rows::Import(encode(&batch).into());
-    let reply = call(&gateway.member, node, group, rows, IMPORT_LIMIT).await.map_err(outage)?;
-    decode(&reply.progress).map_err(|error| outage(error.to_string()))?
+    let reply = call(&gateway.member, node, group, rows, IMPORT_LIMIT).await.map_err(Failure::outage)?;
+    decode(&reply.progress).map_err(|error| Failure::outage(error.to_string()))?
 }
 
 /// `failed` and `left` are 1 if there are any.

@@ -1,19 +1,25 @@
 //! Sends the pending rows that a group's leader has given this node, and acknowledges them.
 
-use super::link::{Failure, Link, Peer};
+use super::link::{Deletion, Failure, Link, Peer};
 use crate::{
     gateway::Gateway,
-    remotes::{Kind, TRANSFERS_AT_ONCE},
+    remotes::{Kind, Remote, TRANSFERS_AT_ONCE},
 };
 use ashlar_catalog::{
+    Ask, ask,
     command::Done,
-    replication::{Pending, PendingKind, ReplicationAnswer, ReplicationCommand, ReplicationQuery, Report},
+    ranges::{RangeAnswer, RangeQuery},
+    replication::{
+        DeletedVersion, Pending, PendingKind, ReplicationAnswer, ReplicationCommand, ReplicationQuery,
+        Report, VersionStep,
+    },
 };
-use ashlar_datapath::Outgoing;
+use ashlar_datapath::{Outgoing, query_error};
 use ashlar_s3api::{bucket_log::VersionLine, replication::plain};
 use ashlar_types::{
-    GroupId, ListEntry, ObjectKey, Sealer, Timestamp, VersionId, VersionInfo, VersionQuery,
-    lineage::{Delivery, LaneId, Source},
+    Feature, GroupId, ListEntry, ObjectKey, Sealer, Sequence, Timestamp, VersionId, VersionInfo,
+    VersionQuery,
+    lineage::{Delivery, LaneId, SKIPPED, Source},
     replication::Destination,
     service::BucketInfo,
 };
@@ -21,13 +27,18 @@ use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 /// Between two checks that the rule still exists.
 const RECHECK: Duration = Duration::from_secs(2);
 const FAILURE_LEN_MAX: usize = 400;
+const DEADLINE: Duration = Duration::from_secs(10);
+const LATE: &str = "the store has a newer version, and would make this one current";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Batch {
@@ -51,6 +62,19 @@ pub struct Sent {
 
 fn delivery(info: &VersionInfo, lane: LaneId) -> Option<&Delivery> {
     info.metadata.lineage.as_ref()?.delivery(lane)
+}
+
+/// The id of the copy or marker that a repair adds with this time.
+pub(super) fn repeated_id(key: &ObjectKey, time: Timestamp) -> VersionId {
+    let hash = blake3::hash(format!("{} {key}", time.0).as_bytes());
+    VersionId::Id {
+        sequence: Sequence(0),
+        salt: u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("it has 32 bytes")),
+    }
+}
+
+fn report(row: &Pending, result: Result<Option<String>, String>) -> Report {
+    Report { number: row.number, version: (row.key.clone(), row.version_id), revision: 0, result }
 }
 
 impl Batch {
@@ -94,8 +118,7 @@ impl Batch {
         let sending = stream::iter(by_key.into_values().collect::<Vec<_>>()).map(|indexes| async move {
             let mut results = Vec::new();
             for index in indexes.into_iter().take_while(|_| !is_down.load(Ordering::Relaxed)) {
-                let result = Box::pin(self.send_row(link, &self.rows[index])).await;
-                is_down.fetch_or(result.as_ref().is_err_and(|failure| failure.is_outage), Ordering::Relaxed);
+                let result = Box::pin(self.send_or_blame(link, &self.rows[index], is_down)).await;
                 results.push((index, result));
             }
             results
@@ -109,21 +132,79 @@ impl Batch {
                     (sent.done, sent.bytes) = (sent.done + 1, sent.bytes + row.size);
                     reports.extend(report);
                 }
-                Err(Failure { why, is_outage: true }) => (sent.failure, sent.has_left) = (Some(why), true),
+                Err(Failure { why, is_outage: true, .. }) => sent.failure = Some(why),
                 Err(Failure { mut why, .. }) => {
                     why.truncate(why.floor_char_boundary(FAILURE_LEN_MAX));
                     sent.failure = Some(format!("{}: {why}", row.key));
-                    reports.push(Report {
-                        number: row.number,
-                        version: (row.key.clone(), row.version_id),
-                        revision: 0,
-                        result: Err(why),
-                    });
+                    reports.push(report(row, Err(why)));
                 }
             }
         }
-        sent.has_left |= self.acknowledge(gateway, reports).await?;
+        sent.has_left = self.acknowledge(gateway, reports).await? || is_down.load(Ordering::Relaxed);
         Ok(sent)
+    }
+
+    /// Takes an outage for a failure of the version if it recurs while the destination answers probes, so that the
+    /// version blocks no other. The batch ends either way, which bounds the failures during a real outage.
+    async fn send_or_blame(
+        &self,
+        link: &Link<'_>,
+        row: &Pending,
+        is_down: &AtomicBool,
+    ) -> Result<Option<Report>, Failure> {
+        let mut attempts = usize::from(row.failure.is_some());
+        loop {
+            let failure = match Box::pin(self.send_row(link, row)).await {
+                Err(failure) if failure.is_outage => failure,
+                result => return result,
+            };
+            let known = link.rules.route(&self.destination).peer;
+            let probed = link.gateway.probe(&self.bucket, link.rules, &self.destination).await;
+            let is_up = probed.is_ok_and(|answer| {
+                answer.filter(|answer| !answer.is_held).map(|answer| answer.peer) == known
+            }) && self.check_owner(link.gateway, &row.key).await.is_ok();
+            attempts += 1;
+            if !is_up || attempts > 1 {
+                is_down.fetch_or(!is_up || row.failure.is_none(), Ordering::Relaxed);
+                return Err(Failure { is_outage: !is_up, ..failure });
+            }
+            link.gateway.member.env.clock.sleep(RECHECK / 2).await;
+        }
+    }
+
+    /// Fails if the key has moved to another group, which has its rows now.
+    #[ashlar_runtime::boxed]
+    async fn check_owner(&self, gateway: &Gateway, key: &ObjectKey) -> Result<(), Failure> {
+        let question = ask::Ranges { query: RangeQuery::Share(self.bucket.id) };
+        let answer =
+            gateway.member.metadata.ask(self.group, question, DEADLINE).await.map_err(query_error)?;
+        match matches!(answer, RangeAnswer::Share(state) if state.share.as_ref().is_some_and(|share| !share.owns(key.as_str())))
+        {
+            true => Err(Failure::outage("keys are moving to another metadata group")),
+            false => Ok(()),
+        }
+    }
+
+    async fn step(
+        &self,
+        link: &Link<'_>,
+        (key, id): (ObjectKey, VersionId),
+        step: VersionStep,
+    ) -> Result<Done, Failure> {
+        Ok(link
+            .gateway
+            .replicate(&self.bucket, ReplicationCommand::Version(self.lane, key, id, step))
+            .await?)
+    }
+
+    /// Below feature level 6 the row fails instead.
+    async fn skip(&self, link: &Link<'_>, row: &Pending, why: &str) -> Result<Option<Report>, Failure> {
+        if !link.gateway.member.has(Feature::VerifiedReplication) {
+            return Err(Failure::refused(why));
+        }
+        self.step(link, (row.key.clone(), row.id()), VersionStep::Skip(Some(why.to_owned())))
+            .await
+            .map(|_| None)
     }
 
     /// Returns whether a version has changed meanwhile.
@@ -139,27 +220,139 @@ impl Batch {
 
     /// `None`: there is nothing left to acknowledge.
     async fn send_row(&self, link: &Link<'_>, row: &Pending) -> Result<Option<Report>, Failure> {
+        if let PendingKind::Deleted(deleted) = &row.kind {
+            return Box::pin(self.send_delete(link, row, deleted)).await;
+        }
         let store = &link.gateway.member.store;
         let Some(version) = store.outgoing(&self.bucket, &row.key, row.version_id).await? else {
             return Ok(None);
         };
         let is_new = delivery(&version.info, self.lane).is_some_and(|delivery| !delivery.is_sent);
-        if !is_new || link.foreign().is_none_or(|remote| remote.kind != Kind::S3) {
-            return self.send_version(link, version, row.kind == PendingKind::Resent).await;
+        let plain = if is_new { self.ordered_by_arrival(link, &version.info).await? } else { None };
+        if plain.is_none() {
+            return self.send_version(link, version, &row.kind, None).await;
         }
         // Such a store orders versions by their arrival, and stores a repeated one twice.
+        if !version.info.is_latest && self.has_sent_newer(link, row).await? {
+            return self.skip(link, row, LATE).await;
+        }
         for id in self.unsent_before(link, row).await?.into_iter().rev().chain([row.version_id]) {
-            if let Some(version) = store.outgoing(&self.bucket, &row.key, id).await? {
-                let report = self.send_version(link, version, false).await?;
-                if self.acknowledge(link.gateway, report.into_iter().collect()).await? && id == row.version_id
-                {
-                    let changed = store.outgoing(&self.bucket, &row.key, id).await?;
-                    let Some(changed) = changed else { break };
-                    return self.send_version(link, changed, false).await;
+            // A second round sends what has changed during the first.
+            while let Some(version) = store.outgoing(&self.bucket, &row.key, id).await? {
+                self.check_owner(link.gateway, &row.key).await?;
+                let is_new = delivery(&version.info, self.lane).is_some_and(|delivery| !delivery.is_sent);
+                let sent = self.send_version(link, version, &row.kind, plain).await;
+                if sent.is_err() && is_new {
+                    self.cover_failed_write(link, &row.key, id).await?;
+                }
+                let has_changed = match sent? {
+                    Some(Report { version, revision, result: Ok(remote_id), .. })
+                        if is_new && link.gateway.member.has(Feature::VerifiedReplication) =>
+                    {
+                        self.step(link, version, VersionStep::Stored { revision, remote_id }).await?
+                            == Done::Purged { more: true }
+                    }
+                    report if !is_new && id == row.version_id => return Ok(report),
+                    report => self.acknowledge(link.gateway, report.into_iter().collect()).await?,
+                };
+                if !has_changed || !is_new {
+                    break;
                 }
             }
         }
         Ok(None)
+    }
+
+    /// Reports a failed write as a late one if another sender has passed its version: only the reply may be lost.
+    #[ashlar_runtime::boxed]
+    async fn cover_failed_write(
+        &self,
+        link: &Link<'_>,
+        key: &ObjectKey,
+        id: VersionId,
+    ) -> Result<(), Failure> {
+        let member = &link.gateway.member;
+        if member.has(Feature::VerifiedReplication)
+            && let Some(version) = member.store.outgoing(&self.bucket, key, id).await?
+            && let Some(&Delivery { is_sent: true, revision, .. }) = delivery(&version.info, self.lane)
+        {
+            self.step(link, (key.clone(), id), VersionStep::Stored { revision, remote_id: None }).await?;
+        }
+        Ok(())
+    }
+
+    /// The remote, if only the order of arrival makes this version current there. That includes an Ashlar that got an
+    /// older version by a plain request, under its former kind, after this one was written.
+    #[ashlar_runtime::boxed]
+    async fn ordered_by_arrival<'a>(
+        &'a self,
+        link: &'a Link<'a>,
+        info: &'a VersionInfo,
+    ) -> Result<Option<&'a Arc<Remote>>, Failure> {
+        let Peer::Remote(remote) = &link.peer else { return Ok(None) };
+        // A rule that forwards is younger than the recognition of Ashlar by a request.
+        if remote.kind != Kind::Ashlar || link.rules.forwards(&self.destination, None) {
+            return Ok((remote.kind == Kind::S3).then_some(remote));
+        }
+        let (prefix, version_after) = (info.key.to_string(), Some(info.version_id));
+        let query = VersionQuery {
+            key_after: prefix.clone(),
+            prefix,
+            version_after,
+            max_entries: 1,
+            ..VersionQuery::default()
+        };
+        let older = link.gateway.member.store.list_versions(&self.bucket, query).await?.entries.pop();
+        let Some(ListEntry::Object(older)) = older else { return Ok(None) };
+        match delivery(&older, self.lane)
+            .and_then(|delivery| delivery.remote_id.as_ref())
+            .filter(|_| older.key == info.key)
+        {
+            Some(id) => Ok(link.may_be_later(remote, info, id).await?.then_some(remote)),
+            None => Ok(None),
+        }
+    }
+
+    async fn send_delete(
+        &self,
+        link: &Link<'_>,
+        row: &Pending,
+        deleted: &DeletedVersion,
+    ) -> Result<Option<Report>, Failure> {
+        if !link.source.may_read(&row.key, None) {
+            return Err(link.may_not_read());
+        }
+        if link.gateway.member.is_held().await {
+            return Err(Failure::refused("deletes wait until the restore of this cluster is confirmed"));
+        }
+        let id = deleted.remote_id.clone();
+        if id.is_none() && link.may_have_unknown_copy(&deleted.info).await? {
+            return self.skip(link, row, "the store may have the deleted version under an unknown id").await;
+        }
+        let delivered = match link.plain(id.as_ref()) {
+            Some(remote) => link.delete_foreign(remote, &deleted.info, id).await?,
+            None => link.delete_native(deleted).await?,
+        };
+        if delivered == Deletion::Protected {
+            return self.skip(link, row, "a lock or MFA delete at the destination refuses its delete").await;
+        }
+        link.log(&deleted.info, ["REPLICATION.DELETE.OBJECT"; 2]).await;
+        Ok(Some(report(row, Ok(None))))
+    }
+
+    /// Whether the store has one of the newest versions of the key. If they are all unsent, they follow this one.
+    async fn has_sent_newer(&self, link: &Link<'_>, row: &Pending) -> Result<bool, Failure> {
+        let query = VersionQuery { prefix: row.key.to_string(), max_entries: 100, ..VersionQuery::default() };
+        let page = link.gateway.member.store.list_versions(&self.bucket, query).await?.entries;
+        let versions = page
+            .iter()
+            .filter_map(|entry| if let ListEntry::Object(info) = entry { Some(info) } else { None });
+        let mut newer = versions.take_while(|info| info.key == row.key && info.version_id != row.version_id);
+        Ok(newer.any(|info| {
+            delivery(info, self.lane).is_some_and(|delivery| {
+                delivery.remote_id.is_some() || delivery.is_sent && info.delete_marker
+            })
+        }))
     }
 
     /// The older versions of the row's key that are still to be sent, the newest first.
@@ -187,9 +380,10 @@ impl Batch {
                 match delivery(&info, self.lane) {
                     _ if info.key != row.key => return Ok(unsent),
                     // A changed replica counts as sent, which proves nothing about older versions.
-                    Some(Delivery { is_sent: true, .. }) if source == Some(Source::Replica) => {}
+                    Some(Delivery { is_sent: true, remote_id: None, .. })
+                        if source == Some(Source::Replica) && !info.delete_marker => {}
                     Some(Delivery { is_sent: true, .. }) => return Ok(unsent),
-                    Some(_) if can_travel => unsent.push(info.version_id),
+                    Some(delivery) if can_travel && !delivery.is_skipped() => unsent.push(info.version_id),
                     Some(_) | None => {}
                 }
             }
@@ -202,10 +396,16 @@ impl Batch {
         &self,
         link: &Link<'_>,
         mut version: Outgoing,
-        is_resent: bool,
+        kind: &PendingKind,
+        plain: Option<&Arc<Remote>>,
     ) -> Result<Option<Report>, Failure> {
+        let (lock, now) = (&mut version.info.metadata.lock, link.gateway.member.env.clock.wall());
+        if !link.is_verified() {
+            lock.set_retention(lock.retention_at(now), now);
+        }
+        let lacks_lock = lock.then.is_some() && !link.is_verified();
         let info = &version.info;
-        let Some(Delivery { pending: Some(number), revision, is_sent, remote_id, .. }) =
+        let Some(Delivery { pending: Some(number @ ..SKIPPED), revision, is_sent, remote_id, .. }) =
             delivery(info, self.lane).cloned()
         else {
             return Ok(None);
@@ -231,28 +431,58 @@ impl Batch {
             // Tags that were never changed do not replace those of the destination.
             metadata.lineage.iter_mut().for_each(|lineage| lineage.changed.tags = Timestamp(0));
         }
-        let (version, info) = (&version, &version.info);
-        let id = match (link.foreign(), is_sent, remote_id) {
-            (None, ..) => {
-                Box::pin(link.send_native(version, rule, is_sent, is_resent)).await.map(|()| None)?
-            }
-            (Some(remote), false, _) => Box::pin(link.send_foreign(remote, version, rule)).await?,
-            (Some(remote), true, Some(id)) => {
+        let (info, named) = (&version.info, (version.info.key.clone(), version.info.version_id));
+        let id = match (link.plain(remote_id.as_ref()).filter(|_| is_sent), remote_id) {
+            (Some(remote), Some(id)) => {
                 Box::pin(link.change_foreign(remote, info, &id)).await.map(|()| None)?
             }
             // A replica that never went there.
-            (Some(_), true, None) => None,
+            (Some(_), None) => None,
+            (None, _) if is_sent => {
+                Box::pin(link.send_native(&version, rule, true, kind)).await.map(|()| None)?
+            }
+            (None, _) => match plain {
+                Some(remote) => Box::pin(link.send_foreign(remote, &version, rule)).await?,
+                None => link.send_whole(&version, rule, kind).await?,
+            },
         };
-        let local = if let Peer::Local(to) = &link.peer {
-            Some((to.bucket(), "REPLICATION.PUT.OBJECT"))
-        } else {
-            None
-        };
-        for (bucket, operation) in [(link.source.bucket(), "REPLICATION.GET.OBJECT")].into_iter().chain(local)
-        {
-            let line = VersionLine { operation, key: &info.key, version: info.version_id, size: info.size };
-            link.gateway.log_version(bucket, &link.rules.author.user, line).await;
+        if lacks_lock && is_sent {
+            let why = "the destination cannot keep a GOVERNANCE retention for later: resend it when its COMPLIANCE has ended";
+            return self.step(link, named, VersionStep::Skip(Some(why.into()))).await.map(|_| None);
         }
-        Ok(Some(Report { number, version: (info.key.clone(), info.version_id), revision, result: Ok(id) }))
+        // The row stays for that.
+        let revision = revision.wrapping_sub((lacks_lock && plain.is_none()).into());
+        if let PendingKind::Repeated(time) = *kind {
+            (version.info.version_id, version.info.last_modified) = (repeated_id(&named.0, time), time);
+            link.send_whole(&version, rule, kind).await?;
+        }
+        link.log(&version.info, ["REPLICATION.GET.OBJECT", "REPLICATION.PUT.OBJECT"]).await;
+        Ok(Some(Report { number, version: named, revision, result: Ok(id) }))
+    }
+}
+
+impl Link<'_> {
+    /// Returns the id that another store gave the version.
+    #[ashlar_runtime::boxed]
+    pub(super) async fn send_whole(
+        &self,
+        version: &Outgoing,
+        rule: Option<&ashlar_types::replication::Rule>,
+        kind: &PendingKind,
+    ) -> Result<Option<String>, Failure> {
+        match self.foreign() {
+            Some(remote) => Box::pin(self.send_foreign(remote, version, rule)).await,
+            None => Box::pin(self.send_native(version, rule, false, kind)).await.map(|()| None),
+        }
+    }
+
+    /// Writes one operation to the access log of the source, and the other to that of a local destination.
+    async fn log(&self, info: &VersionInfo, operations: [&'static str; 2]) {
+        let local = if let Peer::Local(to) = &self.peer { Some(to.bucket()) } else { None };
+        let user = if self.rules.is_pair(self.destination) { "" } else { &self.rules.author.user };
+        for (bucket, operation) in [self.source.bucket()].into_iter().chain(local).zip(operations) {
+            let line = VersionLine { operation, key: &info.key, version: info.version_id, size: info.size };
+            self.gateway.log_version(bucket, user, line).await;
+        }
     }
 }

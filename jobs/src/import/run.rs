@@ -118,8 +118,7 @@ impl Run {
         let advance = ImportCommand::Advance { run: self.number, from, progress: Box::new(progress) };
         // After any refusal the record decides how to continue.
         let done = self.gateway.import_command(&self.bucket, advance).await;
-        done.map(drop)
-            .map_err(|error| Failure { why: format!("cannot record the progress: {error}"), is_outage: true })
+        done.map(drop).map_err(|error| Failure::outage(format!("cannot record the progress: {error}")))
     }
 
     async fn walk(self: &Arc<Self>, plan: &Plan, mut position: Position) -> Result<(), Failure> {
