@@ -13,9 +13,9 @@ use crate::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    ListEntry, ObjectKey, OpenWith, Sealer, VersionInfo, VersionQuery,
+    ListEntry, ObjectKey, OpenWith, Sealer, VersionId, VersionInfo, VersionQuery,
     lineage::{LaneId, Source},
-    replication::{Destination, Rules},
+    replication::{Changeable, Destination},
     service::{BucketInfo, GetObject, Selection},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -27,6 +27,9 @@ pub const MISSING: &str = "missing";
 pub const DELETED_THERE: &str = "deleted-there";
 pub const PENDING: &str = "pending";
 pub const DIFFERS: &str = "differs";
+/// Clients read something else under the key.
+pub const CURRENT: &str = "current";
+pub const UNREADABLE: &str = "unreadable";
 pub const ONLY_THERE: &str = "only-there";
 
 const PAGE: u32 = 1000;
@@ -59,7 +62,7 @@ async fn whole_keys<T, F: Future<Output = Result<(Vec<T>, Option<Marker>), Failu
     }
 }
 
-fn difference(kind: &str, key: &str, version: String, detail: &str) -> wire::Difference {
+pub(super) fn difference(kind: &str, key: &str, version: String, detail: &str) -> wire::Difference {
     wire::Difference { kind: kind.to_owned(), key: key.to_owned(), version, detail: detail.to_owned() }
 }
 
@@ -90,46 +93,32 @@ impl Gateway {
         there.retain(|listed| last.as_ref().is_none_or(|last| listed.key <= *last));
 
         let mut reply = wire::CompareBucketReply { next: last.unwrap_or_default(), ..Default::default() };
-        let (id, mut pairs) = (lane.as_ref().map(|state| state.id), Vec::new());
-        let mut there: BTreeMap<_, _> =
-            there.into_iter().map(|listed| ((listed.key.clone(), listed.version.clone()), listed)).collect();
-        let found: Vec<_> =
-            here.iter().map(|info| there.remove(&(info.key.to_string(), link.id_there(info, id)))).collect();
-        for (info, found) in here.into_iter().zip(found) {
-            match found.or_else(|| link.take_alike(&info, id, &mut there)) {
-                Some(listed) => pairs.push((info, listed)),
-                None => match absence(&info, &rules, lane.as_ref()) {
-                    Some((kind, detail)) => reply.differences.push(difference(
-                        kind,
-                        info.key.as_str(),
-                        info.version_id.to_string(),
-                        detail,
-                    )),
-                    None => reply.excluded += 1,
-                },
-            }
+        let mut keys: BTreeMap<String, (Vec<VersionInfo>, Vec<Listed>)> = BTreeMap::new();
+        here.into_iter().for_each(|info| keys.entry(info.key.to_string()).or_default().0.push(info));
+        there.into_iter().for_each(|listed| keys.entry(listed.key.clone()).or_default().1.push(listed));
+        let lane = lane.as_ref().map(|state| state.id);
+        let checks = stream::iter(keys)
+            .map(|(key, (here, there))| Box::pin(link.compare_key(key, here, there, lane, reads)));
+        for of_key in checks.buffered(READS_AT_ONCE).boxed().try_collect::<Vec<_>>().await? {
+            (reply.same, reply.same_bytes) = (reply.same + of_key.same, reply.same_bytes + of_key.same_bytes);
+            (reply.read, reply.excluded) = (reply.read + of_key.read, reply.excluded + of_key.excluded);
+            reply.differences.extend(of_key.differences);
         }
-        let checks = stream::iter(pairs).map(|(info, listed)| async move {
-            Box::pin(link.check(&info, &listed, reads)).await.map(|verdict| (info, verdict))
-        });
-        for (info, verdict) in checks.buffered(READS_AT_ONCE).boxed().try_collect::<Vec<_>>().await? {
-            match verdict {
-                Ok(is_read) => {
-                    (reply.same, reply.same_bytes, reply.read) =
-                        (reply.same + 1, reply.same_bytes + info.size, reply.read + u64::from(is_read))
-                }
-                Err(why) => reply.differences.push(difference(
-                    DIFFERS,
-                    info.key.as_str(),
-                    info.version_id.to_string(),
-                    why,
-                )),
-            }
-        }
-        reply
-            .differences
-            .extend(there.into_keys().map(|(key, version)| difference(ONLY_THERE, &key, version, "")));
         Ok(reply)
+    }
+
+    pub(super) async fn latest(
+        &self,
+        bucket: &BucketInfo,
+        key: &ObjectKey,
+    ) -> Result<Option<VersionInfo>, Failure> {
+        let query = VersionQuery { prefix: key.to_string(), max_entries: 1, ..VersionQuery::default() };
+        let first = self.member.store.list_versions(bucket, query).await?.entries.pop();
+        Ok(if let Some(ListEntry::Object(info)) = first {
+            Some(*info).filter(|info| info.key == *key)
+        } else {
+            None
+        })
     }
 
     pub(crate) async fn page(
@@ -149,37 +138,168 @@ impl Gateway {
     }
 }
 
-/// Why the destination lacks a version. `None`: it is not meant to have it.
-fn absence(
-    info: &VersionInfo,
-    rules: &Rules,
-    lane: Option<&ashlar_catalog::replication::LaneState>,
-) -> Option<(&'static str, &'static str)> {
-    let lineage = info.metadata.lineage.clone().unwrap_or_default();
-    let Some(state) = lane else { return (lineage.source != Source::Lifecycle).then_some((MISSING, "")) };
-    let rule = rules.deciding(&state.lane.destination, info.key.as_str(), &info.metadata.tags);
-    match (lineage.delivery(state.id), lineage.source) {
-        (Some(delivery), _) if !delivery.is_sent => {
-            Some((PENDING, if delivery.has_failed { "failed" } else { "" }))
+/// The kind of a difference, and its detail.
+type Found = (&'static str, String);
+
+fn remote_id(info: &VersionInfo, lane: Option<LaneId>) -> Option<&String> {
+    info.metadata.lineage.as_ref()?.delivery(lane?)?.remote_id.as_ref()
+}
+
+fn pending(info: &VersionInfo, lane: Option<LaneId>) -> Option<Found> {
+    let delivery =
+        info.metadata.lineage.as_ref()?.delivery(lane?).filter(|delivery| delivery.pending.is_some())?;
+    Some((
+        PENDING,
+        if delivery.is_skipped() {
+            "skipped"
+        } else if delivery.has_failed {
+            "failed"
+        } else {
+            ""
         }
-        (Some(_), Source::Client | Source::Import { .. }) => Some((DELETED_THERE, "")),
-        _ if rule.is_none_or(|rule| info.delete_marker && !rule.delete_markers) => None,
-        (_, Source::Lifecycle) => None,
-        (_, Source::Replica) => Some((DELETED_THERE, "a replica, which may also be from another site")),
-        (None, Source::Client | Source::Import { .. }) => Some((MISSING, "")),
-    }
+        .into(),
+    ))
+}
+
+pub(super) fn is_expiry(info: &VersionInfo) -> bool {
+    info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.source == Source::Lifecycle)
 }
 
 impl Link<'_> {
+    async fn compare_key(
+        &self,
+        key: String,
+        here: Vec<VersionInfo>,
+        there: Vec<Listed>,
+        lane: Option<LaneId>,
+        reads: bool,
+    ) -> Result<wire::CompareBucketReply, Failure> {
+        let (mut reply, theirs) = (wire::CompareBucketReply::default(), there.first().cloned());
+        let mut there: BTreeMap<_, _> =
+            there.into_iter().map(|listed| (listed.version.clone(), listed)).collect();
+        let by_id: Vec<_> = here.iter().map(|info| self.take_by_id(info, lane, &mut there)).collect();
+        // Whether the comparison of the latest version says what clients read.
+        let mut is_settled = false;
+        for (info, found) in here.iter().zip(by_id) {
+            let found = found.or_else(|| self.take_alike(info, lane, &mut there));
+            let verdict = match &found {
+                Some(listed) => self
+                    .check(info, listed, self.plain(remote_id(info, lane)).is_none(), reads)
+                    .await?
+                    .map(Some),
+                None => self.absence(info, lane).map_or(Ok(None), Err),
+            };
+            let is_covered = info.is_latest && found.is_some() && found != theirs;
+            is_settled |= info.is_latest && !is_covered && !is_expiry(info);
+            match verdict.map_err(|found| pending(info, lane).unwrap_or(found)) {
+                Ok(Some(is_read)) => {
+                    (reply.same, reply.same_bytes, reply.read) =
+                        (reply.same + 1, reply.same_bytes + info.size, reply.read + u64::from(is_read));
+                }
+                Ok(None) => reply.excluded += 1,
+                // A repair has put a good copy above it, or the next check reports the key.
+                Err((DIFFERS | UNREADABLE, _)) if is_covered => {}
+                Err((kind, detail)) => {
+                    reply.differences.push(difference(kind, &key, info.version_id.to_string(), &detail))
+                }
+            }
+        }
+        if !is_settled
+            && self.selects(&key, here.first(), lane)
+            && let Some(detail) = self.current_differs(here.first(), theirs.as_ref(), reads).await?
+        {
+            reply.differences.push(difference(
+                CURRENT,
+                &key,
+                theirs.map(|listed| listed.version).unwrap_or_default(),
+                &detail,
+            ));
+        }
+        reply.differences.extend(there.into_keys().map(|version| difference(ONLY_THERE, &key, version, "")));
+        Ok(reply)
+    }
+
+    /// Whether the rules ask for this version, or without one for the absence of the key.
+    pub(super) fn selects(&self, key: &str, info: Option<&VersionInfo>, lane: Option<LaneId>) -> bool {
+        let rule = self.rules.deciding(self.destination, key, info.map_or(&[], |info| &info.metadata.tags));
+        lane.is_none()
+            || rule.is_some_and(|rule| rule.delete_markers || info.is_some_and(|info| !info.delete_marker))
+    }
+
+    /// How the latest versions of both sides differ for a client, whatever their ids.
+    pub(super) async fn current_differs(
+        &self,
+        own: Option<&VersionInfo>,
+        theirs: Option<&Listed>,
+        reads: bool,
+    ) -> Result<Option<String>, Failure> {
+        Ok(match (own.filter(|own| !own.delete_marker), theirs.filter(|theirs| !theirs.is_delete_marker)) {
+            (None, None) => None,
+            (None, Some(_)) if own.is_some_and(is_expiry) => {
+                Some("it has expired here, and is readable there".into())
+            }
+            (None, Some(_)) => Some("it is readable only there".into()),
+            (Some(_), None) => Some("it is deleted there".into()),
+            (Some(own), Some(theirs)) => self
+                .check(own, theirs, false, reads)
+                .await?
+                .err()
+                .map(|(_, what)| format!("another version is current there: {what}")),
+        })
+    }
+
+    /// Why the destination lacks a version. `None`: it is not meant to have it.
+    fn absence(&self, info: &VersionInfo, lane: Option<LaneId>) -> Option<Found> {
+        let lineage = info.metadata.lineage.clone().unwrap_or_default();
+        let (kind, detail) = match (lane.and_then(|lane| lineage.delivery(lane)), lineage.source) {
+            (_, Source::Lifecycle) => return None,
+            _ if lane.is_none() => (MISSING, ""),
+            // The store has confirmed that it has nothing under the key to mark as deleted.
+            (Some(sent), _)
+                if info.delete_marker
+                    && sent.is_sent
+                    && sent.remote_id.is_none()
+                    && self.foreign().is_some() =>
+            {
+                return None;
+            }
+            (Some(_), Source::Client | Source::Import { .. }) => (DELETED_THERE, ""),
+            _ if !self.selects(info.key.as_str(), Some(info), lane) => return None,
+            (_, Source::Replica) => (DELETED_THERE, "a replica, which may also be from another site"),
+            (None, Source::Client | Source::Import { .. }) => (MISSING, ""),
+        };
+        Some((kind, detail.to_owned()))
+    }
+
+    /// The latest version of a key at the destination.
+    pub(super) async fn latest(&self, key: &ObjectKey) -> Result<Option<Listed>, Failure> {
+        Ok(match &self.peer {
+            Peer::Remote(remote) => remote
+                .versions_since(&self.destination.bucket, key, ashlar_types::Timestamp(u64::MAX))
+                .await?
+                .into_iter()
+                .next(),
+            Peer::Local(rights) => {
+                self.gateway.latest(rights.bucket(), key).await?.map(|info| self.listed(info))
+            }
+        })
+    }
+
     async fn page(&self, marker: Marker, limit: u32) -> Result<(Vec<Listed>, Option<Marker>), Failure> {
         let rights = match &self.peer {
             Peer::Remote(remote) => {
-                return Ok(remote.versions(self.destination.bucket.as_str(), &marker, limit, "").await?);
+                let more = if remote.kind == Kind::S3 { "" } else { "&metadata=true" };
+                return Ok(remote.versions(self.destination.bucket.as_str(), &marker, limit, more).await?);
             }
             Peer::Local(rights) => rights,
         };
         let (versions, next) = self.gateway.page(rights.bucket(), marker, limit).await?;
-        let listed = |info: VersionInfo| Listed {
+        Ok((versions.into_iter().map(|info| self.listed(info)).collect(), next))
+    }
+
+    fn listed(&self, info: VersionInfo) -> Listed {
+        Listed {
+            changeable: Some(self.changeable(&info)),
             key: info.key.to_string(),
             version: info.version_id.to_string(),
             is_delete_marker: info.delete_marker,
@@ -187,19 +307,37 @@ impl Link<'_> {
             etag: info.etag,
             time: info.last_modified,
             is_latest: info.is_latest,
-            changeable: None,
-        };
-        Ok((versions.into_iter().map(listed).collect(), next))
+        }
     }
 
-    fn id_there(&self, info: &VersionInfo, lane: Option<LaneId>) -> String {
-        match self.foreign().map(|remote| remote.kind) {
-            None => info.version_id.to_string(),
-            Some(kind) => lane
-                .and_then(|lane| info.metadata.lineage.as_ref()?.delivery(lane)?.remote_id.clone())
-                .or_else(|| (kind == Kind::Minio).then(|| uuid(info)))
-                .unwrap_or_default(),
-        }
+    fn changeable(&self, info: &VersionInfo) -> Changeable {
+        let retention = info.metadata.lock.retention_at(self.gateway.member.env.clock.wall());
+        let mut own = Changeable { retention, ..Changeable::of(info) };
+        own.tags.sort();
+        own
+    }
+
+    fn take_by_id(
+        &self,
+        info: &VersionInfo,
+        lane: Option<LaneId>,
+        there: &mut BTreeMap<String, Listed>,
+    ) -> Option<Listed> {
+        remote_id(info, lane).and_then(|id| there.remove(id)).or_else(|| match self.foreign() {
+            Some(_) => there.remove(&uuid(info)),
+            // Either side may have renamed a `null` version.
+            None => {
+                let unique = info.version_id.unique(info.last_modified);
+                let was_null = unique == VersionId::Null.unique(info.last_modified);
+                let is_null = was_null
+                    && there
+                        .get("null")
+                        .is_some_and(|null| null.time.seconds() == info.last_modified.seconds());
+                there
+                    .remove(&unique.to_string())
+                    .or_else(|| if is_null { there.remove("null") } else { None })
+            }
+        })
     }
 
     /// For another store, where the id that it gave the version is not known.
@@ -207,52 +345,94 @@ impl Link<'_> {
         &self,
         info: &VersionInfo,
         lane: Option<LaneId>,
-        there: &mut BTreeMap<(String, String), Listed>,
+        there: &mut BTreeMap<String, Listed>,
     ) -> Option<Listed> {
         let delivery = lane.and_then(|lane| info.metadata.lineage.as_ref()?.delivery(lane));
         self.foreign()
             .filter(|_| delivery.is_none_or(|delivery| delivery.is_sent && delivery.remote_id.is_none()))?;
-        let mut of_key = there
-            .range((info.key.to_string(), String::new())..)
-            .take_while(|((key, _), _)| key == info.key.as_str());
-        let is_alike = |listed: &Listed| {
+        let is_alike = |listed: &&Listed| {
             listed.is_delete_marker == info.delete_marker && (info.delete_marker || listed.etag == info.etag)
         };
-        let id = of_key.find(|(_, listed)| is_alike(listed))?.0.clone();
+        let id = there
+            .values()
+            .filter(is_alike)
+            .max_by_key(|listed| (listed.is_latest, listed.time))?
+            .version
+            .clone();
         there.remove(&id)
     }
 
-    /// Whether the content was read, or what differs.
+    /// Whether the content was read, or what differs. `is_exact`: the copy has kept its time and its ETag.
+    #[ashlar_runtime::boxed]
     async fn check(
         &self,
         info: &VersionInfo,
         listed: &Listed,
+        is_exact: bool,
         reads: bool,
-    ) -> Result<Result<bool, &'static str>, Failure> {
-        let is_native = self.foreign().is_none();
-        let is_unreadable =
+    ) -> Result<Result<bool, Found>, Failure> {
+        let is_sealed =
             info.metadata.seal.as_ref().is_some_and(|seal| matches!(seal.by, Sealer::Customer { .. }));
-        Ok(if (listed.is_delete_marker, listed.size) != (info.delete_marker, info.size) {
-            Err("the size")
-        } else if is_native && listed.time.seconds() != info.last_modified.seconds() {
-            Err("the time")
-        } else if info.delete_marker || listed.etag == info.etag && (!reads || is_unreadable) {
-            Ok(false)
-        } else if is_native && listed.etag != info.etag {
-            Err("the ETag")
-        } else {
-            // Other stores give encrypted objects ETags of their own.
-            let digest = self.digest(&info.key, &listed.version).await;
-            let digest = digest.map_err(|failure| Failure {
-                why: format!("cannot read {}: {failure}", info.key),
-                ..failure
-            })?;
-            if Some(digest) == info.crc64.map(|crc64| (info.size, crc64)) {
-                Ok(true)
+        // Other stores give encrypted objects ETags of their own.
+        let reads = !info.delete_marker && !is_sealed && (reads || listed.etag != info.etag);
+        let checking = async {
+            Ok::<_, Failure>(if (listed.is_delete_marker, listed.size) != (info.delete_marker, info.size) {
+                Some("the size")
+            } else if is_exact && listed.time.seconds() != info.last_modified.seconds() {
+                Some("the time")
+            } else if info.delete_marker {
+                None
+            } else if (is_exact || is_sealed) && listed.etag != info.etag {
+                Some("the ETag")
+            } else if reads
+                && Some(self.digest(&info.key, &listed.version).await?)
+                    != info.crc64.map(|crc64| (info.size, crc64))
+            {
+                Some("the content")
             } else {
-                Err("the content")
+                self.check_changeable(info, listed).await?
+            })
+        };
+        match checking.await {
+            Ok(what) => Ok(what.map_or(Ok(reads), |what| Err((DIFFERS, what.to_owned())))),
+            // If the destination still lists the key, it is not down.
+            Err(failure) => self.latest(&info.key).await.map(|_| Err((UNREADABLE, failure.why))),
+        }
+    }
+
+    async fn check_changeable(
+        &self,
+        info: &VersionInfo,
+        listed: &Listed,
+    ) -> Result<Option<&'static str>, Failure> {
+        let (own, has_locks, now) =
+            (self.changeable(info), self.source.has_object_lock(), self.gateway.member.env.clock.wall());
+        let retention = |of: &Changeable| {
+            of.retention.filter(|kept| kept.until > now).map(|kept| (kept.mode, kept.until.seconds()))
+        };
+        let differing = |theirs: &Changeable| {
+            let all = [
+                (own.tags != theirs.tags, "the tags"),
+                (has_locks && retention(&own) != retention(theirs), "the retention"),
+                (
+                    has_locks && own.legal_hold.unwrap_or(false) != theirs.legal_hold.unwrap_or(false),
+                    "the legal hold",
+                ),
+            ];
+            all.into_iter().find_map(|(differs, what)| differs.then_some(what))
+        };
+        let by_listing = listed.changeable.as_ref().map(differing);
+        match &self.peer {
+            // A listing leaves out what the keys may not read, and only that of MinIO has locks.
+            Peer::Remote(remote) if by_listing != Some(None) || has_locks && remote.kind != Kind::Minio => {
+                Ok(differing(
+                    &remote
+                        .changeable(&self.destination.bucket, &info.key, &listed.version, has_locks)
+                        .await?,
+                ))
             }
-        })
+            Peer::Remote(_) | Peer::Local(_) => Ok(by_listing.flatten()),
+        }
     }
 
     async fn digest(&self, key: &ObjectKey, version: &str) -> Result<(u64, u64), Failure> {

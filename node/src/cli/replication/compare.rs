@@ -1,7 +1,9 @@
 //! `ashlar bucket compare`.
 
 use crate::cli::{Admin, connection::Client, print_json, retire::ask, s3_uri};
-use ashlar_gateway::replication::compare::{DELETED_THERE, DIFFERS, MISSING, ONLY_THERE, PENDING};
+use ashlar_gateway::replication::compare::{
+    CURRENT, DELETED_THERE, DIFFERS, MISSING, ONLY_THERE, PENDING, UNREADABLE,
+};
 use ashlar_member::size::show_size;
 use ashlar_proto::admin as wire;
 use clap::Args;
@@ -27,7 +29,7 @@ pub(in crate::cli) struct Compare {
     /// Also read every version of the destination, and compare its content.
     #[arg(long)]
     read: bool,
-    /// Send the versions that the destination lacks, after a confirmation.
+    /// Add versions and delete markers at the destination until clients read the same, after a confirmation.
     #[arg(long)]
     repair: bool,
     /// Also send versions that were replicated and have been deleted there since.
@@ -64,6 +66,8 @@ impl Report {
             (MISSING, "missing at the destination"),
             (DELETED_THERE, "replicated, and deleted there since"),
             (DIFFERS, "different at the destination"),
+            (UNREADABLE, "unreadable at the destination"),
+            (CURRENT, "keys under which clients read something else"),
             (PENDING, "pending"),
             (ONLY_THERE, "only at the destination"),
         ] {
@@ -107,9 +111,7 @@ impl Compare {
             print_json(&report)?;
         }
         repaired?;
-        let left =
-            [MISSING, DELETED_THERE, DIFFERS, PENDING].map(|kind| report.count(kind)).iter().sum::<u64>()
-                - report.queued;
+        let left = report.counts.values().sum::<u64>() - report.count(ONLY_THERE) - report.queued;
         anyhow::ensure!(left == 0, "versions that the destination lacks or has differently: {left}");
         Ok(())
     }
@@ -144,7 +146,7 @@ impl Compare {
 
     async fn repair(&self, client: &mut Client, report: &mut Report) -> anyhow::Result<()> {
         let is_sent = |found: &&wire::Difference| {
-            found.kind == MISSING || self.resend_deleted && found.kind == DELETED_THERE
+            found.kind != ONLY_THERE && (self.resend_deleted || found.kind != DELETED_THERE)
         };
         let versions: Vec<_> = report.differences.iter().filter(is_sent).cloned().collect();
         if !self.resend_deleted && report.count(DELETED_THERE) > 0 {
@@ -155,10 +157,11 @@ impl Compare {
             return Ok(());
         }
         if !self.yes {
-            ask(&format!("This sends {} versions to {}.", versions.len(), self.to))?;
+            ask(&format!("This adds up to {} versions and delete markers to {}.", versions.len(), self.to))?;
         }
         for versions in versions.chunks(RESENT_AT_ONCE) {
-            let request = wire::ResendVersionsRequest {
+            let request = wire::RepairVersionsRequest {
+                continues: report.queued > 0,
                 bucket: self.bucket.clone(),
                 to: self.to.clone(),
                 versions: versions.to_vec(),
@@ -173,7 +176,7 @@ impl Compare {
                 report.queued, self.bucket
             );
             if !report.skipped.is_empty() {
-                println!("not sent: {}", report.skipped.len());
+                println!("not repaired: {}", report.skipped.len());
                 report.skipped.iter().for_each(print_difference);
             }
         }
