@@ -5,13 +5,17 @@
 mod batch;
 pub mod compare;
 mod foreign;
+mod handshake;
 mod link;
 mod native;
 mod pin;
 mod prepare;
 mod receive;
+mod repair;
 mod service;
+mod status;
 
 pub use batch::{Batch, Sent};
+pub use handshake::Standing;
 pub use link::Failure;
 pub(crate) use link::remote;

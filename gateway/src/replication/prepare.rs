@@ -1,7 +1,11 @@
 //! Creates the destination of `ashlar bucket replicate`, and enables its versioning.
 
-use super::link::{Failure, Link, Peer};
+use super::{
+    foreign::with_md5,
+    link::{Failure, Link, Peer},
+};
 use crate::{gateway::Gateway, remotes::Remote};
+use ashlar_hashing::EtagHasher;
 use ashlar_member::cluster::upkeep::NewBuckets;
 use ashlar_s3api::public_access_block;
 use ashlar_types::{
@@ -12,18 +16,20 @@ use ashlar_types::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method};
 
-const LOCK_DOCUMENT: &str = "object-lock";
+/// The settings that a new destination gets from its source, each with its name in messages.
+const INHERITED: [(&str, &str); 2] =
+    [("object-lock", "default retention"), ("encryption", "default encryption")];
 const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 impl Gateway {
-    /// Returns what it has changed, in words.
+    /// Returns whether it has created the bucket, and what it has changed, in words.
     #[ashlar_runtime::boxed]
     pub async fn prepare_destination(
         &self,
         bucket: &BucketInfo,
         to: &Destination,
-    ) -> Result<Vec<String>, Failure> {
-        let (mut is_new, mut is_enabled) = (false, false);
+    ) -> Result<(bool, Vec<String>), Failure> {
+        let (mut is_new, mut is_enabled, mut warnings) = (false, false, Vec::new());
         if to.remote.is_none() && to.bucket != bucket.name {
             let info = match self.buckets.get_fresh(&to.bucket).await {
                 Err(ObjectError::NoSuchBucket) => {
@@ -39,14 +45,28 @@ impl Gateway {
             Link::to_compare(self, bucket, &Rules::default(), to).await?
         {
             (is_new, is_enabled) = prepare_remote(&remote, &to.bucket, source.has_object_lock()).await?;
+            let mut documents = self.buckets.documents(&bucket.name).await?;
+            for (name, what) in INHERITED {
+                let Some(document) = documents.remove(name).filter(|_| is_new) else { continue };
+                let mut md5 = EtagHasher::new();
+                md5.update(document.as_bytes());
+                let (target, headers) =
+                    (format!("/{}?{name}=", to.bucket), with_md5(md5.finish(), HeaderMap::new()));
+                if let Err(error) =
+                    remote.client.retrying(Method::PUT, &target, headers, document.into()).await
+                {
+                    warnings.push(format!("{to} lacks the {what} of the source: {}", Failure::from(error)));
+                }
+            }
         }
         let created = is_new.then(|| format!("the bucket {to} was created"));
-        Ok(created.or(is_enabled.then(|| format!("versioning is now enabled on {to}"))).into_iter().collect())
+        let changed = created.or(is_enabled.then(|| format!("versioning is now enabled on {to}")));
+        Ok((is_new, changed.into_iter().chain(warnings).collect()))
     }
 
     async fn create_like(&self, bucket: &BucketInfo, name: &BucketName) -> Result<BucketInfo, ObjectError> {
         let mut documents = self.buckets.documents(&bucket.name).await?;
-        documents.retain(|name, _| name == LOCK_DOCUMENT);
+        documents.retain(|name, _| INHERITED.iter().any(|(inherited, _)| inherited == name));
         documents.extend((self.member.upkeep.new_buckets() == NewBuckets::Blocked).then(public_access_block));
         self.buckets
             .create(CreateBucket {

@@ -5,7 +5,9 @@ use crate::{backend::NodeBackend, gateway::Gateway};
 use ashlar_catalog::{
     Ask, ask,
     command::{Command, Done, PartitionCommand},
-    replication::{DESTINATIONS_MAX, LaneState, ReplicationAnswer, ReplicationCommand, ReplicationQuery},
+    replication::{
+        DESTINATIONS_MAX, HomeSettings, LaneState, ReplicationAnswer, ReplicationCommand, ReplicationQuery,
+    },
 };
 use ashlar_datapath::{propose_error, query_error};
 use ashlar_runtime::ClockExt;
@@ -14,8 +16,8 @@ use ashlar_s3api::{
     replication::{Arrival, ReplicationService},
 };
 use ashlar_types::{
-    GroupId, ObjectError, Versioning,
-    replication::{Destination, Receipt, Rules},
+    Feature, GroupId, ObjectError, Versioning,
+    replication::{Destination, Handshake, Receipt, Rules},
     service::BucketInfo,
 };
 use async_trait::async_trait;
@@ -42,7 +44,8 @@ impl Gateway {
         command: ReplicationCommand,
     ) -> Result<Done, ObjectError> {
         // A late repetition of the others changes nothing.
-        let is_once = matches!(command, ReplicationCommand::Configure(_) | ReplicationCommand::Resend(..));
+        use ReplicationCommand::{Configure, Meet, Pair, Resend, Version};
+        let is_once = matches!(command, Configure(_) | Resend(..) | Meet(..) | Pair(_) | Version(..));
         self.propose_guarded(group, PartitionCommand::Replication { bucket: bucket.id, command }, is_once)
             .await
     }
@@ -70,6 +73,15 @@ impl Gateway {
         Ok(if let ReplicationAnswer::Rules(rules) = answer { rules } else { None })
     }
 
+    /// Needs feature level 6.
+    pub async fn home_settings(&self, bucket: &BucketInfo) -> Result<Box<HomeSettings>, ObjectError> {
+        let answer = self.ask_replication(bucket.group, ReplicationQuery::Settings(bucket.id)).await?;
+        let ReplicationAnswer::Settings(Some(settings)) = answer else {
+            return self.buckets.settle(bucket, Err(ObjectError::NoSuchBucket)).await;
+        };
+        Ok(settings)
+    }
+
     pub async fn replication_document(&self, bucket: &BucketInfo) -> Result<Option<String>, ObjectError> {
         let answer = self.ask_replication(bucket.group, ReplicationQuery::Document(bucket.id)).await?;
         Ok(if let ReplicationAnswer::Document(document) = answer { document } else { None })
@@ -83,9 +95,14 @@ impl Gateway {
         Ok(lanes.into_iter().filter(|state| !state.lane.is_removed).collect())
     }
 
-    /// Says what keeps these rules from sending to a destination.
+    /// Says what keeps these rules from sending to a destination. `None`: the destination has no handshake.
     #[ashlar_runtime::boxed]
-    pub async fn probe(&self, bucket: &BucketInfo, rules: &Rules, to: &Destination) -> Result<(), Failure> {
+    pub async fn probe(
+        &self,
+        bucket: &BucketInfo,
+        rules: &Rules,
+        to: &Destination,
+    ) -> Result<Option<Handshake>, Failure> {
         let probing = Box::pin(async { Link::open(self, bucket, rules, to).await?.probe().await });
         let probed = self.member.env.clock.timeout(PROBE_TIME_MAX, probing).await;
         probed.unwrap_or_else(|_| Err(ashlar_s3client::Error::Timeout.into()))
@@ -105,6 +122,9 @@ impl Gateway {
                     "Versioning must be 'Enabled' on the bucket to apply a replication configuration".into(),
                 ));
             }
+            if rules.has_later_fields() {
+                self.member.require(Feature::VerifiedReplication).map_err(ObjectError::from)?;
+            }
             if rules.destinations().len() > DESTINATIONS_MAX {
                 return Err(invalid(format!("A bucket can have at most {DESTINATIONS_MAX} destinations.")));
             }
@@ -112,12 +132,14 @@ impl Gateway {
             self.pin(bucket, (rules, document), &before)
                 .await
                 .map_err(|failure| invalid(format!("Cannot replicate: {failure}")))?;
-            for to in rules.destinations() {
+            for to in &Vec::from_iter(rules.destinations().into_iter().cloned()) {
                 match self.probe(bucket, rules, to).await {
                     Err(failure) if !failure.is_outage || !before.destinations().contains(&to) => {
                         return Err(invalid(format!("Cannot replicate to {to}: {failure}")));
                     }
-                    Ok(()) | Err(_) => {}
+                    // Apply keeps the peer of a destination that the bucket has already.
+                    Ok(Some(answer)) => rules.route_mut(to).peer = Some(answer.peer),
+                    Ok(None) | Err(_) => {}
                 }
                 let warnings = self.check_accounts(document, to).await;
                 for warning in
