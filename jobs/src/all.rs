@@ -7,7 +7,7 @@ use crate::{
     lifecycle, log_delivery, metadata_copy, monitor, more_groups, orphans, placement, policies, ranges,
     reconcile, repair, replication, restored, restripe, rewrap,
     runner::{Runner, Spec},
-    scrub, sizes, transfers, work,
+    scrub, site, sizes, transfers, work,
 };
 use ashlar_catalog::command::TransferKind;
 use ashlar_member::config::VaultConfig;
@@ -41,6 +41,7 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         rewrap::spec(),
         events::spec(),
         replication::spec(),
+        site::spec(),
         import::spec(),
         log_delivery::access_logs_spec(),
         log_delivery::audit_copy_spec(),

@@ -49,6 +49,7 @@ mod samples;
 mod scrub;
 mod scrub_file;
 mod sharing;
+mod site;
 pub mod sizes;
 pub mod totals;
 mod transfer_work;
