@@ -184,7 +184,12 @@ impl backend::Buckets for NodeBackend {
     }
 
     async fn set_versioning(&self, bucket: &BucketInfo, versioning: Versioning) -> Result<(), ObjectError> {
-        self.buckets()?.set_versioning(bucket, versioning).await
+        self.buckets()?.set_versioning(bucket, versioning).await?;
+        if bucket.settings.0 == 0 && self.gateway()?.site_nearby().await?.is_none() {
+            return Ok(());
+        }
+        // The owner wants the noncurrent versions, so the rule that was added for the standby must not expire them.
+        self.buckets()?.set_site_rule(bucket, None).await
     }
 }
 

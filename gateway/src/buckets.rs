@@ -21,7 +21,7 @@ use ashlar_runtime::{
     Env,
     sync::{Mutex, lock},
 };
-use ashlar_s3api::backend::BucketPage;
+use ashlar_s3api::{backend::BucketPage, expiry::ExpiryRules};
 use ashlar_types::{
     BucketId, BucketName, ETagPolicy, Feature, GroupId, ObjectError, Versioning,
     service::{BucketInfo, BucketSettings, CreateBucket},
@@ -241,6 +241,26 @@ impl Buckets {
         self.settle(info, result).await?;
         // This node's replica answers, so it has applied the change afterwards.
         self.get_fresh(&info.name).await.map(|_| ())
+    }
+
+    /// Adds or removes the lifecycle rule that `ashlar site add` offers.
+    #[ashlar_runtime::boxed]
+    pub(crate) async fn set_site_rule(
+        &self,
+        info: &BucketInfo,
+        days: Option<u32>,
+    ) -> Result<(), ObjectError> {
+        let before = self.documents(&info.name).await?.remove("lifecycle");
+        match ExpiryRules::with_site_rule(before.as_deref(), days) {
+            Ok(Some(document)) if Some(&document) != before.as_ref() => {
+                let (name, expected) = ("lifecycle".to_owned(), before.unwrap_or_default());
+                let command =
+                    SystemCommand::ReplaceBucketDocument { bucket: info.id, name, expected, document };
+                self.propose(GroupId::SYSTEM, Command::System(command)).await.map(drop)
+            }
+            Ok(None) if before.is_some() => self.set_document(info, "lifecycle", None).await,
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Finishes creates whose gateway died between two steps, and abandons those that are too old.

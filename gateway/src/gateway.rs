@@ -56,6 +56,11 @@ impl Gateway {
         }
     }
 
+    /// The pair of sites by this node's copy of group 0.
+    pub(crate) async fn site_nearby(&self) -> Result<Option<Box<ashlar_catalog::site::Site>>, ObjectError> {
+        crate::standby::site(&*self.member.metadata, DEADLINE).await.map_err(query_error)
+    }
+
     /// The metadata groups that hold buckets: all but group 0.
     pub fn bucket_groups(&self) -> Vec<GroupId> {
         self.member.map.borrow().groups.keys().copied().filter(|group| *group != GroupId::SYSTEM).collect()

@@ -16,4 +16,6 @@ pub mod position;
 pub mod remotes;
 pub mod replication;
 pub mod self_signed;
+pub mod site;
+mod standby;
 pub mod users;

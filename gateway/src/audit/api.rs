@@ -93,7 +93,7 @@ impl MetadataApi for Audited {
                     map::difference(&before, &difference.apply(ClusterMap::clone(&before)));
             }
         }
-        let outcome = self.inner.propose(group, request, command, deadline).await;
+        let outcome = crate::standby::propose(&*self.inner, (group, request), command, deadline).await;
         // A change with an unknown outcome is logged too.
         if !matches!(outcome, Ok(Err(_))) {
             changes.into_iter().for_each(|change| self.log.write(by.as_deref().unwrap_or(NODE), change));

@@ -4,8 +4,9 @@ use ashlar_catalog::{
     command::{Command, PartitionCommand, SystemCommand},
     import::ImportCommand,
     notify::NotifyCommand,
-    replication::ReplicationCommand,
+    replication::{Met, ReplicationCommand, VersionStep},
     rights::RightsChange,
+    site::SiteCommand,
 };
 use ashlar_member::cluster::upkeep::JOB_RECORD;
 use ashlar_types::BucketId;
@@ -39,6 +40,16 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
             bucket,
             command: ReplicationCommand::Configure(to),
         }) => of_bucket("SetReplication", bucket, json!(to.as_ref().map(|(_, document)| document))),
+        Command::Partition(PartitionCommand::Replication {
+            bucket,
+            command: ReplicationCommand::Meet(_, Met::Refill(peer)),
+        }) => of_bucket("RefillDestination", bucket, json!(peer.map(|peer| peer.cluster.to_string()))),
+        Command::Partition(PartitionCommand::Replication {
+            bucket,
+            command: ReplicationCommand::Version(_, key, version, VersionStep::Skip(None)),
+        }) => {
+            of_bucket("SkipVersion", bucket, json!({ "key": key.as_str(), "version": version.to_string() }))
+        }
         Command::Partition(PartitionCommand::Replication {
             bucket,
             command: ReplicationCommand::Import(command),
@@ -95,6 +106,10 @@ fn unguarded(command: &SystemCommand) -> Vec<SystemCommand> {
         SystemCommand::ReplaceBucketDocument { bucket, name, expected: _, document } => {
             vec![SystemCommand::SetBucketDocument { bucket, name, document: Some(document) }]
         }
+        SystemCommand::ReplaceRemote { name, config, secret, .. } => {
+            vec![SystemCommand::PutRemote { name, config, secret, replace: true }]
+        }
+        SystemCommand::Following { command, .. } => unguarded(&command),
         other => vec![other],
     }
 }
@@ -113,6 +128,9 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
     }
     if matches!(command, SystemCommand::PutSetting { name, .. } if name.starts_with(JOB_RECORD)) {
         return None;
+    }
+    if let SystemCommand::Site(command) = command {
+        return of_site(command);
     }
     if let SystemCommand::Rights(change) = command {
         let mut entry =
@@ -137,6 +155,31 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
         fields.retain(|name, _| !SECRET.contains(&name.as_str()));
     }
     Some(entry)
+}
+
+/// Copied rows appear only by their names.
+fn of_site(command: &SiteCommand) -> Option<Value> {
+    match command {
+        SiteCommand::Set { expected, site } => {
+            let [before, after] = [expected, site].map(|site| {
+                site.as_ref().map(|site| json!({ "remote": site.remote, "other": site.other.to_string(), "is_primary": site.is_primary, "promotion": site.promotion, "options": site.options }))
+            });
+            (before != after).then(|| json!({ "SetSite": { "to": after } }))
+        }
+        SiteCommand::Changed(..) => None,
+        SiteCommand::Revoke(rows) => {
+            let rows = rows
+                .iter()
+                .map(|(name, row)| json!({ "name": name.to_string(), "is_revoked": row.is_revoked }));
+            Some(json!({ "CopyRevocations": { "rows": Value::from_iter(rows) } }))
+        }
+        SiteCommand::Copy(rows) => {
+            let rows = rows
+                .iter()
+                .map(|(name, item)| json!({ "name": name.to_string(), "is_deleted": item.is_none() }));
+            Some(json!({ "CopyIdentities": { "rows": Value::from_iter(rows) } }))
+        }
+    }
 }
 
 fn remove_secrets(value: &mut Value) {
