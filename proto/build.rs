@@ -45,8 +45,15 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         pool.all_messages().filter(|message| message.full_name().starts_with(&format!("{ADMIN}.List")));
     let fields =
         lists.flat_map(|list| ["after", "limit", "next"].map(|field| format!("{}.{field}", list.name())));
-    let others =
-        ["Changed.warnings", "Target.events_only", "ConfirmRestoreRequest.accept_loss"].map(str::to_owned);
+    let others = [
+        "Changed.warnings",
+        "Target.events_only",
+        "ConfirmRestoreRequest.accept_loss",
+        "ReplicateBucketRequest.deletes",
+        "CreateServiceAccountRequest.access_key",
+        "CreateServiceAccountRequest.secret_key",
+    ]
+    .map(str::to_owned);
     fields.chain(others).map(|field| format!(".{ADMIN}.{field}")).collect()
 }
 

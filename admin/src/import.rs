@@ -141,6 +141,9 @@ impl Admin {
     async fn plan_import(&self, request: &wire::StartImportRequest) -> Result<Plan, Status> {
         let (options, name) = options(request)?;
         self.check_denies(Work::Write, &name).await?;
+        if self.leads_to_site(&options.remote).await? {
+            self.check_denies(Work::Read, &bucket_name(&options.bucket)?).await?;
+        }
         if !options.skips_settings {
             self.check_denies(Work::ImportSettings, &name).await?;
         }

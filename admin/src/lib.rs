@@ -95,7 +95,10 @@ fn refused(bucket: &BucketName, error: &ObjectError) -> Status {
     let text = format!("bucket {bucket}: {error}");
     if matches!(error, ObjectError::NoSuchBucket) {
         Status::not_found(text)
-    } else if matches!(error, ObjectError::BucketAlreadyExists | ObjectError::NoSuchUser) {
+    } else if matches!(
+        error,
+        ObjectError::BucketAlreadyExists | ObjectError::NoSuchUser | ObjectError::Standby(_)
+    ) {
         Status::failed_precondition(text)
     } else {
         Status::unavailable(text)

@@ -10,7 +10,10 @@ use ashlar_datapath::object_error;
 use ashlar_gateway::{gateway::Gateway, remotes::Remote, replication::Failure};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, GroupId, ObjectError, replication::Destination, service::BucketInfo};
+use ashlar_s3api::administration::Caller;
+use ashlar_types::{
+    BucketName, Feature, GroupId, ObjectError, replication::Destination, service::BucketInfo,
+};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -25,6 +28,10 @@ pub(crate) fn failed(error: ObjectError) -> Status {
     } else {
         ChangeError::from(error).into()
     }
+}
+
+pub(crate) fn unusable(Failure { why, is_outage, .. }: Failure) -> Status {
+    if is_outage { Status::unavailable(why) } else { Status::failed_precondition(why) }
 }
 
 pub(crate) fn bucket_name(name: &str) -> Result<BucketName, Status> {
@@ -75,15 +82,27 @@ impl Admin {
             .map_err(|error| Status::invalid_argument(format!("{error:#}")))
     }
 
-    async fn save(&self, remote: &Remote, replace: bool) -> Result<(), Status> {
+    pub(crate) async fn leads_to_site(&self, name: &str) -> Result<bool, Status> {
+        let gateway = self.gateway()?;
+        Ok(gateway.member.has(Feature::Sites)
+            && gateway.site().await.map_err(failed)?.0.is_some_and(|site| site.remote == name))
+    }
+
+    /// `replaced`: the remote from which the new one has its allowed buckets.
+    async fn save(&self, remote: &Remote, replace: bool, replaced: Option<&Remote>) -> Result<(), Status> {
         let (running, Target { name, config, secret }) = (self.running()?, remote.stored().clone());
         running.raise_level(GroupId::SYSTEM).await.map_err(failed)?;
-        match running
-            .propose_system(SystemCommand::PutRemote { name, config, secret, replace })
-            .await
-            .map_err(failed)?
-        {
+        let command = match replaced.filter(|_| running.has(Feature::VerifiedReplication)) {
+            Some(known) => {
+                SystemCommand::ReplaceRemote { name, expected: known.stored().config.clone(), config, secret }
+            }
+            None => SystemCommand::PutRemote { name, config, secret, replace },
+        };
+        match running.propose_system(command).await.map_err(failed)? {
             Ok(_) => Ok(()),
+            Err(Refusal::Conflict) if replace => {
+                Err(Status::aborted("another command has changed the remote; run this one again"))
+            }
             Err(Refusal::Conflict) => {
                 Err(Status::already_exists("a remote of this name exists: add --replace to change it"))
             }
@@ -102,11 +121,14 @@ impl Admin {
         let (mut config, secret) = (request.remote.unwrap_or_default(), Secret(request.secret));
         let known = self.gateway()?.remotes.get(&config.name).await.map_err(failed)?;
         config.allowed = known.as_ref().map(|known| known.config.allowed.clone()).unwrap_or_default();
-        let mut warnings = Vec::new();
-        if !config.allowed.is_empty() && known.is_some_and(|known| known.config.url != config.url) {
-            warnings.push(
-                "the URL has changed. If it is another store, recovery points are wrong until `ashlar bucket compare --repair --resend-deleted` has filled it".to_owned(),
-            );
+        let (mut warnings, is_given, is_site) =
+            (Vec::new(), !config.kind.is_empty(), self.leads_to_site(&config.name).await?);
+        // Whoever answers at its URL decides who the users of this site are.
+        if is_site && self.caller != Caller::Root {
+            return Err(Status::permission_denied("only root may change the remote of the paired site"));
+        }
+        if !config.allowed.is_empty() && known.as_ref().is_some_and(|known| known.config.url != config.url) {
+            warnings.push("the URL has changed. If it is another store, run `ashlar bucket replication accept` for each bucket".to_owned());
         }
         match self.new_remote(config.clone(), secret.clone())?.identify().await.map_err(Failure::from) {
             Ok((kind, _)) if config.kind.is_empty() => kind.clone_into(&mut config.kind),
@@ -118,13 +140,28 @@ impl Admin {
             }
             Err(failure) => warnings.push(format!("the remote is stored, but cannot be used now: {failure}")),
         }
+        let (known, kind) =
+            (known.filter(|_| request.replace), self.new_remote(config.clone(), secret.clone())?.kind);
+        if let Some(known) =
+            known.as_ref().filter(|known| known.kind > kind && (is_site || !config.allowed.is_empty()))
+        {
+            let why = format!(
+                "buckets replicate to it, so its kind stays {}; add another kind of store under a new name",
+                known.config.kind
+            );
+            if is_given {
+                return Err(Status::failed_precondition(why));
+            }
+            config.kind.clone_from(&known.config.kind);
+            warnings.push(why);
+        }
         if !config.url.starts_with("https") {
             warnings.push(
                 "objects travel without TLS, also those that are encrypted with a key of this store"
                     .to_owned(),
             );
         }
-        self.save(&self.new_remote(config.clone(), secret)?, request.replace).await?;
+        self.save(&self.new_remote(config.clone(), secret)?, request.replace, known.as_deref()).await?;
         Ok(wire::RemoteReply { remote: Some(config), warnings })
     }
 
@@ -150,6 +187,11 @@ impl Admin {
         request: wire::DeleteRemoteRequest,
     ) -> Result<wire::Updated, Status> {
         let name = self.remote(&request.name).await?.config.name.clone();
+        if self.leads_to_site(&name).await? {
+            return Err(Status::failed_precondition(
+                "it leads to the paired site. Run `ashlar site remove` first",
+            ));
+        }
         let imports = if request.force { Vec::new() } else { self.all_imports().await? };
         if let Some(import) = imports
             .iter()
@@ -160,7 +202,7 @@ impl Admin {
                 import.bucket
             )));
         }
-        let (lanes, mut warnings) = self.all_lanes().await?;
+        let (lanes, mut warnings) = self.gateway()?.all_lanes().await;
         let using = lanes.iter().filter(|state| state.lane.destination.remote.as_ref() == Some(&name));
         warnings
             .extend(using.take(10).map(|state| format!("the bucket {} replicates to it", state.bucket.name)));

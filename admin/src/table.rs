@@ -5,7 +5,7 @@
 
 use crate::{
     Admin, apply, buckets, cluster, domains, drives, explain, groups, jobs, key_use, limits, objects,
-    pages::Paged, plan, ranges, refused, restripe, settings, status::status, upgrade,
+    pages::Paged, plan, ranges, refused, remotes::unusable, restripe, settings, status::status, upgrade,
 };
 use ashlar_gateway::policy_check;
 use ashlar_jobs::history;
@@ -215,6 +215,14 @@ handlers! { |admin, request|
     ReplicationStatusRequest => admin.replication_states(request).await,
     CompareBucketRequest => admin.compare(request).await,
     ResendVersionsRequest => admin.resend(request).await,
+    RepairVersionsRequest => admin.repair_versions(request).await,
+    SkipVersionsRequest => admin.skip(request).await,
+    AcceptDestinationRequest => admin.accept(request).await,
+    AddSiteRequest => admin.gateway()?.add_site(request).await.map_err(unusable),
+    SiteStatusRequest => admin.gateway()?.site_status().await.map_err(unusable),
+    PromoteSiteRequest => admin.gateway()?.promote_site(request.force).await.map_err(unusable),
+    RemoveSiteRequest => admin.gateway()?.remove_site().await.map_err(unusable),
+    AskSiteRequest => admin.gateway()?.answer_site(request).await.map_err(unusable),
     ListRemoteBucketsRequest => request.page(admin.remote_buckets(request.clone()).await?),
     StartImportRequest => admin.begin_import(request).await,
     PlanImportRequest => admin.preview_import(request).await,

@@ -73,7 +73,21 @@ impl Admin {
         &self,
         request: wire::CreateServiceAccountRequest,
     ) -> Result<wire::NewServiceAccount, Status> {
-        let wire::CreateServiceAccountRequest { user, description, document, life_ms } = request;
+        let wire::CreateServiceAccountRequest {
+            user,
+            description,
+            document,
+            life_ms,
+            access_key,
+            secret_key,
+        } = request;
+        for chosen in access_key.iter().chain(&secret_key) {
+            given(chosen, "the value of the key")?;
+            // Any user could otherwise take the id of somebody else's future key, or probe for existing ones.
+            self.may_issue_keys("choosing the key")?;
+        }
+        access_key.as_deref().map(syntax::access_key).transpose()?;
+        secret_key.as_deref().map(syntax::secret_key).transpose()?;
         let (user, login) = match self.own(&user) {
             // Whatever policies allow: the new key would outlive these credentials, or escape their limits.
             Some(signer) if !signer.scope.is_personal() => {
@@ -109,6 +123,7 @@ impl Admin {
         let now = self.running()?.env.clock.wall();
         let expires = self.life(life_ms, login.as_ref()).await?.map(|life| now.plus(life));
         let (id, secret) = self.new_key()?;
+        let (id, secret) = (access_key.unwrap_or(id), secret_key.map_or(secret, Secret));
         let reply = wire::NewServiceAccount {
             user: user.clone(),
             access_key: id.clone(),
