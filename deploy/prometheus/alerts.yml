@@ -166,6 +166,15 @@ groups:
           description: Run `ashlar bucket replication status {{ $labels.bucket }}`.
           runbook_url: docs/operations/alerts.md#ashlarreplicationbehind
 
+      - alert: AshlarSiteBehind
+        expr: time() - ashlar_site_recovery_point_timestamp_seconds > 900 or ashlar_site_not_covered > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The paired site does not cover this one
+          description: Run `ashlar site status`.
+          runbook_url: docs/operations/alerts.md#ashlarsitebehind
+
       - alert: AshlarEventsLost
         expr: increase(ashlar_events_lost_total[15m]) > 0
         labels: { severity: warning }

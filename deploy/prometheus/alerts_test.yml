@@ -293,6 +293,22 @@ tests:
               description: Run `ashlar bucket replication status a`.
               runbook_url: docs/operations/alerts.md#ashlarreplicationbehind
 
+  - name: a paired site that stands still
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_site_recovery_point_timestamp_seconds{node="1"}', values: 60x30 }
+      - { series: 'ashlar_site_not_covered{node="1"}', values: 1 1 0x28 }
+    alert_rule_test:
+      - { alertname: AshlarSiteBehind, eval_time: 15m }
+      - alertname: AshlarSiteBehind
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: The paired site does not cover this one
+              description: Run `ashlar site status`.
+              runbook_url: docs/operations/alerts.md#ashlarsitebehind
+
   - name: lost events
     interval: 1m
     input_series:

@@ -66,6 +66,7 @@ mod server;
 mod service_account;
 mod service_manager;
 mod shell;
+mod site;
 mod status;
 mod target;
 mod traffic;
@@ -173,6 +174,9 @@ enum Command {
     /// Manage remotes: other S3 stores that buckets are replicated to or imported from.
     #[command(subcommand)]
     Remote(remote::Remote),
+    /// Pair this cluster with a standby site, and fail over to it.
+    #[command(subcommand)]
+    Site(site::Site),
     /// Copy buckets from another S3 store, with versions and settings, and verify the result.
     ///
     /// The cluster does the copying, so it continues if this command is interrupted. Running it again copies only what
@@ -262,6 +266,7 @@ fn run(command: Command) -> Running {
         Command::User(user) => succeeding(user.run()),
         Command::ServiceAccount(account) => succeeding(account.run()),
         Command::Target(target) => succeeding(target.run()),
+        Command::Site(site) => succeeding(site.run()),
         Command::Remote(remote) => succeeding(remote.run()),
         Command::Import(import) => succeeding(import.run()),
         Command::Traffic(admin) => succeeding(traffic::run(admin)),

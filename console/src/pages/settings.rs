@@ -188,6 +188,9 @@ fn destination(state: &wire::ReplicationState) -> Markup {
                 @if let Some(since) = state.since_ms { "after " (time(since)) " and " }
                 "before " strong { (time(point)) } "."
             }
+            @if !state.verified { p { "The destination has not verified this." } }
+            @for what in &state.left_out { p { "Left out: " (what) "." } }
+            @if state.skipped > 0 { p { "Left out: " (number(state.skipped)) " skipped versions." } }
         } @else { p { "There is no recovery point yet." } }
         div.figures {
             (figure("Pending", number(state.pending), size(state.pending_bytes)))
@@ -195,7 +198,7 @@ fn destination(state: &wire::ReplicationState) -> Markup {
             (figure("Failed", number(state.failed), "retried automatically"))
         }
         @if !state.error.is_empty() { (view::notice("bad", &state.error)) }
-        @for failure in &state.failures { p.notice.bad { (name(&failure.key)) ": " (failure.detail) } }
+        @for failure in state.failures.iter().chain(&state.skipped_versions) { p.notice.bad { (name(&failure.key)) ": " (failure.detail) } }
     }
 }
 
@@ -263,7 +266,11 @@ pub(super) async fn change(visit: &Visit, setting: &str) -> Result<Reply> {
     if setting == "replication" {
         let updated = match visit.has("remove") {
             true => client.admin(wire::RemoveReplicationRequest { bucket, force: false }).await?,
-            false => client.admin(wire::ReplicateBucketRequest { bucket, to: visit.typed("to") }).await?,
+            false => {
+                client
+                    .admin(wire::ReplicateBucketRequest { deletes: None, bucket, to: visit.typed("to") })
+                    .await?
+            }
         };
         return visit.updated(&visit.link("replication", &["bucket"]), SAVED, updated);
     } else if setting == "quota" {

@@ -26,6 +26,12 @@ pub(super) enum ServiceAccount {
         /// Say what the account is for.
         #[arg(long)]
         description: Option<String>,
+        /// Use this access key. Default: generated.
+        #[arg(long)]
+        access_key: Option<String>,
+        /// Use this secret key. Default: generated.
+        #[arg(long)]
+        secret_key: Option<String>,
         #[command(flatten)]
         admin: Admin,
     },
@@ -54,7 +60,7 @@ pub(super) enum ServiceAccount {
 impl ServiceAccount {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Create { user, policy, expires_in, description, admin } => {
+            Self::Create { user, policy, expires_in, description, access_key, secret_key, admin } => {
                 let document = policy.map(|path| read_text(&path)).transpose()?.unwrap_or_default();
                 let (user, description) = (user.unwrap_or_default(), description.unwrap_or_default());
                 let request = wire::CreateServiceAccountRequest {
@@ -62,6 +68,8 @@ impl ServiceAccount {
                     description,
                     document,
                     life_ms: millis(expires_in)?,
+                    access_key,
+                    secret_key,
                 };
                 print_new(&admin, &admin.change(request).await?)
             }

@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 98] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 101] = [
     ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
     ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
     (
@@ -53,6 +53,17 @@ pub(crate) const METRICS: [(&str, Kind, &str); 98] = [
     ),
     ("replication_pending_versions", Gauge, "Versions of the `bucket` that wait for the `destination`"),
     ("replication_failed_versions", Gauge, "Pending versions whose last attempt failed"),
+    (
+        "site_recovery_point_timestamp_seconds",
+        Gauge,
+        "The paired site has everything from before this time; 0: unknown",
+    ),
+    (
+        "site_not_covered",
+        Gauge,
+        "Buckets, identities, providers and event targets that the paired site lacks",
+    ),
+    ("site_is_primary", Gauge, "1 on the primary site, 0 on the standby"),
     ("lifecycle_expired_versions_total", Counter, "Object versions deleted by lifecycle rules"),
     ("lifecycle_aborted_uploads_total", Counter, "Multipart uploads aborted by lifecycle rules"),
     ("lifecycle_pass_seconds", Histogram, "Duration of one pass over the lifecycle rules of all buckets"),
