@@ -66,6 +66,14 @@
         - ashlar_content | default({}) | length > 0 and inventory_hostname == ashlar_member
         - ashlar_phase == "ready" or not ansible_check_mode
 
+    - name: Pair the cluster with its second site
+      ansible.builtin.include_role:
+        name: ashlar
+        tasks_from: second_site
+      when:
+        - ashlar_site | default({}) | length > 0 and inventory_hostname == ashlar_member
+        - not ansible_check_mode
+
 - name: Name the hosts that have another build than the package
   hosts: ashlar:&ashlar_usable
   gather_facts: false

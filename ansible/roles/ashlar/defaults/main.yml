@@ -78,6 +78,10 @@ ashlar_log_days: 14
 # The document for `ashlar apply`: settings, policies, groups, users and buckets.
 ashlar_content: {}
 
+# The second site: `name`, `url`, `access_key`, `secret_key`, and optionally `ca_file` on the host. With `standby: true`
+# it becomes the standby of this cluster, optionally with `noncurrent_days` and `deletes`.
+ashlar_site: {}
+
 # A file of scrape targets, and the host on which it is written. Empty: none.
 ashlar_prometheus_targets: ""
 ashlar_prometheus_host: localhost
