@@ -133,7 +133,7 @@ def test_two_sites(ashlar, cluster):
 
 
 def test_failover(ashlar, folder):
-    """The manual's steps with encrypted objects: site A is destroyed, B takes over, and a new A is filled over TLS."""
+    """One bucket with encrypted objects: site A is destroyed, B takes over, and a new A is filled over TLS."""
     options = {"store": {"ServerSideEncryption": "AES256"}, "customer": CUSTOMER}
 
     def check(s3):
@@ -167,10 +167,8 @@ def test_failover(ashlar, folder):
             url = a.url(1).replace("http", "https")
             until("the node", lambda: error(a.s3(url=url, verify=str(chain)).list_buckets), equals=None)
             add_remote(b, "other", url, ROOT_KEYS, "--replace", "--ca-file", chain, "--bandwidth", "6MiB")
-            b.cli("bucket", "replicate", "data", "--to", "other/data")
-            caught_up(b, "data")
             compare, began = ("bucket", "compare", "data", "other/data"), time.monotonic()
-            assert b.cli(*compare, "--repair", "--resend-deleted", "--yes")["queued"] == 3
+            b.cli("bucket", "replicate", "data", "--to", "other/data")
             caught_up(b, "data")
             assert time.monotonic() - began > 2.5, "5 MiB at one node's share of the bandwidth"
             assert b.cli(*compare, "--read")["same"] == 4

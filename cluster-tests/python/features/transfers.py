@@ -6,6 +6,7 @@ import json
 import os
 
 from harness.cluster import Cluster
+from harness.processes import run
 from harness.s3 import ROOT_KEYS
 from harness.wait import until
 
@@ -73,3 +74,34 @@ def put_large(s3, bucket, key, **options):
 def put_many(s3, bucket, keys, size=10):
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=os.urandom(size)), keys))
+
+
+def kill(site):
+    for node in site.nodes:
+        node.process.kill()
+        node.process.wait()
+
+
+def revive(site):
+    for node in site.nodes:
+        site.restart(node.number)
+    until("the site", lambda: site.run("bucket", "list").returncode, equals=0)
+
+
+def restore(site, backup):
+    """Leaves the restore unconfirmed."""
+    kill(site)
+    run(site.program, "restore", "metadata", backup, "--replace", "--config", site.nodes[0].folder / "node.toml")
+    revive(site)
+
+
+def confirm(site):
+    until("the confirmation", lambda: site.run("restore", "confirm"), 60, accept=lambda done: not done.returncode)
+
+
+def content(s3, bucket, key):
+    """None if the key is absent."""
+    try:
+        return s3.get_object(Bucket=bucket, Key=key)["Body"].read()
+    except s3.exceptions.NoSuchKey:
+        return None

@@ -214,6 +214,24 @@ def replica_marker(cell):
     yield from replicated(cell, cell.site.new_bucket(), cell.bucket, lambda root, key: root.delete_object(**key))
 
 
+@path(DESTROY, **OF_RULE)
+def replica_delete(cell):
+    site, source = cell.site, cell.site.new_bucket()
+    site.replicate(ROOT_KEYS, cell.bucket, source)
+    site.admin("ResendVersions", bucket=cell.bucket, versions=[{"key": "key", "version": cell.version}])
+    site.sent(cell.bucket)
+    site.root.delete_bucket_replication(Bucket=cell.bucket)
+    on = "<Status>Enabled</Status>"
+    rule = f"{on}<DeleteReplication>{on}</DeleteReplication>"
+    rule += f"<Destination><Bucket>arn:aws:s3:::{cell.bucket}</Bucket></Destination>"
+    document = f"<ReplicationConfiguration><Rule>{rule}</Rule></ReplicationConfiguration>"
+    assert send(site, "PUT", f"/{source}?replication", document.encode(), keys=cell.keys).status == 200
+    yield
+    site.root.delete_object(Bucket=source, Key="key", VersionId=cell.version)
+    site.sent(source)
+    site.root.delete_bucket_replication(Bucket=source)
+
+
 @path(PUT, "PutReplica", **KEYS_ONLY, limits=OF_RULE["limits"])
 def replica_from_remote(cell):
     source, remote = cell.site.new_bucket(), cell.site.remote(cell.keys)

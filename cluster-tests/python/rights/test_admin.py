@@ -13,11 +13,11 @@ from harness.s3 import ROOT_KEYS, keys_of, policy
 from rights.site import ADMIN, EVERYTHING, Site
 
 METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").read_text(), re.MULTILINE))
-ROOT_ONLY = {"ReceiveBackup", "ImportIdentities", "Apply"}
+ROOT_ONLY = {"ReceiveBackup", "ImportIdentities", "Apply", "AddSite", "PromoteSite", "RemoveSite", "AskSite"}
 SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount"}
 CHANGE_RIGHTS = {"SetUserPolicies", "AttachPolicy", "DetachPolicy", "SetUserState", "SetGroupMember", "SetGroupPolicy"}
 CHANGE_RIGHTS |= {"AllowBucket", "SetBucketOwner", "PutProvider", "MapProviderGroup", "RebindUsers"}
-CHANGE_RIGHTS |= {"ReplicateBucket", "StartImport"}
+CHANGE_RIGHTS |= {"ReplicateBucket", "AcceptDestination", "StartImport"}
 
 
 def denied(site, keys):
