@@ -55,9 +55,10 @@ impl Cluster {
         Self { machines: add_machines(&mut sim, "n", &shared, seed), sim, shared, other: None }
     }
 
-    /// Adds a second cluster, which must have the same time and trace.
+    /// Adds a second cluster, or replaces one whose machines are down. It must have the same time and trace.
     pub fn add_site(&mut self, shared: Arc<Shared>, seed: &mut Seed) {
-        self.other = Some((add_machines(&mut self.sim, "m", &shared, seed), shared));
+        let prefix = format!("s{}n", shared.operator.site);
+        self.other = Some((add_machines(&mut self.sim, &prefix, &shared, seed), shared));
     }
 
     /// Makes the other cluster the one that faults and orders are for. Both keep running.

@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod content;
 pub mod events;
 pub mod features;
+mod host;
 pub mod losses;
 pub mod machine;
 pub mod mounts;

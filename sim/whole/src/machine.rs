@@ -335,7 +335,7 @@ impl Machine {
             );
         }
         if let Some(site) = &self.shared.site {
-            owned.extend(site.start(&running, self.address.ip()).await?);
+            owned.extend(site.start(&running, config.clone()).await?);
         }
         loop {
             tokio::select! {

@@ -3,6 +3,7 @@
 //! ashlar-sim-whole SEED --swarm [--quiet] [--log]                        the same with random features; also for `soak`
 //! ashlar-sim-whole SEED --events SECONDS [--quiet] [--log]               events, with a target down for so long
 //! ashlar-sim-whole SEED --sites [--quiet] [--log]                        two clusters: replication and import
+//! ashlar-sim-whole SEED --failover [--quiet] [--log]                     paired sites with random features; also for `soak`
 //! ashlar-sim-whole SEED --slices NAME [--quiet] [--log]                  a fixed case about moving slices
 //! ashlar-sim-whole SEED [ROUNDS] [--quiet] [--log] [--plant BUG]         one seed; the last line is its report
 //! ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--jobs J] [--ledger FILE]   many, a process each
@@ -66,7 +67,7 @@ fn main() -> ExitCode {
              ashlar-sim-whole soak FIRST LAST [ROUNDS] [--operator] [--growth] [--nodes N] [--jobs J] [--ledger FILE]\n\
              Each also takes --ranges.\n\
              ashlar-sim-whole SEED --slices NAME [--quiet] [--log]\n\
-             ashlar-sim-whole SEED --swarm [--quiet] [--log]\n\
+             ashlar-sim-whole SEED (--swarm | --failover) [--quiet] [--log]\n\
              ashlar-sim-whole soak FIRST LAST --swarm [--nodes N] [--jobs J] [--ledger FILE]"
         );
         ExitCode::from(2)
@@ -99,6 +100,7 @@ fn one(args: &Args) -> Option<ExitCode> {
             slices::run(seed, slices::CASES.iter().find(|case| Some(case.name) == args.of("--slices"))?, echo)
         }
         None if args.has("--swarm") => operations::run(seed, &Plan::swarm(seed), echo),
+        None if args.has("--failover") => sites::run_failover(seed, echo),
         None if args.has("--sites") => sites::run(seed, ranges, echo),
         None if args.has("--operator") && is_growing => operate(Plan::growing(seed)),
         None if args.has("--operator") => operate(Plan::random(seed)),
@@ -121,7 +123,7 @@ fn many(args: &Args) -> Option<ExitCode> {
     let kind = if args.has("--operator") { "--operator".to_owned() } else { args.rounds(2).to_string() };
     let words: Vec<&str> = [kind.as_str()]
         .into_iter()
-        .chain(["--growth", "--ranges", "--swarm"].into_iter().filter(|flag| args.has(flag)))
+        .chain(["--growth", "--ranges", "--swarm", "--failover"].into_iter().filter(|flag| args.has(flag)))
         .collect();
     let sums = soak(&program, seeds, &words, jobs, ledger.as_ref()).ok()?;
     println!("{}", serde_json::to_string_pretty(&sums).expect("sums are plain data"));

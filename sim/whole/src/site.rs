@@ -1,8 +1,9 @@
 //! What each node does in a run with two clusters: serves S3, changes tags, and records recovery points.
 
-use crate::writers::Writers;
-use ashlar_admin::running::Running;
+use crate::{host::Member, writers::Writers};
+use ashlar_admin::{json::JsonCalls, running::Running};
 use ashlar_gateway::backend::NodeBackend;
+use ashlar_member::config::Config;
 use ashlar_runtime::{RngExt, TaskHandle, sync::lock};
 use ashlar_s3api::{
     S3Config, S3Service,
@@ -16,14 +17,18 @@ use ashlar_types::{
 };
 use std::{
     io,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
+pub(crate) mod tunnel;
+
 pub(crate) const S3_PORT: u16 = 9000;
 
 pub struct Site {
+    /// The address to which the tunnel of each node leads.
+    pub(crate) other: Arc<Mutex<Option<SocketAddr>>>,
     pub(crate) writers: Arc<Writers>,
     /// The latest recovery point that this site has reported, and that of the other one.
     pub(crate) claims: [Arc<Mutex<Timestamp>>; 2],
@@ -65,17 +70,22 @@ impl Site {
     pub(crate) async fn start(
         self: &Arc<Self>,
         running: &Arc<Running>,
-        address: IpAddr,
-    ) -> io::Result<[TaskHandle; 2]> {
+        config: Config,
+    ) -> io::Result<[TaskHandle; 3]> {
         let (env, site, node) = (&running.env, Arc::clone(self), Arc::clone(running));
         let backend = Arc::new(NodeBackend::new(
             Arc::new(OnceLock::from(Arc::clone(&running.gateway))),
             Arc::new(Serving),
         ));
-        let config = S3Config { replication: Some(backend.clone()), ..S3Config::default() };
+        let listener = env.net.listen(SocketAddr::new(config.rpc_listen.ip(), S3_PORT)).await?;
+        let admin = Arc::new(JsonCalls::new(Arc::new(Member(Arc::clone(running), config))));
+        let config = S3Config {
+            replication: Some(backend.clone()),
+            administration: Some(admin),
+            ..S3Config::default()
+        };
         let service = Arc::new(S3Service::new(backend, env.clone(), config));
-        let serving =
-            service.serve(env.net.listen(SocketAddr::new(address, S3_PORT)).await?, std::future::pending());
+        let serving = service.serve(Box::new(tunnel::Exit(listener)), std::future::pending());
         let observing = async move {
             loop {
                 node.env.clock.sleep(Duration::from_millis(node.env.rng.below(1000))).await;
@@ -83,7 +93,11 @@ impl Site {
                 drop(Box::pin(site.observe(&node, bucket)).await);
             }
         };
-        Ok([env.tasks.spawn("s3", serving), env.tasks.spawn("observer", observing)])
+        Ok([
+            env.tasks.spawn("s3", serving),
+            env.tasks.spawn("observer", observing),
+            tunnel::open(env, Arc::clone(&self.other)).await?,
+        ])
     }
 
     async fn observe(&self, node: &Running, bucket: Arc<BucketInfo>) -> Result<(), ObjectError> {

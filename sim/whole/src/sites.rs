@@ -5,6 +5,10 @@
 //! been later than a version that the other site lacked.
 
 mod balancer;
+mod failover;
+mod foreign;
+
+pub use failover::run as run_failover;
 
 use crate::{
     Report, Settings,
@@ -54,6 +58,15 @@ struct Run {
 
 /// Runs a seed. Blocks; one run a process.
 pub fn run(seed: u64, moves_ranges: bool, echo: Echo) -> Report {
+    with_two_sites(seed, moves_ranges, echo, |run| run.replicate().and_then(|all| run.import(&all)))
+}
+
+fn with_two_sites(
+    seed: u64,
+    moves_ranges: bool,
+    echo: Echo,
+    steps: impl FnOnce(&mut Run) -> Result<(), Failure>,
+) -> Report {
     let mut random = Seed::new(seed);
     let settings = Settings {
         machines: 3,
@@ -71,6 +84,7 @@ pub fn run(seed: u64, moves_ranges: bool, echo: Echo) -> Report {
             writers,
             claims: [own, 1 - own].map(|site| Arc::clone(&claims[site])),
             seen: Default::default(),
+            other: Arc::default(),
         })
     });
     let [first, second] = sites.clone().map(|site| Shared {
@@ -78,7 +92,8 @@ pub fn run(seed: u64, moves_ranges: bool, echo: Echo) -> Report {
         site: Some(site),
         ..Shared::new(settings.clone().moving_ranges(moves_ranges), random.fork(), echo)
     });
-    let second = Shared { time: first.time.clone(), trace: first.trace.clone(), ..second };
+    let mut second = Shared { time: first.time.clone(), trace: first.trace.clone(), ..second };
+    second.operator.site = 1;
     let mut cluster = Cluster::new(Arc::new(first), &mut random);
     cluster.add_site(Arc::new(second), &mut random);
     let trials = [0, 1].map(|_| Trials::new(random.fork(), random.fork()));
@@ -86,9 +101,7 @@ pub fn run(seed: u64, moves_ranges: bool, echo: Echo) -> Report {
         Run { cluster, trials, sites, is_troubled: Arc::default(), random },
         Report { seed, ..Report::default() },
     );
-    report.violations.extend(
-        run.replicate().and_then(|all| run.import(&all)).err().map(|violation| violation.to_string()),
-    );
+    report.violations.extend(steps(&mut run).err().map(|violation| violation.to_string()));
     for (site, trials) in run.sites.iter().zip(&run.trials) {
         report.done += lock(&site.writers.acknowledged).len() as u64;
         report.histories += lock(&site.seen).iter().filter(|(_, replicas)| *replicas > 0).count();
@@ -162,7 +175,7 @@ impl Run {
         })?;
         self.both(|run, site| {
             run.cluster.until(STEP, |cluster| cluster.shared.operator.is_ready())?;
-            let url = urls[1 - site].clone();
+            let url = format!("http://{}", urls[1 - site]);
             // Writing begins first, so that there are existing versions.
             let bucket = run.ask(move |node| register(node, url))?;
             *lock(&run.sites[site].writers.bucket) = Some(Arc::new(bucket));
@@ -282,7 +295,7 @@ async fn register(node: Arc<Running>, url: String) -> Result<BucketInfo, Failure
 async fn configure(node: Arc<Running>) -> Result<(), Failure> {
     let bucket = bucket(&node, BUCKET).await?;
     let to = Destination { remote: Some(REMOTE.into()), bucket: bucket.name.clone() };
-    let rules = with_destination(None, &to, Default::default()).map_err(|error| error.message)?;
+    let rules = with_destination(None, &to, Default::default(), false).map_err(|error| error.message)?;
     Ok(node.gateway.configure_replication(&bucket, Some(rules)).await.map_err(|error| error.message)?)
 }
 

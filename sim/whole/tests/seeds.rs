@@ -211,6 +211,14 @@ fn events_survive_faults_and_a_target_that_is_down_for_an_hour() {
 }
 
 #[test]
+fn paired_sites_stay_equal_and_claim_only_what_the_other_has() {
+    let sums = soak(Path::new(PROGRAM), 1..=8, &["--failover"], 2, None).unwrap();
+    assert!(sums.bad.is_empty(), "{:#?}", sums.bad);
+    let done = ["promotion", "restore", "total_loss", "expiry", "delete_by_id", "foreign_store", "claim"];
+    assert!(done.iter().all(|step| sums.trials.contains_key(*step)), "{sums:?}");
+}
+
+#[test]
 fn replication_and_import_survive_faults_on_both_sites() {
     let sums = soak(Path::new(PROGRAM), 1..=6, &["--sites"], 2, None).unwrap();
     assert!(sums.histories > 600, "too few recovery points were checked: {sums:?}");

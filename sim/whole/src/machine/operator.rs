@@ -40,6 +40,8 @@ const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub struct Operator {
+    /// Distinguishes the clusters of one run.
+    pub(crate) site: u8,
     joins: Mutex<BTreeMap<usize, Join>>,
     is_ready: AtomicBool,
 }
@@ -62,11 +64,11 @@ impl Operator {
 
     /// Formats the drives and becomes a member.
     pub async fn enter(&self, machine: &Machine, env: &Env, config: &Config) -> Result<Identity, Failure> {
-        let rpc = machine.address.to_string();
+        let (rpc, cluster) = (machine.address.to_string(), ClusterId(CLUSTER.0 + u128::from(self.site)));
         let uuids: Vec<DriveUuid> = config.drives.iter().map(|_| DriveUuid(env.rng.u128())).collect();
         let (node, numbers, entry) = if machine.index == 0 {
             let (map, numbers) = first(rpc, config.labels.clone(), &uuids);
-            (NodeId(1), numbers, Entry::Form(Box::new(map)))
+            (NodeId(1), numbers, Entry::Form(Box::new(ClusterMap { cluster, ..map })))
         } else {
             self.joins().insert(
                 machine.index,
@@ -80,15 +82,15 @@ impl Operator {
                 env.clock.sleep(POLL).await;
             }
         };
-        let mut identity = Identity { cluster: CLUSTER, node, drives: Vec::new() };
+        let mut identity = Identity { cluster, node, drives: Vec::new() };
         for (uuid, drive) in uuids.iter().zip(&config.drives) {
             let options = FormatOptions::for_capacity(CAPACITY, config.segment_bytes_max);
-            let own = DriveIdentity { cluster: CLUSTER, drive: *uuid };
+            let own = DriveIdentity { cluster, drive: *uuid };
             DriveStore::format(&env.disk, &drive.path, own, options)?;
             let id = *numbers.get(uuid).ok_or("a drive without a number")?;
             identity.drives.push(IdentityDrive { uuid: *uuid, id, path: Some(drive.path.clone()) });
         }
-        Certificates::first(env, CLUSTER, node)?.store(&*env.disk, Path::new(DATA))?;
+        Certificates::first(env, cluster, node)?.store(&*env.disk, Path::new(DATA))?;
         entry.store(&identity, &*env.disk, Path::new(DATA))?;
         Ok(identity)
     }

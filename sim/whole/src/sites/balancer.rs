@@ -14,13 +14,12 @@ use std::{
 };
 use turmoil::net::{TcpListener, TcpStream};
 
-/// Returns its URL.
-pub(super) fn start(cluster: &mut Cluster, seed: u64, is_troubled: Arc<AtomicBool>) -> String {
+pub(super) fn start(cluster: &mut Cluster, seed: u64, is_troubled: Arc<AtomicBool>) -> std::net::SocketAddr {
     let nodes: Vec<_> = cluster.machines.iter().map(|machine| machine.address.ip()).collect();
     let name = format!("balancer-{}", cluster.machines[0].name);
     let address =
         cluster.add_host(&name, move || run(nodes.clone(), Seed::new(seed), Arc::clone(&is_troubled)));
-    format!("http://{address}:{S3_PORT}")
+    (address, S3_PORT).into()
 }
 
 #[allow(clippy::disallowed_methods, reason = "this host is no node, and tokio's time is the simulation's")]

@@ -123,16 +123,8 @@ pub(super) async fn lifecycle(client: Client) -> Result<(), Failure> {
 
 /// Nothing can be replicated, because the remote does not exist.
 pub(super) async fn recovery_point(client: Client) -> Result<(), Failure> {
-    let rule = Rule {
-        destination: Destination { remote: Some("absent".into()), bucket: client.bucket.name.clone() },
-        prefix: String::new(),
-        tags: Vec::new(),
-        delete_markers: true,
-        existing: false,
-        replica_changes: false,
-        storage_class: None,
-        key_name: None,
-    };
+    let to = Destination { remote: Some("absent".into()), bucket: client.bucket.name.clone() };
+    let rule = Rule { existing: false, replica_changes: false, ..Rule::everything(to) };
     let command =
         ReplicationCommand::Configure(Some((Rules { rules: vec![rule], ..Rules::default() }, String::new())));
     let set = client.propose(PartitionCommand::Replication { bucket: client.bucket.id, command }).await?;

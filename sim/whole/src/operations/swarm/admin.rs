@@ -1,40 +1,10 @@
 //! Admin calls as an operator's script makes them: JSON in and out, through the table of methods.
 
-use crate::operations::world::{Failed, World};
-use ashlar_admin::{
-    host::{Formed, Host},
-    running::Running,
+use crate::{
+    host::Member,
+    operations::world::{Failed, World},
 };
-use ashlar_member::{cluster::error::ChangeError, config::Config};
-use ashlar_proto::admin::Encoding;
-use async_trait::async_trait;
 use serde_json::Value;
-use std::{net::SocketAddr, sync::Arc};
-
-struct Member(Arc<Running>, Config);
-
-#[async_trait]
-impl Host for Member {
-    fn running(&self) -> Option<&Arc<Running>> {
-        Some(&self.0)
-    }
-
-    fn config(&self) -> &Config {
-        &self.1
-    }
-
-    fn s3_address(&self) -> SocketAddr {
-        self.1.s3_listen
-    }
-
-    async fn init(&self, _: &str, _: &str) -> Result<Formed, ChangeError> {
-        unreachable!("`machine::operator` forms the cluster")
-    }
-
-    async fn join(&self, _: &str, _: &str) -> Result<Arc<Running>, ChangeError> {
-        unreachable!("`machine::operator` joins the nodes")
-    }
-}
 
 impl World {
     /// On any node. The inner error is the message of a refusal.
@@ -54,15 +24,11 @@ impl World {
         request: Value,
     ) -> Result<Result<Value, String>, Failed> {
         let config = self.cluster.machines[machine].config();
-        let reply = self.on(machine, async move |running| {
-            let (admin, _) = ashlar_admin::services(Arc::new(Member(running, config)));
-            let call = admin.0.dispatch(method, Encoding::Json, request.to_string().as_bytes());
-            call.expect("the method exists").await.map_err(|refusal| refusal.message().to_owned())
-        })?;
+        let reply = self.on(machine, move |running| Member(running, config).call(method, request))?;
         if let Err(refusal) = &reply {
             self.note(format_args!("{method} is refused: {refusal}"));
         }
-        Ok(reply.map(|reply| serde_json::from_slice(&reply).expect("a reply is JSON")))
+        Ok(reply)
     }
 
     /// A refusal is a violation.
