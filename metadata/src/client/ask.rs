@@ -74,7 +74,8 @@ impl Inner {
                     }
                     Tried::Malformed => return Err(MetadataError::Failed("a reply could not be decoded")),
                 };
-                next = if is_silent { turn.missed_in_silence() } else { turn.missed(target, leader) };
+                let may_elect = is_silent && !self.is_down(group);
+                next = if may_elect { turn.missed_in_silence() } else { turn.missed(target, leader) };
                 self.learn(group, |known| known.leader = leader.filter(|leader| *leader != target));
             }
             if next != Next::Over {
@@ -127,8 +128,12 @@ impl Inner {
     /// Notes a turn without an answer. `true`: such turns go on for longer than a group takes to elect a leader.
     fn given_up(&self, group: GroupId) -> bool {
         let now = self.env().clock.monotonic();
-        let mut since = now;
-        self.learn(group, |known| since = *known.silent_since.get_or_insert(now));
-        now.saturating_sub(since) >= self.node.patience()
+        self.learn(group, |known| known.silent_since = known.silent_since.or(Some(now)));
+        self.is_down(group)
+    }
+
+    fn is_down(&self, group: GroupId) -> bool {
+        let now = self.env().clock.monotonic();
+        self.known(group).silent_since.is_some_and(|since| now.saturating_sub(since) >= self.node.patience())
     }
 }
