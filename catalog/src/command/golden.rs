@@ -5,6 +5,7 @@ use super::*;
 use crate::{
     encoding::{DecodeError, FORMAT_VERSION, decode, encode},
     query::ReversePosition,
+    site::SiteCommand,
 };
 use ashlar_placement::{Node, NodeState};
 use ashlar_types::{
@@ -217,6 +218,23 @@ fn system() -> Vec<(SystemCommand, &'static str)> {
                 &ClusterMap { epoch: MapEpoch(2), groups: [].into(), ..*map() },
             ),
             "030021 0102 01 00 00 01 80dddb01 0000 0101 01720173000000 00 0000 0000 0000 000100 0000 0000 0000 0000 0000 0000",
+        ),
+        (
+            SystemCommand::ReplaceRemote {
+                name: "r".into(),
+                expected: "b".into(),
+                config: "c".into(),
+                secret: Secret("s".into()),
+            },
+            "030022 0172 0162 0163 0173",
+        ),
+        (SystemCommand::Site(SiteCommand::Changed(BUCKET, "n".into())), "030023 01 ac02 016e"),
+        (
+            SystemCommand::Following {
+                promotion: 2,
+                command: Box::new(SystemCommand::Site(SiteCommand::Copy(vec![]))),
+            },
+            "030024 02 23 03 00",
         ),
     ]
 }
@@ -751,7 +769,7 @@ fn every_command_has_its_bytes() {
         assert!(tags.insert((1, Some(retired))), "the number {retired} is reserved");
     }
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 33), (1, 43)] {
+    for (kind, last) in [(0, 36), (1, 43)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

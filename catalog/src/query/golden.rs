@@ -144,6 +144,7 @@ fn questions() -> Vec<(Query, &'static str)> {
         ),
         (Query::AreOldCopies { rows: vec![] }, "033c 00"),
         (Query::Holders { rows: vec![] }, "033d 00"),
+        (Query::Site { query: crate::site::SiteQuery::Changes { after: 5 } }, "033e 01 05"),
     ]
 }
 
@@ -302,8 +303,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=61).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 62]);
+    assert_eq!(tags, (0..=62).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 63]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }
