@@ -123,7 +123,7 @@ impl Admin {
         config.allowed = known.as_ref().map(|known| known.config.allowed.clone()).unwrap_or_default();
         let (mut warnings, is_given, is_site) =
             (Vec::new(), !config.kind.is_empty(), self.leads_to_site(&config.name).await?);
-        // Whoever answers at its URL decides who the users of this site are.
+        // The server at its URL supplies the users of this site.
         if is_site && self.caller != Caller::Root {
             return Err(Status::permission_denied("only root may change the remote of the paired site"));
         }

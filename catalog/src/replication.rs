@@ -144,7 +144,7 @@ pub enum PendingKind {
     Deleted(Box<DeletedVersion>),
 }
 
-/// What a destination needs to delete a version that no longer exists here.
+/// The data that a destination needs to delete a version that no longer exists here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedVersion {
     /// Only its identity, its lock and its lineage are set.

@@ -29,7 +29,7 @@ pub struct Site {
     pub is_complete: bool,
     /// The last change of this site that the other one has copied.
     pub shared: u64,
-    /// What the last pass could not copy or link.
+    /// The items that the last pass could not copy or link.
     pub problems: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What each command of group 0 means to a pair of sites. No match has a default arm, so a new command must say it.
+//! The effect of each command of group 0 on a pair of sites. No match has a default arm, so a new command must say it.
 
 use crate::{
     command::SystemCommand as C,

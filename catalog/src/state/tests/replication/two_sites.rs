@@ -1,4 +1,4 @@
-//! What two sites have done to one key merges to the same result on both.
+//! Changes of one key on two sites merge to the same result on both.
 
 use super::{arrive, arrive_as, configure, group, id, lanes, listed, run};
 use crate::{
