@@ -1,6 +1,9 @@
 //! Bytes of one command of each kind, as entries of the log and proposals carry them. A change here breaks logs that are
 //! there: new commands go to the end of their enum, and changed ones are new ones.
 
+mod outbox;
+mod system;
+
 use super::*;
 use crate::{
     encoding::{DecodeError, FORMAT_VERSION, decode, encode},
@@ -91,151 +94,6 @@ fn any_group() -> Vec<(Command, &'static str)> {
         (Command::Nothing, "0303"),
         (Command::DigestMark { mark: 300 }, "0304ac02"),
         (Command::SetFeatureLevel { level: 2 }, "030502"),
-    ]
-}
-
-fn system() -> Vec<(SystemCommand, &'static str)> {
-    let join = JoinNode {
-        token_hash: [7; 32],
-        rpc: "r".into(),
-        s3: "s".into(),
-        labels: Labels { rack: "k".into(), zone: "z".into() },
-        drives: vec![JoinDrive { uuid: DriveUuid(8), capacity_bytes: 9 }],
-    };
-    let user = User { id: "u".into(), display_name: "d".into(), email: "e".into() };
-    vec![
-        (SystemCommand::Form { map: map() }, "03000001010001010172017300000000 0000000100010101000180dddb01"),
-        (
-            SystemCommand::UpdateMap { expected: MapEpoch(2), map: map() },
-            "03000102010100010101720173000000 000000000100010101000180dddb01",
-        ),
-        (
-            SystemCommand::JoinNode(join),
-            "0300020707070707 0707070707070707 0707070707070707 0707070707070707 0707070172017301 \
-             6b017a010809",
-        ),
-        (
-            SystemCommand::PutJoinToken { token_hash: [7; 32], expires: Timestamp(300) },
-            "03000307070707070707070707070707 07070707070707070707070707070707 070707ac02",
-        ),
-        (
-            SystemCommand::ReserveBucket {
-                name: name(),
-                owner: "o".into(),
-                location: "l".into(),
-                group: GroupId(3),
-                documents: BTreeMap::from([("n".into(), "d".into())]),
-            },
-            "0300040361626301 6f016c0301016e01 64",
-        ),
-        (SystemCommand::ActivateBucket { bucket: BUCKET }, "030005ac02"),
-        (SystemCommand::RemoveBucket { bucket: BUCKET }, "030006ac02"),
-        (
-            SystemCommand::PutAccessKey { id: "i".into(), secret: "s".into(), user: "u".into() },
-            "030007016901730175",
-        ),
-        (SystemCommand::DeleteAccessKey { id: "i".into() }, "0300080169"),
-        (SystemCommand::AbandonBucket { bucket: BUCKET }, "030009ac02"),
-        (SystemCommand::SetETagPolicy { bucket: BUCKET, etags: ETagPolicy::Opaque }, "03000aac0201"),
-        (
-            SystemCommand::SetBucketDocument { bucket: BUCKET, name: "n".into(), document: Some("d".into()) },
-            "03000bac02016e010164",
-        ),
-        (SystemCommand::PutUser { user: user.clone() }, "03000c017501640165"),
-        (SystemCommand::DeleteUser { id: "u".into() }, "03000d0175"),
-        (SystemCommand::PutPolicy { name: "n".into(), text: "t".into() }, "03000e016e0174"),
-        (SystemCommand::DeletePolicy { name: "n".into() }, "03000f016e"),
-        (SystemCommand::SetUserPolicies { user: "u".into(), policies: vec!["n".into()] }, "030010017501016e"),
-        (SystemCommand::RestoreUser { user: user.clone() }, "030011017501640165"),
-        (SystemCommand::PutSetting { name: "n".into(), value: Some("v".into()) }, "030012016e010176"),
-        (
-            SystemCommand::CreateUser {
-                user: user.clone(),
-                access_key: "i".into(),
-                secret: "s".into(),
-                restore: true,
-            },
-            "030013 017501640165 0169 0173 01",
-        ),
-        (
-            SystemCommand::AddAccessKey { user, access_key: "i".into(), secret: "s".into() },
-            "030014 017501640165 0169 0173",
-        ),
-        (SystemCommand::RemoveAccessKey { id: "i".into() }, "030015 0169"),
-        (SystemCommand::RemovePolicy { name: "n".into() }, "030016 016e"),
-        (SystemCommand::AttachPolicy { user: "u".into(), policy: "n".into() }, "030017 0175 016e"),
-        (SystemCommand::DetachPolicy { user: "u".into(), policy: "n".into() }, "030018 0175 016e"),
-        (
-            SystemCommand::ReplaceBucketDocument {
-                bucket: BUCKET,
-                name: "n".into(),
-                expected: "d".into(),
-                document: "e".into(),
-            },
-            "030019 ac02 016e 0164 0165",
-        ),
-        (
-            SystemCommand::ListRecovered {
-                group: GroupId(2),
-                replica: ReplicaId {
-                    node: ashlar_types::NodeId(3),
-                    incarnation: ashlar_types::Incarnation(300),
-                },
-            },
-            "03001a 02 03 ac02",
-        ),
-        (
-            SystemCommand::Rights(crate::rights::RightsChange::RevokeSessions { user: "u".into() }),
-            "03001b 02 0175",
-        ),
-        (
-            SystemCommand::PutTarget {
-                name: "t".into(),
-                config: "c".into(),
-                secret: Secret("s".into()),
-                replace: true,
-            },
-            "03001c 0174 0163 0173 01",
-        ),
-        (SystemCommand::DeleteTarget { name: "t".into() }, "03001d 0174"),
-        (
-            SystemCommand::PutRemote {
-                name: "r".into(),
-                config: "c".into(),
-                secret: Secret("s".into()),
-                replace: true,
-            },
-            "03001e 0172 0163 0173 01",
-        ),
-        (SystemCommand::DeleteRemote { name: "r".into() }, "03001f 0172"),
-        (
-            SystemCommand::ChangeRemote { name: "r".into(), expected: "b".into(), config: "c".into() },
-            "030020 0172 0162 0163",
-        ),
-        (
-            SystemCommand::replace_map(
-                &ClusterMap { feature_level: 5, nodes: [].into(), ..*map() },
-                &ClusterMap { epoch: MapEpoch(2), groups: [].into(), ..*map() },
-            ),
-            "030021 0102 01 00 00 01 80dddb01 0000 0101 01720173000000 00 0000 0000 0000 000100 0000 0000 0000 0000 0000 0000",
-        ),
-        (
-            SystemCommand::ReplaceRemote {
-                name: "r".into(),
-                expected: "b".into(),
-                config: "c".into(),
-                secret: Secret("s".into()),
-            },
-            "030022 0172 0162 0163 0173",
-        ),
-        (SystemCommand::Site(SiteCommand::Changed(BUCKET, "n".into())), "030023 01 ac02 016e"),
-        (
-            SystemCommand::Following {
-                promotion: 2,
-                command: Box::new(SystemCommand::Site(SiteCommand::Copy(vec![]))),
-            },
-            "030024 02 23 03 00",
-        ),
     ]
 }
 
@@ -572,149 +430,6 @@ fn guards() -> Vec<(PartitionCommand, &'static str)> {
     ]
 }
 
-fn notifications() -> Vec<(PartitionCommand, &'static str)> {
-    let rule = EventRule {
-        id: "i".into(),
-        target: "t".into(),
-        events: [EventName::Put, EventName::Delete].into_iter().collect(),
-        prefix: "p".into(),
-        suffix: "s".into(),
-    };
-    let cause = Cause {
-        user: "u".into(),
-        bucket_owner: "o".into(),
-        client: "c".into(),
-        user_agent: "a".into(),
-        request_id: "r".into(),
-        host_id: "h".into(),
-        name: Some(EventName::Copy),
-    };
-    let notify = PartitionCommand::Notify;
-    let command = Box::new(PartitionCommand::ChangeQuota { bucket: BUCKET, bytes: None, objects: None });
-    vec![
-        (
-            notify(NotifyCommand::SetRules { bucket: BUCKET, rules: vec![rule], document: Some("d".into()) }),
-            "030122 00 ac02 01 0169 0174 11 0170 0173 010164",
-        ),
-        (notify(NotifyCommand::Listen { bucket: Some(BUCKET), for_ms: 5 }), "030122 01 01ac02 05"),
-        (
-            notify(NotifyCommand::Remove { queue: "t".into(), through: 5, are_lost: true }),
-            "030122 02 0174 05 01",
-        ),
-        (notify(NotifyCommand::SetLimit { bytes: 300 }), "030122 03 ac02"),
-        (
-            PartitionCommand::Caused { cause: Arc::new(cause), command },
-            "030123 0175 016f 0163 0161 0172 0168 0102 1f ac02 00 00",
-        ),
-    ]
-}
-
-fn replication() -> Vec<(PartitionCommand, &'static str)> {
-    use crate::{
-        import::{ImportCommand, Options, Phase, Position},
-        replication::{Offer, Report},
-    };
-    use ashlar_types::{lineage::*, replication::*};
-    let rule = Rule {
-        destination: Destination { remote: Some("r".into()), bucket: name() },
-        prefix: "p".into(),
-        tags: vec![],
-        delete_markers: true,
-        existing: false,
-        replica_changes: true,
-        storage_class: None,
-        key_name: Some("k".into()),
-        deletes: false,
-        is_pair: false,
-    };
-    let rules = Rules {
-        rules: vec![rule],
-        author: Author { user: "u".into(), limits: vec![], buckets: vec![BUCKET] },
-        routes: Vec::new(),
-    };
-    let origin = Origin {
-        version_id: VersionId::Null,
-        time: Timestamp(5),
-        size: 6,
-        etag: ETag::parse("e"),
-        crc64: 7,
-        checksum: None,
-        is_resent: true,
-    };
-    let offer = Offer {
-        key: key(),
-        origin,
-        marker_of: None,
-        changeable: Changeable::default(),
-        grants: Grants::default(),
-    };
-    let import = |command| ReplicationCommand::Import(Box::new(command));
-    let report =
-        Report { number: 1, version: (key(), VersionId::Null), revision: 2, result: Err("e".into()) };
-    let commands = [
-        (
-            ReplicationCommand::Configure(Some((rules, "d".into()))),
-            "030124ac02 00 01 01 010172 03616263 0170 00 010001 00 01016b 0175 00 01ac02 0164",
-        ),
-        (ReplicationCommand::Advance(LaneId(5)), "030124ac02 01 05"),
-        (ReplicationCommand::Acknowledge(LaneId(5), vec![report]), "030124ac02 02 05 01 01 016b00 02 010165"),
-        (
-            ReplicationCommand::Resend(LaneId(5), vec![(key(), VersionId::Null)]),
-            "030124ac02 03 05 01 016b 00",
-        ),
-        (ReplicationCommand::Receive, "030124ac02 04"),
-        (
-            import(ImportCommand::Start(Options {
-                remote: "r".into(),
-                bucket: "b".into(),
-                reads: true,
-                ..Options::default()
-            })),
-            "030124ac02 06 00 0172 00 0162 00010000",
-        ),
-        (
-            import(ImportCommand::Advance {
-                run: 5,
-                from: Position { phase: Phase::Local, after: "k".into() },
-                progress: Box::default(),
-            }),
-            "030124ac02 06 01 05 02016b 0000 00000000 00000000 00000000 00000000 000000 00 00",
-        ),
-        (
-            import(ImportCommand::Fail { run: 5, error: "e".into(), stops: true }),
-            "030124ac02 06 02 05 0165 01",
-        ),
-        (
-            import(ImportCommand::PutMarker {
-                key: key(),
-                lineage: Box::new(Lineage {
-                    source: Source::Import { run: 5, time: Timestamp(6) },
-                    ..Lineage::default()
-                }),
-                owner: "u".into(),
-            }),
-            "030124ac02 06 03 016b 030506 00 000000 00 0175",
-        ),
-        (
-            import(ImportCommand::Change {
-                run: 5,
-                key: key(),
-                version: VersionId::Null,
-                time: Timestamp(6),
-                to: None,
-            }),
-            "030124ac02 06 04 05 016b 00 06 00",
-        ),
-        (import(ImportCommand::Finish), "030124ac02 06 05"),
-        (import(ImportCommand::Purge), "030124ac02 06 06"),
-        (
-            ReplicationCommand::Offer(Box::new(offer)),
-            "030124ac02 05 016b 00 05 06 0165 07 00 01 00 000000 000000 0000",
-        ),
-    ];
-    commands.map(|(command, bytes)| (PartitionCommand::Replication { bucket: BUCKET, command }, bytes)).into()
-}
-
 /// At least one command of each kind, with its bytes.
 pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
     let partition = [
@@ -725,8 +440,8 @@ pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
         owners(),
         settings(),
         guards(),
-        notifications(),
-        replication(),
+        outbox::notifications(),
+        outbox::replication(),
         vec![
             (PartitionCommand::CountSizes, "030125"),
             (PartitionCommand::RefuseProfile(ProfileId(2)), "030126 02"),
@@ -745,7 +460,7 @@ pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
     .concat();
     any_group()
         .into_iter()
-        .chain(system().into_iter().map(|(command, bytes)| (Command::System(command), bytes)))
+        .chain(system::commands().into_iter().map(|(command, bytes)| (Command::System(command), bytes)))
         .chain(partition.into_iter().map(|(command, bytes)| (Command::Partition(command), bytes)))
 }
 
