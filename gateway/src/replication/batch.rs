@@ -38,6 +38,7 @@ use std::{
 const RECHECK: Duration = Duration::from_secs(2);
 const FAILURE_LEN_MAX: usize = 400;
 const DEADLINE: Duration = Duration::from_secs(10);
+const UNKNOWN_COPY: &str = "the store may have the deleted version under an unknown id";
 const LATE: &str = "the store has a newer version, and would make this one current";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -326,15 +327,22 @@ impl Batch {
             return Err(Failure::refused("deletes wait until the restore of this cluster is confirmed"));
         }
         let id = deleted.remote_id.clone();
-        if id.is_none() && link.may_have_unknown_copy(&deleted.info).await? {
-            return self.skip(link, row, "the store may have the deleted version under an unknown id").await;
-        }
+
         let delivered = match link.plain(id.as_ref()) {
             Some(remote) => link.delete_foreign(remote, &deleted.info, id).await?,
             None => link.delete_native(deleted).await?,
         };
         if delivered == Deletion::Protected {
             return self.skip(link, row, "a lock or MFA delete at the destination refuses its delete").await;
+        }
+        if link.may_have_unknown_copy(&deleted.info).await? {
+            // An equal version below it may be the next one to be deleted.
+            let is_certain = deleted.remote_id.is_none() || row.failure.is_some();
+            return if is_certain {
+                self.skip(link, row, UNKNOWN_COPY).await
+            } else {
+                Err(Failure::refused(UNKNOWN_COPY))
+            };
         }
         link.log(&deleted.info, ["REPLICATION.DELETE.OBJECT"; 2]).await;
         Ok(Some(report(row, Ok(None))))
