@@ -309,9 +309,9 @@ pub enum SystemCommand {
         secret: crate::rights::Secret,
     },
     Site(crate::site::SiteCommand),
-    /// A change by which a standby follows its primary. Refused with `Conflict` after another promotion.
+    /// A change by which a standby follows its primary. Refused with `Conflict` after a promotion or a newer pass.
     Following {
-        promotion: u64,
+        pass: crate::site::Pass,
         command: Box<Self>,
     },
 }

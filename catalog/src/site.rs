@@ -25,12 +25,30 @@ pub struct Site {
     pub options: SiteOptions,
     /// The last change of the other site that this one has copied. `None`: it has not completed a copy yet.
     pub followed: Option<u64>,
+    /// The primary's last change when the newest pass under this promotion began. Older passes can write no more.
+    pub copying: u64,
+    /// The restore count of the other site, and the number of its last revocation that this one has taken.
+    pub revocations: (u64, u64),
     /// Since it became the standby, it has copied every user, key and bucket that the primary had at some time.
     pub is_complete: bool,
     /// The last change of this site that the other one has copied.
     pub shared: u64,
     /// The items that the last pass could not copy or link.
     pub problems: Vec<String>,
+}
+
+impl Site {
+    /// The pass that may change this site, if it is the standby.
+    pub fn pass(&self) -> Option<Pass> {
+        (!self.is_primary).then_some(Pass { promotion: self.promotion, change: self.copying })
+    }
+}
+
+/// The state of the primary when the standby began to copy it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pass {
+    pub promotion: u64,
+    pub change: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,11 +77,27 @@ pub enum Kind {
     DeletedUser,
     External,
     Key,
-    RevokedUser,
-    /// Its name is the key's id, a zero byte, and a hash of the secret unless the key was only disabled.
-    RevokedKey,
+}
+
+/// The subject of a [`Revocation`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Revoked {
+    User(String),
+    /// The key's id, a zero byte, and a hash of the secret unless the key was only disabled.
+    Key(String),
     /// The empty name stands for all users.
-    RevokedSessions,
+    Sessions(String),
+}
+
+impl fmt::Display for Revoked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(name) => Name(Kind::User, name.clone()).fmt(f),
+            Self::Key(name) => Name(Kind::Key, name.clone()).fmt(f),
+            Self::Sessions(name) if name.is_empty() => f.write_str("sessions of all users"),
+            Self::Sessions(name) => write!(f, "sessions of {name:.200}"),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -76,11 +110,9 @@ impl fmt::Display for Name {
             Kind::Policy => write!(f, "policy {name:.200}"),
             Kind::Group => write!(f, "group {name:.200}"),
             Kind::Mapping => write!(f, "mapping of group {rest:.200} of provider {name}"),
-            Kind::User | Kind::External | Kind::RevokedUser => write!(f, "user {name:.200}"),
+            Kind::User | Kind::External => write!(f, "user {name:.200}"),
             Kind::DeletedUser => write!(f, "deleted user {name:.200}"),
-            Kind::Key | Kind::RevokedKey => write!(f, "access key {name:.200}"),
-            Kind::RevokedSessions if name.is_empty() => f.write_str("sessions of all users"),
-            Kind::RevokedSessions => write!(f, "sessions of {name:.200}"),
+            Kind::Key => write!(f, "access key {name:.200}"),
         }
     }
 }
@@ -89,7 +121,7 @@ impl fmt::Display for Name {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Item {
     Policy(String),
-    /// Of a group or a mapping.
+    /// The policies of a group or a mapping.
     Policies(Vec<String>),
     User(Box<(User, Vec<String>, UserState)>),
     DeletedUser,
@@ -103,7 +135,6 @@ pub enum Item {
         user: String,
         state: Box<KeyState>,
     },
-    Revocation(Revocation),
 }
 
 /// When a user or key was last disabled, deleted or enabled again, on either site. The greater one wins.
@@ -120,7 +151,7 @@ pub enum SiteCommand {
     /// Records that the group of a bucket has changed the setting of this name.
     Changed(BucketId, String),
     /// Takes the revocations of the other site that are newer.
-    Revoke(Vec<(Name, Revocation)>),
+    Revoke(Vec<(Revoked, Revocation)>),
     /// Writes or deletes rows, only within `SystemCommand::Following`. Answers `Filled`: whether each was possible.
     Copy(Vec<(Name, Option<Item>)>),
 }
@@ -136,6 +167,10 @@ pub enum SiteQuery {
     Items {
         from: Name,
     },
+    /// The first revocations after the one with this number.
+    Revocations {
+        after: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,9 +180,11 @@ pub enum SiteAnswer {
     Changes(Vec<Change>),
     /// With the beginning of the next page.
     Items(Vec<(Name, Item)>, Option<Name>),
+    /// A page, and the number of its last revocation.
+    Revocations(Vec<(Revoked, Revocation)>, u64),
 }
 
 impl Row for Site {}
 impl Row for Change {}
-impl Row for Revocation {}
+impl Row for (Revoked, Revocation) {}
 impl Row for ashlar_types::Revision {}

@@ -414,6 +414,7 @@ pub const SITE_CHANGES: &[u8] = &[14, 2];
 pub const REVOKED_USERS: &[u8] = &[14, 3];
 pub const REVOKED_KEYS: &[u8] = &[14, 4];
 pub const REVOKED_SESSIONS: &[u8] = &[14, 5];
+pub const REVOCATIONS: &[u8] = &[14, 6];
 /// Begins the rows of `Outbox` that belong to event notifications.
 pub const NOTIFICATIONS: u8 = u8::MAX;
 const EVENT_QUEUE: u8 = 0;

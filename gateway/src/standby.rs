@@ -6,18 +6,18 @@ use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
     command::{Command, Outcome, PartitionCommand, Refusal, SystemCommand},
     notify::NotifyCommand,
-    site::{Site, SiteAnswer, SiteCommand, SiteQuery},
+    site::{Pass, Site, SiteAnswer, SiteCommand, SiteQuery},
 };
 use ashlar_types::{BucketId, Feature, GroupId, RequestId, Versioning, service::PAIR_ID};
 use std::time::Duration;
 
 tokio::task_local! {
-    static FOLLOWED: u64;
+    static FOLLOWED: Pass;
 }
 
-/// Runs work whose changes copy those of the primary with this promotion.
-pub(crate) async fn following<F: Future>(promotion: u64, work: F) -> F::Output {
-    FOLLOWED.scope(promotion, work).await
+/// Runs work whose changes copy those of the primary.
+pub(crate) async fn following<F: Future>(pass: Pass, work: F) -> F::Output {
+    FOLLOWED.scope(pass, work).await
 }
 
 /// By this node's copy of group 0.
@@ -55,9 +55,9 @@ pub(crate) async fn propose(
     if let Some(setting) = setting(&command) {
         return Box::pin(propose_setting(metadata, (group, request), (command, setting), deadline)).await;
     }
-    let command = match (command, FOLLOWED.try_with(|promotion| *promotion)) {
-        (Command::System(command), Ok(promotion)) => {
-            Command::System(SystemCommand::Following { promotion, command: Box::new(command) })
+    let command = match (command, FOLLOWED.try_with(|pass| *pass)) {
+        (Command::System(command), Ok(pass)) => {
+            Command::System(SystemCommand::Following { pass, command: Box::new(command) })
         }
         (command, _) => command,
     };
@@ -77,8 +77,9 @@ async fn propose_setting(
         command,
         Command::Partition(PartitionCommand::SetVersioning { versioning: Versioning::Enabled, .. })
     );
-    if let Ok(followed) = FOLLOWED.try_with(|promotion| *promotion) {
-        if standby.is_none_or(|site| site.promotion != followed) {
+    if let Ok(pass) = FOLLOWED.try_with(|pass| *pass) {
+        // This node's copy of the record may be older than the pass.
+        if standby.is_none_or(|site| site.promotion != pass.promotion || site.copying > pass.change) {
             return Ok(Err(Refusal::Conflict));
         }
     } else if let Some(site) = standby.filter(|_| !enables)

@@ -137,7 +137,7 @@ impl Apply<'_> {
         Ok(Done::Bucket(known.info))
     }
 
-    /// From feature level 6 on, an absent document counts as an empty one.
+    /// Replaces a document if it is as expected. From feature level 6 on, an absent one counts as empty.
     pub(super) fn replace_bucket_document(
         &mut self,
         bucket: BucketId,

@@ -24,8 +24,8 @@ impl Apply<'_> {
     /// Applies a command of group 0 under the rules of the pair, if there is one.
     pub(super) fn system_of_site(&mut self, command: &SystemCommand) -> Applied {
         let site: Option<Site> = self.record(Identities, tables::SITE)?;
-        if let SystemCommand::Following { promotion, command } = command {
-            site.filter(|site| !site.is_primary && site.promotion == *promotion).ok_or(Refusal::Conflict)?;
+        if let SystemCommand::Following { pass, command } = command {
+            site.filter(|site| site.pass() == Some(*pass)).ok_or(Refusal::Conflict)?;
             if let SystemCommand::Site(SiteCommand::Copy(items)) = &**command {
                 return self.copy_items(items);
             }
@@ -77,8 +77,9 @@ impl Apply<'_> {
                 site.iter().for_each(|site| self.put(Identities, tables::SITE.to_vec(), &**site));
             }
             SiteCommand::Revoke(revocations) if known.is_some() => {
-                self.take_revocations(revocations)?;
-                self.number_change(None);
+                if self.take_revocations(revocations)? {
+                    self.number_change(None);
+                }
             }
             SiteCommand::Changed(..) => {}
             SiteCommand::Set { .. } | SiteCommand::Revoke(_) | SiteCommand::Copy(_) => {
@@ -106,6 +107,7 @@ impl Reader<'_> {
                 )
             }
             SiteQuery::Items { from } => self.site_items(from)?,
+            SiteQuery::Revocations { after } => self.revocations(*after)?,
         })
     }
 }

@@ -247,11 +247,10 @@ def test_no_promotion_or_restore_undoes_a_revocation(sites):
     kill(b)
     a.cli("user", "key", "delete", eve[0])
     late = keys_of(a.cli("user", "create", "late"))
-    # The primary records the standby's progress once a round, so the list can begin with a change that has arrived.
     changes, found = [f"access key {eve[0]} of user eve", "user late"], status(a)
     pending = [line.split("UTC  ")[1] for line in found["pending_changes"]]
-    assert pending in (changes, ["user bob", *changes])
-    assert f"{len(pending)} changes of users and settings" in found["verdict"]
+    assert pending == changes
+    assert "2 changes of users and settings" in found["verdict"]
     kill(a)
     revive(b)
     b.cli("site", "promote")

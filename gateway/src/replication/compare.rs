@@ -226,7 +226,7 @@ impl Link<'_> {
             || rule.is_some_and(|rule| rule.delete_markers || info.is_some_and(|info| !info.delete_marker))
     }
 
-    /// How the latest versions of both sides differ for a client, whatever their ids.
+    /// Compares the latest versions of both sides as a client reads them, whatever their ids.
     pub(super) async fn current_differs(
         &self,
         own: Option<&VersionInfo>,

@@ -4,7 +4,7 @@ use super::{
     buckets::{CLASH, lacking},
     exchange::{Question, Reply, Side, malformed},
     follow::{Follower, discord, partner},
-    identities::{differences, first},
+    identities::differences,
 };
 use crate::{gateway::Gateway, remotes, replication::Failure};
 use ashlar_catalog::{
@@ -71,6 +71,8 @@ impl Gateway {
             restore: own.restore,
             options,
             followed: Some(0),
+            copying: 0,
+            revocations: (0, 0),
             is_complete: false,
             shared: 0,
             problems: Vec::new(),
@@ -99,8 +101,7 @@ impl Gateway {
     }
 
     async fn preview(&self, there: &Side<'_>) -> Result<wire::AddSiteReply, Failure> {
-        let (own, theirs) =
-            (self.here().items(first(Kind::Policy)).await?, there.items(first(Kind::Policy)).await?);
+        let (own, theirs) = (self.here().items().await?, there.items().await?);
         let replaced = differences(&own, &theirs).into_iter().filter(|(name, _)| theirs.contains_key(name));
         let overwritten = replaced.map(|(name, item)| {
             format!("the {name} is {}", if item.is_some() { "replaced" } else { "deleted" })

@@ -10,7 +10,7 @@ use ashlar_catalog::{
     Ask, ask,
     command::{Done, Refusal, SystemCommand},
     encoding::{decode, encode},
-    site::{Item, Name, Site, SiteAnswer, SiteCommand, SiteQuery},
+    site::{Item, Kind, Name, Revocation, Revoked, Site, SiteAnswer, SiteCommand, SiteQuery},
 };
 use ashlar_datapath::{object_error, query_error};
 use ashlar_proto::admin as wire;
@@ -28,7 +28,9 @@ const REPLY_LEN_MAX: usize = 16 << 20;
 pub(super) enum Question {
     Head,
     Items(Name),
-    /// Those after this name.
+    /// The revocations after this number.
+    Revocations(u64),
+    /// The buckets after this name.
     Buckets(String),
     /// Become the standby that this record describes. Its `remote` is for the receiver to find.
     Join {
@@ -41,6 +43,7 @@ pub(super) enum Question {
 pub(super) enum Reply {
     Head(Head),
     Items(Vec<(Name, Item)>, Option<Name>),
+    Revocations(Vec<(Revoked, Revocation)>, u64),
     Buckets(Vec<SiteBucket>, Option<String>),
     /// With the URL by which it reaches the sender.
     Joined(String),
@@ -123,11 +126,9 @@ impl Side<'_> {
         Ok(head)
     }
 
-    /// The identities or the revocations, whichever begin at this name.
-    pub(super) async fn items(&self, from: Name) -> Result<BTreeMap<Name, Item>, Failure> {
-        let is_revocation = |name: &Name| name.0 >= ashlar_catalog::site::Kind::RevokedUser;
-        let (wanted, mut all, mut next) = (is_revocation(&from), BTreeMap::new(), Some(from));
-        while let Some(from) = next.filter(|next| is_revocation(next) == wanted) {
+    pub(super) async fn items(&self) -> Result<BTreeMap<Name, Item>, Failure> {
+        let (mut all, mut next) = (BTreeMap::new(), Some(Name(Kind::Policy, String::new())));
+        while let Some(from) = next {
             let Reply::Items(page, after) = self.ask(Question::Items(from)).await? else {
                 return Err(malformed());
             };
@@ -259,6 +260,14 @@ impl Gateway {
                     return Err(malformed());
                 };
                 Ok(Reply::Items(page, next))
+            }
+            Question::Revocations(after) => {
+                let SiteAnswer::Revocations(page, last) =
+                    self.ask_site(SiteQuery::Revocations { after }).await?
+                else {
+                    return Err(malformed());
+                };
+                Ok(Reply::Revocations(page, last))
             }
             Question::Buckets(after) => {
                 self.site_buckets(&after).await.map(|(page, next)| Reply::Buckets(page, next))

@@ -5,7 +5,7 @@ use super::{
     exchange::{Head, Side},
 };
 use crate::{gateway::Gateway, replication::Failure, standby::following};
-use ashlar_catalog::site::Site;
+use ashlar_catalog::site::{Pass, Site};
 use ashlar_s3api::actor::acting;
 use futures_util::{StreamExt, stream};
 use std::{collections::BTreeSet, time::Duration};
@@ -76,6 +76,9 @@ impl Follower {
                 }
                 if follows {
                     site.is_complete &= !site.is_primary;
+                    // The numbers of a restored primary go back, and it has a new promotion.
+                    let newest = if site.promotion == other.promotion { site.copying } else { 0 };
+                    site.copying = newest.max(theirs.last_change);
                     (site.is_primary, site.promotion, site.options) = (false, other.promotion, other.options);
                 }
             })
@@ -96,10 +99,11 @@ impl Follower {
         if discord.is_none() && self.passed.is_some_and(|(known, at)| known == seen && now < at + FULL_PASS) {
             return Ok(());
         }
-        gateway.take_revocations(&there).await?;
+        gateway.take_revocations(&there, site, theirs.restore).await?;
+        let pass = Pass { promotion: site.promotion, change: site.copying };
         discord.map_or(Ok(()), |why| Err(Failure::refused(why)))?;
         let ((mut problems, has_all), (of_buckets, outage)) = if follows {
-            following(site.promotion, async {
+            following(pass, async {
                 Ok::<_, Failure>((gateway.copy_identities(&there).await?, pass_buckets(&there, site).await?))
             })
             .await?
@@ -111,14 +115,20 @@ impl Follower {
             let more = problems.split_off(PROBLEMS_MAX).len();
             problems.push(format!("{more} more"));
         }
-        gateway
+        let recorded = gateway
             .update_site(site, |site| {
+                if site.copying != pass.change {
+                    return;
+                }
                 site.problems.clone_from(&problems);
                 if follows && outage.is_none() {
                     (site.followed, site.is_complete) = (Some(theirs.last_change), has_all);
                 }
             })
             .await?;
+        if recorded.copying != pass.change {
+            return Err(Failure::outage("the primary has changed during the copy"));
+        }
         self.passed = outage.is_none().then_some((seen, now));
         outage.map_or(Ok(()), Err)
     }

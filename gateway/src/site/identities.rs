@@ -1,34 +1,24 @@
 //! Makes the identities of a standby equal to those of its primary, and exchanges revocations.
 
-use super::exchange::{Side, malformed};
+use super::exchange::{Question, Reply, Side, malformed};
 use crate::{gateway::Gateway, replication::Failure};
 use ashlar_catalog::{
     command::Done,
     encoding::encode,
-    site::{Item, Kind, Name, SiteCommand},
+    site::{Item, Kind, Name, Site, SiteCommand},
 };
 use std::collections::BTreeMap;
 
 const COMMAND_BYTES: usize = 256 << 10;
 /// Deleting a user, group or policy scans the others, so one command has few of them.
 const SCAN_BYTES: usize = COMMAND_BYTES / 8;
-const REVOKED_AT_ONCE: usize = 500;
 
 pub(super) type Items = BTreeMap<Name, Item>;
 
-pub(super) fn first(kind: Kind) -> Name {
-    Name(kind, String::new())
-}
-
 /// The changes that make the standby equal, each after those that it depends on. Keys and mappings go first.
 pub(super) fn differences(primary: &Items, standby: &Items) -> Vec<(Name, Option<Item>)> {
-    let is_copied = |(name, _): &(&Name, &Item)| name.0 < Kind::RevokedUser;
-    let gone = standby
-        .iter()
-        .rev()
-        .filter(is_copied)
-        .filter(|(name, _)| !primary.contains_key(name))
-        .filter_map(|(name, item)| {
+    let gone =
+        standby.iter().rev().filter(|(name, _)| !primary.contains_key(name)).filter_map(|(name, item)| {
             let item = match item {
                 // Logins on the standby create these.
                 Item::User(user)
@@ -49,14 +39,13 @@ pub(super) fn differences(primary: &Items, standby: &Items) -> Vec<(Name, Option
                 | Item::Policies(_)
                 | Item::User(_)
                 | Item::DeletedUser
-                | Item::Key { .. }
-                | Item::Revocation(_) => None,
+                | Item::Key { .. } => None,
             };
             Some((name.clone(), item))
         });
     let (early, late): (Vec<_>, Vec<_>) =
         gone.partition(|(name, _)| matches!(name.0, Kind::Key | Kind::Mapping));
-    let changed = primary.iter().filter(is_copied).filter(|(name, item)| standby.get(name) != Some(item));
+    let changed = primary.iter().filter(|(name, item)| standby.get(name) != Some(item));
     early
         .into_iter()
         .chain(changed.map(|(name, item)| (name.clone(), Some(item.clone()))))
@@ -75,29 +64,34 @@ fn problem((name, item): &(Name, Option<Item>)) -> String {
 }
 
 impl Gateway {
+    /// Takes the other site's new revocations, or all of them if its `restore` count has changed.
     #[ashlar_runtime::boxed]
-    pub(super) async fn take_revocations(&self, there: &Side<'_>) -> Result<(), Failure> {
-        let own = self.here().items(first(Kind::RevokedUser)).await?;
-        let newer =
-            there.items(first(Kind::RevokedUser)).await?.into_iter().filter_map(|(name, item)| {
-                match (item, own.get(&name)) {
-                    (Item::Revocation(theirs), Some(Item::Revocation(own))) if theirs <= *own => None,
-                    (Item::Revocation(theirs), _) => Some((name, theirs)),
-                    _ => None,
-                }
-            });
-        for some in Vec::from_iter(newer).chunks(REVOKED_AT_ONCE) {
-            self.change_site(SiteCommand::Revoke(some.to_vec())).await?;
+    pub(super) async fn take_revocations(
+        &self,
+        there: &Side<'_>,
+        site: &Site,
+        restore: u64,
+    ) -> Result<(), Failure> {
+        let mut after = if site.revocations.0 == restore { site.revocations.1 } else { 0 };
+        loop {
+            let Reply::Revocations(page, last) = there.ask(Question::Revocations(after)).await? else {
+                return Err(malformed());
+            };
+            if last <= after {
+                return Ok(());
+            }
+            self.change_site(SiteCommand::Revoke(page)).await?;
+            self.update_site(site, |site| site.revocations = (restore, last)).await?;
+            after = last;
         }
-        Ok(())
     }
 
     /// Returns what could not be changed, and whether every row of the primary is here.
     #[ashlar_runtime::boxed]
     pub(super) async fn copy_identities(&self, there: &Side<'_>) -> Result<(Vec<String>, bool), Failure> {
         // In this order, nothing that a concurrent round has copied is taken for deleted.
-        let own = self.here().items(first(Kind::Policy)).await?;
-        let mut left = differences(&there.items(first(Kind::Policy)).await?, &own).into_iter().peekable();
+        let own = self.here().items().await?;
+        let mut left = differences(&there.items().await?, &own).into_iter().peekable();
         let mut refused = Vec::new();
         while left.peek().is_some() {
             let (mut rows, mut bytes) = (Vec::new(), 0);

@@ -78,6 +78,9 @@ impl Gateway {
             if site.is_primary {
                 status.not_covered.extend(other.problems.clone());
                 shared = shared.max(other.followed.unwrap_or(0));
+                // A later report without an answer of the standby then lists no change that this one saw there.
+                self.update_site(site, |site| site.shared = site.shared.max(shared.min(own.last_change)))
+                    .await?;
                 // It is new, was restored, or has not followed the last promotion yet.
                 let is_behind = other.followed < Some(site.shared)
                     || other.promotion != site.promotion

@@ -1,6 +1,6 @@
 //! Merges the changes that two sites have made to one version. The result does not depend on their order.
 //!
-//! Of tags, legal holds, ACLs and GOVERNANCE retentions the later change wins, and at the same time the greater value.
+//! The later change wins for tags, legal holds, ACLs and GOVERNANCE retentions. The greater value breaks a tie.
 //! COMPLIANCE is merged apart: the longer one wins, and a still longer GOVERNANCE applies after it.
 
 use crate::{

@@ -30,7 +30,7 @@ use std::ops::ControlFlow;
 
 const PAGE_BYTES: usize = 512 << 10;
 /// In the order of [`Kind`].
-const PREFIXES: [(Kind, &[u8]); 10] = [
+const PREFIXES: [(Kind, &[u8]); 7] = [
     (Kind::Policy, tables::POLICIES),
     (Kind::Group, tables::USER_GROUPS),
     (Kind::Mapping, tables::PROVIDER_GROUPS),
@@ -38,14 +38,7 @@ const PREFIXES: [(Kind, &[u8]); 10] = [
     (Kind::DeletedUser, tables::DELETED_USERS),
     (Kind::External, tables::EXTERNAL_USERS),
     (Kind::Key, tables::ACCESS_KEYS),
-    (Kind::RevokedUser, tables::REVOKED_USERS),
-    (Kind::RevokedKey, tables::REVOKED_KEYS),
-    (Kind::RevokedSessions, tables::REVOKED_SESSIONS),
 ];
-
-pub(super) fn prefix(kind: Kind) -> &'static [u8] {
-    PREFIXES[kind as usize].1
-}
 
 impl Reader<'_> {
     pub(in crate::state) fn site_items(&self, from: &Name) -> Result<SiteAnswer, StateError> {
@@ -97,9 +90,6 @@ fn item(Name(kind, name): &Name, value: &[u8], providers: &[Revision]) -> Result
             }
             (user != ROOT_USER).then_some(Item::Key { secret: Secret(secret), user, state })
         }
-        Kind::RevokedUser | Kind::RevokedKey | Kind::RevokedSessions => {
-            Some(Item::Revocation(decode(Identities, value)?))
-        }
     })
 }
 
@@ -113,7 +103,7 @@ impl Apply<'_> {
     }
 
     fn copy_item(&mut self, Name(kind, name): &Name, item: Option<&Item>) -> Applied {
-        let row = row_key(prefix(*kind), name)?;
+        let row = row_key(PREFIXES[*kind as usize].1, name)?;
         let key: Option<AccessKeyRecord> =
             if *kind == Kind::Key { self.record(Identities, &row)? } else { None };
         if *kind == Kind::User && name == ROOT_USER || key.as_ref().is_some_and(|key| key.user == ROOT_USER) {

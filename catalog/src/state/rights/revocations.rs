@@ -1,49 +1,94 @@
 //! The revocations of a pair of sites. Either site makes them, and both keep the newer one for each user and key.
 //!
-//! They outlive a promotion and a restore, so a primary that never learned of one cannot undo it.
+//! They outlive a promotion and a restore, so a primary that never learned of one cannot undo it. They are numbered
+//! in the order of their arrival, so the other site reads only the new ones.
 
-use super::{copy::prefix, state};
+use super::state;
 use crate::{
     command::SystemCommand,
     rights::{KeyState, RightsChange},
-    site::{Kind, Name, Revocation},
+    site::{Revocation, Revoked, SiteAnswer},
     state::{
+        StateError,
         apply::{Applied, Apply, Halt},
+        decode, for_each,
         identities::row_key,
+        query::Reader,
     },
     tables::{self, record::AccessKeyRecord},
 };
-use ashlar_kv::Table::Identities;
-use ashlar_types::{Timestamp, identity::ROOT_USER};
+use ashlar_kv::{KeyRange, Table::Identities};
+use ashlar_types::{Revision, Timestamp, identity::ROOT_USER};
+use std::ops::ControlFlow;
 
 /// Names are cut to this, so that the row of the longest one fits.
 const NAME_CHARS_MAX: usize = 8000;
+/// A page becomes one command on the other site.
+const PAGE_BYTES: usize = 32 << 10;
 
-fn row(Name(kind, name): &Name) -> Vec<u8> {
-    [prefix(*kind), format!("{name:.NAME_CHARS_MAX$}").as_bytes()].concat()
+/// The row with the number of the subject's revocation.
+fn row(subject: &Revoked) -> Vec<u8> {
+    let (prefix, name) = match subject {
+        Revoked::User(name) => (tables::REVOKED_USERS, name),
+        Revoked::Key(name) => (tables::REVOKED_KEYS, name),
+        Revoked::Sessions(name) => (tables::REVOKED_SESSIONS, name),
+    };
+    [prefix, format!("{name:.NAME_CHARS_MAX$}").as_bytes()].concat()
+}
+
+fn numbered_row(number: Revision) -> Vec<u8> {
+    [tables::REVOCATIONS, &number.0.to_be_bytes()].concat()
 }
 
 /// Each secret of a key is revoked separately, so that an old one does not return.
-fn of_key(id: &str, secret: &str) -> Name {
-    Name(Kind::RevokedKey, format!("{id}\0{:.16}", blake3::hash(secret.as_bytes()).to_hex().as_str()))
+fn of_key(id: &str, secret: &str) -> Revoked {
+    Revoked::Key(format!("{id}\0{:.16}", blake3::hash(secret.as_bytes()).to_hex().as_str()))
 }
 
 /// A disabled key stays so under any secret.
-fn of_disabled(id: &str) -> Name {
-    Name(Kind::RevokedKey, format!("{id}\0"))
+fn of_disabled(id: &str) -> Revoked {
+    Revoked::Key(format!("{id}\0"))
 }
 
 fn is_external(user: &str) -> bool {
     user.starts_with("oidc:") || user.starts_with("ldap:")
 }
 
+impl Reader<'_> {
+    pub(in crate::state) fn revocations(&self, after: u64) -> Result<SiteAnswer, StateError> {
+        let range = KeyRange {
+            from: numbered_row(Revision(after.saturating_add(1))),
+            ..KeyRange::prefix(tables::REVOCATIONS)
+        };
+        let (mut page, mut bytes, mut last) = (Vec::new(), 0, after);
+        for_each(self.kv, Identities, &range, |row, value| {
+            last = u64::from_be_bytes(*row.last_chunk().ok_or(StateError::Key { table: Identities })?);
+            page.push(decode(Identities, value)?);
+            bytes += row.len() + value.len();
+            Ok(if bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        Ok(SiteAnswer::Revocations(page, last))
+    }
+}
+
 impl Apply<'_> {
-    fn revocation(&self, name: &Name) -> Applied<Revocation> {
-        Ok(self.record(Identities, &row(name))?.unwrap_or_default())
+    fn revocation(&self, subject: &Revoked) -> Applied<Revocation> {
+        let Some(number) = self.record(Identities, &row(subject))? else { return Ok(Revocation::default()) };
+        Ok(self.promised::<(Revoked, Revocation)>(Identities, &numbered_row(number))?.1)
+    }
+
+    fn put_revocation(&mut self, subject: &Revoked, revocation: Revocation) -> Applied<()> {
+        if let Some(older) = self.record(Identities, &row(subject))? {
+            self.remove(Identities, numbered_row(older));
+        }
+        let number = self.next_revision();
+        self.put(Identities, row(subject), &number);
+        self.put(Identities, numbered_row(number), &(subject.clone(), revocation));
+        Ok(())
     }
 
     pub(super) fn is_user_revoked(&self, id: &str) -> Applied<bool> {
-        Ok(self.revocation(&Name(Kind::RevokedUser, id.to_owned()))?.is_revoked)
+        Ok(self.revocation(&Revoked::User(id.to_owned()))?.is_revoked)
     }
 
     pub(super) fn is_key_revoked(&self, id: &str, secret: &str) -> Applied<bool> {
@@ -79,71 +124,82 @@ impl Apply<'_> {
                 }
             }
         }
-        let (kind, name, is_revoked) = match command {
+        let (subject, is_revoked) = match command {
             // An external user may log in again.
-            SystemCommand::DeleteUser { id } if is_external(id) => (Kind::RevokedSessions, id.as_str(), true),
-            SystemCommand::DeleteUser { id } => (Kind::RevokedUser, id.as_str(), true),
+            SystemCommand::DeleteUser { id } if is_external(id) => (Revoked::Sessions(id.clone()), true),
+            SystemCommand::DeleteUser { id } => (Revoked::User(id.clone()), true),
             SystemCommand::CreateUser { user, .. } | SystemCommand::RestoreUser { user } => {
-                (Kind::RevokedUser, user.id.as_str(), self.user(&user.id)?.state()?.disabled)
+                (Revoked::User(user.id.clone()), self.user(&user.id)?.state()?.disabled)
             }
             SystemCommand::Rights(
                 RightsChange::SetUserDisabled { user, disabled }
                 | RightsChange::ImportUser { id: user, disabled, .. },
-            ) => (Kind::RevokedUser, user.as_str(), *disabled),
+            ) => (Revoked::User(user.clone()), *disabled),
             SystemCommand::Rights(RightsChange::RevokeSessions { user }) => {
-                (Kind::RevokedSessions, user.as_str(), true)
+                (Revoked::Sessions(user.clone()), true)
             }
-            SystemCommand::Rights(RightsChange::SetSessionSecret { .. }) => (Kind::RevokedSessions, "", true),
+            SystemCommand::Rights(RightsChange::SetSessionSecret { .. }) => {
+                (Revoked::Sessions(String::new()), true)
+            }
             _ => return Ok(()),
         };
-        self.note(&Name(kind, name.to_owned()), is_revoked)
+        self.note(&subject, is_revoked)
     }
 
-    fn note(&mut self, name: &Name, is_revoked: bool) -> Applied<()> {
-        let known = self.revocation(name)?;
+    fn note(&mut self, subject: &Revoked, is_revoked: bool) -> Applied<()> {
+        let known = self.revocation(subject)?;
         if is_revoked || known.is_revoked {
             let time = self.now().max(Timestamp(known.time.0.saturating_add(1)));
-            self.put(Identities, row(name), &Revocation { time, is_revoked });
+            self.put_revocation(subject, Revocation { time, is_revoked })?;
         }
         Ok(())
     }
 
-    pub(in crate::state) fn take_revocations(&mut self, revocations: &[(Name, Revocation)]) -> Applied<()> {
-        for (name, revocation) in
-            revocations.iter().filter(|(name, _)| name.0 >= Kind::RevokedUser && name.1 != ROOT_USER)
-        {
-            if *revocation > self.revocation(name)? {
-                self.put(Identities, row(name), revocation);
+    /// Returns whether any of them was newer than this site's.
+    pub(in crate::state) fn take_revocations(
+        &mut self,
+        revocations: &[(Revoked, Revocation)],
+    ) -> Applied<bool> {
+        let mut has_newer = false;
+        for (subject, revocation) in revocations {
+            let is_root = matches!(subject, Revoked::User(id) | Revoked::Sessions(id) if id == ROOT_USER);
+            if !is_root && *revocation > self.revocation(subject)? {
+                has_newer = true;
+                self.put_revocation(subject, *revocation)?;
                 // It is refused if the user or key is absent, or disabled already.
-                if let Err(failed @ Halt::Failed(_)) = self.revoke(name, revocation.is_revoked) {
+                if let Err(failed @ Halt::Failed(_)) = self.revoke(subject, revocation.is_revoked) {
                     return Err(failed);
                 }
             }
         }
-        Ok(())
+        Ok(has_newer)
     }
 
     /// Ends the sessions even if the revocation was lifted since.
-    fn revoke(&mut self, name @ Name(kind, text): &Name, is_revoked: bool) -> Applied<()> {
-        if *kind == Kind::RevokedKey {
-            let id = text.rsplit_once('\0').map_or("", |(id, _)| id);
-            if let Some(mut key) = self.key(id)?.filter(|key| {
-                key.user != ROOT_USER && [of_key(id, &key.secret), of_disabled(id)].contains(name)
-            }) {
-                self.revoke_sessions_of_key(&mut key);
-                self.put(Identities, tables::identity(tables::ACCESS_KEYS, id), &key);
-                if is_revoked {
-                    self.set_key_disabled(id, true)?;
+    fn revoke(&mut self, subject: &Revoked, is_revoked: bool) -> Applied<()> {
+        match subject {
+            Revoked::Key(name) => {
+                let id = name.rsplit_once('\0').map_or("", |(id, _)| id);
+                if let Some(mut key) = self.key(id)?.filter(|key| {
+                    key.user != ROOT_USER && [of_key(id, &key.secret), of_disabled(id)].contains(subject)
+                }) {
+                    self.revoke_sessions_of_key(&mut key);
+                    self.put(Identities, tables::identity(tables::ACCESS_KEYS, id), &key);
+                    if is_revoked {
+                        self.set_key_disabled(id, true)?;
+                    }
                 }
             }
-        } else if text.is_empty() {
-            self.remove(Identities, tables::SESSION_SECRET.to_vec());
-        } else if *kind == Kind::RevokedSessions || !is_revoked {
-            self.revoke_sessions(text)?;
-        } else if is_external(text) && self.user(text).is_err() {
-            self.change_external(text, |external| super::set(&mut external.is_blocked, true))?;
-        } else {
-            self.change_rights(&RightsChange::SetUserDisabled { user: text.clone(), disabled: true })?;
+            Revoked::Sessions(id) if id.is_empty() => {
+                self.remove(Identities, tables::SESSION_SECRET.to_vec())
+            }
+            Revoked::User(id) if is_revoked && is_external(id) && self.user(id).is_err() => {
+                self.change_external(id, |external| super::set(&mut external.is_blocked, true))?;
+            }
+            Revoked::User(id) if is_revoked => {
+                self.change_rights(&RightsChange::SetUserDisabled { user: id.clone(), disabled: true })?;
+            }
+            Revoked::User(id) | Revoked::Sessions(id) => drop(self.revoke_sessions(id)?),
         }
         Ok(())
     }

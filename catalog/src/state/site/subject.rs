@@ -33,8 +33,13 @@ pub(super) struct Subject {
     pub(super) keys: Vec<String>,
 }
 
+fn sessions(user: &str) -> Option<Subject> {
+    let text = crate::site::Revoked::Sessions(user.to_owned()).to_string();
+    (user != ROOT_USER).then(|| Subject { text, is_local: true, keys: Vec::new() })
+}
+
 fn named(kind: Kind, name: &str) -> Option<Subject> {
-    let is_root = matches!(kind, Kind::User | Kind::RevokedSessions) && name == ROOT_USER;
+    let is_root = kind == Kind::User && name == ROOT_USER;
     (!is_root).then(|| Subject {
         text: Name(kind, name.to_owned()).to_string(),
         is_local: false,
@@ -118,8 +123,8 @@ impl Apply<'_> {
         Ok(match change {
             R::SetUserDisabled { user, disabled } => local(*disabled, named(Kind::User, user)),
             R::SetKeyDisabled { id, disabled } => local(*disabled, self.stored_key(id)?),
-            R::RevokeSessions { user } => local(true, named(Kind::RevokedSessions, user)),
-            R::SetSessionSecret { replace: true, .. } => local(true, named(Kind::RevokedSessions, "")),
+            R::RevokeSessions { user } => sessions(user),
+            R::SetSessionSecret { replace: true, .. } => sessions(""),
             R::RegisterUser { user, .. } => local(true, named(Kind::User, &user.id)),
             R::BindUser { user, .. } => local(true, named(Kind::User, user)),
             R::SetDefaultRights { user, .. }
