@@ -31,6 +31,7 @@ use http::{Method, header, request::Parts};
 use std::sync::Arc;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+const CLIENT_GRANTS_RESULT: &str = "AssumeRoleWithClientGrantsResult";
 /// Room for a web identity token and a policy, both percent-encoded.
 const FORM_LEN_MAX: usize = 48 << 10;
 
@@ -89,6 +90,12 @@ impl Shared {
             access_log::signed_by(parts, &identity);
             S3Result::Ok(identity)
         };
+        let with_token = |name| {
+            S3Result::Ok(Proof::WebIdentity {
+                token: form.token(name)?,
+                role: form.role().map(str::to_owned),
+            })
+        };
         let (response, result, proof) = match form.required("Action")? {
             "GetCallerIdentity" => return Ok(caller_identity(&signer().await?)),
             "AssumeRole" => {
@@ -101,11 +108,11 @@ impl Shared {
                 ("GetSessionTokenResponse", "GetSessionTokenResult", proof)
             }
             "AssumeRoleWithWebIdentity" => {
-                let proof = Proof::WebIdentity {
-                    token: form.web_identity_token()?,
-                    role: form.role().map(str::to_owned),
-                };
+                let proof = with_token("WebIdentityToken")?;
                 ("AssumeRoleWithWebIdentityResponse", "AssumeRoleWithWebIdentityResult", proof)
+            }
+            "AssumeRoleWithClientGrants" => {
+                ("AssumeRoleWithClientGrantsResponse", CLIENT_GRANTS_RESULT, with_token("Token")?)
             }
             "AssumeRoleWithLDAPIdentity" => {
                 let (username, password) =
@@ -134,22 +141,8 @@ impl Shared {
             duration: form.duration()?,
             client: Connection::of(parts).client,
         };
-        let Grant { session, user, web_identity } = tokens.issue(request).await?;
-
         let mut xml = XmlWriter::in_namespace(response, NAMESPACE);
-        xml.open(result);
-        write_credentials(&mut xml, &session);
-        if let Some(role) = role {
-            xml.open("AssumedRoleUser")
-                .element("Arn", role_arn(&user, &role))
-                .element("AssumedRoleId", &user)
-                .close();
-        }
-        if let Some([subject, audience, issuer]) = web_identity {
-            xml.element("SubjectFromWebIdentityToken", subject)
-                .element("Audience", audience)
-                .element("Provider", issuer);
-        }
+        write_grant(&mut xml, result, role, tokens.issue(request).await?);
         Ok(xml)
     }
 
@@ -170,6 +163,26 @@ impl Shared {
         }
         Err(denied()
             .message("Temporary credentials are issued only over HTTPS, unless s3.sts_over_http is set."))
+    }
+}
+
+/// Opens the element `result`, and writes the grant into it.
+fn write_grant(xml: &mut XmlWriter, result: &'static str, role: Option<String>, grant: Grant) {
+    let Grant { session, user, web_identity } = grant;
+    xml.open(result);
+    write_credentials(xml, &session);
+    if let Some(role) = role {
+        xml.open("AssumedRoleUser")
+            .element("Arn", role_arn(&user, &role))
+            .element("AssumedRoleId", &user)
+            .close();
+    }
+    if let Some([subject, audience, issuer]) = web_identity {
+        let name = match result {
+            CLIENT_GRANTS_RESULT => "SubjectFromClientGrantsToken",
+            _ => "SubjectFromWebIdentityToken",
+        };
+        xml.element(name, subject).element("Audience", audience).element("Provider", issuer);
     }
 }
 

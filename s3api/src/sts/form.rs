@@ -5,9 +5,10 @@ use crate::{
     policy::{Policy, PolicyOf},
 };
 use percent_encoding::percent_decode;
-use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-const SECONDS: RangeInclusive<u64> = 900..=43_200;
+const SECONDS_MIN: u64 = 900;
+const SECONDS_MAX: u64 = 43_200;
 const SECONDS_DEFAULT: u64 = 3600;
 /// Without white space between JSON tokens. It travels in the token, with every request.
 const POLICY_LEN_MAX: usize = 2048;
@@ -78,20 +79,20 @@ impl Form {
     }
 
     /// Token files often end with a line break.
-    pub(super) fn web_identity_token(&self) -> S3Result<String> {
-        let token = self.required("WebIdentityToken")?.trim_start_matches('\u{feff}').trim();
+    pub(super) fn token(&self, name: &str) -> S3Result<String> {
+        let token = self.required(name)?.trim_start_matches('\u{feff}').trim();
         if token.len() > TOKEN_LEN_MAX {
-            return Err(invalid(format!("WebIdentityToken has more than {TOKEN_LEN_MAX} characters.")));
+            return Err(invalid(format!("{name} has more than {TOKEN_LEN_MAX} characters.")));
         }
         Ok(token.to_owned())
     }
 
+    /// The life of the session. A longer one is shortened, because MinIO's clients ask for the life of their token.
     pub(super) fn duration(&self) -> S3Result<Duration> {
         let seconds = self.get("DurationSeconds").map_or(Some(SECONDS_DEFAULT), |text| text.parse().ok());
-        let seconds = seconds.filter(|seconds| SECONDS.contains(seconds));
-        let wrong =
-            || invalid(format!("DurationSeconds must be between {} and {}.", SECONDS.start(), SECONDS.end()));
-        seconds.map(Duration::from_secs).ok_or_else(wrong)
+        let seconds = seconds.filter(|seconds| *seconds >= SECONDS_MIN);
+        let wrong = || invalid(format!("DurationSeconds must be a whole number of at least {SECONDS_MIN}."));
+        seconds.map(|seconds| Duration::from_secs(seconds.min(SECONDS_MAX))).ok_or_else(wrong)
     }
 
     pub(super) fn policy(&self) -> S3Result<Option<String>> {
