@@ -6,7 +6,9 @@
 mod attempts;
 pub mod binding;
 mod browser;
+mod claims;
 mod credentials;
+mod issuer;
 mod jwt;
 mod ldap;
 mod login;

@@ -6,7 +6,7 @@ use ashlar_catalog::rights::{Provider, RightsChange, RightsQuery, RightsRefusal,
 use ashlar_gateway::{identities::provider, users::syntax};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_types::{identity::EVERYONE, replication::Author};
+use ashlar_types::{Feature, identity::EVERYONE, replication::Author};
 use tonic::Status;
 
 impl Admin {
@@ -46,6 +46,9 @@ impl Admin {
             return Err(Status::invalid_argument(
                 "a bind DN needs a password that is not empty, and a password needs a bind DN",
             ));
+        }
+        if provider::needs_outside_services(&config) {
+            self.running()?.require(Feature::OutsideServices).map_err(ChangeError::from)?;
         }
         if !force {
             self.identities()?.probe(&config, &bind_password).await.map_err(|error| {
@@ -103,6 +106,13 @@ impl Admin {
         let config = provider::parse(&stored.config).unwrap_or_default();
         let refused = |reason: String| Ok(wire::TestProviderReply { reason, ..Default::default() });
         if token.is_empty() && username.is_empty() {
+            let has_key_file =
+                config.oidc.as_ref().is_some_and(|oidc| !oidc.keys.is_empty() && !oidc.console);
+            if has_key_file {
+                return Err(Status::invalid_argument(
+                    "a provider with a key file is never contacted: test it with a token",
+                ));
+            }
             return match identities.probe(&config, &stored.secret.0).await {
                 Ok(()) => Ok(wire::TestProviderReply { accepted: true, ..Default::default() }),
                 Err(error) => refused(format!("{error:#}")),

@@ -2,7 +2,7 @@
 
 use super::{
     ldap::Lookup,
-    login::{directory, user_id},
+    login::user_id,
     provider::{Person, unreachable},
     sessions::{denied, not_changed},
     store::{Identities, Read, WRONG_ANSWER},
@@ -103,9 +103,10 @@ impl Identities {
     #[ashlar_runtime::boxed]
     pub async fn binding_at_dn(&self, user: &LdapUser) -> S3Result<Option<Binding>> {
         let providers = self.configured().await?;
-        let found = providers.iter().find(|(stored, _)| stored.name == user.provider).and_then(directory);
+        let found = providers.iter().find(|(stored, _)| stored.name == user.provider);
+        let found = found.and_then(|(stored, config)| self.directory(config, &stored.secret.0));
         let directory = found.ok_or_else(|| denied("The provider was removed."))?;
-        let found = directory.look_up(Lookup::Entry(&user.dn), &*self.member.env.clock).await;
+        let found = directory.look_up(Lookup::Entry(&user.dn)).await;
         Ok(match found.map_err(|error| unreachable(&user.provider, error))? {
             Some(Person { entry: None, .. }) => None,
             found => Some(Binding { entry: found.and_then(|person| person.entry), dn: user.dn.clone() }),

@@ -2,16 +2,15 @@
 
 use super::{
     Identities,
+    issuer::JSON,
     login::{WRONG_OF_ADDRESS_MAX, WRONG_OF_NAME_MAX},
-    oidc::discover,
-    provider::TIME_MAX,
+    provider::console_client,
     sessions::LOGGED_FAILURES_MAX,
     store::Read,
     token::fingerprint,
 };
 use anyhow::{Context, anyhow};
 use ashlar_catalog::rights::Secret;
-use ashlar_member::http_client::{Endpoint, trust_pem};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::replication::plain::encoded;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -42,7 +41,7 @@ impl Identities {
             all.into_iter().find(|(stored, _)| stored.name == provider).and_then(|(stored, config)| {
                 let oidc = config.oidc.filter(|oidc| oidc.console)?;
                 Some(Client {
-                    id: oidc.audiences.first()?.clone(),
+                    id: console_client(&oidc)?.clone(),
                     secret: stored.secret,
                     oidc,
                     ca: config.ca,
@@ -55,7 +54,7 @@ impl Identities {
     #[ashlar_runtime::boxed]
     pub async fn authorization_url(&self, provider: &str) -> anyhow::Result<String> {
         let Client { id, oidc, ca, .. } = self.client(provider).await?;
-        let url = discover(&oidc, &ca, "authorization_endpoint").await?;
+        let url = self.issuer(&oidc, &ca).discover("authorization_endpoint").await?;
         let scope = encoded(format!("openid profile email {}", oidc.scopes.join(" ")).trim());
         Ok(format!(
             "{url}{}client_id={}&scope={scope}",
@@ -70,6 +69,7 @@ impl Identities {
         let Client { id, secret, oidc, ca } = self.client(provider).await?;
         let mut request = Request::builder()
             .method(Method::POST)
+            .header(header::ACCEPT, JSON)
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         if secret.0.is_empty() {
             form += &format!("&client_id={}", encoded(&id));
@@ -79,9 +79,9 @@ impl Identities {
                 format!("Basic {}", STANDARD.encode(format!("{}:{}", encoded(&id), encoded(&secret.0)))),
             );
         }
-        let url = discover(&oidc, &ca, "token_endpoint").await?;
-        let response =
-            Endpoint::fetch(&url, request, form.into(), trust_pem(&ca)?, "--ca-file", TIME_MAX).await?;
+        let issuer = self.issuer(&oidc, &ca);
+        let url = issuer.discover("token_endpoint").await?;
+        let response = issuer.send(request.uri(url), form.into()).await?;
         let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let refusal = || {
             format!(

@@ -1,6 +1,7 @@
 //! From an access key, and a session token if there is one, to the secret and the rights behind them.
 
 use super::{
+    claims,
     store::{DEADLINE, Identities, Read},
     token::{Parent, Token, fingerprint},
 };
@@ -21,8 +22,8 @@ const REVOKED: Rejected = Rejected::EndedToken("The session was revoked.");
 impl Identities {
     pub async fn credentials(&self, id: &str, token: Option<&str>) -> Result<Credentials, Rejected> {
         let mut found = self.stored_credentials(id, token).await?;
-        if let Some(login) = &found.scope.login
-            && let groups = self.unmapped_groups(&found.key.user.id, login).await?
+        if let Some(login) = &mut found.scope.login
+            && let groups = self.complete_groups(&found.key.user.id, login).await?
             && !groups.is_empty()
         {
             let others = Login { groups, ..Login::clone(login) };
@@ -33,13 +34,15 @@ impl Identities {
         Ok(found)
     }
 
-    /// The groups that had no mapping at the login. If they did not fit its token, those of the user's latest login.
-    async fn unmapped_groups(&self, user: &str, login: &Login) -> Result<Vec<String>, ObjectError> {
-        if !login.claims.iter().any(|(key, values)| key.ends_with(":groups") && values.is_none()) {
+    /// Restores the groups that did not fit the login's token, and returns those that had no mapping at the login. If
+    /// they cannot be restored, it returns those of the user's latest login.
+    async fn complete_groups(&self, user: &str, login: &mut Login) -> Result<Vec<String>, ObjectError> {
+        if !claims::lacks_groups(login) {
             return Ok(login.other_groups());
         }
         let latest = self.read_external(user, Read::Local).await?.login;
         let mut groups = latest.map(|latest| latest.groups).unwrap_or_default();
+        claims::restore_groups(login, &groups);
         groups.retain(|group| !login.groups.contains(group));
         Ok(groups)
     }
@@ -70,12 +73,18 @@ impl Identities {
         let Some(provider) = &own.state.provider else {
             return of_user("", String::new(), own, Scope::default());
         };
-        let login = match self.external(user).await?.login {
+        let recorded = self.external(user).await?.login;
+        let is_recorded = recorded.is_some();
+        let mut login = match recorded {
             Some(login) => login,
             None => self.unknown_login(provider).await?,
         };
         let with_login =
             self.read_user(user, Some(&login), Read::Linearizable).await?.ok_or(Rejected::NoSuchKey)?;
+        if !is_recorded {
+            // Conditions would take these groups for certain.
+            login.groups.clear();
+        }
         let scope = Scope { login: Some(Box::new(login)), denies: with_login.policies, ..Scope::default() };
         let own = UserRights { login_ended: with_login.login_ended, ..own };
         of_user("", String::new(), own, scope)

@@ -5,13 +5,14 @@
 use ashlar_s3api::error::{ErrorCode, S3Error, S3Result};
 use ashlar_types::Timestamp;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use p521::ecdsa::{Signature, VerifyingKey, signature::Verifier};
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
 /// For clocks that differ.
 const LEEWAY_SECONDS: f64 = 60.0;
-const ALGORITHMS: [&str; 9] =
-    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"];
+const ALGORITHMS: [&str; 10] =
+    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"];
 
 pub(super) fn invalid(why: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::InvalidIdentityToken).message(why)
@@ -86,9 +87,13 @@ impl<'a> Jwt<'a> {
                     .is_ok(),
             )
         };
-        let curve = |algorithm: &'static algorithms::EcdsaVerificationAlgorithm| {
-            let point = [vec![4], number("x")?, number("y")?].concat();
-            Some(UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok())
+        // Some providers leave out leading zeros, which half of all coordinates of P-521 have.
+        let point = |len: usize| {
+            let padded = |bytes: Vec<u8>| Some([vec![0; len.checked_sub(bytes.len())?], bytes].concat());
+            Some([vec![4], padded(number("x")?)?, padded(number("y")?)?].concat())
+        };
+        let curve = |algorithm: &'static algorithms::EcdsaVerificationAlgorithm, len| {
+            Some(UnparsedPublicKey::new(algorithm, point(len)?).verify(message, signature).is_ok())
         };
         match (self.header["alg"].as_str()?, key["kty"].as_str()?, key["crv"].as_str()) {
             ("RS256", "RSA", _) => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256),
@@ -97,8 +102,12 @@ impl<'a> Jwt<'a> {
             ("PS256", "RSA", _) => rsa(&algorithms::RSA_PSS_2048_8192_SHA256),
             ("PS384", "RSA", _) => rsa(&algorithms::RSA_PSS_2048_8192_SHA384),
             ("PS512", "RSA", _) => rsa(&algorithms::RSA_PSS_2048_8192_SHA512),
-            ("ES256", "EC", Some("P-256")) => curve(&algorithms::ECDSA_P256_SHA256_FIXED),
-            ("ES384", "EC", Some("P-384")) => curve(&algorithms::ECDSA_P384_SHA384_FIXED),
+            ("ES256", "EC", Some("P-256")) => curve(&algorithms::ECDSA_P256_SHA256_FIXED, 32),
+            ("ES384", "EC", Some("P-384")) => curve(&algorithms::ECDSA_P384_SHA384_FIXED, 48),
+            ("ES512", "EC", Some("P-521")) => {
+                let key = VerifyingKey::from_sec1_bytes(&point(66)?).ok()?;
+                Some(key.verify(message, &Signature::from_slice(signature).ok()?).is_ok())
+            }
             ("EdDSA", "OKP", Some("Ed25519")) => Some(
                 UnparsedPublicKey::new(&algorithms::ED25519, number("x")?).verify(message, signature).is_ok(),
             ),

@@ -1,25 +1,43 @@
 //! LDAP providers: finds a user, checks the password by a bind, and reads the user's groups.
 //!
-//! Each login has its own connection. `ldap://` uses StartTLS, except to loopback.
+//! Each login has its own connection. `ldap://` uses StartTLS, except to loopback. If a server fails, the login
+//! starts again at the next one. A wrong password is no failure, so it reaches only one server.
 
-use super::provider::{Person, TIME_MAX, is_loopback, normal_dn};
+use super::provider::{Person, TIME_MAX, normal_dn};
 use anyhow::Context;
-use ashlar_member::http_client::trust_pem;
+use ashlar_outbound::{Outbound, Trust, dial, is_loopback};
 use ashlar_proto::admin as wire;
-use ashlar_runtime::{Clock, ClockExt};
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry, ldap_escape};
-use std::sync::Arc;
+use ashlar_runtime::{Clock, ClockExt, sync::lock};
+use futures_util::future::try_join_all;
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapResult, Scope, SearchEntry, StdStream, ldap_escape};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::net::TcpStream;
 
 /// Asks for no attributes.
 const DN_ONLY: &str = "1.1";
 /// The attributes that identify an entry, in RFC 4530 and in Active Directory.
 const ENTRY_IDS: [&str; 2] = ["entryUUID", "objectGUID"];
 const NO_SUCH_OBJECT: u32 = 32;
+/// The results of a bind that say nothing about the password (RFC 4511, appendix A): operationsError, protocolError,
+/// timeLimitExceeded, authMethodNotSupported, strongerAuthRequired, referral, adminLimitExceeded,
+/// confidentialityRequired, busy, unavailable, loopDetect and other. Servers use several others for locked accounts.
+const SERVER_FAILURES: [u32; 12] = [1, 2, 3, 7, 8, 10, 11, 13, 51, 52, 54, 80];
+
+/// The time of each URL's last failure on this node. Servers are tried in that order, so a dead one delays few logins.
+#[derive(Default)]
+pub(super) struct Failures(Mutex<BTreeMap<String, Duration>>);
 
 pub(super) struct Directory<'a> {
     pub(super) config: &'a wire::LdapProvider,
     pub(super) ca: &'a str,
     pub(super) bind_password: &'a str,
+    pub(super) outbound: &'a Outbound,
+    pub(super) clock: &'a dyn Clock,
+    pub(super) failures: &'a Failures,
 }
 
 /// What to do on the connection.
@@ -40,38 +58,72 @@ pub(super) enum Lookup<'a> {
 }
 
 impl Directory<'_> {
+    fn urls(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.config.url).chain(&self.config.other_urls)
+    }
+
+    /// Checks the configuration at every server.
+    pub(super) async fn probe(&self) -> anyhow::Result<()> {
+        let probes: Vec<_> = self.urls().map(|url| self.look_up_at(url, Lookup::Nobody)).collect();
+        try_join_all(probes).await.map(drop)
+    }
+
     /// `None`: the user is unknown or ambiguous, or the password is wrong.
-    pub(super) async fn look_up(
-        &self,
-        lookup: Lookup<'_>,
-        clock: &dyn Clock,
-    ) -> anyhow::Result<Option<Person>> {
-        let url = &self.config.url;
+    pub(super) async fn look_up(&self, lookup: Lookup<'_>) -> anyhow::Result<Option<Person>> {
+        let (mut urls, mut errors) = (Vec::from_iter(self.urls()), Vec::new());
+        urls.sort_by_cached_key(|url| lock(&self.failures.0).get(*url).copied());
+        for url in urls {
+            match self.look_up_at(url, lookup).await {
+                Ok(found) => {
+                    if !errors.is_empty() {
+                        tracing::warn!(url, error = errors.join("; "), "switched to another LDAP server");
+                    }
+                    return Ok(found);
+                }
+                Err(error) => errors.push(format!("{error:#}")),
+            }
+            lock(&self.failures.0).insert(url.clone(), self.clock.monotonic());
+        }
+        anyhow::bail!(errors.join("; "))
+    }
+
+    async fn look_up_at(&self, url: &str, lookup: Lookup<'_>) -> anyhow::Result<Option<Person>> {
+        let silent = || format!("{url} does not answer");
+        let connect_time_max = if self.config.other_urls.is_empty() { 2 * TIME_MAX } else { TIME_MAX };
         let exchange = async {
-            let is_remote = !url.parse::<http::Uri>()?.host().is_some_and(is_loopback);
-            let settings = LdapConnSettings::new()
-                .set_config(Arc::new(trust_pem(self.ca)?))
-                .set_starttls(url.starts_with("ldap://") && (is_remote || !self.ca.is_empty()));
-            let (connection, mut ldap) = LdapConnAsync::with_settings(settings, url)
+            let connected = self
+                .clock
+                .timeout(connect_time_max, Box::pin(self.connect(url)))
                 .await
-                .map_err(|error| anyhow::anyhow!("cannot connect to {url}: {error}"))?;
+                .ok()
+                .with_context(silent)?;
+            let (connection, mut ldap) =
+                connected.map_err(|error| anyhow::anyhow!("cannot connect to {url}: {error}"))?;
             tokio::select! {
                 biased;
-                found = self.search(&mut ldap, lookup) => found,
+                found = self.search(&mut ldap, lookup) => found.with_context(|| url.to_owned()),
                 _ = connection.drive() => anyhow::bail!("{url} closed the connection"),
             }
         };
-        clock
-            .timeout(2 * TIME_MAX, Box::pin(exchange))
-            .await
-            .ok()
-            .with_context(|| format!("{url} does not answer"))?
+        self.clock.timeout(2 * TIME_MAX, Box::pin(exchange)).await.ok().with_context(silent)?
+    }
+
+    async fn connect(&self, url: &str) -> anyhow::Result<(LdapConnAsync, Ldap)> {
+        let (uri, is_plain) = (url.parse::<http::Uri>()?, url.starts_with("ldap://"));
+        let host = uri.host().context("the URL has no host")?;
+        let port = uri.port_u16().unwrap_or(if is_plain { 389 } else { 636 });
+        let stream = dial(self.clock, host, port, TcpStream::connect).await?;
+        let settings = LdapConnSettings::new()
+            .set_std_stream(StdStream::Tcp(stream.into_std()?))
+            .set_config(Arc::new(self.outbound.tls(&Trust::parse(self.ca)?, host)))
+            .set_starttls(is_plain && (!is_loopback(host) || !self.ca.is_empty()));
+        Ok(LdapConnAsync::with_settings(settings, url).await?)
     }
 
     async fn search(&self, ldap: &mut Ldap, lookup: Lookup<'_>) -> anyhow::Result<Option<Person>> {
         let config = self.config;
         if !config.bind_dn.is_empty() {
-            let bound = ldap.simple_bind(&config.bind_dn, self.bind_password).await?.success();
+            let bound = bind(ldap, &config.bind_dn, self.bind_password).await?.success();
             bound.map_err(|error| anyhow::anyhow!("it refuses the bind DN or its password: {error}"))?;
         }
         let (username, password) = match lookup {
@@ -128,7 +180,7 @@ impl Directory<'_> {
         let primary = primary_group(ldap, user.as_ref()).await;
         let is_refused = match password {
             Some((_, may_try)) if user.is_some() && !may_try(&normal_dn(&dn)) => true,
-            Some((password, _)) => ldap.simple_bind(&dn, password).await?.rc != 0,
+            Some((password, _)) => bind(ldap, &dn, password).await?.rc != 0,
             None => false,
         };
         let Some(user) = user.as_ref().filter(|_| !is_refused) else { return Ok(None) };
@@ -137,27 +189,7 @@ impl Directory<'_> {
             !has_more_groups(user),
             "it sends only some of the user's groups (memberOf;range=), so their Denies cannot be applied"
         );
-        let mut groups: Vec<String> = groups.iter().map(|group| normal_dn(group)).collect();
-        groups.sort();
-        groups.dedup();
-        let subject = normal_dn(&dn);
-        let claims = [
-            ("ldap:user", vec![subject.clone()]),
-            ("ldap:username", name.iter().cloned().collect()),
-            ("ldap:groups", groups.clone()),
-        ];
-        let claims = claims
-            .into_iter()
-            .filter(|(_, values)| !values.is_empty())
-            .map(|(key, values)| (key.to_owned(), Some(values)));
-        Ok(Some(Person {
-            name: name.unwrap_or(dn),
-            subject,
-            groups,
-            policies: Vec::new(),
-            claims: claims.collect(),
-            entry: entry_id(user),
-        }))
+        Ok(Some(person(user, name, &groups)))
     }
 
     async fn entry_at(&self, ldap: &mut Ldap, dn: &str) -> anyhow::Result<Option<Person>> {
@@ -170,6 +202,41 @@ impl Directory<'_> {
         let found = found.success()?.0.into_iter().find(|entry| !entry.is_ref() && !entry.is_intermediate());
         let entry = SearchEntry::construct(found.with_context(|| format!("it does not show `{dn}`"))?);
         Ok(Some(Person { entry: entry_id(&entry), ..Person::default() }))
+    }
+}
+
+/// The server's verdict on a password. It is an error if the server could not check it.
+async fn bind(ldap: &mut Ldap, dn: &str, password: &str) -> anyhow::Result<LdapResult> {
+    let result = ldap.simple_bind(dn, password).await?;
+    if SERVER_FAILURES.contains(&result.rc) {
+        // The server's own words may name the entry, and the client has not logged in.
+        let code = LdapResult { matched: String::new(), text: String::new(), ..result }.to_string();
+        anyhow::bail!("it cannot check passwords now: {}", code.split(',').next().unwrap_or_default());
+    }
+    Ok(result)
+}
+
+fn person(user: &SearchEntry, name: Option<String>, groups: &[String]) -> Person {
+    let mut groups: Vec<String> = groups.iter().map(|group| normal_dn(group)).collect();
+    groups.sort();
+    groups.dedup();
+    let subject = normal_dn(&user.dn);
+    let claims = [
+        ("ldap:user", vec![subject.clone()]),
+        ("ldap:username", name.iter().cloned().collect()),
+        ("ldap:groups", groups.clone()),
+    ];
+    let claims = claims
+        .into_iter()
+        .filter(|(_, values)| !values.is_empty())
+        .map(|(key, values)| (key.to_owned(), Some(values)));
+    Person {
+        name: name.unwrap_or_else(|| user.dn.clone()),
+        subject,
+        groups,
+        policies: Vec::new(),
+        claims: claims.collect(),
+        entry: entry_id(user),
     }
 }
 

@@ -2,9 +2,11 @@
 
 use super::{
     binding::NO_ENTRY_ID,
+    claims::{self, CLAIM_LEN_MAX, RECORDED_GROUPS_LEN_MAX},
+    issuer::is_same_issuer,
     jwt::{Jwt, invalid},
-    ldap::{Directory, Lookup},
-    oidc::{fetch_keys, is_same_issuer},
+    ldap::Lookup,
+    oidc::accepted_audience,
     provider::{self, Person, unreachable},
     sessions::{denied, not_changed},
     store::{Identities, Read, WRONG_ANSWER},
@@ -30,8 +32,6 @@ use unicode_normalization::UnicodeNormalization;
 /// Wrong passwords in five minutes, on one node.
 pub(super) const WRONG_OF_NAME_MAX: u32 = 10;
 pub(super) const WRONG_OF_ADDRESS_MAX: u32 = 100;
-/// Bytes of one claim's values in a token. Proxies limit a header to 8 KiB.
-const CLAIM_LEN_MAX: usize = 1500;
 /// A `/` would put one user's `${aws:username}/*` inside another's.
 const ENCODED_IN_ID: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'+')
@@ -77,10 +77,6 @@ impl Mapped {
 
 pub(super) fn user_id(kind: &str, provider: &str, subject: &str) -> String {
     format!("{kind}:{provider}:{}", utf8_percent_encode(subject, ENCODED_IN_ID))
-}
-
-pub(super) fn directory<'a>((stored, config): &'a Configured) -> Option<Directory<'a>> {
-    Some(Directory { config: config.ldap.as_ref()?, ca: &config.ca, bind_password: &stored.secret.0 })
 }
 
 fn wrong_password() -> S3Error {
@@ -130,7 +126,8 @@ impl Identities {
                 .map_err(not_changed)?;
         }
         let generation = known.ok_or(WRONG_ANSWER)?.state.sessions_from;
-        let (kind, expires, parent) = (CredentialKind::Login, Timestamp(u64::MAX), Parent::Login(login));
+        let (kind, expires, parent) =
+            (CredentialKind::Login, Timestamp(u64::MAX), Parent::Login(claims::for_token(login)));
         Ok((Token { kind, user: user.id, generation, expires, parent, limits: Vec::new() }, web_identity))
     }
 
@@ -138,12 +135,14 @@ impl Identities {
     #[ashlar_runtime::boxed]
     pub async fn probe(&self, config: &wire::Provider, bind_password: &str) -> anyhow::Result<()> {
         if let Some(oidc) = &config.oidc {
-            fetch_keys(oidc, &config.ca).await?;
+            let issuer = self.issuer(oidc, &config.ca);
+            issuer.keys().await?;
+            if oidc.console {
+                issuer.discover("token_endpoint").await?;
+            }
         }
-        if let Some(ldap) = &config.ldap {
-            Directory { config: ldap, ca: &config.ca, bind_password }
-                .look_up(Lookup::Nobody, &*self.member.env.clock)
-                .await?;
+        if let Some(directory) = self.directory(config, bind_password) {
+            directory.probe().await?;
         }
         Ok(())
     }
@@ -159,7 +158,7 @@ impl Identities {
     ) -> S3Result<Mapped> {
         let config = provider::parse(&provider.config).ok_or(WRONG_ANSWER)?;
         let configured = (provider, config);
-        let Some(directory) = directory(&configured) else {
+        let Some(directory) = self.directory(&configured.1, &configured.0.secret.0) else {
             return Ok(self.check_token(token, vec![configured]).await?.0);
         };
         let lookup = if password.is_empty() {
@@ -167,7 +166,7 @@ impl Identities {
         } else {
             Lookup::Login { username, password, may_try: &|_| true }
         };
-        let found = directory.look_up(lookup, &*self.member.env.clock).await;
+        let found = directory.look_up(lookup).await;
         let person =
             found.map_err(|error| unreachable(&configured.0.name, error))?.ok_or_else(|| match password {
                 "" => denied("The user filter matches no entry, or more than one."),
@@ -200,9 +199,8 @@ impl Identities {
                 providers.iter().filter_map(|configured| Some((configured, configured.1.oidc.as_ref()?)));
             oidc.filter(|(_, oidc)| is_same_issuer(&oidc.issuer, issuer))
         };
-        let mut accepting = of_issuer().filter_map(|(configured, oidc)| {
-            Some((configured, oidc, audiences.iter().find(|audience| oidc.audiences.contains(audience))?))
-        });
+        let mut accepting = of_issuer()
+            .filter_map(|(configured, oidc)| Some((configured, oidc, accepted_audience(&jwt, oidc)?)));
         let (configured, oidc, audience) = match (accepting.next(), accepting.next()) {
             (Some(only), None) => only,
             (Some(_), Some(_)) => {
@@ -214,14 +212,19 @@ impl Identities {
                 )));
             }
             (None, _) => {
+                let party = jwt.claims["azp"]
+                    .as_str()
+                    .map(|party| format!(" for its authorized party (azp), `{party:.200}`"));
                 return Err(invalid(format!(
-                    "The token's audience, `{:.200}`, is not accepted.",
-                    audiences.join(", ")
+                    "The token's audience, `{:.200}`, is not accepted{}.",
+                    audiences.join(", "),
+                    party.unwrap_or_default()
                 )));
             }
         };
-        let person = self.key_sets.check(&jwt, &configured.1, oidc, &*self.member.env.clock).await?;
-        let names = [person.subject.clone(), audience.clone(), issuer.to_owned()];
+        let source = self.issuer(oidc, &configured.1.ca);
+        let person = self.key_sets.check(&jwt, &configured.1, &source, &*self.member.env.clock).await?;
+        let names = [person.subject.clone(), audience, issuer.to_owned()];
         Ok((self.map(configured, person).await?, names))
     }
 
@@ -244,10 +247,11 @@ impl Identities {
         };
         let clock = &*self.member.env.clock;
         // Directories ignore case, width and most white space. An entry can have several names, so it is counted too.
-        let of_entry = OnceLock::new();
+        // A login that moves to another server is still one guess.
+        let (of_entry, is_allowed) = (OnceLock::new(), OnceLock::new());
         let may_try = |dn: &str| {
             let subject = of_entry.get_or_init(|| format!("ldap entry {} {dn}", configured.0.name));
-            self.attempts.begin(subject, WRONG_OF_NAME_MAX, clock.monotonic())
+            *is_allowed.get_or_init(|| self.attempts.begin(subject, WRONG_OF_NAME_MAX, clock.monotonic()))
         };
         let plain: String =
             username.nfkd().flat_map(char::to_lowercase).filter(|sign| sign.is_alphanumeric()).collect();
@@ -258,9 +262,10 @@ impl Identities {
         {
             return Err(denied("Too many failed logins; try again in five minutes."));
         }
-        let found = directory(configured)
+        let found = self
+            .directory(&configured.1, &configured.0.secret.0)
             .ok_or(WRONG_ANSWER)?
-            .look_up(Lookup::Login { username, password, may_try: &may_try }, clock)
+            .look_up(Lookup::Login { username, password, may_try: &may_try })
             .await;
         if !matches!(found, Ok(None)) {
             self.attempts.refund(&of_address);
@@ -304,10 +309,8 @@ impl Identities {
         let mapped: Vec<String> = mapped.into_iter().map(|(group, _)| group).collect();
         let unmapped = groups.iter().filter(|group| !mapped.contains(group)).cloned();
         let ignored = unmapped.chain(named.into_iter().filter(|name| !existing.contains(name))).collect();
-        for (_, values) in &mut claims {
-            values
-                .take_if(|values| values.iter().map(|value| value.len() + 1).sum::<usize>() > CLAIM_LEN_MAX);
-        }
+        let keeps_groups = is_recorded && self.member.has(Feature::OutsideServices);
+        claims::limit(&mut claims, if keeps_groups { RECORDED_GROUPS_LEN_MAX } else { CLAIM_LEN_MAX });
         // No email address: ACL grants find users by it, and providers do not always verify it.
         let display_name = name.chars().filter(|sign| !sign.is_control()).take(128).collect();
         let login = Login {

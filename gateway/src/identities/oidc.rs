@@ -3,11 +3,10 @@
 //! Each node caches the keys of each provider, so a provider that is down delays only logins that need a new key.
 
 use super::{
+    issuer::Issuer,
     jwt::{Jwt, invalid},
-    provider::{Person, TIME_MAX, unreachable},
+    provider::{Person, unreachable},
 };
-use anyhow::Context;
-use ashlar_member::http_client::{Endpoint, trust_pem};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, sync::lock};
 use ashlar_s3api::error::{ErrorCode, S3Error, S3Result};
@@ -25,9 +24,9 @@ const FRESH: Duration = Duration::from_mins(10);
 const USABLE: Duration = Duration::from_hours(24);
 const CLAIMS: [&str; 8] = ["sub", "iss", "aud", "azp", "email", "name", "preferred_username", "upn"];
 
-/// By issuer and CA, so that a changed provider starts with no keys.
+/// The keys by every setting that says where they come from, so that a changed provider starts with no keys.
 #[derive(Default)]
-pub(super) struct KeySets(Mutex<BTreeMap<(String, String), SharedKeySet>>);
+pub(super) struct KeySets(Mutex<BTreeMap<[String; 5], SharedKeySet>>);
 
 /// Locked during a fetch, so that concurrent logins share it.
 type SharedKeySet = Arc<tokio::sync::Mutex<KeySet>>;
@@ -40,35 +39,16 @@ struct KeySet {
     failure: Option<String>,
 }
 
-pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
-    one.trim_end_matches('/') == other.trim_end_matches('/')
-}
-
-async fn get(url: &str, ca: &str) -> anyhow::Result<Value> {
-    let body = Endpoint::get(url, trust_pem(ca)?, "--ca-file", TIME_MAX).await?;
-    serde_json::from_slice(&body).with_context(|| format!("{url} is not JSON"))
-}
-
-/// A URL from the provider's discovery document.
-pub(super) async fn discover(oidc: &wire::OidcProvider, ca: &str, name: &str) -> anyhow::Result<String> {
-    let discovery =
-        get(&format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/')), ca).await?;
-    let issuer = discovery["issuer"].as_str().unwrap_or_default();
-    anyhow::ensure!(
-        is_same_issuer(issuer, &oidc.issuer),
-        "it calls itself `{issuer}`: configure that as the issuer"
-    );
-    let url = discovery[name].as_str().with_context(|| format!("its discovery document has no {name}"))?;
-    anyhow::ensure!(
-        url.starts_with("https://") || oidc.issuer.starts_with("http://"),
-        "its {name} does not use https"
-    );
-    Ok(url.to_owned())
-}
-
-pub(super) async fn fetch_keys(oidc: &wire::OidcProvider, ca: &str) -> anyhow::Result<Vec<Value>> {
-    let url = discover(oidc, ca, "jwks_uri").await?;
-    get(&url, ca).await?["keys"].as_array().cloned().with_context(|| format!("{url} has no keys"))
+/// The audience or client for which the provider accepts a token. It must match each list that is configured.
+pub(super) fn accepted_audience(jwt: &Jwt<'_>, oidc: &wire::OidcProvider) -> Option<String> {
+    let party = oidc.authorized_parties.iter().find(|party| jwt.claims["azp"] == **party);
+    if party.is_none() && !oidc.authorized_parties.is_empty() {
+        None
+    } else if oidc.audiences.is_empty() {
+        party.cloned()
+    } else {
+        jwt.texts("aud").into_iter().find(|audience| oidc.audiences.contains(audience))
+    }
 }
 
 impl KeySets {
@@ -77,10 +57,13 @@ impl KeySets {
         &self,
         jwt: &Jwt<'_>,
         provider: &wire::Provider,
-        oidc: &wire::OidcProvider,
+        issuer: &Issuer<'_>,
         clock: &dyn Clock,
     ) -> S3Result<Person> {
-        let set = Arc::clone(lock(&self.0).entry((oidc.issuer.clone(), provider.ca.clone())).or_default());
+        let oidc = issuer.oidc;
+        let source =
+            [&oidc.issuer, &oidc.discovery_url, &oidc.keys_url, &oidc.keys, &provider.ca].map(String::clone);
+        let set = Arc::clone(lock(&self.0).entry(source).or_default());
         let mut set = set.lock().await;
         let within = |time: Option<Duration>, limit| {
             time.is_some_and(|time| clock.monotonic().saturating_sub(time) < limit)
@@ -90,7 +73,7 @@ impl KeySets {
             // Before the fetch too: its client may hang up meanwhile.
             (set.tried, set.failure) =
                 (Some(clock.monotonic()), Some("its keys could not be fetched in time".into()));
-            match fetch_keys(oidc, &provider.ca).await {
+            match issuer.keys().await {
                 Ok(keys) => (set.keys, set.fetched, set.failure) = (keys, Some(clock.monotonic()), None),
                 Err(error) => {
                     tracing::warn!(

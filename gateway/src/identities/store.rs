@@ -1,6 +1,11 @@
 //! The node's state for identities, and its questions and commands to group 0.
 
-use super::{attempts::Attempts, oidc::KeySets};
+use super::{
+    attempts::Attempts,
+    issuer::Issuer,
+    ldap::{Directory, Failures},
+    oidc::KeySets,
+};
 use crate::audit::AuditLog;
 use ashlar_catalog::{
     Ask, ask,
@@ -12,6 +17,7 @@ use ashlar_catalog::{
 };
 use ashlar_datapath::query_error;
 use ashlar_member::{cluster::error::ChangeError, member::Member};
+use ashlar_proto::admin as wire;
 use ashlar_types::{Feature, GroupId, ObjectError, identity::Login};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
@@ -29,6 +35,7 @@ pub struct Identities {
     /// New credentials by user. Strangers can fill `attempts`, and must not block these.
     pub(super) issued: Attempts,
     pub(super) key_sets: KeySets,
+    ldap_failures: Failures,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +54,28 @@ impl Identities {
             attempts: Attempts::default(),
             issued: Attempts::default(),
             key_sets: KeySets::default(),
+            ldap_failures: Failures::default(),
         }
+    }
+
+    pub(super) fn issuer<'a>(&'a self, oidc: &'a wire::OidcProvider, ca: &'a str) -> Issuer<'a> {
+        Issuer { oidc, ca, outbound: &self.member.outbound }
+    }
+
+    /// The provider's directory, if it uses LDAP.
+    pub(super) fn directory<'a>(
+        &'a self,
+        provider: &'a wire::Provider,
+        bind_password: &'a str,
+    ) -> Option<Directory<'a>> {
+        Some(Directory {
+            config: provider.ldap.as_ref()?,
+            ca: &provider.ca,
+            bind_password,
+            outbound: &self.member.outbound,
+            clock: &*self.member.env.clock,
+            failures: &self.ldap_failures,
+        })
     }
 
     /// Whether the cluster's feature level has groups, sessions and providers.

@@ -5,10 +5,11 @@ use super::{
     retire::ask,
     service_account::{millis, read_text},
 };
-use ashlar_member::cluster::settings::duration::show_duration;
+use ashlar_gateway::identities::provider::needs_outside_services;
+use ashlar_member::{cluster::settings::duration::show_duration, text_file::read_certificates};
 use ashlar_proto::admin as wire;
 use ashlar_types::identity::EVERYONE;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use std::{path::PathBuf, time::Duration};
 
 #[derive(Subcommand)]
@@ -54,7 +55,7 @@ pub(super) struct Rebind {
     /// Provider name.
     name: String,
     /// Bind only the user with this ID, even if the entry is bound to another one.
-    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
     /// The DN of that user's entry, if it has changed since the last login.
     #[arg(long, requires = "user")]
@@ -112,7 +113,7 @@ impl Rebind {
 pub(super) struct Common {
     /// Provider name, which becomes a part of its users' IDs.
     name: String,
-    /// Trust these CA certificates (PEM) instead of the system's.
+    /// Trust these certificates (PEM or DER) instead of the system's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Limit the life of its users' service accounts. Default: 30d.
@@ -134,15 +135,27 @@ pub(super) struct AddOidc {
     #[arg(long, value_name = "URL")]
     issuer: String,
     /// Accept tokens with this `aud` claim, usually the client ID. Can be repeated.
-    #[arg(long, required = true, visible_alias = "client-id")]
+    #[arg(long, required_unless_present = "authorized_party", visible_alias = "client-id")]
     audience: Vec<String>,
+    /// Accept only tokens with this `azp` claim, where Keycloak names the client. Can be repeated.
+    #[arg(long, value_name = "CLIENT")]
+    authorized_party: Vec<String>,
+    /// URL of the discovery document. Default: ISSUER/.well-known/openid-configuration.
+    #[arg(long, value_name = "URL", value_parser = NonEmptyStringValueParser::new())]
+    discovery_url: Option<String>,
+    /// URL of the signing keys. Default: the discovery document's jwks_uri.
+    #[arg(long, value_name = "URL", value_parser = NonEmptyStringValueParser::new())]
+    keys_url: Option<String>,
+    /// Store the public keys of this JWK set instead of fetching them.
+    #[arg(long, value_name = "FILE", conflicts_with = "keys_url")]
+    keys_file: Option<PathBuf>,
     /// Claim with the user's groups; dots select nested claims. Default: groups.
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
     /// Claim whose values are names of policies, such as `policy`. Default: none.
     #[arg(long, value_name = "CLAIM")]
     policy_claim: Option<String>,
-    /// Offer it on the console's sign-in page. The first audience is the client ID.
+    /// Offer it on the console's sign-in page. The client ID is the first audience, or else authorized party.
     #[arg(long)]
     console: bool,
     /// Read that client's secret from this file. Default: it is a public client.
@@ -157,9 +170,9 @@ pub(super) struct AddOidc {
 
 #[derive(Args)]
 pub(super) struct AddLdap {
-    /// ldaps://HOST, or ldap://HOST for StartTLS.
-    #[arg(long)]
-    url: String,
+    /// ldaps://HOST, or ldap://HOST for StartTLS. Repeat it for replicas of the directory.
+    #[arg(long, required = true)]
+    url: Vec<String>,
     /// Search as this account. Default: anonymously.
     #[arg(long, value_name = "DN", requires = "bind_password_file")]
     bind_dn: Option<String>,
@@ -228,25 +241,12 @@ fn secret(file: Option<PathBuf>) -> anyhow::Result<String> {
 impl Idp {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::AddOidc(add) => {
-                let oidc = wire::OidcProvider {
-                    issuer: add.issuer,
-                    audiences: add.audience,
-                    groups_claim: add.groups_claim.unwrap_or_default(),
-                    policy_claim: add.policy_claim.unwrap_or_default(),
-                    console: add.console,
-                    scopes: add.scope,
-                };
-                add.common
-                    .put(
-                        wire::Provider { oidc: Some(oidc), ..Default::default() },
-                        secret(add.client_secret_file)?,
-                    )
-                    .await
-            }
+            Self::AddOidc(add) => add.run().await,
             Self::AddLdap(add) => {
+                let mut urls = add.url.into_iter();
                 let ldap = wire::LdapProvider {
-                    url: add.url,
+                    url: urls.next().unwrap_or_default(),
+                    other_urls: urls.collect(),
                     bind_dn: add.bind_dn.unwrap_or_default(),
                     user_base: add.user_base,
                     user_filter: add.user_filter.unwrap_or_default(),
@@ -290,13 +290,43 @@ impl Idp {
     }
 }
 
+impl AddOidc {
+    async fn run(self) -> anyhow::Result<()> {
+        if self.authorized_party.is_empty() && self.audience.iter().any(|audience| audience == "account") {
+            let warning =
+                "all clients of a Keycloak realm have the audience `account`: add --authorized-party";
+            print_warnings(&[warning.to_owned()]);
+        }
+        let oidc = wire::OidcProvider {
+            issuer: self.issuer,
+            audiences: self.audience,
+            authorized_parties: self.authorized_party,
+            discovery_url: self.discovery_url.unwrap_or_default(),
+            keys_url: self.keys_url.unwrap_or_default(),
+            keys: self.keys_file.as_deref().map(read_text).transpose()?.unwrap_or_default(),
+            groups_claim: self.groups_claim.unwrap_or_default(),
+            policy_claim: self.policy_claim.unwrap_or_default(),
+            console: self.console,
+            scopes: self.scope,
+        };
+        let provider = wire::Provider { oidc: Some(oidc), ..Default::default() };
+        self.common.put(provider, secret(self.client_secret_file)?).await
+    }
+}
+
 impl Common {
     async fn put(self, provider: wire::Provider, bind_password: String) -> anyhow::Result<()> {
         let Self { name, ca_file, key_life, replace, force, admin } = self;
-        let ca = ca_file.map(|file| read_text(&file)).transpose()?.unwrap_or_default();
+        let ca = ca_file.map(|file| read_certificates(&file)).transpose()?.unwrap_or_default();
+        let has_new_options = needs_outside_services(&provider);
         let provider = Some(wire::Provider { name, ca, key_life_ms: millis(key_life)?, ..provider });
         let stored =
             admin.change(wire::PutProviderRequest { provider, bind_password, replace, force }).await?;
+        anyhow::ensure!(
+            !has_new_options || needs_outside_services(&stored),
+            "the node runs an older release, and stored the provider without the options that need feature level 6: \
+             replace or remove it"
+        );
         if admin.json {
             return print_json(&stored);
         }
@@ -312,11 +342,19 @@ fn print_provider(provider: &wire::Provider) {
     if let Some(oidc) = &provider.oidc {
         line("issuer", &oidc.issuer);
         line("audiences", &joined(&oidc.audiences));
+        let optional = [
+            ("authorized parties", &*oidc.authorized_parties.join(", ")),
+            ("discovery URL", &oidc.discovery_url),
+            ("key URL", &oidc.keys_url),
+            ("keys", if oidc.keys.is_empty() { "" } else { "from a file" }),
+        ];
+        optional.iter().filter(|(_, value)| !value.is_empty()).for_each(|(name, value)| line(name, value));
         line("groups claim", &oidc.groups_claim);
         line("policy claim", &oidc.policy_claim);
     }
     if let Some(ldap) = &provider.ldap {
         line("URL", &ldap.url);
+        ldap.other_urls.iter().for_each(|url| line("URL", url));
         line("bind DN", &ldap.bind_dn);
         line("user base", &ldap.user_base);
         line("user filter", &ldap.user_filter);
