@@ -152,6 +152,8 @@ features! {
     /// Handshakes, refills, forwarded replicas and deletes, skipped versions, and merges that do not depend on order.
     VerifiedReplication = 6, "verified replication, skipping versions and replicating deletes";
     Sites = 6, "a standby site";
+    /// Further options of remotes, identity providers, imports and event targets.
+    OutsideServices = 6, "this option for outside services";
 }
 
 impl Feature {

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 26] = [
+const ARROWS: [(&str, &[&str]); 27] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -28,7 +28,8 @@ const ARROWS: [(&str, &[&str]); 26] = [
     ("metadata", &["types", "kv", "catalog", "hashing", "placement", "runtime", "proto", "rpc"]),
     ("datapath", &["types", "erasure", "hashing", "placement", "catalog", "runtime"]),
     ("s3api", &["types", "runtime", "hashing", "proto"]),
-    ("s3client", &["types", "runtime"]),
+    ("outbound", &["runtime"]),
+    ("s3client", &["types", "runtime", "outbound"]),
     ("preflight", &["runtime"]),
     ("console", &["types", "runtime", "hashing", "proto", "s3api", "member"]),
     (
@@ -46,6 +47,7 @@ const ARROWS: [(&str, &[&str]); 26] = [
             "metadata",
             "datapath",
             "s3api",
+            "outbound",
             "preflight",
         ],
     ),
@@ -61,6 +63,7 @@ const ARROWS: [(&str, &[&str]); 26] = [
             "metadata",
             "datapath",
             "s3api",
+            "outbound",
             "s3client",
             "member",
         ],
@@ -99,7 +102,7 @@ const ARROWS: [(&str, &[&str]); 26] = [
         ],
     ),
     ("node", LIBRARIES),
-    ("bench", &["types", "runtime", "s3client"]),
+    ("bench", &["types", "runtime", "outbound", "s3client"]),
     ("sim", SIMULATED),
     ("sim/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),
@@ -125,6 +128,7 @@ const LIBRARIES: &[&str] = &[
     "jobs",
     "admin",
     "preflight",
+    "outbound",
     "bench",
 ];
 
