@@ -19,7 +19,9 @@ pub(crate) struct Failure(pub(crate) String);
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self(match error {
-            Error::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            Error::Connect(ashlar_outbound::Error::Connect(error))
+                if error.kind() == io::ErrorKind::ConnectionRefused =>
+            {
                 "connection refused".to_owned()
             }
             Error::Connect(error) => format!("no connection: {error}"),
@@ -28,7 +30,7 @@ impl From<Error> for Failure {
                 format!("{} {code}", status.as_u16()).trim_end().to_owned()
             }
             Error::Invalid(why) | Error::Source(why) => why,
-            Error::Timeout | Error::Malformed => error.to_string(),
+            Error::Region(_) | Error::Timeout | Error::Malformed => error.to_string(),
         })
     }
 }
@@ -52,7 +54,7 @@ pub(crate) struct Exchange(Client);
 
 impl Exchange {
     pub(crate) fn new(env: &Env, endpoint: Endpoint, signer: Arc<dyn Signer>) -> Self {
-        Self(Client::new(env, endpoint, signer, SILENCE_MAX))
+        Self(Client::new(&ashlar_outbound::Outbound::direct(env), endpoint, signer, SILENCE_MAX))
     }
 
     pub(crate) async fn send(

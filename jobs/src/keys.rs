@@ -45,7 +45,7 @@ struct Keys {
 impl Keys {
     async fn unlock(&mut self, member: &Member, path: &Path) -> Result<(), KeyFileError> {
         let Some(vault) = &self.vault else { return Ok(()) };
-        if let Some(passphrase) = store_keys::ask_vault(path, vault).await? {
+        if let Some(passphrase) = store_keys::ask_vault(path, vault, &member.outbound).await? {
             unlock(member, passphrase).await?;
             member.vault_trouble.send_replace(None);
             return Ok(());
@@ -64,7 +64,10 @@ impl Keys {
             context.member.vault_trouble.send_replace(None);
             return;
         };
-        let error = store_keys::ask_vault(path, vault).await.err().map(|error| with_causes(&error));
+        let error = store_keys::ask_vault(path, vault, &context.member.outbound)
+            .await
+            .err()
+            .map(|error| with_causes(&error));
         let before = context.member.vault_trouble.send_replace(error.clone());
         let Some(error) = error else { return };
         self.next_check = context.now() + CHECK_RETRY;

@@ -66,6 +66,7 @@ pub struct Config {
     /// Keys for encryption at rest; `None` disables it.
     pub key_file: Option<PathBuf>,
     pub vault: VaultConfig,
+    pub outbound: ashlar_outbound::Settings,
     /// Bytes of buffers of this process, all roles together.
     pub memory_limit: u64,
     pub sizing: Sizing,
@@ -146,6 +147,8 @@ struct File {
     key_file: Option<PathBuf>,
     #[serde(default)]
     vault: VaultConfig,
+    #[serde(default)]
+    outbound: ashlar_outbound::Settings,
     memory_limit: Option<Size>,
     #[serde(default)]
     tuning: Tuning,
@@ -360,6 +363,7 @@ impl Config {
         let (s3_listen, rpc_listen) = (file.s3_listen.0, file.rpc_listen.0);
 
         let trusted_proxies = file.s3.proxies().map_err(|problem| wrong("s3.trusted_proxies", problem))?;
+        file.outbound.check().map_err(|problem| wrong("outbound", problem.to_string()))?;
         if file.drives.is_empty() {
             return Err(wrong(
                 "drives",
@@ -430,6 +434,7 @@ impl Config {
             labels: Labels { rack: file.labels.rack, zone: file.labels.zone },
             key_file: file.key_file,
             vault: file.vault,
+            outbound: file.outbound,
             memory_limit,
             segment_bytes_max: SEGMENT_BYTES_MAX,
             region: file.s3.region.unwrap_or_else(|| "us-east-1".into()),

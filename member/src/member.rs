@@ -52,6 +52,7 @@ pub struct Member {
     /// The error of this node's last request to Vault.
     pub vault_trouble: watch::Sender<Option<String>>,
     pub env: Env,
+    pub outbound: ashlar_outbound::Outbound,
     /// Changes made through it are written to the audit log.
     pub metadata: Arc<dyn MetadataApi>,
     /// The same client without the audit log, with the operations on split buckets.

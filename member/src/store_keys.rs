@@ -171,13 +171,18 @@ pub fn transit_key(path: &Path) -> Option<TransitKey> {
 /// Asks Vault for the passphrase of a file; `None`: a person keeps it. Reads the token each time, since
 /// agents replace it.
 #[ashlar_runtime::boxed]
-pub async fn ask_vault(path: &Path, config: &VaultConfig) -> Result<Option<Zeroizing<String>>, KeyFileError> {
+pub async fn ask_vault(
+    path: &Path,
+    config: &VaultConfig,
+    outbound: &ashlar_outbound::Outbound,
+) -> Result<Option<Zeroizing<String>>, KeyFileError> {
     let text = text_of(&located(path)?)?;
     let Some((key, _)) = vault::receipt(&text) else { return Ok(None) };
     let token = config.token_file.as_deref().map(located).transpose()?;
     let token = token
         .map(|path| text_file::read_secret(&path).map_err(|source| KeyFileError::Token { path, source }));
-    let vault = Vault { key, token: token.transpose()?, ca_file: config.ca_file.clone() };
+    let vault =
+        Vault { key, token: token.transpose()?, ca_file: config.ca_file.clone(), outbound: outbound.clone() };
     Ok(Some(vault.recall(&text).await.map_err(KeyFileError::Passphrase)?.passphrase))
 }
 

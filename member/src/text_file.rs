@@ -1,6 +1,9 @@
 //! Reads text files written by people: UTF-8 with or without a byte-order mark, or UTF-16 with one, as
 //! Windows saves them.
 
+use anyhow::Context;
+use ashlar_outbound::{Trust, TrustError};
+use base64::{Engine, engine::general_purpose::STANDARD};
 use std::{io, path::Path};
 use zeroize::Zeroizing;
 
@@ -11,6 +14,28 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// Leaves no copy of the text in memory.
 pub fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
     decode(&Zeroizing::new(std::fs::read(path)?)).map(Zeroizing::new)
+}
+
+/// Reads certificates in PEM or DER format, and returns them as PEM. A private key in the same file is left out.
+pub fn read_certificates(path: &Path) -> anyhow::Result<String> {
+    let pem = |der: &[u8]| {
+        let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
+        format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+    };
+    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let trust = match bytes[..] {
+        // A sequence of at least 128 bytes.
+        [0x30, 0x81..=0x83, ..] => Trust::parse(&pem(&bytes)).map_err(|_| TrustError::Empty),
+        // The line end keeps an empty file from meaning the system's certificates.
+        _ => {
+            Trust::parse(&(decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into()) + "\n"))
+        }
+    };
+    Ok(trust
+        .with_context(|| format!("cannot use the CA file {}", path.display()))?
+        .certificates()
+        .map(pem)
+        .collect())
 }
 
 pub fn decode(bytes: &[u8]) -> io::Result<String> {

@@ -1,12 +1,11 @@
 //! Reads the counters of an Ashlar node from its `/metrics`.
 
 use super::{Counters, DriveCounters};
+use ashlar_outbound::{Outbound, Trust, full};
 use ashlar_runtime::{ClockExt, Env};
 use bytes::Bytes;
-use http::{Request, StatusCode, header, uri::Authority};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http::{Request, StatusCode, uri::Authority};
+use http_body_util::{BodyExt, Limited};
 use std::time::Duration;
 
 /// The run goes on without a node that does not answer.
@@ -31,13 +30,8 @@ impl Metrics {
     }
 
     async fn fetch(&self, env: &Env) -> Option<Bytes> {
-        let mut addresses = tokio::net::lookup_host(self.at.as_str()).await.ok()?;
-        let connection = env.net.connect(addresses.next()?).await.ok()?;
-        let (mut sender, driver) = http1::handshake(TokioIo::new(connection)).await.ok()?;
-        // How it ends, the answer shows.
-        let _driver = env.tasks.spawn("bench-metrics", async move { drop(driver.await) });
-        let request = Request::get("/metrics").header(header::HOST, self.at.as_str());
-        let response = sender.send_request(request.body(Empty::<Bytes>::new()).ok()?).await.ok()?;
+        let request = Request::get(format!("http://{}/metrics", self.at)).body(full(Bytes::new())).ok()?;
+        let response = Outbound::direct(env).http(Trust::default()).send(request).await.ok()?;
         if response.status() != StatusCode::OK {
             return None;
         }

@@ -118,6 +118,7 @@ impl Member {
             data_dir: config.data_dir.clone(),
             region: config.region.clone(),
             key_file: config.key_file.clone(),
+            outbound: ashlar_outbound::Outbound::new(env, config.outbound.clone()),
             vault_trouble: watch::Sender::new(None),
             env: env.clone(),
             metadata: audit(Arc::clone(&unaudited)),

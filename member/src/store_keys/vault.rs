@@ -5,14 +5,14 @@
 //! `vault URL MOUNT/KEY CIPHERTEXT`. So Vault never sees a key of the store, and is needed only to start a node.
 
 use super::keeper::{Keeper, Secret};
-use crate::http_client::Endpoint;
+use crate::endpoint::Endpoint;
 use anyhow::{Context, bail, ensure};
 use ashlar_runtime::{Rng, rng::RealRng};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Response, StatusCode, Uri, header::LOCATION};
-use http_body_util::Full;
+
 use serde_json::{Value, json};
 use std::{io, path::PathBuf, time::Duration};
 use zeroize::Zeroizing;
@@ -43,6 +43,7 @@ pub struct Vault {
     pub token: Option<Zeroizing<String>>,
     /// `None`: the certificates of the system.
     pub ca_file: Option<PathBuf>,
+    pub outbound: ashlar_outbound::Outbound,
 }
 
 /// The Vault key that a file names, and the encrypted passphrase.
@@ -75,14 +76,18 @@ impl Vault {
         target: &str,
         document: &Value,
     ) -> anyhow::Result<(Endpoint, Response<Bytes>)> {
-        let endpoint =
-            Endpoint::new(url, self.ca_file.as_deref(), "`vault.ca_file` (VAULT_CACERT for commands)")?;
+        let endpoint = Endpoint::new(
+            &self.outbound,
+            url,
+            self.ca_file.as_deref(),
+            "`vault.ca_file` (VAULT_CACERT for commands)",
+        )?;
         let mut request = endpoint.post_json(target).header("x-vault-request", "true");
         if let Some(token) = &self.token {
             request = request.header("x-vault-token", token.trim());
         }
         let request = request
-            .body(Full::from(document.to_string()))
+            .body(Bytes::from(document.to_string()))
             .context("the Vault token or key name contains invalid characters")?;
         let response = endpoint.ask(request, ANSWER_LIMIT).await?;
         Ok((endpoint, response))

@@ -27,7 +27,6 @@ use std::{
     time::Duration,
 };
 use tokio::sync::watch;
-use tokio_rustls::TlsConnector;
 
 /// The defaults of `ashlar dev`.
 const ENDPOINT: &str = "http://127.0.0.1:9000";
@@ -370,10 +369,10 @@ fn endpoint(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::R
     let host = uri.authority().cloned().ok_or_else(wrong)?;
     let tls = match (uri.scheme_str(), uri.path()) {
         (Some("http"), "" | "/") => None,
-        (Some("https"), "" | "/") => Some(TlsConnector::from(Arc::new(connection::trust(variable)?))),
+        (Some("https"), "" | "/") => Some(connection::trust(variable)?),
         _ => return Err(wrong()),
     };
-    Ok(Endpoint { host, tls })
+    Ok(Endpoint { host, tls, is_virtual_hosted: false })
 }
 
 /// The first signal ends the load, and what was written is removed. The second one ends the process.

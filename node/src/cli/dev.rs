@@ -381,6 +381,7 @@ impl Dev {
             labels: Labels::default(),
             key_file: Some(dir.join(STORE_KEYS)),
             vault: Default::default(),
+            outbound: Default::default(),
             memory_limit: default_memory_limit(),
             sizing: Sizing::new(share, default_memory_limit(), node.drives as usize, Tuning::default()),
             segment_bytes_max: SEGMENT_BYTES_MAX,

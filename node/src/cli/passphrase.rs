@@ -38,6 +38,7 @@ pub(super) fn keeper_of(file: &Path) -> Box<dyn Keeper> {
 pub(super) fn keeper(key: Option<TransitKey>) -> Box<dyn Keeper> {
     let Some(key) = key else { return Box::new(Person) };
     Box::new(Vault {
+        outbound: ashlar_outbound::Outbound::direct(&ashlar_runtime::Env::real()),
         key,
         token: env::var("VAULT_TOKEN").ok().map(Zeroizing::new),
         ca_file: env::var_os("VAULT_CACERT").map(PathBuf::from),

@@ -373,6 +373,7 @@ impl Machine {
             labels: self.shared.settings.labels(self.index),
             key_file: self.shared.key_file.as_ref().map(|file| file.path().to_owned()),
             vault: Default::default(),
+            outbound: Default::default(),
             memory_limit: MEMORY,
             // So few open files that drives close and reopen segments.
             sizing: Sizing::new(

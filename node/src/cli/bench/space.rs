@@ -2,13 +2,13 @@
 
 use crate::cli::connection::Url;
 use ashlar_bench::{LoadBytes, NoRoom, Sizing, Space};
-use ashlar_member::{http_client::Endpoint, size::show_size};
+use ashlar_member::{endpoint::Endpoint, size::show_size};
+use ashlar_outbound::Outbound;
 use ashlar_proto::admin::{Call, StatusReply, StatusRequest};
-use ashlar_runtime::{Clock, RealClock};
+use ashlar_runtime::{Clock, Env, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use bytes::Bytes;
 use http::StatusCode;
-use http_body_util::Full;
 use std::{path::Path, time::Duration};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -18,12 +18,17 @@ const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 /// stores, for older builds, and for users without `admin:Status`.
 pub(super) async fn free(urls: &[Url], signer: &SigV4Signer) -> Option<u64> {
     let bundle = std::env::var_os(BUNDLE_VARIABLE).filter(|value| !value.is_empty());
-    let endpoint =
-        Endpoint::new(&urls.first()?.text, bundle.as_deref().map(Path::new), BUNDLE_VARIABLE).ok()?;
+    let endpoint = Endpoint::new(
+        &Outbound::direct(&Env::real()),
+        &urls.first()?.text,
+        bundle.as_deref().map(Path::new),
+        BUNDLE_VARIABLE,
+    )
+    .ok()?;
     let document = Bytes::from(serde_json::to_vec(&StatusRequest {}).ok()?);
     let payload = SignedPayload::of(&document);
     let path = format!("/-/admin/{}", StatusRequest::METHOD);
-    let mut request = endpoint.post_json(&path).body(Full::new(document)).ok()?;
+    let mut request = endpoint.post_json(&path).body(document).ok()?;
     signer.sign(&mut request, RealClock::new().wall(), &payload).ok()?;
     let answer =
         endpoint.ask(request, ANSWER_LIMIT).await.ok().filter(|answer| answer.status() == StatusCode::OK)?;

@@ -2,14 +2,13 @@
 
 use super::{Refused, Scheme, Url, keys, not_running};
 use anyhow::{anyhow, bail};
-use ashlar_member::http_client::{self, Endpoint};
-use ashlar_runtime::{Clock, RealClock};
+use ashlar_member::endpoint::{self, Endpoint};
+use ashlar_outbound::Outbound;
+use ashlar_runtime::{Clock, Env, RealClock};
 use ashlar_s3api::auth::sign::{SigV4Signer, SignedPayload};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
-use http_body_util::Full;
-use rustls::ClientConfig;
 use serde::Deserialize;
 use serde_json::Value;
 use std::{ffi::OsString, fmt, io, path::Path, time::Duration};
@@ -22,7 +21,7 @@ const BUNDLE_VARIABLE: &str = "AWS_CA_BUNDLE";
 
 pub(in crate::cli) struct Remote {
     url: Url,
-    endpoint: Endpoint,
+    endpoint: Box<Endpoint>,
     signer: SigV4Signer,
 }
 
@@ -42,12 +41,16 @@ impl fmt::Display for Remote {
 impl Remote {
     pub(super) fn new(url: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<Self> {
         let url = Url::complete(url);
-        let endpoint =
-            Endpoint::new(&url.text, variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)?;
+        let endpoint = Endpoint::new(
+            &Outbound::direct(&Env::real()),
+            &url.text,
+            variable(BUNDLE_VARIABLE).as_deref().map(Path::new),
+            BUNDLE_VARIABLE,
+        )?;
         let keys = keys::find(variable)?;
         Ok(Self {
             url,
-            endpoint,
+            endpoint: Box::new(endpoint),
             signer: SigV4Signer::new(keys.access_key, keys.secret_key, REGION).with_token(keys.token),
         })
     }
@@ -64,7 +67,7 @@ impl Remote {
     async fn post(&self, method: &str, request: &Value) -> anyhow::Result<Bytes> {
         let document = Bytes::from(serde_json::to_vec(request)?);
         let payload = SignedPayload::of(&document);
-        let mut request = self.endpoint.post_json(&format!("/-/admin/{method}")).body(Full::new(document))?;
+        let mut request = self.endpoint.post_json(&format!("/-/admin/{method}")).body(document)?;
         self.signer.sign(&mut request, RealClock::new().wall(), &payload)?;
         let response = self.endpoint.ask(request, ANSWER_LIMIT).await;
         let (head, body) = response.map_err(|error| self.unreachable(&error))?.into_parts();
@@ -107,6 +110,8 @@ impl Remote {
 }
 
 /// Trusts the certificates in `AWS_CA_BUNDLE`, or else the system's.
-pub(in crate::cli) fn trust(variable: &dyn Fn(&str) -> Option<OsString>) -> anyhow::Result<ClientConfig> {
-    http_client::trust(variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)
+pub(in crate::cli) fn trust(
+    variable: &dyn Fn(&str) -> Option<OsString>,
+) -> anyhow::Result<ashlar_outbound::Trust> {
+    endpoint::trust(variable(BUNDLE_VARIABLE).as_deref().map(Path::new), BUNDLE_VARIABLE)
 }

@@ -5,7 +5,7 @@ use ashlar_gateway::certificate::ServedCertificate;
 use ashlar_member::{
     cluster::identity::Identity,
     config::{AccessLogTarget, Config},
-    http_client,
+    endpoint,
     store_keys::{self, KeyFileError},
     text_file,
 };
@@ -122,6 +122,7 @@ pub(super) fn files(config: &Config, env: &Env) -> anyhow::Result<Vec<String>> {
             directory.display()
         );
     }
+    config.outbound.check_files().context("`outbound`")?;
     let Some(keys) = &config.key_file else { return Ok(Vec::new()) };
     match store_keys::read(keys) {
         Err(KeyFileError::NoCredentials { name }) => {
@@ -140,5 +141,5 @@ fn vault_files(config: &Config) -> anyhow::Result<()> {
         text_file::read_secret(&path)
             .with_context(|| format!("cannot read `vault.token_file`, {}", path.display()))?;
     }
-    http_client::trust(config.vault.ca_file.as_deref(), "`vault.ca_file`").map(drop)
+    endpoint::trust(config.vault.ca_file.as_deref(), "`vault.ca_file`").map(drop)
 }
