@@ -47,7 +47,17 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         lists.flat_map(|list| ["after", "limit", "next"].map(|field| format!("{}.{field}", list.name())));
     let others = [
         "Changed.warnings",
+        "OidcProvider.authorized_parties",
+        "OidcProvider.discovery_url",
+        "OidcProvider.keys_url",
+        "OidcProvider.keys",
+        "LdapProvider.other_urls",
         "Target.events_only",
+        "Target.oldest",
+        "AllowedBucket.deletes",
+        "AllowRemoteRequest.deletes",
+        "Remote.virtual_hosted",
+        "PutRemoteRequest.session_token",
         "ConfirmRestoreRequest.accept_loss",
         "ReplicateBucketRequest.deletes",
         "CreateServiceAccountRequest.access_key",

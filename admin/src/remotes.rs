@@ -7,7 +7,11 @@ use ashlar_catalog::{
     rights::Secret,
 };
 use ashlar_datapath::object_error;
-use ashlar_gateway::{gateway::Gateway, remotes::Remote, replication::Failure};
+use ashlar_gateway::{
+    gateway::Gateway,
+    remotes::{BEFORE_TOKEN, Remote},
+    replication::Failure,
+};
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
 use ashlar_s3api::administration::Caller;
@@ -113,12 +117,30 @@ impl Admin {
         }
     }
 
+    /// Checks the new options of a request, and returns its secret key and session token as they are stored.
+    fn secret_of(&self, request: &wire::PutRemoteRequest) -> Result<Secret, Status> {
+        let wire::PutRemoteRequest { remote, secret, session_token: token, .. } = request;
+        if !token.is_empty() || remote.as_ref().is_some_and(|remote| remote.virtual_hosted) {
+            self.running()?.require(Feature::OutsideServices).map_err(ChangeError::from)?;
+        }
+        if secret.contains(BEFORE_TOKEN) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Status::invalid_argument(
+                "the secret key and the session token are one line each, in files of their own",
+            ));
+        }
+        Ok(Secret(if token.is_empty() || secret.is_empty() {
+            secret.clone()
+        } else {
+            format!("{secret}{BEFORE_TOKEN}{token}")
+        }))
+    }
+
     /// With a kind, a remote that does not answer is stored with a warning.
     pub(crate) async fn store_remote(
         &self,
         request: wire::PutRemoteRequest,
     ) -> Result<wire::RemoteReply, Status> {
-        let (mut config, secret) = (request.remote.unwrap_or_default(), Secret(request.secret));
+        let (secret, mut config) = (self.secret_of(&request)?, request.remote.unwrap_or_default());
         let known = self.gateway()?.remotes.get(&config.name).await.map_err(failed)?;
         config.allowed = known.as_ref().map(|known| known.config.allowed.clone()).unwrap_or_default();
         let (mut warnings, is_given, is_site) =
@@ -223,16 +245,21 @@ impl Admin {
     ) -> Result<wire::Updated, Status> {
         let to = destination(&request.to)?;
         let name = to.remote.ok_or_else(|| Status::invalid_argument("write --to as REMOTE/BUCKET"))?;
+        if request.deletes {
+            self.running()?.require(Feature::VerifiedReplication).map_err(ChangeError::from)?;
+        }
         for _ in 0..ALLOW_ATTEMPTS {
             let remote = self.remote(&name).await?;
             let mut config = remote.config.clone();
             config.allowed.retain(|pair| pair.bucket != request.bucket || pair.to != to.bucket.as_str());
             if !request.revoke {
-                let bucket_id = self.source(&request.bucket).await?.id.0;
+                let id @ ashlar_types::BucketId(bucket_id) = self.source(&request.bucket).await?.id;
                 config.allowed.push(wire::AllowedBucket {
                     bucket: request.bucket.clone(),
                     bucket_id,
                     to: to.bucket.to_string(),
+                    deletes: request.deletes
+                        || remote.allowed(id, &to.bucket).is_some_and(|known| known.deletes),
                 });
                 config.allowed.sort_by(|a, b| (&a.bucket, &a.to).cmp(&(&b.bucket, &b.to)));
             }

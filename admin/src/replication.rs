@@ -150,8 +150,13 @@ impl Admin {
         }
         let (is_created, mut warnings) = gateway.prepare_destination(&bucket, &to).await.map_err(cannot)?;
         let mut changed = !warnings.is_empty();
-        let allow = wire::AllowRemoteRequest { bucket: request.bucket, to: request.to, revoke: false };
-        let is_newly_allowed = to.remote.is_some() && self.allow_for_remote(allow.clone()).await?.changed;
+        let allow =
+            wire::AllowRemoteRequest { bucket: request.bucket, to: request.to, revoke: false, deletes };
+        let mut is_newly_allowed = false;
+        if let Some(name) = &to.remote {
+            is_newly_allowed = self.remote(name).await?.allowed(bucket.id, &to.bucket).is_none();
+            changed |= self.allow_for_remote(allow.clone()).await?.changed;
+        }
         if to.remote.is_none() {
             let BucketInfo { id, owner, .. } = self.source(to.bucket.as_str()).await?;
             if owner != bucket.owner {
@@ -162,7 +167,7 @@ impl Admin {
             }
             author.buckets.extend((!author.buckets.contains(&id)).then_some(id));
         }
-        changed |= is_newly_allowed || !is_known || author != rules.author;
+        changed |= !is_known || author != rules.author;
         let stored = gateway.replication_document(&bucket).await.map_err(failed)?;
         let (rules, text) = match stored {
             Some(stored) if is_known => (Rules { author, ..rules }, stored),

@@ -1,18 +1,20 @@
 //! Remotes: the other S3 stores that an administrator has registered, each with its client.
 
 pub mod listing;
+pub(crate) mod throttle;
 
 use anyhow::{Context, bail, ensure};
 use ashlar_catalog::{Ask, ask, command::SystemCommand, notify::Target, rights::Secret};
 use ashlar_datapath::query_error;
-use ashlar_member::{http_client::trust_pem, member::Member};
+use ashlar_member::member::Member;
+use ashlar_outbound::Trust;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Opaque, sync::lock};
 use ashlar_s3api::{
     auth::sign::{SigV4Signer, SignedPayload},
     replication::{plain::encoded, wire::SITE},
 };
-use ashlar_s3client::{Client, Endpoint, Error, Signer};
+use ashlar_s3client::{Client, Endpoint, Error, Region, Signer};
 use ashlar_types::{
     BucketId, BucketName, Feature, GroupId, ObjectError, ObjectKey, ReadStream, Timestamp,
     event::REPLICATION_AGENT,
@@ -24,7 +26,6 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
-use tokio_rustls::TlsConnector;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -66,17 +67,31 @@ pub struct Remote {
     /// By the monotonic clock: when it is next asked whether it is Ashlar.
     next_identified: Mutex<Duration>,
     as_site: OnceLock<Arc<Self>>,
+    pub(crate) throttle: throttle::Throttle,
 }
 
-/// The keys, and the headers that every request gets.
-struct Keys(SigV4Signer, HeaderMap);
+/// Separates a stored secret key from its session token.
+pub const BEFORE_TOKEN: char = '\n';
+
+struct Keys {
+    access_key: String,
+    secret: Secret,
+    /// The region of buckets for which the store has named no other.
+    region: Region,
+    /// The headers that every request gets.
+    headers: HeaderMap,
+}
 
 impl Signer for Keys {
     fn sign(&self, request: &mut Request<()>, now: Timestamp) -> Result<(), String> {
-        request.headers_mut().extend(self.1.clone());
+        request.headers_mut().extend(self.headers.clone());
+        let (mut secrets, Region(region)) =
+            (self.secret.0.split(BEFORE_TOKEN), request.extensions().get().unwrap_or(&self.region));
+        let signer = SigV4Signer::new(&self.access_key, secrets.next().unwrap_or_default(), region)
+            .with_token(secrets.next().map(str::to_owned));
         let hash = request.headers().get(BODY_HASH).and_then(|hash| blake3::Hash::from_hex(hash).ok());
         let payload = hash.map_or(SignedPayload::Unsigned, |hash| SignedPayload::Sha256(hash.into()));
-        self.0.sign(request, now, &payload).map(drop).map_err(|error| error.message)
+        signer.sign(request, now, &payload).map(drop).map_err(|error| error.message)
     }
 }
 
@@ -126,9 +141,7 @@ impl Remote {
         let host = url.authority().filter(|host| !host.as_str().contains('@')).context(wrong)?.clone();
         ensure!(matches!(url.path(), "" | "/") && url.query().is_none(), wrong);
         let tls = match url.scheme_str() {
-            Some("https") => {
-                Some(TlsConnector::from(Arc::new(trust_pem(&config.ca).context("cannot use the CA file")?)))
-            }
+            Some("https") => Some(Trust::parse(&config.ca).context("cannot use the CA file")?),
             Some("http") => None,
             _ => bail!(wrong),
         };
@@ -146,14 +159,21 @@ impl Remote {
             !(1..BANDWIDTH_MIN).contains(&config.bandwidth),
             "the bandwidth limit is at least 64 KiB a second"
         );
+        let is_address = host.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
+        ensure!(
+            !(config.virtual_hosted && is_address),
+            "virtual-hosted style needs a host name in the URL, not an address"
+        );
+        let endpoint = Endpoint { host, tls, is_virtual_hosted: config.virtual_hosted };
         let keys = Self::keys(&config, &secret, HeaderMap::new());
         Ok(Self {
-            client: Client::new(&member.env, Endpoint { host, tls }, keys, SILENCE_MAX),
+            client: Client::new(&member.outbound, endpoint, keys, SILENCE_MAX),
             stored: Target { name: config.name.clone(), config: serde_json::to_string(&config)?, secret },
             member: Arc::clone(member),
             config,
             kind,
             free: Arc::default(),
+            throttle: Default::default(),
             next_identified: Mutex::default(),
             as_site: OnceLock::new(),
         })
@@ -162,7 +182,12 @@ impl Remote {
     fn keys(config: &wire::Remote, secret: &Secret, mut headers: HeaderMap) -> Arc<Keys> {
         let region = if config.region.is_empty() { "us-east-1" } else { &config.region };
         headers.insert(header::USER_AGENT, HeaderValue::from_static(REPLICATION_AGENT));
-        Arc::new(Keys(SigV4Signer::new(&config.access_key, &secret.0, region), headers))
+        Arc::new(Keys {
+            access_key: config.access_key.clone(),
+            secret: secret.clone(),
+            region: Region(region.to_owned()),
+            headers,
+        })
     }
 
     /// The same remote, whose requests have the rights of the paired site.
@@ -180,6 +205,7 @@ impl Remote {
                 kind: Kind::Ashlar,
                 client: self.client.with_signer(keys),
                 free: Arc::clone(&self.free),
+                throttle: Default::default(),
                 next_identified: Mutex::default(),
                 as_site: OnceLock::new(),
             })
@@ -188,11 +214,7 @@ impl Remote {
 
     /// Whether secrets may be sent to it: it has TLS, or is on this machine.
     pub(crate) fn is_private(&self) -> bool {
-        let url: Uri = self.config.url.parse().unwrap_or_default();
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        url.scheme_str() == Some("https")
-            || host == "localhost"
-            || host.parse().is_ok_and(|host: std::net::IpAddr| host.is_loopback())
+        ashlar_outbound::is_private(&self.config.url.parse().unwrap_or_default())
     }
 
     /// Calls an admin method of an Ashlar cluster, in JSON.
@@ -238,8 +260,8 @@ impl Remote {
         &self.stored
     }
 
-    pub fn allows(&self, source: BucketId, to: &BucketName) -> bool {
-        self.config.allowed.iter().any(|pair| pair.bucket_id == source.0 && pair.to == to.as_str())
+    pub fn allowed(&self, source: BucketId, to: &BucketName) -> Option<&wire::AllowedBucket> {
+        self.config.allowed.iter().find(|pair| pair.bucket_id == source.0 && pair.to == to.as_str())
     }
 
     /// Tries the keys. Returns the kind of store that answers, and whether the keys may list buckets.

@@ -1,14 +1,16 @@
 //! Why a request failed.
 
 use http::StatusCode;
-use std::io;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid request: {0}")]
     Invalid(String),
     #[error("cannot connect: {0}")]
-    Connect(io::Error),
+    Connect(ashlar_outbound::Error),
+    /// The client signs the next request for that region.
+    #[error("the bucket is in the region {0}")]
+    Region(String),
     #[error("the connection broke")]
     Broken,
     #[error("no answer in time")]
@@ -19,7 +21,7 @@ pub enum Error {
     #[error("the answer is malformed or too long")]
     Malformed,
     /// `code` and `message` are empty if the answer has no error document.
-    #[error("{} {code}: {message}", status.as_u16())]
+    #[error("{}", format!("{} {code}: {message}", status.as_u16()).trim_end_matches([' ', ':', '.']))]
     Refused { status: StatusCode, code: String, message: String, server: String },
 }
 
@@ -44,7 +46,7 @@ impl Error {
     /// Whether the store as a whole is unreachable or overloaded, so that the same request may succeed later.
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Connect(_) | Self::Broken | Self::Timeout => true,
+            Self::Connect(_) | Self::Region(_) | Self::Broken | Self::Timeout => true,
             // The wrong clock of one node, on either side.
             Self::Refused { .. } if self.has_code("RequestTimeTooSkewed") => true,
             Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),

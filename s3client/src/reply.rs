@@ -1,10 +1,7 @@
 //! A response, whose body is read piece by piece.
 
-use crate::{
-    Error,
-    connect::{Open, Pool},
-};
-use ashlar_runtime::ClockExt;
+use crate::{Error, body::Progress};
+use ashlar_runtime::{Clock, ClockExt};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::BodyExt;
@@ -15,7 +12,9 @@ use std::{sync::Arc, time::Duration};
 pub struct Reply {
     pub headers: HeaderMap,
     pub(crate) body: Incoming,
-    pub(crate) open: Option<(Open, Arc<Pool>)>,
+    /// A server may answer before it has read the request's body.
+    pub(crate) _request: Arc<Progress>,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) silence_max: Duration,
 }
 
@@ -26,15 +25,11 @@ impl Reply {
 
     /// The next bytes of the body; `None` at its end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        while let Some((_, pool)) = &self.open {
-            let frame = pool.env.clock.timeout(self.silence_max, self.body.frame()).await;
-            match frame.map_err(|_| Error::Timeout)? {
-                Some(frame) => {
-                    if let Ok(bytes) = frame.map_err(|_| Error::Broken)?.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
-                None => self.open.take().into_iter().for_each(|(open, pool)| pool.give_back(open)),
+        while let Some(frame) =
+            self.clock.timeout(self.silence_max, self.body.frame()).await.map_err(|_| Error::Timeout)?
+        {
+            if let Ok(bytes) = frame.map_err(|_| Error::Broken)?.into_data() {
+                return Ok(Some(bytes));
             }
         }
         Ok(None)

@@ -27,11 +27,14 @@ pub struct Failure {
     /// The destination bucket does not exist.
     #[serde(skip)]
     pub is_gone: bool,
+    /// The remote has asked to slow down.
+    #[serde(skip)]
+    pub is_throttled: bool,
 }
 
 impl Failure {
     pub fn refused(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_outage: false, is_gone: false }
+        Self { why: why.into(), is_outage: false, is_gone: false, is_throttled: false }
     }
 
     pub fn outage(why: impl Into<String>) -> Self {
@@ -43,16 +46,21 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let is_outage = error.is_outage();
         let why = match &error {
-            Error::Connect(cause) if cause.to_string().contains("certificate") => {
-                format!("{error}; a private CA needs --ca-file")
+            Error::Connect(ashlar_outbound::Error::Untrusted) => {
+                format!("{error}; give it or its CA with --ca-file")
             }
             Error::Source(cause) => format!("cannot read the version: {cause}"),
             Error::Refused { .. } => format!("the remote answered {error}"),
-            Error::Connect(_) | Error::Invalid(_) | Error::Broken | Error::Timeout | Error::Malformed => {
-                error.to_string()
-            }
+            Error::Connect(_)
+            | Error::Region(_)
+            | Error::Invalid(_)
+            | Error::Broken
+            | Error::Timeout
+            | Error::Malformed => error.to_string(),
         };
-        Self { why, is_outage, is_gone: error.has_code("NoSuchBucket") }
+        let is_throttled =
+            matches!(&error, Error::Refused { status, code, .. } if *status == 429 || code == "SlowDown");
+        Self { why, is_outage, is_gone: error.has_code("NoSuchBucket"), is_throttled }
     }
 }
 
@@ -63,7 +71,7 @@ impl From<ObjectError> for Failure {
             error,
             Ambiguous(_) | BucketBusy | SlowDown(_) | StoreFull | TooFewDrives | Unavailable(_)
         );
-        Self { why: error.to_string(), is_outage, is_gone: false }
+        Self { is_outage, ..Self::refused(error.to_string()) }
     }
 }
 
@@ -156,8 +164,10 @@ impl<'a> Link<'a> {
             }
             Some(name) => {
                 let remote = remote(gateway, name).await?;
-                if !remote.allows(bucket.id, to) {
-                    let command = format!("ashlar remote allow {} --to {destination}", bucket.name);
+                let deletes = rules.rules.iter().any(|rule| rule.deletes && rule.destination == *destination);
+                if remote.allowed(bucket.id, to).is_none_or(|allowed| deletes && !allowed.deletes) {
+                    let flag = if deletes { " --deletes" } else { "" };
+                    let command = format!("ashlar remote allow {} --to {destination}{flag}", bucket.name);
                     return Err(Failure::refused(format!(
                         "an administrator must allow it first: `{command}`"
                     )));

@@ -3,7 +3,10 @@
 use super::{
     Admin, print_json, print_taken, print_updated, print_warnings, s3_uri, service_account::read_text,
 };
-use ashlar_member::size::{parse_size, show_size};
+use ashlar_member::{
+    size::{parse_size, show_size},
+    text_file::read_certificates,
+};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -31,6 +34,9 @@ pub(super) enum Remote {
         /// The destination.
         #[arg(long, value_name = "REMOTE/BUCKET")]
         to: String,
+        /// Also let their rules delete versions there by id.
+        #[arg(long, conflicts_with = "revoke")]
+        deletes: bool,
         /// Take the permission back. Pending versions then wait.
         #[arg(long)]
         revoke: bool,
@@ -65,13 +71,19 @@ pub(super) struct Add {
     /// Read the secret key from this file.
     #[arg(long, value_name = "FILE")]
     secret_file: PathBuf,
+    /// Read the session token of temporary keys from this file. Renew them with --replace.
+    #[arg(long, value_name = "FILE")]
+    session_token_file: Option<PathBuf>,
+    /// Name the bucket in the host, as in BUCKET.HOST, instead of in the path.
+    #[arg(long)]
+    virtual_hosted: bool,
     /// The kind of store. Default: ask the remote.
     #[arg(long, value_parser = ["ashlar", "minio", "s3"])]
     kind: Option<String>,
-    /// The region to sign for. Default: us-east-1.
+    /// The region to sign for, unless the store names another. Default: us-east-1.
     #[arg(long)]
     region: Option<String>,
-    /// Trust these CA certificates (PEM) instead of the system's.
+    /// Trust these certificates (PEM or DER) of a CA or of the server, instead of the system's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Send at most so many bytes a second from all nodes together, for example 100MiB.
@@ -108,8 +120,8 @@ impl Remote {
                 println!("the remote answers and accepts its keys");
                 Ok(())
             }
-            Self::Allow { bucket, to, revoke, admin } => {
-                let updated = admin.change(wire::AllowRemoteRequest { bucket, to, revoke }).await?;
+            Self::Allow { bucket, to, deletes, revoke, admin } => {
+                let updated = admin.change(wire::AllowRemoteRequest { bucket, to, revoke, deletes }).await?;
                 anyhow::ensure!(
                     updated.changed || !revoke,
                     "it was not allowed; `ashlar remote list` shows what is"
@@ -134,14 +146,26 @@ impl Add {
             kind: self.kind.unwrap_or_default(),
             region: self.region.unwrap_or_default(),
             access_key: self.access_key,
-            ca: self.ca_file.map(|file| read_text(&file)).transpose()?.unwrap_or_default(),
+            ca: self.ca_file.map(|file| read_certificates(&file)).transpose()?.unwrap_or_default(),
             bandwidth: self.bandwidth.unwrap_or(0),
             allowed: Vec::new(),
+            virtual_hosted: self.virtual_hosted,
         };
+        let token = self.session_token_file.map(|file| read_text(&file)).transpose()?;
+        let session_token = token.as_deref().unwrap_or_default().trim().to_owned();
+        anyhow::ensure!(
+            token.is_none() || !session_token.is_empty(),
+            "the file of the session token is empty"
+        );
         let secret = read_text(&self.secret_file)?.trim().to_owned();
         let reply = self
             .admin
-            .change(wire::PutRemoteRequest { remote: Some(remote), secret, replace: self.replace })
+            .change(wire::PutRemoteRequest {
+                remote: Some(remote),
+                secret,
+                session_token,
+                replace: self.replace,
+            })
             .await?;
         print_warnings(&reply.warnings);
         if self.admin.json {
@@ -154,12 +178,22 @@ impl Add {
 
 fn print_remote(remote: &wire::Remote) {
     println!("{}", remote.name);
-    println!("  URL         {} ({})", remote.url, remote.kind);
+    println!(
+        "  URL         {} ({}{})",
+        remote.url,
+        remote.kind,
+        if remote.virtual_hosted { ", virtual-hosted" } else { "" }
+    );
     println!("  access key  {}", remote.access_key);
     if remote.bandwidth > 0 {
         println!("  bandwidth   {}/s", show_size(remote.bandwidth));
     }
-    for wire::AllowedBucket { bucket, to, .. } in &remote.allowed {
-        println!("  allowed     {} to arn:minio:replication::{}:{}", bucket, remote.name, to);
+    for wire::AllowedBucket { bucket, to, deletes, .. } in &remote.allowed {
+        println!(
+            "  allowed     {} to arn:minio:replication::{}:{to}{}",
+            bucket,
+            remote.name,
+            if *deletes { ", with deletes" } else { "" }
+        );
     }
 }

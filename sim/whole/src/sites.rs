@@ -271,8 +271,12 @@ async fn register(node: Arc<Running>, url: String) -> Result<BucketInfo, Failure
     let bucket = bucket(&node, BUCKET).await?;
     node.system(SystemCommand::PutAccessKey { id: KEY.into(), secret: KEY.into(), user: OWNER.into() })
         .await?;
-    let allowed =
-        vec![wire::AllowedBucket { bucket: BUCKET.into(), bucket_id: bucket.id.0, to: BUCKET.into() }];
+    let allowed = vec![wire::AllowedBucket {
+        bucket: BUCKET.into(),
+        bucket_id: bucket.id.0,
+        deletes: false,
+        to: BUCKET.into(),
+    }];
     let remote = wire::Remote {
         name: REMOTE.into(),
         url,
