@@ -374,6 +374,11 @@ impl Apply<'_> {
         if found.noncurrent_since.is_none() && !self.is_alone(place)? {
             return Err(Refusal::NoSuchVersion.into());
         }
+        // A lone marker still hides the older versions that are on their way here.
+        let is_young = self.now().0 < found.last_modified.0.saturating_add(super::arrival::DELETED_KEPT_MS);
+        if found.noncurrent_since.is_none() && place.receives && self.verifies() && is_young {
+            return Err(Refusal::Locked.into());
+        }
         self.check_unlocked(found, Bypass::Nothing)?;
         self.drop_noncurrent(place, found)?;
         self.notify_of(place, EventName::Delete, found)?;

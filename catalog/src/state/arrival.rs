@@ -41,7 +41,7 @@ const SLOT_BITS: u32 = 18;
 /// Versions that one arrival moves.
 const MOVES_MAX: usize = 1000;
 /// A deleted version does not arrive again for so long.
-const DELETED_KEPT_MS: u64 = 7 * 24 * 3600 * 1000;
+pub(super) const DELETED_KEPT_MS: u64 = 7 * 24 * 3600 * 1000;
 /// Rows of deleted versions that are removed for each new one.
 const FORGOTTEN_PER_DELETE: usize = 2;
 
@@ -474,18 +474,18 @@ impl Apply<'_> {
         let Offer { key, origin, marker_of, .. } = offer;
         let mut place = self.place(bucket, &self.open_bucket(bucket)?, key)?;
         place.sent = Some(envelope.details);
-        match (self.presence(&place, origin)?, marker_of) {
+        // The rule of this site may have expired the same version, with a marker of its own.
+        let own_marker = match envelope.details.expired {
+            None => None,
+            expired => self.newest_noncurrent(bucket, key)?.filter(|own| own.expired() == expired),
+        };
+        let presence = self.presence(&place, origin)?;
+        match (own_marker.map_or(presence, |own| (Presence::Present, Some(own))), marker_of) {
             ((Presence::Absent, _), _) if delete.is_some() => {
                 self.put_deleted(&place, origin.version_id.unique(origin.time), floor(origin.time))?;
             }
             ((Presence::Absent, _), Some(owner)) => {
-                let (current, expired) = (self.current(bucket, key)?, envelope.details.expired);
-                // The rule of this site has expired the same version.
-                if expired.is_some()
-                    && self.newest_noncurrent(bucket, key)?.is_some_and(|own| own.expired() == expired)
-                {
-                    return Ok(Done::Presence(Presence::Present));
-                }
+                let current = self.current(bucket, key)?;
                 let slot = self.slot(&mut place, current.as_ref(), 0, Some(origin))?;
                 let current = self.clear_slot(&place, current, &slot)?;
                 self.insert_marker(&mut place, current, &slot, owner)?;

@@ -129,6 +129,9 @@ impl Apply<'_> {
         }
         if is_current || !has_current {
             self.promote(place)?;
+            if place.replicates {
+                self.queue_undeleted(place)?;
+            }
         }
         self.notify_of(place, EventName::Delete, &found)?;
         Ok(deleted)

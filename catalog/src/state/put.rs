@@ -5,31 +5,26 @@ mod content;
 use super::{
     StateError,
     apply::{Applied, Apply},
-    arrival::{Slot, is_timed, origin},
-    fence::Fenced,
+    arrival::{Slot, origin},
     notify::Audience,
-    overlay::Overlay,
-    pages,
     quota::Growth,
-    work::pg_sizes::{Change, chunk_len},
 };
 use crate::{
     command::{Done, PutVersion, Refusal, WrittenVersion},
-    encoding::{Extensions, encode_row},
+    encoding::Extensions,
     planted::{Plant, planted},
     query::Counters,
     tables::{
         self,
         record::{
-            BucketRecord, CounterRecord, ManifestRecord, ObjectRecord, RepairRecord, ReverseRecord, Stored,
-            VersionBody, VersionRecord,
+            BucketRecord, CounterRecord, ManifestRecord, ObjectRecord, Stored, VersionBody, VersionRecord,
         },
     },
 };
 use ashlar_kv::Table;
 use ashlar_types::{
-    Blob, BucketId, Bypass, ChunkId, Content, Existing, ExtentSource, ManifestEntry, ObjectKey,
-    ObjectMetadata, Sequence, ShardOwner, Timestamp, VersionId, Versioning, WriteCondition,
+    BucketId, Bypass, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata, Sequence,
+    ShardOwner, Timestamp, VersionId, Versioning, WriteCondition,
     condition::ConditionOutcome,
     event::EventName,
     limits::PUT_MAX_LEN,

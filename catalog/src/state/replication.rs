@@ -8,20 +8,19 @@ mod moved;
 mod queries;
 mod routes;
 mod steps;
+mod undelete;
 
 use super::{
     StateError,
     apply::{Applied, Apply},
-    decode, for_each, listing,
+    listing,
     put::KeyContext,
-    query::Reader,
 };
 use crate::{
     command::{Done, Refusal},
     ranges::LaneName,
     replication::{
-        DESTINATIONS_MAX, HomeSettings, Lane, LaneState, OVERDUE, Pending, PendingKind, ReplicationAnswer,
-        ReplicationCommand, ReplicationQuery, ReplicationRefusal, Report,
+        DESTINATIONS_MAX, Lane, OVERDUE, Pending, PendingKind, ReplicationCommand, ReplicationRefusal, Report,
     },
     tables::{
         self,
@@ -40,7 +39,6 @@ use ashlar_types::{
     replication::{Destination, Rule, Rules},
     service::ObjectChange,
 };
-use std::ops::ControlFlow;
 
 /// Tag of the field that marks a `BucketRecord` with replication rules.
 const REPLICATES: u32 = 4;
@@ -503,11 +501,11 @@ impl Apply<'_> {
         let is_due =
             rule.filter(|rule| rule.existing || was_selected).is_some_and(|rule| match lineage.source {
                 Source::Client | Source::Import { .. } => true,
-                // Its tags or lock may have been changed here before this lane existed.
+                // Its tags or lock may have been changed here before this lane existed, or its site may have lost it.
                 Source::Replica => {
                     rules.forwards(&lane.destination, lineage.details.from)
                         || rule.replica_changes && lineage.changed != Changed::default()
-                        || rule.is_pair && lineage.access_changed().0 > 1
+                        || rule.is_pair
                 }
                 // Without it, the version below would be current there.
                 Source::Lifecycle => rule.is_pair && time <= lane.created,

@@ -76,7 +76,8 @@ impl Link<'_> {
         Ok(if receipt == Receipt::Protected { Deletion::Protected } else { Deletion::Done })
     }
 
-    /// A version that `is_sent` is not stored again: the destination may have deleted it.
+    /// Sends a version or its changes. One that the destination has deleted is not stored again, except that the paired
+    /// site must have the current and the locked versions.
     pub(super) async fn send_native(
         &self,
         version: &Outgoing,
@@ -85,13 +86,18 @@ impl Link<'_> {
         kind: &PendingKind,
     ) -> Result<(), Failure> {
         let (info, route) = (&version.info, self.rules.route(self.destination));
-        let replica = replica(info, rule, *kind == PendingKind::Resent && !is_sent);
+        let is_locked =
+            info.metadata.lock.holds(self.gateway.member.env.clock.wall(), ashlar_types::Bypass::Nothing);
+        let is_needed = self.rules.is_pair(self.destination)
+            && (info.is_latest || is_locked)
+            && (is_sent || *kind == PendingKind::Existing);
+        let replica = replica(info, rule, is_needed || *kind == PendingKind::Resent && !is_sent);
         let send = |message| self.exchange(&info.key, message, self.envelope(info), None);
         let may_be_there = *kind == PendingKind::Existing && route.began.is_some()
             || info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.source == Source::Replica);
         if info.delete_marker || is_sent || may_be_there || info.size > SMALL_LEN_MAX {
             let receipt = send(Message::Offer(replica.clone())).await?;
-            if receipt != Receipt::Version(Presence::Absent) || is_sent {
+            if receipt != Receipt::Version(Presence::Absent) || is_sent && !is_needed {
                 return Ok(());
             }
         }

@@ -133,6 +133,17 @@ fn the_marker_of_a_lifecycle_rule_hides_only_the_version_that_it_expired() {
     }
 }
 
+#[test]
+fn a_lone_marker_stays_a_week_where_older_versions_may_arrive() {
+    let mut group = receiving();
+    group.delete("k", None).unwrap();
+    let marker = ages::versions(&group, "k").remove(0);
+    group.now += 6 * DAY;
+    assert_eq!(ages::expire(&mut group, "k", &marker, 0), Err(Refusal::Locked));
+    group.now += 2 * DAY;
+    assert!(ages::expire(&mut group, "k", &marker, 0).is_ok());
+}
+
 fn other() -> Destination {
     Destination { remote: None, bucket: BucketName::parse("other").unwrap() }
 }
