@@ -20,6 +20,8 @@ pub struct Site {
     pub is_primary: bool,
     /// The primary with the higher number wins.
     pub promotion: u64,
+    /// The other site has not answered since this one was promoted.
+    pub is_unannounced: bool,
     /// The [`Peer::restore`](ashlar_types::replication::Peer::restore) under which this site became the primary.
     pub restore: u64,
     pub options: SiteOptions,
@@ -38,6 +40,11 @@ pub struct Site {
 }
 
 impl Site {
+    /// The number of the last revocation taken from the other site, whose numbers go back when its `restore` count changes.
+    pub fn revocations_taken(&self, restore: u64) -> u64 {
+        if self.revocations.0 == restore { self.revocations.1 } else { 0 }
+    }
+
     /// The pass that may change this site, if it is the standby.
     pub fn pass(&self) -> Option<Pass> {
         (!self.is_primary).then_some(Pass { promotion: self.promotion, change: self.copying })
@@ -83,7 +90,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Revoked {
     User(String),
-    /// The key's id, a zero byte, and a hash of the secret unless the key was only disabled.
+    /// The key's id, a zero byte, and a hash of its secret and rights unless the key was only disabled.
     Key(String),
     /// The empty name stands for all users.
     Sessions(String),

@@ -86,7 +86,7 @@ impl Job<Context> for AuditCopy {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let Some(service) = service(context) else { return Ok(Step::Idle { again: AUDIT_INTERVAL }) };
         let (audit, member) = (&context.gateway.audit, &context.member);
-        let copied = audit.copy_to_bucket(member, &service).await;
+        let copied = audit.copy_to_bucket((member, &context.gateway.buckets), &service).await;
         self.left = audit.unsent_bytes(member);
         batch.done = copied?;
         Ok(Step::Passed { again: AUDIT_INTERVAL })

@@ -258,6 +258,9 @@ impl Request<'_> {
         if self.is_of_pair() {
             return Decision::Allowed;
         }
+        if self.is_shut_out() {
+            return Decision::Denied;
+        }
         let Right { action, as_part_of } = right;
         let context = RequestContext { request: self, action, object, prefix };
         let [of_user, of_bucket, of_limits] = self.verdicts(&context, resource);

@@ -91,7 +91,7 @@ impl Shared {
         let connection = Connection::of(parts);
         if !is_private(parts) {
             return Err(denied()
-                .message("Administration is answered over TLS or on the node's own machine only, at localhost and without a proxy: it deals with secrets.")
+                .message("Administration is answered over TLS or on the node's own machine only, at localhost and without a proxy: it deals with secrets. A proxy that ends TLS must be in `s3.trusted_proxies`.")
                 .into());
         }
         if let Some(refusal) = self.backend.refusal() {

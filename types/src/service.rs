@@ -55,6 +55,8 @@ pub struct BucketSettings {
 pub const FOREIGN_IDS: &str = "foreign-ids";
 /// The document with the id that a bucket shares with its copy on the paired site.
 pub const PAIR_ID: &str = "pairing";
+/// The empty document of a standby's bucket that its primary no longer has. Only its owner and root may use it.
+pub const LEFT_OVER: &str = "left-over";
 
 /// A bucket to be.
 #[derive(Clone, Debug, PartialEq, Eq)]

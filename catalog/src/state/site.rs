@@ -36,7 +36,7 @@ impl Apply<'_> {
         if !site.is_primary && !subject.is_local {
             return Err(Refusal::Standby(site.remote).into());
         }
-        let secrets = self.secrets_of(&subject.keys)?;
+        let keys = self.keys_before(&subject.keys)?;
         let disables = matches!(
             command,
             SystemCommand::Rights(RightsChange::SetUserDisabled { .. } | RightsChange::SetKeyDisabled { .. })
@@ -48,12 +48,12 @@ impl Apply<'_> {
             }
             done => done?,
         };
-        self.note_revocations(command, secrets)?;
+        self.note_revocations(command, keys)?;
         self.number_change(site.is_primary.then_some(subject.text));
         Ok(done)
     }
 
-    fn number_change(&mut self, subject: Option<String>) {
+    pub(super) fn number_change(&mut self, subject: Option<String>) {
         let number = self.next_revision();
         self.put(Identities, tables::SITE_LAST_CHANGE.to_vec(), &number);
         if let Some(subject) = subject {

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from features.calls import V4
+from features.sites import connect
 from harness.dev import running_dev
 
 
@@ -18,3 +19,11 @@ def dev(ashlar, folder):
             yield store.s3(config=V4), store.cli
 
     return running
+
+
+@pytest.fixture
+def sites(new_cluster):
+    """Two clusters of one node with remotes to each other, not yet paired."""
+    a, b = (new_cluster(nodes=1, drives=4) for _ in range(2))
+    a.link, b.link = connect(a, "b", b), connect(b, "a", a)
+    return a, b

@@ -9,10 +9,10 @@ import re
 import threading
 import urllib.request
 
-import pytest
 
 from features.calls import CUSTOMER
 from features.receiver import receiver
+from features.sites import connect, settled, status, works
 from features.transfers import (
     LOCK,
     add_remote,
@@ -33,39 +33,6 @@ from harness.s3 import ROOT_KEYS, error, keys_of, policy
 from harness.tls import certificate
 from harness.wait import until
 from identity.nginx import nginx
-
-
-def status(site):
-    return json.loads(site.run("site", "status").stdout or "{}")
-
-
-def settled(*sites, verdict="you would lose nothing"):
-    for site in sites:
-        until(
-            "the sites",
-            lambda site=site: status(site),
-            90,
-            accept=lambda found: found.get("verdict", "").endswith(verdict),
-            interval=0.3,
-        )
-
-
-def connect(site, name, other, url=None, *flags):
-    keys = keys_of(other.cli("service-account", "create", "--user", "root"))
-    add_remote(site, name, url or other.url(), keys, *flags)
-    site.secrets.append(keys[1])
-    return keys
-
-
-def works(site, keys):
-    return error(site.s3(keys).list_buckets) is None
-
-
-@pytest.fixture
-def sites(new_cluster):
-    a, b = (new_cluster(nodes=1, drives=4) for _ in range(2))
-    a.link, b.link = connect(a, "b", b), connect(b, "a", a)
-    return a, b
 
 
 def everything(site, keys):

@@ -8,7 +8,7 @@ use ashlar_member::{
 };
 use ashlar_runtime::RngExt;
 use ashlar_s3api::{S3Service, http_date};
-use ashlar_types::BucketName;
+use ashlar_types::{BucketName, service::PAIR_ID};
 use std::{io, sync::Arc};
 
 /// Bytes of one object, plus its last line.
@@ -19,7 +19,11 @@ pub(super) const UNWANTED_MAX: u64 = 2 * PIECE as u64;
 impl AuditLog {
     /// Stores the oldest unsent lines as one object, if an audit bucket is set. Returns their bytes.
     #[ashlar_runtime::boxed]
-    pub async fn copy_to_bucket(&self, member: &Member, service: &Arc<S3Service>) -> anyhow::Result<u64> {
+    pub async fn copy_to_bucket(
+        &self,
+        (member, buckets): (&Member, &crate::buckets::Buckets),
+        service: &Arc<S3Service>,
+    ) -> anyhow::Result<u64> {
         let Some(bucket) = audit_bucket(member) else {
             trim(&self.unsent).context("cannot drop old lines from `audit.unsent`")?;
             return Ok(0);
@@ -27,7 +31,13 @@ impl AuditLog {
         let mut copied = 0;
         let store = async |lines: Vec<u8>| {
             let (node, time) = (member.identity.node.0, http_date::format_amz(member.env.clock.wall()));
-            let key = format!("audit/node-{node}/{time}-{:016X}.jsonl", member.env.rng.u64());
+            // The nodes of the site that created a paired bucket have the same numbers.
+            let (pair, own) = (
+                buckets.documents(&bucket).await.unwrap_or_default().remove(PAIR_ID),
+                format!("{}/", member.map.borrow().cluster),
+            );
+            let site = if pair.is_some_and(|id| !id.starts_with(&own)) { &own } else { "" };
+            let key = format!("audit/{site}node-{node}/{time}-{:016X}.jsonl", member.env.rng.u64());
             copied = lines.len() as u64;
             Ok(service.store(&bucket, &key, lines.into()).await?)
         };

@@ -1,6 +1,6 @@
 //! Pairs the buckets of two sites by id, copies their settings to the standby, and links them for replication.
 
-use super::exchange::Head;
+use super::exchange::{Head, Question, Reply};
 use crate::{gateway::Gateway, replication::Failure};
 use ashlar_catalog::{
     command::{PartitionCommand, SystemCommand},
@@ -16,7 +16,7 @@ use ashlar_types::{
     Versioning,
     event::EventRule,
     replication::{Destination, Peer},
-    service::{BucketInfo, CreateBucket, FOREIGN_IDS, PAIR_ID, Quota},
+    service::{BucketInfo, CreateBucket, FOREIGN_IDS, LEFT_OVER, PAIR_ID, Quota},
 };
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
@@ -72,10 +72,22 @@ impl SiteBucket {
         self.home.as_ref().ok_or_else(|| Failure::outage("its metadata group does not answer"))
     }
 
+    pub(super) fn is_left_over(&self) -> bool {
+        self.documents.contains_key(LEFT_OVER)
+    }
+
+    /// Whether its policy may forbid to destroy versions, which a lifecycle rule would do all the same.
+    fn guards_versions(&self) -> bool {
+        let policy = self.documents.get("policy").map(|text| text.to_ascii_lowercase());
+        policy.is_some_and(|text| text.contains("\"deny\"") && text.contains("deleteobjectv"))
+    }
+
     /// Why it cannot be replicated.
     pub(super) fn obstacle(&self) -> Option<&'static str> {
         if self.info.name.is_directory() {
             Some("a directory bucket has no versions")
+        } else if self.is_left_over() {
+            Some("the former primary did not have it; delete it, or run `ashlar site add` again to pair it")
         } else {
             let is_versioned = self.home.as_ref().is_none_or(|home| home.versioning == Versioning::Enabled);
             (!is_versioned && crate::mfa_delete::is_set(&self.documents))
@@ -97,7 +109,7 @@ impl SiteBucket {
     }
 }
 
-pub(super) const CLASH: &str = "the standby has another bucket of this name; empty and delete it there";
+pub(super) const CLASH: &str = "the standby has another bucket of this name; copy the objects that you need out of it, and delete it there";
 
 impl Gateway {
     /// A page of all buckets, and the name after which the next one begins.
@@ -173,6 +185,7 @@ impl Gateway {
         if own.home()?.versioning != Versioning::Enabled {
             // A suspended bucket has noncurrent versions that its owner wants.
             if site.options.noncurrent_days.is_some()
+                && !own.guards_versions()
                 && self.buckets.versioning(&own.info).await? == Versioning::Unversioned
             {
                 self.buckets.set_site_rule(&own.info, site.options.noncurrent_days).await?;
@@ -204,6 +217,7 @@ impl Gateway {
                 self.replicate(&own.info, ReplicationCommand::Pair(None)).await?;
             }
             if own.documents.contains_key(PAIR_ID) {
+                self.buckets.set_document(&own.info, LEFT_OVER, Some(String::new())).await?;
                 self.buckets.set_document(&own.info, PAIR_ID, None).await?;
             }
             return Ok(());
@@ -266,6 +280,33 @@ impl Gateway {
         self.link(site, (&info, home), theirs).await
     }
 
+    /// Makes the buckets that a former primary did not have ordinary ones again, and returns a line about each.
+    pub(super) async fn reopen_buckets(&self, is_dry_run: bool) -> Result<Vec<String>, Failure> {
+        let mut lines = Vec::new();
+        for (name, bucket) in
+            self.here().buckets().await?.into_iter().filter(|(_, bucket)| bucket.is_left_over())
+        {
+            if !is_dry_run {
+                self.buckets.set_document(&bucket.info, LEFT_OVER, None).await?;
+            }
+            lines.push(format!("the bucket {name}, which was deleted there or never existed, is open to its former users again"));
+        }
+        Ok(lines)
+    }
+
+    /// Fails on a standby unless its primary confirms the bucket's lifecycle rules, which may have been withdrawn there.
+    #[ashlar_runtime::boxed]
+    pub async fn confirm_lifecycle(&self, info: &BucketInfo) -> Result<(), Failure> {
+        let Some(site) = self.site_nearby().await?.filter(|site| !site.is_primary) else { return Ok(()) };
+        let own = self.buckets.documents(&info.name).await?;
+        if !own.contains_key(PAIR_ID) {
+            return Ok(());
+        }
+        let reply = self.there(&site.remote).await?.ask(Question::Lifecycle(info.name.clone())).await?;
+        let is_same = matches!(reply, Reply::Lifecycle(theirs) if theirs.as_ref() == own.get("lifecycle"));
+        if is_same { Ok(()) } else { Err(Failure::outage("the primary site has other lifecycle rules")) }
+    }
+
     async fn link(
         &self,
         site: &Site,
@@ -285,7 +326,7 @@ impl Gateway {
     }
 }
 
-/// The providers and event targets that the other site lacks.
+/// The providers and event targets that the other site lacks, and the providers that only it has.
 pub(super) fn lacking(own: &Head, theirs: &Head, remote: &str) -> Vec<String> {
     let kinds = [
         ("identity provider", &own.providers, &theirs.providers),
@@ -294,5 +335,7 @@ pub(super) fn lacking(own: &Head, theirs: &Head, remote: &str) -> Vec<String> {
     let absent = kinds.into_iter().flat_map(|(kind, own, theirs)| {
         own.iter().filter(|name| !theirs.contains(name)).map(move |name| (kind, name))
     });
-    absent.map(|(kind, name)| format!("the {kind} {name}: add it on {remote}")).collect()
+    let extra = theirs.providers.iter().filter(|name| !own.providers.contains(name));
+    absent.map(|(kind, name)| format!("the {kind} {name}: add it on {remote}"))
+        .chain(extra.map(|name| format!("the identity provider {name}: its users can log in only on {remote}; remove it there, or add it here"))).collect()
 }

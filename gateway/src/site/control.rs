@@ -5,6 +5,7 @@ use super::{
     exchange::{Question, Reply, Side, malformed},
     follow::{Follower, discord, partner},
     identities::differences,
+    status::{NOT_PAIRED, listed},
 };
 use crate::{gateway::Gateway, remotes, replication::Failure};
 use ashlar_catalog::{
@@ -15,12 +16,18 @@ use ashlar_proto::admin as wire;
 use ashlar_types::{GroupId, Versioning};
 use futures_util::future::join_all;
 
-pub(super) const NOT_PAIRED: &str = "this cluster has no second site; `ashlar site add` sets one up";
 const HELD: &str = "the restore of this cluster is not confirmed; run `ashlar restore confirm` first";
 const DAYS_MAX: u32 = 36_500;
 
 fn refuse<T>(why: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::refused(why))
+}
+
+fn describe(SiteOptions { noncurrent_days, deletes }: SiteOptions) -> String {
+    let days = noncurrent_days.unwrap_or(0);
+    format!(
+        "the options are --deletes={deletes} --noncurrent-days {days}; buckets that are versioned already keep their lifecycle rules"
+    )
 }
 
 impl Gateway {
@@ -60,7 +67,13 @@ impl Gateway {
             if !request.dry_run {
                 self.update_site(site, |site| site.options = options).await?;
             }
-            return Ok(wire::AddSiteReply { changed: options != before, ..Default::default() });
+            let overwritten = self.reopen_buckets(request.dry_run).await?;
+            return Ok(wire::AddSiteReply {
+                changed: options != before || !overwritten.is_empty(),
+                overwritten,
+                warnings: vec![describe(options)],
+                ..Default::default()
+            });
         }
         let promotion = own.site.iter().chain(&theirs.site).map(|site| site.promotion).max().unwrap_or(0) + 1;
         let site = Site {
@@ -71,6 +84,7 @@ impl Gateway {
             restore: own.restore,
             options,
             followed: Some(0),
+            is_unannounced: false,
             copying: 0,
             revocations: (0, 0),
             is_complete: false,
@@ -90,6 +104,10 @@ impl Gateway {
             .push(format!("{} takes its users and keys from {url}, which must be this site", site.remote));
         reply.warnings.extend(
             lacking(&own, &theirs, &site.remote).into_iter().map(|what| format!("not covered: {what}")),
+        );
+        reply.warnings.extend(
+            (own.has_key_file && !theirs.has_key_file)
+                .then(|| format!("not covered: encrypted objects, until {} has a `key_file`", site.remote)),
         );
         if !request.dry_run {
             // The standby follows nothing until this site has its record too.
@@ -118,7 +136,7 @@ impl Gateway {
             is_deleted(&other.info.owner) && buckets.get(*name).is_none_or(|own| !own.is_copied_to(other))
         }) {
             return refuse(format!(
-                "the bucket {name} of the other site belongs to {}, who does not exist here: create that user here, or give the bucket another owner there",
+                "the bucket {name} of the other site belongs to {}, who does not exist here. If that site is to be the primary, run this command there. Otherwise create the user here, or give the bucket another owner there",
                 other.info.owner
             ));
         }
@@ -208,7 +226,10 @@ impl Gateway {
         }
         let theirs = async { self.there(&site.remote).await?.head().await }.await.ok();
         let other = theirs.as_ref().and_then(|theirs| Some((theirs, partner(&own, site, theirs).ok()?)));
-        // A primary that gets no answer cannot know whether it still is one, so it takes a new number.
+        // A primary that gets no answer cannot know whether it still is one, so it takes a new number, but only once.
+        if site.is_primary && site.is_unannounced && theirs.is_none() && !own.is_unconfirmed() {
+            return Ok(wire::Updated::default());
+        }
         let is_in_accord = other.is_some_and(|other| discord((&own, site), other).is_none());
         if site.is_primary
             && is_in_accord
@@ -231,7 +252,9 @@ impl Gateway {
             ));
         }
         let promotion = site.promotion.max(other.map_or(0, |(_, other)| other.promotion)) + 1;
+        let mut warnings = self.before_promotion(site, is_in_accord).await?;
         self.update_site(site, |site| {
+            site.is_unannounced = theirs.is_none();
             (site.is_primary, site.promotion, site.restore, site.shared) =
                 (true, promotion, own.restore, own.last_change);
             site.problems.clear();
@@ -240,17 +263,38 @@ impl Gateway {
         let warning = last_copy.err().map(|failure| match other {
             Some(_) => format!("{} gets the users and settings of this site", site.remote),
             None if failure.is_outage => format!(
-                "{failure}. It becomes the standby when it returns, and lists the changes that only it had"
+                "{failure}. Unless it was promoted too, it becomes the standby when it returns, and lists the changes that only it had"
             ),
             None => failure.why,
         });
-        Ok(wire::Updated { changed: true, warnings: warning.into_iter().collect() })
+        warnings.extend(warning);
+        Ok(wire::Updated { changed: true, warnings })
+    }
+
+    /// Returns warnings about objects that only the other site has, and the discarded changes, whose list a promotion ends.
+    async fn before_promotion(&self, site: &Site, is_answering: bool) -> Result<Vec<String>, Failure> {
+        let discarded =
+            if site.is_primary { Vec::new() } else { listed(&self.changes_after(site.shared).await?) };
+        let mut warnings = Vec::from_iter(discarded.iter().map(|change| {
+            format!("the last failover discarded this change, unless it was a revocation: {change}")
+        }));
+        if is_answering {
+            let loss = match self.there(&site.remote).await?.ask(Question::Loss).await {
+                Ok(Reply::Loss(verdict)) => verdict,
+                reply => Some(reply.err().unwrap_or_else(malformed).why),
+            };
+            warnings.extend(loss.map(|loss| {
+                format!("keep {} running until its `site status` shows no loss. It says: {loss}", site.remote)
+            }));
+        }
+        Ok(warnings)
     }
 
     /// Ends the pair on this site. Users, buckets and objects stay.
     #[ashlar_runtime::boxed]
     pub async fn remove_site(&self) -> Result<wire::Updated, Failure> {
         let Some(site) = self.site().await?.0 else { return Ok(wire::Updated::default()) };
+        let mut warnings = self.reopen_buckets(false).await?;
         let remote = site.remote.clone();
         self.change_site(SiteCommand::Set { expected: Some(site), site: None }).await?;
         // The next handshake of a bucket does the same, if its group does not answer now.
@@ -263,11 +307,9 @@ impl Gateway {
         {
             drop(self.replicate(&state.bucket, ReplicationCommand::Pair(None)).await);
         }
-        Ok(wire::Updated {
-            changed: true,
-            warnings: vec![format!(
-                "run `ashlar site remove` on {remote} too, and delete the keys of both remotes"
-            )],
-        })
+        warnings.push(format!(
+            "once `ashlar site remove` has run on {remote} too, delete the keys of both remotes"
+        ));
+        Ok(wire::Updated { changed: true, warnings })
     }
 }

@@ -32,6 +32,9 @@ pub(super) enum Question {
     Revocations(u64),
     /// The buckets after this name.
     Buckets(String),
+    Lifecycle(ashlar_types::BucketName),
+    /// The verdict of `site status`, if objects would be lost.
+    Loss,
     /// Become the standby that this record describes. Its `remote` is for the receiver to find.
     Join {
         site: Box<Site>,
@@ -45,6 +48,8 @@ pub(super) enum Reply {
     Items(Vec<(Name, Item)>, Option<Name>),
     Revocations(Vec<(Revoked, Revocation)>, u64),
     Buckets(Vec<SiteBucket>, Option<String>),
+    Lifecycle(Option<String>),
+    Loss(Option<String>),
     /// With the URL by which it reaches the sender.
     Joined(String),
 }
@@ -56,6 +61,7 @@ pub(super) struct Head {
     pub(super) last_change: u64,
     pub(super) restore: u64,
     pub(super) is_held: bool,
+    pub(super) has_key_file: bool,
     pub(super) providers: Vec<String>,
     pub(super) targets: Vec<String>,
 }
@@ -228,6 +234,12 @@ impl Gateway {
         if expected.is_some_and(|expected| expected != (cluster, self.member.restore_count())) {
             return Err(Failure::outage("the address leads to another cluster than a moment ago"));
         }
+        // A primary's standby reads them all the time, and the log has their pairing.
+        if matches!(question, Question::Items(_)) && !self.site().await?.0.is_some_and(|site| site.is_primary)
+        {
+            self.audit
+                .write(ashlar_types::identity::ROOT_USER, serde_json::json!({ "ExportIdentities": {} }));
+        }
         Ok(wire::AskSiteReply { document: STANDARD.encode(encode(&self.reply(question).await?)) })
     }
 
@@ -251,6 +263,7 @@ impl Gateway {
                     last_change,
                     restore: self.member.restore_count(),
                     is_held,
+                    has_key_file: self.member.key_file.is_some(),
                     providers,
                     targets,
                 }))
@@ -271,6 +284,16 @@ impl Gateway {
             }
             Question::Buckets(after) => {
                 self.site_buckets(&after).await.map(|(page, next)| Reply::Buckets(page, next))
+            }
+            Question::Lifecycle(bucket) => {
+                Ok(Reply::Lifecycle(self.buckets.documents(&bucket).await?.remove("lifecycle")))
+            }
+            Question::Loss => {
+                let status = self.site_status().await?;
+                let is_covered = status.pending_versions == 0
+                    && status.recovery_point_ms.is_some()
+                    && status.not_covered.is_empty();
+                Ok(Reply::Loss((!is_covered).then_some(status.verdict)))
             }
             Question::Join { site, is_dry_run } => self.join_site(site, is_dry_run).await.map(Reply::Joined),
         }

@@ -20,6 +20,11 @@ const PROBLEMS_MAX: usize = 100;
 pub(super) fn partner<'a>(own: &Head, site: &Site, theirs: &'a Head) -> Result<&'a Site, Failure> {
     let remote = &site.remote;
     let what = match theirs.site.as_deref() {
+        _ if theirs.cluster == own.cluster => {
+            return Err(Failure::refused(format!(
+                "{remote} leads to this cluster; correct its URL with `ashlar remote add --replace`"
+            )));
+        }
         _ if theirs.cluster != site.other => "is another cluster than before",
         Some(other) if other.other == own.cluster => return Ok(other),
         Some(_) | None => "is no longer paired with this site",
@@ -71,6 +76,7 @@ impl Follower {
         let follows = discord.is_none() && other.is_primary && other.promotion >= before.promotion;
         let site = &gateway
             .update_site(before, |site| {
+                site.is_unannounced = false;
                 if site.is_primary {
                     site.shared = site.shared.max(other.followed.unwrap_or(0).min(own.last_change));
                 }

@@ -72,7 +72,7 @@ impl Gateway {
         site: &Site,
         restore: u64,
     ) -> Result<(), Failure> {
-        let mut after = if site.revocations.0 == restore { site.revocations.1 } else { 0 };
+        let mut after = site.revocations_taken(restore);
         loop {
             let Reply::Revocations(page, last) = there.ask(Question::Revocations(after)).await? else {
                 return Err(malformed());

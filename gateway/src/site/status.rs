@@ -2,23 +2,24 @@
 
 use super::{
     buckets::lacking,
-    control::NOT_PAIRED,
     exchange::malformed,
     follow::{discord, partner},
 };
 use crate::{gateway::Gateway, replication::Failure};
 use ashlar_catalog::site::{CHANGES_LISTED, Change, Site, SiteAnswer, SiteQuery};
-use ashlar_member::size::show_size;
+use ashlar_member::{size::show_size, text::counted};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::http_date::format_iso_seconds;
 use ashlar_types::Timestamp;
 use std::collections::BTreeSet;
 
+pub(super) const NOT_PAIRED: &str = "this cluster has no second site; `ashlar site add` sets one up";
+
 fn time(time: Timestamp) -> String {
     format_iso_seconds(time).replace('T', " ").replace(".000Z", " UTC")
 }
 
-fn listed(changes: &[Change]) -> Vec<String> {
+pub(super) fn listed(changes: &[Change]) -> Vec<String> {
     let mut lines =
         Vec::from_iter(changes.iter().map(|change| format!("{}  {}", time(change.time), change.subject)));
     lines.dedup();
@@ -34,11 +35,13 @@ fn verdict(status: &wire::SiteStatusReply, unknown: &str, is_verified: bool) -> 
     let Some(point) = status.recovery_point_ms else {
         return format!("If this site were lost now, the loss would be unknown: {unknown}");
     };
+    let (versions, changes) =
+        (status.pending_versions.try_into().unwrap_or(usize::MAX), status.pending_changes.len());
     let losses = [
-        (status.pending_versions > 0)
-            .then(|| format!("{} versions ({})", status.pending_versions, show_size(status.pending_bytes))),
-        (!status.pending_changes.is_empty())
-            .then(|| format!("{} changes of users and settings", status.pending_changes.len())),
+        (versions > 0).then(|| {
+            format!("{versions} {} ({})", counted(versions, "version"), show_size(status.pending_bytes))
+        }),
+        (changes > 0).then(|| format!("{changes} {} of users and settings", counted(changes, "change"))),
     ];
     let losses = Vec::from_iter(losses.into_iter().flatten()).join(" and ");
     let since = time(Timestamp(point));
@@ -87,15 +90,15 @@ impl Gateway {
                     || !other.is_complete && other.problems.is_empty();
                 unknown =
                     is_behind.then(|| "the standby has not copied the users and settings yet".to_owned());
+            } else {
+                status.pending_changes = self.unshared_revocations(other, own.restore).await?;
             }
             Ok::<_, Failure>(())
         };
         if let Err(Failure { why, is_outage, .. }) = asked.await {
             (unknown, status.error) = ((!is_outage).then(|| why.clone()), why);
         }
-        let SiteAnswer::Changes(changes) = self.ask_site(SiteQuery::Changes { after: shared }).await? else {
-            return Err(malformed());
-        };
+        let changes = self.changes_after(shared).await?;
         if site.is_primary {
             status.recovery_point_ms = Some(changes.first().map_or(now, |oldest| oldest.time.min(now)).0);
             status.pending_changes = listed(&changes);
@@ -106,6 +109,21 @@ impl Gateway {
         status.recovery_point_ms.take_if(|_| unknown.is_some());
         status.verdict = verdict(&status, &unknown.unwrap_or_default(), status.error.is_empty());
         Ok(status)
+    }
+
+    pub(super) async fn changes_after(&self, after: u64) -> Result<Vec<Change>, Failure> {
+        let answer = self.ask_site(SiteQuery::Changes { after }).await?;
+        if let SiteAnswer::Changes(changes) = answer { Ok(changes) } else { Err(malformed()) }
+    }
+
+    /// Lists the first revocations that the other site has not taken.
+    async fn unshared_revocations(&self, other: &Site, restore: u64) -> Result<Vec<String>, Failure> {
+        let SiteAnswer::Revocations(page, _) =
+            self.ask_site(SiteQuery::Revocations { after: other.revocations_taken(restore) }).await?
+        else {
+            return Err(malformed());
+        };
+        Ok(page.iter().map(|(subject, revocation)| format!("{}  {subject}", time(revocation.time))).collect())
     }
 
     /// Returns why the recovery point is unknown, if it is.
@@ -140,7 +158,7 @@ impl Gateway {
                     format!(
                         "the bucket {name}: {}",
                         if state.error.is_empty() {
-                            "its existing versions are being sent"
+                            "its existing versions have not all arrived"
                         } else {
                             &state.error
                         }

@@ -284,6 +284,9 @@ async fn propose(context: &Context, info: &BucketInfo, step: AgeStep) -> Result<
     outcome.map_err(propose_error)?.map_err(object_error)
 }
 
+const UNCONFIRMED: ObjectError =
+    ObjectError::Replication("its rules wait until the primary site confirms them; see `ashlar site status`");
+
 /// Applies the rules to these keys. Gives how many versions were deleted, and how many got another class.
 async fn expire_keys(
     context: &Context,
@@ -295,6 +298,7 @@ async fn expire_keys(
     let over = over(context, info, rules, clock, keys).await?;
     let (mut deleted, mut colder) = (0, 0);
     for versions in over.chunks(usize::try_from(AT_ONCE).unwrap_or(usize::MAX)) {
+        context.gateway.confirm_lifecycle(info).await.map_err(|_| UNCONFIRMED)?;
         let level = context.member.map.borrow().feature_level;
         let expire = command::step(versions, level, context.member.env.rng.u128());
         let Done::Deleted(results) = propose(context, info, expire).await? else {

@@ -143,9 +143,9 @@ fn print_status(status: &wire::SiteStatusReply) {
     }
     for (title, lines) in [
         ("not covered", &status.not_covered),
-        ("changes that the standby lacks", &status.pending_changes),
+        ("changes that the other site lacks", &status.pending_changes),
         (
-            "changes that only this site had when the other one was promoted; only revocations and buckets were kept",
+            "changes that only this site had when the other one was promoted (the audit log has the details); only revocations and buckets were kept",
             &status.discarded_changes,
         ),
     ] {

@@ -10,7 +10,11 @@ use crate::{
     policy::{Context, Known, Policy, Principal, Question, Values, Verdict},
     table::Operation,
 };
-use ashlar_types::{VersionInfo, identity::ROOT_USER, service::PAIR_ID};
+use ashlar_types::{
+    VersionInfo,
+    identity::ROOT_USER,
+    service::{LEFT_OVER, PAIR_ID},
+};
 
 impl Request<'_> {
     /// Whether the paired site replicates or compares a bucket, which no policy of a user may prevent. It signs with an
@@ -22,6 +26,7 @@ impl Request<'_> {
             && self.identity.user.id == ROOT_USER
             && self.identity.mode == crate::auth::AuthMode::Header
             && self.limits.is_empty()
+            && self.identity.scope.expires.is_none()
             && matches!(
                 self.operation,
                 PutReplica
@@ -33,6 +38,14 @@ impl Request<'_> {
                     | GetObjectLegalHold
                     | GetBucketLifecycleConfiguration
             )
+    }
+
+    /// Whether the bucket is another user's, and was deleted on the primary site. Its own policy may be outdated, and those
+    /// of users may mean a new bucket of its name.
+    pub(super) fn is_shut_out(&self) -> bool {
+        self.bucket.is_some_and(|bucket| bucket.settings.document(LEFT_OVER).is_some())
+            && !self.owns_bucket()
+            && self.identity.user.id != ROOT_USER
     }
 
     /// Whether `action` is allowed by name, and therefore does not need `ordinary`.

@@ -119,7 +119,10 @@ impl Apply<'_> {
             (Kind::Group, None) => return self.delete_group(name),
             (Kind::Mapping | Kind::DeletedUser, None) => self.remove(Identities, row),
             (Kind::User, Some(Item::User(user))) if user.0.id == *name => self.copy_user(row, user)?,
-            (Kind::User, None) => return self.delete_user(name),
+            (Kind::User, None) => {
+                self.note_discarded(name)?;
+                return self.delete_user(name);
+            }
             (Kind::DeletedUser, Some(Item::DeletedUser)) => {
                 self.put(Identities, row, &DeletedUserRecord { deleted: self.now() })
             }
@@ -174,7 +177,8 @@ impl Apply<'_> {
             login.provider_created =
                 self.promised::<Provider>(Identities, &self.provider_row(&login.provider)?)?.created;
         }
-        state.disabled |= self.is_key_revoked(id, &key.secret)?;
+        set_state(&mut key.kept, &state);
+        state.disabled |= self.is_key_revoked(id, &key)?;
         self.delete_access_key(id)?;
         set_state(&mut key.kept, &state);
         self.revoke_sessions_of_key(&mut key);

@@ -6,6 +6,7 @@
 use super::state;
 use crate::{
     command::SystemCommand,
+    encoding::encode,
     rights::{KeyState, RightsChange},
     site::{Revocation, Revoked, SiteAnswer},
     state::{
@@ -15,7 +16,10 @@ use crate::{
         identities::row_key,
         query::Reader,
     },
-    tables::{self, record::AccessKeyRecord},
+    tables::{
+        self,
+        record::{AccessKeyRecord, DeletedUserRecord},
+    },
 };
 use ashlar_kv::{KeyRange, Table::Identities};
 use ashlar_types::{Revision, Timestamp, identity::ROOT_USER};
@@ -40,9 +44,12 @@ fn numbered_row(number: Revision) -> Vec<u8> {
     [tables::REVOCATIONS, &number.0.to_be_bytes()].concat()
 }
 
-/// Each secret of a key is revoked separately, so that an old one does not return.
-fn of_key(id: &str, secret: &str) -> Revoked {
-    Revoked::Key(format!("{id}\0{:.16}", blake3::hash(secret.as_bytes()).to_hex().as_str()))
+/// Each secret and each policy of a key is revoked separately, so that an old one does not return.
+fn of_key(id: &str, key: &AccessKeyRecord) -> Applied<Revoked> {
+    let limits = state::<KeyState>(&key.kept)?.service.map(|account| (account.policy, account.expires));
+    // Without the format version, which may change.
+    let hash = blake3::hash(&encode(&(&key.secret, &key.user, limits))[1..]).to_hex();
+    Ok(Revoked::Key(format!("{id}\0{:.16}", hash.as_str())))
 }
 
 /// A disabled key stays so under any secret.
@@ -91,36 +98,53 @@ impl Apply<'_> {
         Ok(self.revocation(&Revoked::User(id.to_owned()))?.is_revoked)
     }
 
-    pub(super) fn is_key_revoked(&self, id: &str, secret: &str) -> Applied<bool> {
-        Ok(self.revocation(&of_key(id, secret))?.is_revoked || self.revocation(&of_disabled(id))?.is_revoked)
+    pub(super) fn is_key_revoked(&self, id: &str, key: &AccessKeyRecord) -> Applied<bool> {
+        Ok(self.revocation(&of_key(id, key)?)?.is_revoked || self.revocation(&of_disabled(id))?.is_revoked)
     }
 
     fn key(&self, id: &str) -> Applied<Option<AccessKeyRecord>> {
         Ok(self.record(Identities, &row_key(tables::ACCESS_KEYS, id)?)?)
     }
 
-    /// Each key with its secret, if it exists.
-    pub(in crate::state) fn secrets_of(&self, keys: &[String]) -> Applied<Vec<(String, Option<String>)>> {
-        keys.iter().map(|id| Ok((id.clone(), self.key(id)?.map(|key| key.secret)))).collect()
+    /// Reads the keys of a command before it is applied.
+    pub(in crate::state) fn keys_before(
+        &self,
+        keys: &[String],
+    ) -> Applied<Vec<(String, Option<AccessKeyRecord>)>> {
+        keys.iter().map(|id| Ok((id.clone(), self.key(id)?))).collect()
     }
 
-    /// Records what a command has revoked or enabled. `secrets` are those of its keys before it.
+    /// Makes the primary reserve the name of a user whom it never knew, because objects and grants may have that name.
+    pub(super) fn note_discarded(&mut self, id: &str) -> Applied<()> {
+        let subject = Revoked::User(id.to_owned());
+        let Revocation { time, is_revoked } = self.revocation(&subject)?;
+        if !is_revoked && !is_external(id) {
+            // Any later decision of the primary wins.
+            self.put_revocation(&subject, Revocation { time, is_revoked: true })?;
+            self.number_change(None);
+        }
+        Ok(())
+    }
+
+    /// Records what a command has revoked or enabled. `keys` are its keys as they were before it.
     #[allow(clippy::wildcard_enum_match_arm, reason = "no other command disables, enables or deletes a user")]
     pub(in crate::state) fn note_revocations(
         &mut self,
         command: &SystemCommand,
-        secrets: Vec<(String, Option<String>)>,
+        keys: Vec<(String, Option<AccessKeyRecord>)>,
     ) -> Applied<()> {
-        for (id, before) in secrets {
+        for (id, before) in keys {
             let key = self.key(&id)?;
-            if let Some(gone) = before.filter(|before| key.as_ref().is_none_or(|key| key.secret != *before)) {
-                self.note(&of_key(&id, &gone), true)?;
+            if let Some(gone) = before.map(|before| of_key(&id, &before)).transpose()?
+                && key.as_ref().map(|key| of_key(&id, key)).transpose()?.as_ref() != Some(&gone)
+            {
+                self.note(&gone, true)?;
             }
             if let Some(key) = key {
                 let is_disabled = state::<KeyState>(&key.kept)?.disabled;
                 self.note(&of_disabled(&id), is_disabled)?;
                 if !is_disabled {
-                    self.note(&of_key(&id, &key.secret), false)?;
+                    self.note(&of_key(&id, &key)?, false)?;
                 }
             }
         }
@@ -180,9 +204,10 @@ impl Apply<'_> {
         match subject {
             Revoked::Key(name) => {
                 let id = name.rsplit_once('\0').map_or("", |(id, _)| id);
-                if let Some(mut key) = self.key(id)?.filter(|key| {
-                    key.user != ROOT_USER && [of_key(id, &key.secret), of_disabled(id)].contains(subject)
-                }) {
+                if let Some(mut key) = self.key(id)?
+                    && key.user != ROOT_USER
+                    && [of_key(id, &key)?, of_disabled(id)].contains(subject)
+                {
                     self.revoke_sessions_of_key(&mut key);
                     self.put(Identities, tables::identity(tables::ACCESS_KEYS, id), &key);
                     if is_revoked {
@@ -195,6 +220,13 @@ impl Apply<'_> {
             }
             Revoked::User(id) if is_revoked && is_external(id) && self.user(id).is_err() => {
                 self.change_external(id, |external| super::set(&mut external.is_blocked, true))?;
+            }
+            Revoked::User(id) if is_revoked && self.user(id).is_err() => {
+                self.put(
+                    Identities,
+                    row_key(tables::DELETED_USERS, id)?,
+                    &DeletedUserRecord { deleted: self.now() },
+                );
             }
             Revoked::User(id) if is_revoked => {
                 self.change_rights(&RightsChange::SetUserDisabled { user: id.clone(), disabled: true })?;
