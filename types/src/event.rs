@@ -3,6 +3,7 @@
 //! All of these are stored from feature level 5 on. New kinds go to the end.
 
 use crate::{BucketId, BucketName, ETag, StorageClass, Timestamp, VersionId};
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,11 +73,39 @@ pub struct EventRule {
 }
 
 impl EventRule {
+    /// Whether the rule selects the event. Its filter may be literal or URL-encoded, and `*` stands for any text.
+    ///
+    /// Apply calls this, so another result for any input needs a feature level.
     pub fn matches(&self, name: EventName, key: &str) -> bool {
+        let decoded =
+            |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+        self.matches_literally(name, key)
+            || self.events.has(name)
+                && !self.is_plain()
+                && (self.fits(key, str::to_owned) || self.fits(key, decoded))
+    }
+
+    /// Whether the filter has only its literal meaning.
+    pub fn is_plain(&self) -> bool {
+        ![&self.prefix, &self.suffix].iter().any(|text| text.contains(['*', '%', '+']))
+    }
+
+    /// Compares the key with the pieces between the filter's stars, in linear time.
+    fn fits(&self, key: &str, read: fn(&str) -> String) -> bool {
+        let mut pieces = self.prefix.split('*').chain(self.suffix.split('*')).map(read);
+        let (first, last) = (pieces.next().unwrap_or_default(), pieces.next_back().unwrap_or_default());
+        let Some(rest) = key.strip_prefix(&first).filter(|_| key.ends_with(&last)) else { return false };
+        // A prefix and a suffix without a star may overlap.
+        let Some(between) = rest.strip_suffix(&last) else { return pieces.next().is_none() };
+        pieces.try_fold(between, |rest, piece| Some(rest.split_once(&piece)?.1)).is_some()
+    }
+
+    /// The meaning of a rule below feature level 6.
+    pub fn matches_literally(&self, name: EventName, key: &str) -> bool {
         self.events.has(name) && key.starts_with(&self.prefix) && key.ends_with(&self.suffix)
     }
 
-    /// Whether one event can match both rules.
+    /// Whether one event can match both rules literally.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.events.overlaps(other.events)
             && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))

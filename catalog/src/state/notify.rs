@@ -24,7 +24,7 @@ use crate::{
 };
 use ashlar_kv::{KeyRange, Table};
 use ashlar_types::{
-    BucketId, Timestamp, VersionId,
+    BucketId, Feature, Timestamp, VersionId,
     event::{Cause, EventName, EventObject, EventRule, ObjectEvent},
 };
 use std::{collections::BTreeSet, ops::ControlFlow};
@@ -100,7 +100,12 @@ impl Apply<'_> {
             cause.name = Some(EventName::Superseded);
         }
         let mut rules = self.rules(bucket)?;
-        rules.retain(|rule| audience == Audience::All && rule.matches(name, key));
+        let matches = if self.group.has(Feature::OutsideServices) {
+            EventRule::matches
+        } else {
+            EventRule::matches_literally
+        };
+        rules.retain(|rule| audience == Audience::All && matches(rule, name, key));
         if self.is_listened(&record) {
             rules.push(EventRule { target: LISTENERS.to_owned(), ..EventRule::default() });
         }

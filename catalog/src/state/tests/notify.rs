@@ -17,8 +17,12 @@ pub(super) fn notify(group: &mut Group, command: NotifyCommand) -> Done {
 
 /// Each rule is a target and a prefix.
 pub(super) fn group_with(rules: &[(&str, &str)]) -> Group {
+    group_at(FEATURE_LEVEL, rules)
+}
+
+fn group_at(level: u32, rules: &[(&str, &str)]) -> Group {
     let mut group = Group::new(Versioning::Unversioned);
-    group.run_any(Command::SetFeatureLevel { level: FEATURE_LEVEL }).unwrap();
+    group.run_any(Command::SetFeatureLevel { level }).unwrap();
     let events = [EventName::Put, EventName::Delete].into_iter().collect();
     let rule = |(target, prefix): &(&str, &str)| EventRule {
         target: (*target).into(),
@@ -98,6 +102,16 @@ fn listeners_get_events_only_while_their_lease_lasts() {
         group.now += 1000;
         group.put("after");
         assert_eq!(queued(&group, LISTENERS), ["Put during"]);
+    }
+}
+
+#[test]
+fn filters_are_only_literal_below_level_6() {
+    for (level, expected) in [(5, &["Put a+b"][..]), (6, &["Put a+b", "Put a b"])] {
+        let mut group = group_at(level, &[("t", "a+")]);
+        group.put("a+b");
+        group.put("a b");
+        assert_eq!(queued(&group, "t"), expected);
     }
 }
 
