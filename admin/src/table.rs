@@ -204,6 +204,7 @@ handlers! { |admin, request|
     ListTargetsRequest => request.page(admin.targets().await?),
     PutTargetRequest => admin.store_target(request).await,
     DeleteTargetRequest => admin.remove_target(request).await,
+    SkipEventRequest => admin.skip_event(request).await,
     TestTargetRequest => admin.try_target(request).await,
     ListRemotesRequest => request.page(admin.remotes().await?),
     PutRemoteRequest => admin.store_remote(request).await,

@@ -6,6 +6,7 @@ pub mod config;
 mod kafka;
 mod listener;
 mod nats;
+mod servers;
 mod service;
 pub mod sink;
 pub mod targets;

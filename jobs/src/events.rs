@@ -198,7 +198,7 @@ impl Events {
         let why = match self.deliveries.get(name) {
             Some(None) => "it was removed, but buckets still have rules for it",
             Some(Some(_)) | None => {
-                "its queue is full (see the setting event-queue), or it was removed for a time"
+                "its queue is full (see the setting event-queue), an event was skipped, or it was removed for a time"
             }
         };
         is_recent.then(|| {

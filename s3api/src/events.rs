@@ -7,7 +7,8 @@ pub(crate) mod rules;
 pub(crate) mod seats;
 
 pub(crate) use json::listened;
-pub use json::{Dialect, event_id, message, test_message};
+pub use json::{Dialect, Sender, event_id, message, test_message};
+pub use names::name as event_name;
 
 use ashlar_runtime::{ByteBudget, Reservation};
 use ashlar_types::{
@@ -53,6 +54,8 @@ impl TargetInfo {
 /// Errors of type `String` are for the node's log: they may name addresses.
 #[async_trait]
 pub trait EventService: fmt::Debug + Send + Sync + 'static {
+    fn sender(&self) -> Result<Sender, ObjectError>;
+
     async fn targets(&self) -> Result<Vec<TargetInfo>, ObjectError>;
 
     /// Sends a message at once. Without one, only connects.

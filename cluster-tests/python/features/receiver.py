@@ -6,6 +6,7 @@ import json
 import ssl
 import threading
 
+from harness.cluster import Cluster
 from harness.wait import until
 
 ALL = [
@@ -96,6 +97,10 @@ def notify(cluster, bucket, *rules, **options):
 
 def target(cluster, name):
     return next(target for target in cluster.cli("target", "list")["targets"] if target["name"] == name)
+
+
+def delivery_error(cluster: Cluster) -> str:
+    return next(job["last_error"] for job in cluster.cli("jobs")["jobs"] if job["name"] == "events")
 
 
 def by_key(records, field=lambda record: record["eventName"]):

@@ -36,6 +36,11 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
         Command::Partition(PartitionCommand::Notify(NotifyCommand::SetRules {
             bucket, document, ..
         })) => of_bucket("SetNotifications", bucket, json!(document)),
+        Command::Partition(PartitionCommand::Notify(NotifyCommand::Remove {
+            queue,
+            through,
+            are_lost: true,
+        })) => is_requested.then(|| json!({ "SkipEvent": { "target": queue, "number": through } })),
         Command::Partition(PartitionCommand::Replication {
             bucket,
             command: ReplicationCommand::Configure(to),

@@ -4,7 +4,7 @@ use ashlar_catalog::{
     notify::{TARGET_NAME_LEN_MAX, Target},
     rights::Secret,
 };
-use ashlar_member::http_client::trust_pem;
+use ashlar_outbound::Trust;
 use ashlar_proto::admin as wire;
 use http::{HeaderValue, Uri};
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ pub fn to_stored(given: wire::Target, secret: String) -> Result<Target, String> 
     } else {
         String::new()
     };
-    trust_pem(&ca).map_err(|error| format!("cannot use the CA file: {error:#}"))?;
+    Trust::parse(&ca).map_err(|error| format!("cannot use the CA file: {error:#}"))?;
     let (address, mut secrets) = (address.trim(), Secrets { url: String::new(), secret });
     let (address, tls) = match kind.as_str() {
         WEBHOOK if address.ends_with("?...") => {

@@ -1,61 +1,90 @@
 //! A Kafka topic. A key always goes to the same partition, and a batch counts when all in-sync replicas have it.
+//!
+//! It uses only the protocol layer of rskafka, whose client repeats a batch that was stored but throttled: decision 0023.
+
+mod broker;
 
 use super::{
     config::Secrets,
-    sink::{EVENT_ID, Message, Sink},
+    servers::first_of,
+    sink::{Message, Sink},
 };
-use anyhow::Context;
-use ashlar_member::http_client::trust_pem;
+use anyhow::{Context, bail};
+use ashlar_outbound::{Outbound, Trust};
 use ashlar_proto::admin as wire;
 use async_trait::async_trait;
-use rskafka::{
-    BackoffConfig,
-    chrono::DateTime,
-    client::{
-        ClientBuilder, Credentials, SaslConfig,
-        partition::{Compression, PartitionClient, UnknownTopicHandling},
-    },
-    record::Record,
+use broker::{Broker, Connector};
+use futures_util::future::try_join_all;
+use rskafka::protocol::{error::Error, messages::MetadataResponse};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
-use std::{sync::Arc, time::Duration};
 
 /// Half of a broker's default limit.
 const BATCH_BYTES: usize = 512 << 10;
-/// The client gives up with its error before the caller's time-out hides it.
-const RETRY_FOR: Duration = Duration::from_secs(2);
 
+/// A topic with the leaders that it had at the time of connecting.
 pub(super) struct Kafka {
-    partitions: Vec<PartitionClient>,
+    topic: String,
+    /// The broker id of each partition's leader.
+    leaders: Vec<i32>,
+    brokers: BTreeMap<i32, Broker>,
+    /// The size limit of a batch. A refusal halves it, because a producer may lack the right to read the topic's limit.
+    batch_bytes: AtomicUsize,
 }
 
 impl Kafka {
-    pub(super) async fn connect(config: &wire::Target, secrets: &Secrets) -> anyhow::Result<Self> {
-        let backoff = BackoffConfig { deadline: Some(RETRY_FOR), ..BackoffConfig::default() };
-        let brokers = config.address.split(',').map(str::to_owned).collect();
-        let mut builder = ClientBuilder::new(brokers).client_id("ashlar").backoff_config(backoff);
-        if config.tls {
-            builder = builder.tls_config(Arc::new(trust_pem(&config.ca)?));
-        }
-        if !config.user.is_empty() {
-            let credentials = Credentials::new(config.user.clone(), secrets.secret.clone());
-            builder = builder.sasl_config(match config.sasl.as_str() {
-                "scram-sha-256" => SaslConfig::ScramSha256(credentials),
-                "scram-sha-512" => SaslConfig::ScramSha512(credentials),
-                _ => SaslConfig::Plain(credentials),
-            });
-        }
-        let client = builder.build().await?;
-        let topic = client.list_topics().await?.into_iter().find(|topic| topic.name == config.topic);
-        let topic = topic.filter(|topic| !topic.partitions.is_empty());
-        let mut partitions = Vec::new();
-        for partition in
-            topic.with_context(|| format!("the topic {} does not exist", config.topic))?.partitions
-        {
-            partitions
-                .push(client.partition_client(&*config.topic, partition, UnknownTopicHandling::Error).await?);
-        }
-        Ok(Self { partitions })
+    pub(super) async fn connect(
+        outbound: &Outbound,
+        config: &wire::Target,
+        secrets: &Secrets,
+    ) -> anyhow::Result<Self> {
+        let connector = &Connector { outbound, trust: Trust::parse(&config.ca)?, config, secrets };
+        let describe =
+            |host, port| async move { connector.open(host, port).await?.describe(&config.topic).await };
+        let metadata = first_of(&config.address, describe).await?;
+        let leaders = leaders(&metadata, &config.topic)?;
+        let leading = metadata.brokers.iter().filter(|broker| leaders.contains(&broker.node_id.0));
+        let opening: Vec<_> = leading
+            .map(|broker| async move {
+                let (host, port) = (&broker.host.0, broker.port.0.try_into()?);
+                let opened = connector
+                    .open(host, port)
+                    .await
+                    .with_context(|| format!("the broker advertised as {host}:{port}"))?;
+                anyhow::Ok((broker.node_id.0, opened))
+            })
+            .collect();
+        let brokers = try_join_all(opening).await?.into_iter().collect();
+        Ok(Self { topic: config.topic.clone(), leaders, brokers, batch_bytes: BATCH_BYTES.into() })
     }
+
+    /// The first messages that fit a batch, at least one.
+    fn batch<'a>(&self, messages: &'a [Message]) -> &'a [Message] {
+        let mut bytes = 0;
+        let fitting = messages.iter().take_while(|message| {
+            bytes += size(message);
+            bytes <= self.batch_bytes.load(Relaxed)
+        });
+        &messages[..fitting.count().max(1)]
+    }
+}
+
+fn size(message: &Message) -> usize {
+    message.id.len() + message.key.len() + message.body.len()
+}
+
+fn leaders(metadata: &MetadataResponse, name: &str) -> anyhow::Result<Vec<i32>> {
+    let topic = metadata.topics.first().context("the broker did not describe the topic")?;
+    match topic.error {
+        None if !topic.partitions.is_empty() => {}
+        None | Some(Error::UnknownTopicOrPartition) => bail!("the topic {name} does not exist"),
+        Some(error) => bail!("the broker answered {error} for the topic {name}"),
+    }
+    let leaders =
+        topic.partitions.iter().map(|partition| (partition.partition_index.0, partition.leader_id.0));
+    Ok(BTreeMap::from_iter(leaders).into_values().collect())
 }
 
 /// Hashes with FNV-1a, which must not change: the events of a key are ordered only within one partition.
@@ -68,27 +97,29 @@ fn partition(key: &str, partitions: usize) -> usize {
 #[async_trait]
 impl Sink for Kafka {
     fn lane(&self, key: &str, _position: usize) -> usize {
-        partition(key, self.partitions.len())
+        partition(key, self.leaders.len())
     }
 
     async fn send(&self, messages: &[Message]) -> anyhow::Result<usize> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        for message in messages {
-            if bytes >= BATCH_BYTES {
-                break;
+        use Error::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge};
+        let partition = partition(&messages[0].key, self.leaders.len());
+        let leader = self
+            .brokers
+            .get(&self.leaders[partition])
+            .with_context(|| format!("partition {partition} has no leader"))?;
+        loop {
+            let batch = self.batch(messages);
+            match leader.produce(&self.topic, partition.try_into()?, batch).await? {
+                None => return Ok(batch.len()),
+                // Nothing was stored. Smaller batches pass, or single out the event that never will.
+                Some(MessageTooLarge | RecordListTooLarge | InvalidRecord | InvalidTimestamp)
+                    if batch.len() > 1 =>
+                {
+                    self.batch_bytes.fetch_min(batch.iter().map(size).sum::<usize>() / 2, Relaxed);
+                }
+                Some(MessageTooLarge) => bail!("it is larger than the topic's max.message.bytes"),
+                Some(error) => bail!("the broker answered {error} for partition {partition}"),
             }
-            bytes += message.key.len() + message.body.len();
-            records.push(Record {
-                key: Some(message.key.clone().into_bytes()),
-                value: Some(message.body.to_vec()),
-                headers: [(EVENT_ID.to_owned(), message.id.clone().into_bytes())].into(),
-                timestamp: DateTime::from_timestamp_millis(message.time.0.try_into()?).unwrap_or_default(),
-            });
         }
-        let sent = records.len();
-        self.partitions[partition(&messages[0].key, self.partitions.len())]
-            .produce(records, Compression::NoCompression)
-            .await?;
-        Ok(sent)
     }
 }

@@ -8,13 +8,23 @@ use ashlar_catalog::{
     notify::NotifyCommand,
 };
 use ashlar_datapath::query_error;
-use ashlar_s3api::events::{EventService, Subscription, TargetInfo};
+use ashlar_s3api::events::{EventService, Sender, Subscription, TargetInfo};
 use ashlar_types::{GroupId, ObjectError, ReadStream, event::EventRule, service::BucketInfo};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::Arc;
 
 impl Gateway {
+    pub fn event_sender(&self) -> Sender {
+        let member = &self.member;
+        let s3_url = member.map.borrow().nodes.get(&member.identity.node).map(|node| node.s3.clone());
+        Sender {
+            region: member.region.clone(),
+            cluster_id: member.identity.cluster.to_string(),
+            s3_url: s3_url.unwrap_or_default(),
+        }
+    }
+
     /// Proposes a command about the queues of a group. The cluster map must have feature level 5.
     pub async fn notify(&self, group: GroupId, command: NotifyCommand) -> Result<Done, ObjectError> {
         // Only new rules must not be applied twice: a late repetition would undo newer ones.
@@ -25,20 +35,24 @@ impl Gateway {
 
 #[async_trait]
 impl EventService for NodeBackend {
+    fn sender(&self) -> Result<Sender, ObjectError> {
+        Ok(self.gateway()?.event_sender())
+    }
+
     async fn targets(&self) -> Result<Vec<TargetInfo>, ObjectError> {
         Ok(self.gateway()?.targets.list().await?.iter().map(|target| target.info.clone()).collect())
     }
 
     async fn test(&self, target: &str, message: Option<Bytes>) -> Result<(), String> {
         let gateway = self.gateway().map_err(|error| error.to_string())?;
-        let testing = async { gateway.targets.known(target)?.test(&gateway.member.env, message).await };
+        let testing = async { gateway.targets.known(target)?.test(&gateway.member.outbound, message).await };
         testing.await.map_err(|error| format!("{error:#}"))
     }
 
     async fn call(&self, target: &str, document: Bytes) -> Result<http::Response<ReadStream>, String> {
         let gateway = self.gateway().map_err(|error| error.to_string())?;
         let calling =
-            async { gateway.targets.known(target)?.webhook(&gateway.member.env)?.call(document).await };
+            async { gateway.targets.known(target)?.webhook(&gateway.member.outbound)?.call(document).await };
         calling.await.map_err(|error| format!("{error:#}"))
     }
 

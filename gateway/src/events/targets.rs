@@ -16,8 +16,9 @@ use ashlar_catalog::{
 };
 use ashlar_datapath::query_error;
 use ashlar_member::member::Member;
+use ashlar_outbound::Outbound;
 use ashlar_proto::admin as wire;
-use ashlar_runtime::{ClockExt, Env, Opaque, RngExt, sync::lock};
+use ashlar_runtime::{ClockExt, Opaque, RngExt, sync::lock};
 use ashlar_s3api::events::{Dialect, TargetInfo};
 use ashlar_types::{Feature, GroupId, ObjectError};
 use bytes::Bytes;
@@ -98,26 +99,26 @@ impl Registered {
         Self { stored, config, info, secrets, webhook: OnceLock::new() }
     }
 
-    pub(super) fn webhook(&self, env: &Env) -> anyhow::Result<Arc<Webhook>> {
+    pub(super) fn webhook(&self, outbound: &Outbound) -> anyhow::Result<Arc<Webhook>> {
         if let Some(known) = self.webhook.get() {
             return Ok(Arc::clone(known));
         }
-        let webhook = Arc::new(Webhook::new(env, &self.config, &self.secrets)?);
+        let webhook = Arc::new(Webhook::new(outbound, &self.config, &self.secrets)?);
         Ok(Arc::clone(self.webhook.get_or_init(|| webhook)))
     }
 
     /// Also checks that the topic or stream exists. After a failure, connect again.
     #[ashlar_runtime::boxed]
-    pub async fn connect(&self, env: &Env) -> anyhow::Result<Arc<dyn Sink>> {
+    pub async fn connect(&self, outbound: &Outbound) -> anyhow::Result<Arc<dyn Sink>> {
         let connecting = async {
             Ok(match self.info.kind {
-                WEBHOOK => self.webhook(env)?.connected().await? as Arc<dyn Sink>,
-                KAFKA => Arc::new(Box::pin(Kafka::connect(&self.config, &self.secrets)).await?),
-                NATS => Arc::new(Box::pin(Nats::connect(&self.config, &self.secrets)).await?),
+                WEBHOOK => self.webhook(outbound)?.connected().await? as Arc<dyn Sink>,
+                KAFKA => Arc::new(Box::pin(Kafka::connect(outbound, &self.config, &self.secrets)).await?),
+                NATS => Arc::new(Box::pin(Nats::connect(outbound, &self.config, &self.secrets)).await?),
                 _ => bail!("this release does not know the kind of the target"),
             })
         };
-        let connected = env.clock.timeout(SEND_TIME_MAX, Box::pin(connecting)).await;
+        let connected = outbound.env.clock.timeout(SEND_TIME_MAX, Box::pin(connecting)).await;
         connected
             .unwrap_or_else(|elapsed| Err(elapsed.into()))
             .with_context(|| format!("cannot use {}", self.config.address))
@@ -125,11 +126,12 @@ impl Registered {
 
     /// Connects, and sends the message if there is one.
     #[ashlar_runtime::boxed]
-    pub async fn test(&self, env: &Env, body: Option<Bytes>) -> anyhow::Result<()> {
-        let sink = self.connect(env).await?;
+    pub async fn test(&self, outbound: &Outbound, body: Option<Bytes>) -> anyhow::Result<()> {
+        let sink = self.connect(outbound).await?;
         let Some(body) = body else { return Ok(()) };
+        let env = &outbound.env;
         let id = format!("test-{:016X}", env.rng.u64());
-        let message = Message { key: id.clone(), id, time: env.clock.wall(), body };
+        let message = Message { key: id.clone(), id, number: 0, time: env.clock.wall(), body };
         env.clock.timeout(SEND_TIME_MAX, sink.send(&[message])).await?.map(drop)
     }
 }

@@ -1,7 +1,8 @@
 //! The task that delivers one queue to its target: reads a page, sends it, and removes it from the queue.
 //!
 //! An event is removed only after the target has acknowledged it and all before it. A new leader therefore repeats some
-//! events, and skips none. The first delivery of each event is in order for its key.
+//! events, and skips none. The first delivery of each event is in order for its key. An event that the target
+//! refuses becomes the first of its queue, where the operator can see and skip it.
 
 use crate::{context::Context, runner::JobError};
 use ashlar_catalog::{
@@ -12,14 +13,14 @@ use ashlar_catalog::{
 };
 use ashlar_gateway::{
     events::{
-        sink::{Message, Sink, send_all},
+        sink::{Message, Sink, message_id, send_all},
         targets::Registered,
     },
     gateway::Gateway,
 };
 use ashlar_member::text::with_causes;
 use ashlar_runtime::{TaskHandle, sync::lock};
-use ashlar_s3api::events::{event_id, message};
+use ashlar_s3api::events::{Sender, message};
 use ashlar_types::{GroupId, Timestamp, event::ObjectEvent};
 use metrics::{Counter, counter};
 use std::{
@@ -156,10 +157,8 @@ impl Worker {
     async fn page(&mut self) -> Result<usize, JobError> {
         let gateway = Arc::clone(&self.gateway);
         let (member, name) = (&gateway.member, self.target.info.name.clone());
+        self.forget_removed()?;
         if self.unsent.is_empty() {
-            // This replica has only committed events. A leader that was deposed unnoticed repeats some, which is allowed.
-            let tables =
-                member.metadata_node.tables(self.group).ok_or("this node has no replica of the group")?;
             let queues = super::queues(member, self.group)?;
             if queues.by_name.get(&name).is_none_or(|queue| queue.events == 0 || queue.last <= self.read) {
                 return Ok(0);
@@ -168,44 +167,69 @@ impl Worker {
             if deliverable <= self.read {
                 return Ok(0);
             }
-            let mut page = ask::Queued::unpack(tables.query(&Query::Queued {
-                queue: name,
-                after: self.read,
-                limit: PAGE,
-            })?)?;
-            page.events.retain(|event| event.number <= deliverable);
-            if page.events.is_empty() {
+            let mut page = self.queued(self.read, PAGE)?;
+            page.retain(|event| event.number <= deliverable);
+            if page.is_empty() {
                 self.read = deliverable;
                 return Ok(0);
             }
-            self.unsent = page.events.iter().map(|event| self.message(event)).collect();
-            self.read = page.events.last().map_or(self.read, |event| event.number);
+            let sender = gateway.event_sender();
+            self.unsent = page.iter().map(|event| self.message(event, &sender)).collect();
+            self.read = page.last().map_or(self.read, |event| event.number);
         }
         // The job replaces this task within seconds. Until then, the old address must get nothing more.
         if gateway.targets.has_changed(&self.target) {
             return Ok(0);
         }
         let events = self.unsent.len();
-        lock(&self.status).oldest = self.unsent.iter().map(|message| message.time).min();
+        self.note_progress();
         let sink = match self.sink.clone() {
             Some(sink) => sink,
-            None => Arc::clone(self.sink.insert(self.target.connect(&member.env).await?)),
+            None => Arc::clone(self.sink.insert(self.target.connect(&member.outbound).await?)),
         };
-        let sent = send_all(&*sink, &*member.env.clock, &mut self.unsent).await;
+        let sent = send_all(&*sink, &mut self.unsent).await;
         let delivered = (events - self.unsent.len()) as u64;
         self.metric.increment(delivered);
-        let mut status = lock(&self.status);
-        status.delivered += delivered;
+        lock(&self.status).delivered += delivered;
+        self.note_progress();
         sent?;
-        (status.oldest, status.acknowledged) = (None, self.read);
         Ok(events)
     }
 
-    fn message(&self, event: &ObjectEvent) -> Message {
-        let body = message(event, self.target.info.dialect, &self.gateway.member.region);
+    /// Reads this replica, which has only committed events. A leader that was deposed unnoticed repeats some, which is allowed.
+    fn queued(&self, after: u64, limit: u32) -> Result<Vec<ObjectEvent>, JobError> {
+        let tables = self
+            .gateway
+            .member
+            .metadata_node
+            .tables(self.group)
+            .ok_or("this node has no replica of the group")?;
+        let query = Query::Queued { queue: self.target.info.name.clone(), after, limit };
+        Ok(ask::Queued::unpack(tables.query(&query)?)?.events)
+    }
+
+    /// Gives up the unsent events that were skipped, or dropped from a full queue.
+    fn forget_removed(&mut self) -> Result<(), JobError> {
+        if !self.unsent.is_empty() {
+            let first = self.queued(0, 1)?.first().map_or(u64::MAX, |event| event.number);
+            self.unsent.retain(|message| message.number >= first);
+            self.note_progress();
+        }
+        Ok(())
+    }
+
+    fn note_progress(&self) {
+        let oldest = self.unsent.iter().min_by_key(|message| message.number);
+        let mut status = lock(&self.status);
+        status.oldest = oldest.map(|message| message.time);
+        status.acknowledged = oldest.map_or(self.read, |message| message.number - 1);
+    }
+
+    fn message(&self, event: &ObjectEvent, sender: &Sender) -> Message {
+        let body = message(event, self.target.info.dialect, sender);
         Message {
-            // The groups of a split bucket number their events independently.
-            id: format!("{}-{:X}", event_id(event), self.group.0),
+            id: message_id(event, self.group),
+            number: event.number,
             key: format!("{}/{}", event.bucket, event.key),
             time: event.time,
             body,

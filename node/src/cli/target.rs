@@ -2,10 +2,12 @@
 
 use super::{Admin, print_changed, print_json, print_taken, print_warnings, service_account::read_text};
 use ashlar_gateway::events::config::{KAFKA, NATS, WEBHOOK};
-use ashlar_member::size::show_size;
+use ashlar_member::{
+    cluster::settings::duration::show_duration, size::show_size, text_file::read_certificates,
+};
 use ashlar_proto::admin as wire;
 use clap::{ArgGroup, Args, Subcommand};
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 #[derive(Subcommand)]
 pub(super) enum Target {
@@ -19,6 +21,15 @@ pub(super) enum Target {
     Test {
         /// Target name.
         name: String,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Discard an event that the target always refuses, so that later ones are delivered. It counts as lost.
+    Skip {
+        /// Target name.
+        name: String,
+        /// The event's id, from a line `oldest` of `ashlar target list`.
+        id: String,
         #[command(flatten)]
         admin: Admin,
     },
@@ -71,7 +82,7 @@ pub(super) struct Add {
     /// Reach Kafka or NATS over TLS.
     #[arg(long, conflicts_with = "webhook")]
     tls: bool,
-    /// Trust these CA certificates (PEM) instead of the system's.
+    /// Trust these certificates (PEM or DER), of a CA or of the server itself, instead of the system's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Forbid calls of the webhook through Object Lambda, which are otherwise open to every user.
@@ -104,6 +115,13 @@ impl Target {
                 admin.ask(wire::TestTargetRequest { name }).await?;
                 if !admin.json {
                     println!("the target accepted a test event");
+                }
+                print_changed(&admin)
+            }
+            Self::Skip { name, id, admin } => {
+                admin.change(wire::SkipEventRequest { target: name, id }).await?;
+                if !admin.json {
+                    println!("the event is skipped, and counts as lost");
                 }
                 print_changed(&admin)
             }
@@ -151,7 +169,7 @@ impl Add {
             sasl,
             tls,
             events_only,
-            ca: read(ca_file)?,
+            ca: ca_file.as_deref().map(read_certificates).transpose()?.unwrap_or_default(),
             ..Default::default()
         };
         let secret = read(secret_file)?.trim_end_matches(['\r', '\n']).to_owned();
@@ -189,5 +207,11 @@ fn print_target(target: &wire::Target) {
     line("dialect", &target.dialect);
     line("buckets", &target.buckets.to_string());
     line("waiting", &format!("{} ({})", target.waiting, show_size(target.waiting_bytes)));
+    for wire::WaitingEvent { id, name, bucket, key, age_ms } in &target.oldest {
+        let age = show_duration(Duration::from_secs(age_ms / 1000));
+        let object =
+            if key.is_empty() { String::new() } else { format!(" of {bucket}/{}", key.escape_debug()) };
+        line("oldest", &format!("{id}  {name}{object}, {age} ago"));
+    }
     line("lost", &target.lost.to_string());
 }

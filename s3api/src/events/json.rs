@@ -1,10 +1,13 @@
 //! The JSON of events (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/notification-content-structure.html>).
 
 use super::names::name;
-use crate::{headers::stored_text::to_text, http_date::format_iso};
+use crate::{
+    headers::{metadata::go_name, stored_text::to_text},
+    http_date::format_iso,
+};
 use ashlar_types::{
     Timestamp,
-    event::{EventName, ObjectEvent},
+    event::{EventName, EventObject, ObjectEvent},
 };
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,6 +18,10 @@ use std::{borrow::Cow, collections::BTreeMap};
 /// As forms encode, except that a slash stays. A space becomes `+` afterwards.
 const IN_KEY: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b'/').remove(b' ');
+/// MinIO encodes a key like the value of a query parameter.
+const IN_MINIO_KEY: &AsciiSet = &IN_KEY.add(b'/').add(b'*').remove(b'~');
+/// The type that a read reports for an object without one.
+const UNTYPED: &str = "binary/octet-stream";
 /// AWS reports the MD5 of no bytes for a delete marker.
 const MARKER_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// Stands for the user and the client in events of background work.
@@ -24,6 +31,14 @@ const SERVICE: &str = "s3.amazonaws.com";
 pub enum Dialect {
     Aws,
     Minio,
+}
+
+/// The node that sends an event.
+pub struct Sender {
+    /// The region of buckets without a location.
+    pub region: String,
+    pub cluster_id: String,
+    pub s3_url: String,
 }
 
 #[derive(Serialize)]
@@ -63,6 +78,10 @@ struct Principal<'a> {
 struct Parameters<'a> {
     #[serde(rename = "sourceIPAddress")]
     client: &'a str,
+    #[serde(rename = "principalId", skip_serializing_if = "Option::is_none")]
+    user: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    region: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -71,6 +90,10 @@ struct Elements<'a> {
     request_id: &'a str,
     #[serde(rename = "x-amz-id-2")]
     host_id: &'a str,
+    #[serde(rename = "x-minio-deployment-id", skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<&'a str>,
+    #[serde(rename = "x-minio-origin-endpoint", skip_serializing_if = "Option::is_none")]
+    s3_url: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -120,21 +143,22 @@ pub fn event_id(event: &ObjectEvent) -> String {
     format!("{:012X}{:012X}-{:X}", event.time.0, event.number, event.bucket_id.0)
 }
 
-/// What a target receives. `region` is that of buckets without a location.
-pub fn message(event: &ObjectEvent, dialect: Dialect, region: &str) -> Bytes {
-    let key = utf8_percent_encode(&event.key, IN_KEY).to_string().replace(' ', "+");
+/// What a target receives.
+pub fn message(event: &ObjectEvent, dialect: Dialect, sender: &Sender) -> Bytes {
     let is_minio = dialect == Dialect::Minio;
+    let encoded = if is_minio { IN_MINIO_KEY } else { IN_KEY };
+    let key = utf8_percent_encode(&event.key, encoded).to_string().replace(' ', "+");
     let message = Message {
         event_name: is_minio.then(|| name(event.name, dialect)),
         key: is_minio.then(|| format!("{}/{}", event.bucket, event.key)),
-        records: [record(event, key, dialect, region)],
+        records: [record(event, key, dialect, sender)],
     };
     serde_json::to_vec(&message).expect("its maps have text keys").into()
 }
 
 /// Appends the line that a listener receives. Its key is not encoded.
-pub(crate) fn listened(event: &ObjectEvent, region: &str, lines: &mut Vec<u8>) {
-    let records = [record(event, event.key.clone(), Dialect::Minio, region)];
+pub(crate) fn listened(event: &ObjectEvent, sender: &Sender, lines: &mut Vec<u8>) {
+    let records = [record(event, event.key.clone(), Dialect::Minio, sender)];
     serde_json::to_writer(&mut *lines, &Message { event_name: None, key: None, records })
         .expect("its maps have text keys");
     lines.push(b'\n');
@@ -152,7 +176,7 @@ pub fn test_message(bucket: &str, now: Timestamp, request_id: &str, host_id: &st
     event.to_string().into()
 }
 
-fn record<'a>(event: &'a ObjectEvent, key: String, dialect: Dialect, region: &'a str) -> Record<'a> {
+fn record<'a>(event: &'a ObjectEvent, key: String, dialect: Dialect, sender: &'a Sender) -> Record<'a> {
     use EventName::*;
     let ObjectEvent { cause, object, .. } = event;
     let (object, is_minio) = (object.as_ref(), dialect == Dialect::Minio);
@@ -168,6 +192,7 @@ fn record<'a>(event: &'a ObjectEvent, key: String, dialect: Dialect, region: &'a
     } else {
         or_service(&cause.user).into()
     };
+    let region = if event.location.is_empty() { &sender.region } else { &event.location };
     Record {
         event_version: match dialect {
             Dialect::Minio => "2.0",
@@ -175,12 +200,21 @@ fn record<'a>(event: &'a ObjectEvent, key: String, dialect: Dialect, region: &'a
             Dialect::Aws => "2.1",
         },
         event_source: if is_minio { "minio:s3" } else { "aws:s3" },
-        aws_region: if event.location.is_empty() { region } else { &event.location },
+        aws_region: region,
         event_time: format_iso(event.time),
         event_name: name(event.name, dialect),
         user_identity: Principal { id: user },
-        request_parameters: Parameters { client: or_service(&cause.client) },
-        response_elements: Elements { request_id: &cause.request_id, host_id: &cause.host_id },
+        request_parameters: Parameters {
+            client: or_service(&cause.client),
+            user: is_minio.then(|| or_service(&cause.user)),
+            region: is_minio.then_some(region),
+        },
+        response_elements: Elements {
+            request_id: &cause.request_id,
+            host_id: &cause.host_id,
+            cluster_id: is_minio.then_some(&sender.cluster_id),
+            s3_url: is_minio.then_some(&sender.s3_url),
+        },
         s3: Subject {
             s3_schema_version: "1.0",
             configuration_id: &event.rule,
@@ -193,23 +227,23 @@ fn record<'a>(event: &'a ObjectEvent, key: String, dialect: Dialect, region: &'a
                 key,
                 size: object.map(|object| object.size).filter(|_| !is_brief),
                 e_tag: object.map(|object| object.etag.as_str()).or(is_marker.then_some(MARKER_ETAG)),
-                content_type: of_minio.and_then(|object| object.content_type.as_deref()).map(to_text),
-                user_metadata: of_minio.map(|object| {
-                    let user = object
-                        .user_metadata
-                        .iter()
-                        .map(|(name, value)| (crate::headers::metadata::go_name(name), to_text(value)));
-                    user.chain(
-                        object.content_type.iter().map(|kind| ("content-type".to_owned(), to_text(kind))),
-                    )
-                    .collect()
-                }),
+                content_type: of_minio.map(content_type),
+                user_metadata: of_minio.map(user_metadata),
                 version_id: event.version.map(|version| version.to_string()),
                 sequencer: (!is_brief).then(|| sequencer(event)),
             },
         },
         more: more(event, dialect),
     }
+}
+
+fn content_type(object: &EventObject) -> Cow<'_, str> {
+    to_text(object.content_type.as_deref().unwrap_or(UNTYPED))
+}
+
+fn user_metadata(object: &EventObject) -> BTreeMap<String, Cow<'_, str>> {
+    let user = object.user_metadata.iter().map(|(name, value)| (go_name(name), to_text(value)));
+    user.chain([("content-type".to_owned(), content_type(object))]).collect()
 }
 
 fn more(event: &ObjectEvent, dialect: Dialect) -> BTreeMap<&'static str, Value> {

@@ -47,12 +47,20 @@ const NEVER: [&str; 7] = [
     "Scanner:",
 ];
 
-pub(super) fn name(event: EventName, dialect: Dialect) -> String {
+pub fn name(event: EventName, dialect: Dialect) -> String {
     let (_, aws, minio) = NAMES[event as usize];
     match dialect {
         Dialect::Aws => aws.to_owned(),
         Dialect::Minio => format!("s3:{}", minio.unwrap_or(aws)),
     }
+}
+
+/// The warning for a valid pattern whose events never happen.
+pub(super) fn never_sent(pattern: &str) -> Option<String> {
+    let wanted = pattern.strip_prefix("s3:")?;
+    let never = NEVER.into_iter().find(|never| wanted.starts_with(never))?;
+    let advice = if never == READS { ": use the access log of the bucket for reads" } else { "" };
+    Some(format!("{pattern} is never sent{advice}"))
 }
 
 /// The events that patterns such as `s3:ObjectCreated:*` select.

@@ -34,6 +34,8 @@ pub(crate) struct Configuration<'a> {
     pub(crate) document: String,
     /// The targets that expect a test event. Functions and receivers of MinIO's dialect do not know it.
     pub(crate) tested: BTreeSet<&'a str>,
+    /// The parts that are accepted, but have no effect.
+    pub(crate) warnings: BTreeSet<String>,
 }
 
 /// Each destination with what is wrong with it.
@@ -59,7 +61,7 @@ pub(crate) fn read<'a>(
         return Err(invalid(format!("A bucket can have at most {RULES_MAX} notification configurations.")));
     }
     let (mut xml, mut rules, mut unknown) = (XmlWriter::new(ROOT), Vec::new(), Vec::new());
-    let mut tested = BTreeSet::new();
+    let (mut tested, mut warnings) = (BTreeSet::new(), BTreeSet::new());
     for (kind, field, word) in KINDS {
         for entry in root.children(kind) {
             let destination = entry.child(field).ok_or(ErrorCode::MalformedXML)?.trimmed();
@@ -79,8 +81,12 @@ pub(crate) fn read<'a>(
             xml.open(kind).element("Id", &id).element(field, &shown);
             for pattern in patterns() {
                 xml.element("Event", pattern);
+                warnings.extend(names::never_sent(pattern));
             }
             let (prefix, suffix) = filter(entry, &mut xml)?;
+            if prefix.contains('?') || suffix.contains('?') {
+                warnings.insert("? in a filter matches only a question mark".to_owned());
+            }
             xml.close();
             match target {
                 Some(target) => {
@@ -104,6 +110,7 @@ pub(crate) fn read<'a>(
     Ok(Configuration {
         rules,
         tested,
+        warnings,
         document: String::from_utf8(xml.finish()).expect("the writer makes text of text"),
     })
 }

@@ -12,7 +12,7 @@ use crate::{
     connection::Connection,
     document_memory::holding,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
-    events::{Dialect, Subscription, listened, names, seats::Seat},
+    events::{Dialect, Sender, Subscription, listened, names, seats::Seat},
     policy::{Known, Policy},
     shared::Shared,
     table::Operation,
@@ -41,6 +41,7 @@ struct Listener {
     shared: Arc<Shared>,
     subscription: Box<dyn Subscription>,
     wanted: EventRule,
+    sender: Sender,
     identity: Identity,
     policies: Vec<Arc<Policy>>,
     limits: Vec<Arc<Policy>>,
@@ -82,6 +83,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         bucket: bucket.map(|bucket| (bucket.id, bucket.name.clone())),
         token: call.session_token(),
         wanted,
+        sender: call.shared.events()?.sender()?,
         identity: call.identity,
         policies: call.policies,
         limits: call.limits,
@@ -135,7 +137,7 @@ impl Listener {
                     self.wait_for_bucket(&event.bucket).await;
                 }
                 if is_wanted && let Some(event) = self.disclosed(event).await? {
-                    listened(&event, &self.shared.config.region, &mut lines);
+                    listened(&event, &self.sender, &mut lines);
                 }
             }
             if !lines.is_empty() {

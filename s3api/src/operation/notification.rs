@@ -5,12 +5,13 @@ use crate::{
     call::{Call, Digest},
     error::S3Result,
     events::{rules, test_message},
-    headers::text,
+    headers::{plain, text},
     xml::XmlWriter,
 };
+use ashlar_types::Feature;
 use futures_util::future::join_all;
 use http::StatusCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) async fn get(call: Call<'_>) -> S3Result<Answer> {
     let document = match call.shared.events() {
@@ -29,7 +30,8 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
         events => events?,
     };
     let targets = events.targets().await?;
-    let rules::Configuration { rules, document, tested } = rules::read(&root, &targets, &*shared.env.rng)?;
+    let rules::Configuration { rules, document, tested, mut warnings } =
+        rules::read(&root, &targets, &*shared.env.rng)?;
     if !text(&call.headers, "x-amz-skip-destination-validation")?
         .is_some_and(|skip| skip.eq_ignore_ascii_case("true"))
     {
@@ -63,7 +65,21 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
             return Err(rules::invalid_destinations(failed));
         }
     }
+    if shared.require(Feature::OutsideServices).is_err() && rules.iter().any(|(rule, ..)| !rule.is_plain()) {
+        warnings.insert("below feature level 6, *, % and + in a filter match only themselves".to_owned());
+    }
     let document = (!rules.is_empty()).then_some(document);
     events.set_rules(call.bucket(), rules.into_iter().map(|(rule, ..)| rule).collect(), document).await?;
-    Ok(Answer::empty(StatusCode::OK))
+    Ok(with_warnings(call.bucket_name().as_str(), &warnings))
+}
+
+/// S3 has no place for warnings. The limits keep the head within what proxies accept.
+fn with_warnings(bucket: &str, warnings: &BTreeSet<String>) -> Answer {
+    let mut answer = Answer::empty(StatusCode::OK);
+    for warning in warnings.iter().take(10) {
+        let warning: String = warning.escape_default().take(200).collect();
+        tracing::warn!(bucket, warning, "a part of a notification configuration has no effect");
+        answer.headers.append("x-ashlar-warning", plain(warning));
+    }
+    answer
 }
