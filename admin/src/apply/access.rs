@@ -16,6 +16,8 @@ use tonic::Status;
 
 type Names = BTreeSet<String>;
 
+const PLACEHOLDER: &str = "`secret_key` looks like a variable, and variables are never expanded";
+
 impl Plan<'_> {
     pub(super) async fn policies(&mut self, wanted: BTreeMap<String, String>) -> Result<Names, Status> {
         let listed = self.admin.call(wire::ListPoliciesRequest::default()).await?;
@@ -112,7 +114,16 @@ impl Plan<'_> {
                     format!("the access key {access_key} belongs to {}", stored.user.id),
                 ));
             }
-            Some(stored) if stored.secret == secret_key => return Ok(()),
+            Some(stored) if stored.secret == secret_key => {
+                self.warnings.extend(
+                    is_placeholder(&secret_key)
+                        .then(|| format!("{entry}: {PLACEHOLDER}. This text is the secret now: replace it")),
+                );
+                return Ok(());
+            }
+            _ if is_placeholder(&secret_key) => {
+                return Err(invalid(&entry, format!("{PLACEHOLDER}. Write the secret itself")));
+            }
             Some(_) => ("change the secret of", Ok(())),
             None if now.is_some() => {
                 self.warnings
@@ -162,6 +173,20 @@ impl Plan<'_> {
             self.warnings.push(default_rights_warning(id));
         }
     }
+}
+
+/// Whether a secret is a variable of a shell or a template. A random secret with the same signs is none.
+fn is_placeholder(secret: &str) -> bool {
+    let is_name = |name: &str| {
+        name.len() > 2
+            && name.chars().all(|sign| sign.is_ascii_uppercase() || sign.is_ascii_digit() || sign == '_')
+    };
+    let between = |start: &str, end: &str| secret.trim().strip_prefix(start)?.strip_suffix(end);
+    [("${", "}"), ("$(", ")"), ("{{", "}}"), ("$env:", "")]
+        .iter()
+        .any(|(start, end)| between(start, end).is_some())
+        || between("$", "").or(between("%", "%")).is_some_and(is_name)
+        || secret.split("${").skip(1).filter_map(|rest| rest.split_once('}')).any(|(name, _)| is_name(name))
 }
 
 /// The names to add to `now`, or with `remove` those to take out.

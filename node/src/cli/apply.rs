@@ -6,6 +6,7 @@ use super::{Admin, print_json, print_warnings};
 use anyhow::{Context, anyhow, ensure};
 use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
+use ashlar_s3api::json_text;
 use clap::Args;
 use serde_json::Value;
 use std::{
@@ -57,8 +58,9 @@ impl Apply {
         } else {
             text_file::read(&self.file)?
         };
-        if text.trim_start().starts_with('{') {
-            serde_json::from_str::<unique_keys::UniqueKeys>(&text).context("invalid JSON")?;
+        if json_text::after_comments(&text).starts_with('{') {
+            serde_json::from_str::<unique_keys::UniqueKeys>(&text)
+                .map_err(|error| anyhow!("invalid JSON: {}", json_text::cause(&text, &error)))?;
             return serde_json::from_str(&text).context("invalid JSON");
         }
         // The parser's full message quotes the line, which may hold a secret.

@@ -1,8 +1,6 @@
 //! `ashlar bucket lifecycle`: previews and activates a bucket's lifecycle rules.
 
-use super::{Admin, print_changed, print_json, s3_uri, status::size};
-use anyhow::Context;
-use ashlar_member::text_file;
+use super::{Admin, print_changed, print_json, s3_uri, service_account::read_text, status::size};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -57,12 +55,7 @@ impl Plan {
     async fn run(self) -> anyhow::Result<()> {
         let Self { bucket, rules, admin } = self;
         let is_tried = rules.is_some();
-        let rules = match rules {
-            Some(path) => {
-                text_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?
-            }
-            None => String::new(),
-        };
+        let rules = rules.map(|path| read_text(&path)).transpose()?.unwrap_or_default();
         let mut all = wire::LifecyclePlanReply::default();
         loop {
             let request = wire::LifecyclePlanRequest {

@@ -10,7 +10,7 @@ use super::{
     pattern::{Case, Pattern, Variables},
     principal::{Names, Principals},
 };
-use crate::{action::Action, admin_action};
+use crate::{action::Action, admin_action, json_text};
 use ashlar_proto::admin::{METHODS, Method};
 use serde::{
     Deserialize, Deserializer,
@@ -49,6 +49,7 @@ impl Document {
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub(super) struct StatementDocument {
     pub(super) sid: Option<String>,
+    #[serde(deserialize_with = "effect")]
     effect: Effect,
     principal: Option<PrincipalDocument>,
     not_principal: Option<PrincipalDocument>,
@@ -74,6 +75,12 @@ pub(super) struct Fields<T>(pub(super) Vec<(String, T)>);
 
 /// Text, a number or a truth value, as text.
 pub(super) struct Scalar(pub(super) String);
+
+fn effect<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Effect, D::Error> {
+    let given = serde_json::Value::deserialize(deserializer)?;
+    Effect::deserialize(&given)
+        .map_err(|_| D::Error::custom(format!(r#"Effect must be exactly "Allow" or "Deny", not {given}"#)))
+}
 
 fn error(text: impl Into<String>) -> PolicyError {
     PolicyError(text.into())
@@ -124,8 +131,13 @@ fn read(text: &str) -> Result<Document, PolicyError> {
     if text.len() > POLICY_LEN_MAX {
         return Err(error(format!("Policies must be smaller than {POLICY_LEN_MAX} bytes")));
     }
-    let document: Document = serde_json::from_str(text)
-        .map_err(|problem| error(format!("Policies must be valid JSON: {problem}")))?;
+    let document: Document = serde_json::from_str(text).map_err(|problem| {
+        error(if problem.is_data() {
+            format!("Could not parse the policy: {problem}")
+        } else {
+            format!("Policies must be valid JSON: {}", json_text::cause(text, &problem))
+        })
+    })?;
     if let Some(version) = &document.version
         && !VERSIONS.contains(&version.as_str())
     {

@@ -91,11 +91,15 @@ impl ExpiryRules {
 
     /// Of a document that a client could put: XML, or the JSON of AWS' command line. An error says what is wrong with it.
     pub fn of_client(document: &str) -> Result<Self, String> {
-        let document = document.trim_start_matches('\u{feff}').trim();
-        let lifecycle = if document.starts_with(['{', '[']) {
-            json::read(document)?
-        } else {
-            json::read_xml(document).map_err(|error| error.message)?
+        let document = document.trim_start_matches('\u{feff}');
+        let lifecycle = match crate::json_text::after_comments(document).chars().next() {
+            Some('{' | '[') => json::read(document.trim_end())?,
+            Some('<') if document.trim_start().starts_with('<') => {
+                json::read_xml(document.trim()).map_err(|error| error.message)?
+            }
+            Some('<') => return Err("the file begins with a comment that XML does not allow".to_owned()),
+            Some(_) => return Err("the file is neither JSON nor XML".to_owned()),
+            None => return Err("the file has no rules".to_owned()),
         };
         Ok(Self { lifecycle, digest: 0, in_force: None })
     }

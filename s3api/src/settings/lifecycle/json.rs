@@ -10,6 +10,7 @@ use super::{Lifecycle, Parts};
 use crate::{
     documents,
     error::{ErrorCode, S3Result},
+    json_text,
     table::Operation,
     xml::schema::Schema,
 };
@@ -26,7 +27,8 @@ const LISTS: [(&str, &str); 4] = [
 
 /// The error is a message for the author of the file.
 pub(super) fn read(text: &str) -> Result<Lifecycle, String> {
-    let root = serde_json::from_str(text).map_err(|error| format!("the file is not valid JSON: {error}"))?;
+    let root = serde_json::from_str(text)
+        .map_err(|error| format!("the file is not valid JSON: {}", json_text::cause(text, &error)))?;
     let Value::Object(root) = root else {
         return Err(r#"the file must hold an object: {"Rules": [...]}"#.to_owned());
     };
