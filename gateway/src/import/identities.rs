@@ -1,9 +1,11 @@
 //! Imports the identities of MinIO, so that programs keep their keys.
 //!
 //! Invariants: nothing that exists is changed, and nobody gains a right. So a policy or group whose name means something else
-//! here gets another name, and a user with a policy that cannot be imported is created disabled.
+//! here gets another name, and a user with a policy that cannot be imported is created disabled. The only exception
+//! is that `revoked` disables users and keys on request.
 
 mod export;
+mod revoked;
 
 use crate::{gateway::Gateway, users::syntax};
 use ashlar_catalog::{
@@ -12,8 +14,8 @@ use ashlar_catalog::{
 };
 use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError};
 use ashlar_proto::admin as wire;
-use ashlar_s3api::{http_date, policy::minio};
-use ashlar_types::identity::BUILT_IN_POLICIES;
+use ashlar_s3api::policy::minio::{self, Holder};
+use ashlar_types::{Feature, identity::BUILT_IN_POLICIES};
 use export::{Account, Export, Mapping, is_enabled};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +36,8 @@ struct Rights {
     groups: BTreeSet<String>,
     /// Policies that could not be imported, and may deny something.
     lacking: BTreeSet<String>,
+    /// Policies that allow less here than at MinIO.
+    narrowed: BTreeSet<String>,
 }
 
 impl Rights {
@@ -41,6 +45,7 @@ impl Rights {
         self.policies.extend(other.policies);
         self.groups.extend(other.groups);
         self.lacking.extend(other.lacking);
+        self.narrowed.extend(other.narrowed);
     }
 }
 
@@ -78,10 +83,15 @@ impl Gateway {
         let (export, root) = (Export::parse(&request.document)?, &request.root_user);
         if !root.is_empty()
             && (export.users.contains_key(root)
+                || export.users.contains_key(root_id(root))
                 || export.accounts.values().all(|account| account.parent != *root))
         {
             return invalid(format!("{root} is not MinIO's root user, or has no service accounts"));
         }
+        if request.disable_revoked {
+            self.member.require(Feature::OutsideServices)?;
+        }
+        let revoked = revoked::report(self, &export, request).await?;
         let mut importer = Importer {
             gateway: self,
             is_dry: request.dry_run,
@@ -94,11 +104,15 @@ impl Gateway {
         let members = importer.groups(&export).await?;
         importer.users(&export, members, root).await?;
         for (id, account) in &export.accounts {
-            let parent =
-                if !root.is_empty() && account.parent == *root { root_id(root) } else { &account.parent };
-            let outcome = importer
-                .account(id, account, parent, export.users.contains_key(parent) || account.parent == *root)
-                .await;
+            let (parent, holder) = if !root.is_empty() && account.parent == *root {
+                (root_id(root), Some(Holder::ServiceAccountOfRoot))
+            } else {
+                (
+                    account.parent.as_str(),
+                    export.users.contains_key(&account.parent).then_some(Holder::ServiceAccount),
+                )
+            };
+            let outcome = importer.account(id, account, parent, holder).await;
             importer.record("service-account", id, outcome);
         }
         let users = export
@@ -114,6 +128,9 @@ impl Gateway {
                 invalid("it belongs to an identity provider; map its policies with `ashlar idp`"),
             );
         }
+        // A dry run must not call a key different only because it is not disabled yet.
+        importer.report.retain(|entry| !revoked.refused.contains(&(entry.kind.clone(), entry.name.clone())));
+        importer.report.extend(revoked.entries);
         Ok(importer.report)
     }
 }
@@ -183,8 +200,11 @@ impl Importer<'_> {
         );
         for (name, policy) in &export.policies {
             let mut rights = Rights::default();
-            let outcome = match minio::translate(policy, true)
-                .inspect(|translated| self.notes.extend(translated.notes.clone()))
+            let outcome = match minio::translate(policy, Holder::User)
+                .inspect(|translated| {
+                    self.notes.extend(translated.notes.clone());
+                    rights.narrowed.extend((!translated.notes.is_empty()).then(|| name.clone()));
+                })
                 .map(|translated| translated.text)
             {
                 Ok(Some(text)) => {
@@ -228,7 +248,7 @@ impl Importer<'_> {
             known.extend(groups.into_iter().map(|(name, policies)| (name, BTreeSet::from_iter(policies.0))));
         }
         for (name, group) in &export.groups {
-            let Rights { policies, lacking, .. } =
+            let Rights { policies, lacking, narrowed, .. } =
                 self.mapped(export.group_mappings.get(name).filter(|_| is_enabled(&group.status)));
             self.notes.extend(
                 (!is_enabled(&group.status))
@@ -243,6 +263,7 @@ impl Importer<'_> {
                 members.entry(member.clone()).or_default().add(Rights {
                     groups: [own.clone()].into(),
                     lacking: lacking.clone(),
+                    narrowed: narrowed.clone(),
                     ..Rights::default()
                 });
             }
@@ -263,10 +284,10 @@ impl Importer<'_> {
             .into_iter()
             .map(|row| (row.user.id, BTreeSet::from_iter(row.policies)))
             .collect();
-        for (id, user) in &export.users {
+        for id in export.users.keys() {
             let mut rights = self.mapped(export.user_mappings.get(id));
             rights.add(members.remove(id).unwrap_or_default());
-            let outcome = self.user(id, Some(user), rights, attached.get(id)).await;
+            let outcome = self.user(id, export, rights, attached.get(id)).await;
             self.record("user", id, outcome);
         }
         if !root.is_empty() {
@@ -275,7 +296,7 @@ impl Importer<'_> {
             ));
             let (id, rights) =
                 (root_id(root), Rights { policies: [OF_ROOT.to_owned()].into(), ..Rights::default() });
-            let outcome = self.user(id, None, rights, attached.get(id)).await;
+            let outcome = self.user(id, export, rights, attached.get(id)).await;
             self.record("user", id, outcome);
         }
         Ok(())
@@ -284,19 +305,20 @@ impl Importer<'_> {
     async fn user(
         &mut self,
         id: &str,
-        user: Option<&export::User>,
+        export: &Export,
         rights: Rights,
         attached: Option<&BTreeSet<String>>,
     ) -> Outcome {
         syntax::user_id(id)?;
+        let user = export.users.get(id);
         user.map_or(Ok(()), |user| check_key(id, &user.secret_key))?;
-        let (identities, Rights { policies, groups, lacking }) = (&self.gateway.identities, rights);
-        let (secret, is_off) = (
-            user.map(|user| Secret(user.secret_key.clone())),
-            user.is_some_and(|user| !is_enabled(&user.status)),
-        );
-        let (disabled, key) = (is_off || !lacking.is_empty(), identities.key(id).await?);
-        self.notes.extend(is_off.then(|| "it is disabled at MinIO".to_owned()));
+        let (identities, Rights { policies, groups, lacking, narrowed }) = (&self.gateway.identities, rights);
+        let (secret, why_disabled) =
+            (user.map(|user| Secret(user.secret_key.clone())), export.why_disabled(id));
+        let (disabled, key) = (why_disabled.is_some() || !lacking.is_empty(), identities.key(id).await?);
+        self.notes.extend(why_disabled);
+        self.notes
+            .extend(narrowed.iter().map(|policy| format!("it can lose rights: see the policy {policy}")));
         self.notes.extend(
             lacking.iter().map(|policy| format!("it holds the policy {policy}, which cannot be enforced")),
         );
@@ -336,23 +358,23 @@ impl Importer<'_> {
         Ok(if lacking.is_empty() { outcome } else { DISABLED })
     }
 
-    async fn account(&mut self, id: &str, account: &Account, parent: &str, is_parent_known: bool) -> Outcome {
+    async fn account(
+        &mut self,
+        id: &str,
+        account: &Account,
+        parent: &str,
+        holder: Option<Holder>,
+    ) -> Outcome {
         check_key(id, &account.secret_key)?;
-        if !is_parent_known {
+        let Some(holder) = holder else {
             return invalid(format!(
                 "its parent {parent} is not in the export: that is an external user, or MinIO's root user, for which there is --root-user"
             ));
-        } else if !self.parents.contains(parent) {
+        };
+        if !self.parents.contains(parent) {
             return invalid(format!("its parent {parent} was not imported"));
         }
-        // Go's and Unix's zero both mean never.
-        let expiration = account
-            .expiration
-            .as_deref()
-            .filter(|time| !time.starts_with("0001-") && !time.starts_with("1970-01-01"));
-        let expires = expiration
-            .map(|time| http_date::parse_iso(time).map_or_else(|| invalid("its expiration is no time"), Ok))
-            .transpose()?;
+        let expires = account.expires()?;
         if expires.is_some_and(|expires| expires < self.gateway.member.env.clock.wall()) {
             self.notes.push("it has expired".to_owned());
             return Ok(LEFT_OUT);
@@ -360,7 +382,7 @@ impl Importer<'_> {
         let inherits =
             account.claims["sa-policy"] != "embedded-policy" && account.session_policy["Statement"].is_null();
         let (policy, is_enforced) =
-            match (!inherits).then(|| minio::translate(&account.session_policy, false)) {
+            match (!inherits).then(|| minio::translate(&account.session_policy, holder)) {
                 None => (None, true),
                 Some(Ok(translated)) => {
                     self.notes.extend(translated.notes);

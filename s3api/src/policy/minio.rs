@@ -1,36 +1,37 @@
-//! Translates a user policy of MinIO into one that allows no more here than it did there.
+//! Translates a user policy of MinIO into one that allows no more here than it did there, and names what is lost.
 //!
-//! The same text would not do. At MinIO `BUCKET/*` also matches the bucket itself, an action also covers its form for one
-//! version, and `admin:` actions have other meanings.
+//! The same text would not do: MinIO checks other actions for some requests, matches buckets differently, and gives some
+//! condition keys other values. Each statement is therefore translated action by action, and actions with the same
+//! result share a statement again.
 
-use super::{
-    Policy, PolicyOf,
-    document::is_good_for,
-    pattern::{Case, Pattern, Variables},
+mod actions;
+mod conditions;
+mod statement;
+
+use super::{Policy, PolicyOf};
+use crate::{
+    action::{Action, Level},
+    condition_key::claim_keys,
 };
-use serde::{Deserialize, Serialize};
+use actions::{LISTING, NEEDED_HERE, OBJECT_ACLS};
+use conditions::Usage;
 use serde_json::{Value, json};
+use statement::{Statement, buckets_of, fits, matches_buckets_only_here};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// MinIO checks the first action where Ashlar checks the second. A Deny gains all of these.
-const COVERED: [(&str, &str); 11] = [
-    ("s3:GetObject", "s3:GetObjectVersion"),
-    ("s3:ListBucket", "s3:ListBucketVersions"),
-    ("s3:DeleteObject", "s3:DeleteObjectVersion"),
-    ("s3:GetObjectTagging", "s3:GetObjectVersionTagging"),
-    ("s3:PutObjectTagging", "s3:PutObjectVersionTagging"),
-    ("s3:DeleteObjectTagging", "s3:DeleteObjectVersionTagging"),
-    ("s3:PutObject", "s3:ReplicateObject"),
-    ("s3:DeleteObject", "s3:ReplicateDelete"),
-    ("s3:GetBucketPolicy", "s3:GetBucketAcl"),
-    ("s3:PutBucketPolicy", "s3:PutBucketAcl"),
-    ("s3:PutBucketPolicy", "s3:PutBucketOwnershipControls"),
-];
-/// An Allow gains only the first so many.
-const COVERED_BY_ALLOW: usize = 6;
-/// What an Allow for `BUCKET/*` keeps on the bucket itself.
-const LISTING: [&str; 4] =
-    ["s3:GetBucketLocation", "s3:ListBucket", "s3:ListBucketMultipartUploads", "s3:ListBucketVersions"];
+/// The variables that have the same value in both stores, apart from those of logins.
+const VARIABLES: [&str; 5] = ["aws:username", "aws:userid", "aws:SourceIp", "aws:Referer", "aws:UserAgent"];
+/// MinIO gives this key the name of a local user too.
+const LDAP_NAME: &str = "ldap:username";
+
+/// The kind of identity that has a policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holder {
+    /// The policy also applies to the user's service accounts and sessions.
+    User,
+    ServiceAccount,
+    ServiceAccountOfRoot,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Translated {
@@ -40,67 +41,29 @@ pub struct Translated {
     pub notes: BTreeSet<String>,
 }
 
-type Names = BTreeSet<String>;
-
-/// Its lists are sorted, because each export has them in another order.
-#[derive(Clone, Default, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
-struct Statement {
-    #[serde(skip_serializing, rename = "Sid")]
-    _sid: Value,
-    effect: String,
-    #[serde(skip_serializing_if = "Names::is_empty", deserialize_with = "names")]
-    action: Names,
-    #[serde(skip_serializing_if = "Names::is_empty", deserialize_with = "names")]
-    not_action: Names,
-    #[serde(skip_serializing_if = "Names::is_empty", deserialize_with = "names")]
-    resource: Names,
-    #[serde(skip_serializing_if = "Names::is_empty", deserialize_with = "names")]
-    not_resource: Names,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    condition: BTreeMap<String, BTreeMap<String, Value>>,
-}
-
-fn names<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Names, D::Error> {
-    Ok(Option::<super::document::Many<String>>::deserialize(deserializer)?
-        .into_iter()
-        .flat_map(|many| many.0)
-        .collect())
-}
-
-fn includes(patterns: &Names, action: &str) -> bool {
-    patterns
-        .iter()
-        .filter_map(|text| Pattern::parse(text, Variables::PlainText))
-        .any(|pattern| is_good_for(&pattern, action, Case::Ignored))
-}
-
-fn add_covered(actions: &mut Names, covered: &[(&str, &str)]) {
-    for (there, here) in covered {
-        if includes(actions, there) && !includes(actions, here) {
-            actions.insert((*here).to_owned());
-        }
-    }
-}
-
-/// The buckets that these resources match only at MinIO.
-fn buckets_of(resources: &Names) -> Names {
-    let buckets = resources.iter().filter_map(|resource| resource.trim_end_matches('*').strip_suffix('/'));
-    buckets
-        .filter(|bucket| !bucket.contains('/') && !resources.contains(*bucket))
-        .map(str::to_owned)
-        .collect()
+struct Translator {
+    principal_types: &'static [&'static str],
+    notes: BTreeSet<String>,
+    /// The names of lost actions, by the reason.
+    losses: BTreeMap<String, BTreeSet<&'static str>>,
 }
 
 fn document(statements: &[Statement]) -> String {
     json!({ "Version": "2012-10-17", "Statement": statements }).to_string()
 }
 
+fn check(statements: &[Statement]) -> Result<(), String> {
+    if statements.is_empty() {
+        return Ok(());
+    }
+    Policy::accept(&document(statements), PolicyOf::User).map(drop).map_err(|error| error.to_string())
+}
+
 /// The error says why a Deny cannot be enforced.
 ///
-/// MinIO shows every user the buckets that they may list, so `of_user` adds the right for that. The policy of a service
-/// account does not get it, because it would see all buckets of its parent.
-pub fn translate(policy: &Value, of_user: bool) -> Result<Translated, String> {
+/// MinIO shows every user the buckets that they may list, so a user's policy gets the right for that. The policy of a
+/// service account does not get it, because it would see all buckets of its parent.
+pub fn translate(policy: &Value, holder: Holder) -> Result<Translated, String> {
     let given = match &policy["Statement"] {
         Value::Array(list) => list.as_slice(),
         Value::Null if policy.get("Statement").is_some() => &[],
@@ -109,104 +72,182 @@ pub fn translate(policy: &Value, of_user: bool) -> Result<Translated, String> {
             return Err("it has no list of statements".to_owned());
         }
     };
-    let (mut kept, mut notes) = (Vec::new(), BTreeSet::new());
+    let principal_types: &[&str] = match holder {
+        Holder::User => &["User", "AssumedRole"],
+        Holder::ServiceAccount => &["AssumedRole"],
+        Holder::ServiceAccountOfRoot => &["Account"],
+    };
+    let mut translator = Translator { principal_types, notes: BTreeSet::new(), losses: BTreeMap::new() };
+    let mut kept = Vec::new();
     for (number, given) in (1..).zip(given) {
-        let translated =
-            Statement::deserialize(given).map_err(|error| error.to_string()).and_then(|statement| {
-                let all = if given["Effect"] == "Allow" {
-                    statement.sorted().allow(&mut notes)
-                } else {
-                    statement.sorted().deny()
-                };
-                for statement in all.chunks(1) {
-                    notes.extend(
-                        Policy::review(&document(statement), PolicyOf::User)
-                            .map_err(|error| error.to_string())?
-                            .1,
-                    );
-                }
-                Ok(all)
-            });
-        match translated {
+        match translator.text(&given.to_string()) {
             Ok(all) => kept.extend(all),
-            Err(why) if given["Effect"] == "Allow" => {
-                notes.extend([format!("statement {number} is left out: {why}")])
-            }
+            Err(why) if given["Effect"] == "Allow" => translator.notes.extend([format!(
+                "it no longer allows {} by statement {number}: {why}",
+                given.get("Action").unwrap_or(&json!("anything"))
+            )]),
             Err(why) => return Err(format!("its Deny in statement {number} cannot be enforced: {why}")),
         }
     }
-    let lists = |statement: &Statement| {
-        statement.effect == "Allow"
-            && statement.condition.is_empty()
-            && includes(&statement.action, "s3:ListBucket")
-    };
-    if of_user && kept.iter().any(lists) {
+    let Translator { mut notes, losses, .. } = translator;
+    notes.extend(
+        losses.into_iter().map(|(why, actions)| format!("{why} {}", Vec::from_iter(actions).join(", "))),
+    );
+    notes.extend(further_needs(&kept));
+    let allowing =
+        |action| kept.iter().filter(move |it| it.allows() && it.matches_here(action) && it.reaches(action));
+    if holder == Holder::User && allowing(Action::ListBucket).any(|it| it.condition.is_empty()) {
         kept.push(Statement::everywhere("Allow", "s3:ListAllMyBuckets"));
+    } else if allowing(Action::ListBucket).chain(allowing(Action::GetBucketLocation)).next().is_some()
+        && allowing(Action::ListAllMyBuckets).all(|it| !it.condition.is_empty())
+    {
+        notes.insert("listing the buckets needs s3:ListAllMyBuckets here".to_owned());
     }
-    let text = (!kept.is_empty()).then(|| document(&kept));
-    text.iter()
-        .try_for_each(|text| Policy::accept(text, PolicyOf::User).map(drop))
-        .map_err(|error| error.to_string())?;
-    Ok(Translated { text, notes })
+    check(&kept)?;
+    Ok(Translated { text: (!kept.is_empty()).then(|| document(&kept)), notes })
 }
 
-impl Statement {
-    fn everywhere(effect: &str, action: &str) -> Self {
-        Self {
-            effect: effect.to_owned(),
-            action: [action.to_owned()].into(),
-            resource: ["*".to_owned()].into(),
-            ..Self::default()
+/// Notes on the requests that need a second action here, which the statements lack or deny.
+fn further_needs(statements: &[Statement]) -> impl Iterator<Item = String> {
+    let is_lost = |enough: Action, needed: Action| {
+        statements.iter().any(|statement| {
+            let (given, partner) = if statement.allows() { (enough, needed) } else { (needed, enough) };
+            let has_partner = |other: &Statement| {
+                other.effect == statement.effect
+                    && other.matches_here(partner)
+                    && other.reaches(partner)
+                    && other.resource.is_superset(&statement.resource)
+                    && other.not_resource == statement.not_resource
+                    && (other.condition.is_empty() || other.condition == statement.condition)
+            };
+            statement.matches_here(given) && statement.reaches(given) && !statements.iter().any(has_partner)
+        })
+    };
+    let lost = NEEDED_HERE.into_iter().filter(move |(enough, needed, _)| is_lost(*enough, *needed));
+    lost.map(|(_, needed, request)| format!("{request} needs {} here", needed.name()))
+}
+
+impl Translator {
+    /// Translates one statement, given as JSON.
+    fn text(&mut self, text: &str) -> Result<Vec<Statement>, String> {
+        let mut variables = text.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+        if let Some(name) =
+            variables.find(|name| !VARIABLES.contains(name) && claim_keys().all(|key| key != *name))
+        {
+            return Err(format!("the variable ${{{name}}} has another value here"));
+        }
+        if !text.contains(LDAP_NAME) {
+            return self.statement(Statement::parse(text)?);
+        }
+        let mut all = Vec::new();
+        for (text, is_local) in [(text, false), (&text.replace(LDAP_NAME, "aws:username"), true)] {
+            let mut statement = Statement::parse(text)?;
+            let absent = statement.condition.entry("Null".to_owned()).or_default();
+            if absent.insert(LDAP_NAME.to_owned(), json!([is_local])).is_some() {
+                return Err(format!("{LDAP_NAME} has no value for local users here"));
+            }
+            all.extend(self.statement(statement)?);
+        }
+        Ok(all)
+    }
+
+    fn statement(&mut self, mut given: Statement) -> Result<Vec<Statement>, String> {
+        let mut all = Vec::from_iter(self.foreign_actions(&mut given)?);
+        let mut groups: Vec<(Statement, Vec<Action>)> = Vec::new();
+        for &action in Action::ALL {
+            for mut scope in self.scopes(&given, action).into_iter().filter(|scope| scope.reaches(action)) {
+                let usage = Usage { action, allows: given.allows(), principal_types: self.principal_types };
+                let mut losses = BTreeSet::new();
+                let condition = usage.translate(&given.condition, &mut losses)?;
+                losses.iter().for_each(|why| self.lose(why, action));
+                let Some(condition) = condition else { continue };
+                scope.condition = condition;
+                if !given.allows() {
+                    self.notes.extend(actions::denied_only_here(action, |it| given.matches_at_minio(it)));
+                }
+                match groups.iter_mut().find(|(known, _)| *known == scope) {
+                    Some((_, actions)) => actions.push(action),
+                    None => groups.push((scope, vec![action])),
+                }
+            }
+        }
+        all.extend(groups.into_iter().map(|(scope, actions)| scope.for_actions(&actions)));
+        if given.condition.values().flat_map(BTreeMap::keys).any(|key| key.contains("ObjectTag")) {
+            self.notes
+                .insert("its conditions on tags also apply to the source of CopyObject here".to_owned());
+        }
+        check(&all).map(|()| all)
+    }
+
+    fn lose(&mut self, why: &str, action: Action) {
+        self.losses.entry(why.to_owned()).or_default().insert(action.name());
+    }
+
+    /// Handles the actions that do not exist here. Returns the statement that replaces them.
+    fn foreign_actions(&mut self, given: &mut Statement) -> Result<Option<Statement>, String> {
+        let is_foreign = |pattern: &&String| !Action::ALL.iter().any(|action| fits(pattern, *action));
+        if given.action.is_empty() == given.not_action.is_empty() {
+            return Err("it needs either Action or NotAction".to_owned());
+        }
+        if given.allows() {
+            for service in ["admin:", "kms:", "sts:"] {
+                self.notes.extend(
+                    given.remove_actions(service).then(|| format!("its {service} actions are left out")),
+                );
+            }
+            self.notes.extend(
+                given
+                    .action
+                    .iter()
+                    .filter(is_foreign)
+                    .map(|name| format!("{name} is no action here, and is left out")),
+            );
+            return Ok(None);
+        }
+        let admin = given.remove_actions("admin:").then(|| Statement::everywhere("Deny", "admin:*"));
+        match given.action.iter().find(is_foreign) {
+            Some(name) => Err(format!("{name} is no action here")),
+            None if admin.is_none() && given.resource.is_empty() && given.not_resource.is_empty() => {
+                Err("it has no Resource".to_owned())
+            }
+            None => Ok(admin),
         }
     }
 
-    fn sorted(mut self) -> Self {
-        self.condition
-            .values_mut()
-            .flat_map(BTreeMap::values_mut)
-            .filter_map(Value::as_array_mut)
-            .for_each(|list| list.sort_by_cached_key(Value::to_string));
-        self
-    }
-
-    /// Returns whether there were any.
-    fn remove_actions(&mut self, service: &str) -> bool {
-        let is_other = |action: &String| !action.to_ascii_lowercase().starts_with(service);
-        let has_any = !self.action.iter().all(is_other);
-        self.action.retain(is_other);
-        has_any
-    }
-
-    fn has_actions(&self) -> bool {
-        !self.action.is_empty() || !self.not_action.is_empty()
-    }
-
-    fn allow(mut self, notes: &mut BTreeSet<String>) -> Vec<Self> {
-        for service in ["admin:", "kms:", "sts:"] {
-            notes.extend(self.remove_actions(service).then(|| format!("its {service} actions are left out")));
+    /// Copies of the statement with the resources on which it decides about the action.
+    fn scopes(&mut self, given: &Statement, action: Action) -> Vec<Statement> {
+        let matches = |action| given.matches_at_minio(action);
+        if given.allows() && !actions::is_allowed(action, matches) {
+            if let Some(guard) =
+                actions::guard_of(action).filter(|_| matches(action) && given.reaches(action))
+            {
+                self.lose(&format!("a statement without {} no longer allows", guard.name()), action);
+            }
+            return Vec::new();
+        } else if !given.allows() && !actions::is_denied(action, matches) {
+            return Vec::new();
         }
-        add_covered(&mut self.action, &COVERED[..COVERED_BY_ALLOW]);
-        add_covered(&mut self.not_action, &COVERED);
-        self.not_resource.extend(buckets_of(&self.not_resource));
-        let action: Names =
-            LISTING.into_iter().filter(|action| includes(&self.action, action)).map(str::to_owned).collect();
-        let listing =
-            Self { action, not_action: Names::new(), resource: buckets_of(&self.resource), ..self.clone() };
-        let is_usable =
-            |listing: &Self| Policy::accept(&document(std::slice::from_ref(listing)), PolicyOf::User).is_ok();
-        let listing = Some(listing).filter(is_usable);
-        if listing.is_some() && self.resource.iter().all(|resource| resource.contains('/')) {
-            self.action.retain(|action| !LISTING.contains(&action.as_str()));
+        let (mut scope, buckets) = (given.clone(), buckets_of(&given.resource));
+        let is_object_acl = OBJECT_ACLS.contains(&action);
+        if action.level() != Level::Object || is_object_acl {
+            scope.resource.retain(|resource| !matches_buckets_only_here(resource));
+            scope.not_resource.retain(|resource| !matches_buckets_only_here(resource));
+            scope.not_resource.extend(buckets_of(&given.not_resource));
+            if scope.not_resource.is_empty() && !given.not_resource.is_empty() {
+                scope.resource.insert("*".to_owned());
+            }
         }
-        listing.into_iter().chain([self]).filter(Self::has_actions).collect()
-    }
-
-    fn deny(mut self) -> Vec<Self> {
-        let admin = self.remove_actions("admin:").then(|| Self::everywhere("Deny", "admin:*"));
-        add_covered(&mut self.action, &COVERED);
-        self.resource.extend(buckets_of(&self.resource));
-        let rest = (admin.is_none() || self.has_actions()).then_some(self);
-        admin.into_iter().chain(rest).collect()
+        if !given.allows() {
+            scope.resource.extend(buckets);
+        } else if LISTING.contains(&action) && !buckets.is_empty() {
+            return vec![Statement { resource: buckets, ..given.clone() }, scope];
+        } else if action.level() == Level::Bucket && !buckets.is_empty() {
+            self.lose("BUCKET/* does not match the bucket itself here, so it no longer allows", action);
+        }
+        if is_object_acl {
+            scope.decide_by_bucket();
+        }
+        vec![scope]
     }
 }
 
@@ -215,7 +256,7 @@ mod tests {
     use super::*;
 
     fn statements(given: Value) -> Result<Value, String> {
-        let text = translate(&json!({ "Statement": given }), true)?.text;
+        let text = translate(&json!({ "Statement": given }), Holder::User)?.text;
         Ok(text.map_or(Value::Null, |text| serde_json::from_str::<Value>(&text).unwrap()["Statement"].take()))
     }
 

@@ -212,7 +212,7 @@ fn fits(pattern: &Pattern, action: &str) -> bool {
 }
 
 /// Only the names of objects have a slash.
-fn can_be_of(resource: &Pattern, level: Level) -> bool {
+pub(super) fn can_be_of(resource: &Pattern, level: Level) -> bool {
     let (with_slash, without) = resource.can_match_with('/');
     match level {
         Level::Object => with_slash,

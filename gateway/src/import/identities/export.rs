@@ -1,6 +1,8 @@
 //! The files of `mc admin cluster iam export`.
 
 use ashlar_member::cluster::error::ChangeError;
+use ashlar_s3api::http_date;
+use ashlar_types::Timestamp;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -12,6 +14,8 @@ pub(super) struct Export {
     pub(super) users: ByName<User>,
     pub(super) groups: ByName<Group>,
     pub(super) accounts: ByName<Account>,
+    /// Whether it has the file of service accounts. Without that, a missing account may still exist.
+    pub(super) lists_accounts: bool,
     pub(super) user_mappings: ByName<Mapping>,
     pub(super) group_mappings: ByName<Mapping>,
     pub(super) external_mappings: ByName<Mapping>,
@@ -42,7 +46,7 @@ pub(super) struct Account {
     pub(super) claims: Value,
     pub(super) name: Option<String>,
     pub(super) description: Option<String>,
-    pub(super) expiration: Option<String>,
+    expiration: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -55,7 +59,30 @@ pub(super) fn is_enabled(status: &str) -> bool {
     matches!(status, "enabled" | "on")
 }
 
+impl Account {
+    pub(super) fn expires(&self) -> Result<Option<Timestamp>, ChangeError> {
+        // Go's and Unix's zero both mean never.
+        let time = self
+            .expiration
+            .as_deref()
+            .filter(|time| !time.starts_with("0001-") && !time.starts_with("1970-01-01"));
+        let invalid = || ChangeError::Invalid("its expiration is no time".to_owned());
+        time.map(|time| http_date::parse_iso(time).ok_or_else(invalid)).transpose()
+    }
+}
+
 impl Export {
+    /// Why MinIO refuses all requests of a user.
+    pub(super) fn why_disabled(&self, id: &str) -> Option<String> {
+        if !is_enabled(&self.users.get(id)?.status) {
+            return Some("it is disabled at MinIO".to_owned());
+        }
+        let mut disabled = self.groups.iter().filter(|(_, group)| !is_enabled(&group.status));
+        let (name, _) =
+            disabled.find(|(_, group)| group.members.iter().flatten().any(|member| member == id))?;
+        Some(format!("its group {name} is disabled at MinIO, which disables the user"))
+    }
+
     /// The error quotes no value, which could be a secret.
     pub(super) fn parse(document: &str) -> Result<Self, ChangeError> {
         fn file<T: DeserializeOwned>(all: &Value, name: &str) -> Result<ByName<T>, ChangeError> {
@@ -83,6 +110,7 @@ impl Export {
             users: file(&all, "users")?,
             groups: file(&all, "groups")?,
             accounts: file(&all, "svcaccts")?,
+            lists_accounts: all.get("svcaccts").is_some(),
             user_mappings: file(&all, "user_mappings")?,
             group_mappings: file(&all, "group_mappings")?,
             external_mappings: file(&all, "stsuser_mappings")?,

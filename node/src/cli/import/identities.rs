@@ -1,10 +1,11 @@
 //! `ashlar import identities`.
 
 use crate::cli::{Admin, print_json};
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use ashlar_catalog::command::TEXT_LEN_MAX;
 use ashlar_member::text_file;
 use ashlar_proto::admin as wire;
+use ashlar_s3api::json_text;
 use clap::Args;
 use serde_json::{Map, Value};
 use std::{
@@ -23,7 +24,10 @@ pub(super) struct Identities {
     /// MinIO's root user. Its service accounts then get a parent that has the policy readwrite.
     #[arg(long, value_name = "NAME")]
     root_user: Option<String>,
-    /// Show what would be created, and change nothing.
+    /// Disable the imported users and keys that MinIO has since deleted, disabled or given another secret.
+    #[arg(long)]
+    disable_revoked: bool,
+    /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -37,7 +41,8 @@ fn parse(name: &str, file: impl Read) -> anyhow::Result<Value> {
         .with_context(|| format!("cannot read {name}.json"))?;
     ensure!(bytes.len() <= TEXT_LEN_MAX, "{name}.json has over {} MiB", TEXT_LEN_MAX >> 20);
     let text = text_file::decode(&bytes).with_context(|| format!("{name}.json is no text"))?;
-    serde_json::from_str(&text).with_context(|| format!("{name}.json is no valid JSON"))
+    serde_json::from_str(&text)
+        .map_err(|error| anyhow!("{name}.json is no valid JSON: {}", json_text::cause(&text, &error)))
 }
 
 /// The files of the export by name.
@@ -73,12 +78,13 @@ fn read(path: &Path) -> anyhow::Result<Map<String, Value>> {
 
 impl Identities {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self { file, root_user, dry_run, admin } = self;
+        let Self { file, root_user, disable_revoked, dry_run, admin } = self;
         let files = read(&file).with_context(|| format!("cannot read {}", file.display()))?;
         let request = wire::ImportIdentitiesRequest {
             document: Value::Object(files).to_string(),
             root_user: root_user.unwrap_or_default(),
             dry_run,
+            disable_revoked,
         };
         let reply = if dry_run { admin.ask(request).await? } else { admin.change(request).await? };
         ensure!(!reply.identities.is_empty(), "the export is empty");
@@ -88,8 +94,18 @@ impl Identities {
         if admin.json {
             print_json(&reply)?;
         } else {
-            for identity in
-                ["unchanged", "created", "left-out", "disabled", "failed"].into_iter().flat_map(with)
+            for identity in [
+                "unchanged",
+                "created",
+                "left-out",
+                "only-here",
+                "locked-out",
+                "disabled",
+                "failed",
+                "revoked",
+            ]
+            .into_iter()
+            .flat_map(with)
             {
                 println!("{:<10} {} {}", identity.outcome, identity.kind, identity.name);
                 identity.notes.iter().for_each(|note| println!("             {}", note));
@@ -98,12 +114,17 @@ impl Identities {
                 println!("This was a dry run: nothing was changed.");
             }
         }
+        let revoked = with("revoked").count();
+        ensure!(
+            revoked == 0,
+            "revoked at MinIO and still valid here: {revoked}; run again with --disable-revoked"
+        );
         let (failed, disabled) = (with("failed").count(), with("disabled").count());
         ensure!(
             failed + disabled == 0,
             "not everything can be imported: {failed} failed, {disabled} disabled"
         );
-        if with("created").next().is_none() {
+        if with("created").chain(with("locked-out")).next().is_none() {
             eprintln!("nothing changed: everything is imported already");
         }
         Ok(())
