@@ -5,10 +5,7 @@ use crate::{
     remotes::{bucket_name, failed},
 };
 use ashlar_catalog::{
-    import::{
-        Amount, Exception, Import, ImportAnswer, ImportCommand, ImportQuery, Options, Phase, Position,
-        Progress,
-    },
+    import::{Amount, Exception, Import, ImportAnswer, ImportCommand, ImportQuery, Options, Phase, Progress},
     replication::{ReplicationAnswer, ReplicationQuery},
 };
 use ashlar_gateway::{
@@ -91,9 +88,10 @@ fn state(bucket: &BucketName, import: Import, exceptions: Vec<Exception>) -> wir
     }
 }
 
-async fn preview(gateway: &Gateway, plan: &Plan, from: Position) -> Result<Progress, Failure> {
+async fn preview(gateway: &Gateway, plan: &Plan, import: &Import) -> Result<Progress, Failure> {
+    let from = import.position.clone();
     if from.phase >= Phase::Settings {
-        return plan.import_settings(gateway).await;
+        return plan.conclude(gateway, &import.tally).await;
     }
     let (mut walk, mut all, mut versions) = (Walk::new(gateway, plan, from).await?, Progress::default(), 0);
     while versions < PREVIEWED_VERSIONS
@@ -173,7 +171,7 @@ impl Admin {
         }
         let (gateway, plan) = (self.gateway()?, self.plan_import(&asked).await?);
         let Progress { to, tally, mut exceptions, .. } =
-            Box::pin(preview(gateway, &plan, import.position)).await.map_err(cannot)?;
+            Box::pin(preview(gateway, &plan, &import)).await.map_err(cannot)?;
         import.tally.add(&tally);
         exceptions.retain(|exception| import.tally.count(exception.kind));
         let next = if to.phase == Phase::Done {

@@ -6,8 +6,10 @@
 mod batch;
 mod control;
 mod copy;
+mod counts;
 mod identities;
 mod key;
+mod lacking;
 mod settings;
 mod source;
 mod walk;

@@ -32,7 +32,9 @@ def cluster(new_cluster):
 
 
 def exceptions(report):
-    return sorted((found["kind"], found["key"] or found["detail"].split(":")[0]) for found in report["exceptions"])
+    """All but the notes that every bucket of a store gets."""
+    named = ((found["kind"], found["key"] or found["detail"].split(":")[0]) for found in report["exceptions"])
+    return sorted(found for found in named if found not in (("note", "listing"), ("note", "object ACLs")))
 
 
 def everything(s3, bucket):
@@ -64,7 +66,7 @@ def history(cluster, there, remote, bucket):
     assert error(here.head_bucket, Bucket=bucket) == "404"
     report = imported(cluster, source)
     assert [report[name] for name in ("source", "here", "arrived", "copied")] == [amount] * 4
-    assert (report["by_checksum"], report["exceptions"]) == (5, []), report
+    assert (report["by_checksum"], exceptions(report)) == (5, []), report
     assert everything(here, bucket) == everything(there, bucket)
     assert here.get_object(Bucket=bucket, Key="large", PartNumber=2)["Body"].read() == PARTS_OF_LARGE[1]
 
@@ -120,7 +122,7 @@ def settings(cluster, there):
     there.put_bucket_policy(**where, Policy=policy(("Allow", "s3:GetObject", "with-settings/*", {"Principal": "*"})))
     rules = [{"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "k"}, "Expiration": {"Days": 1}}]
     there.put_bucket_lifecycle_configuration(**where, LifecycleConfiguration={"Rules": rules})
-    assert exceptions(imported(cluster, "old/with-settings")) == [("note", "lifecycle")]
+    assert exceptions(imported(cluster, "old/with-settings")) == [("note", "lifecycle"), ("note", "policy")]
     assert versions(here, "with-settings") == versions(there, "with-settings")
     until("the rules", lambda: error(here.get_bucket_lifecycle_configuration, **where), equals=None)
     assert here.get_bucket_lifecycle_configuration(**where)["Rules"] == rules
@@ -178,14 +180,14 @@ def test_encrypted_sources(ashlar, minio, cluster):
             minio.s3.put_object(Bucket="secret", Key=method, Body=b"x" * 50_000, ServerSideEncryption=method)
             minio.s3.upload_file(path, "secret", f"{method} parts", {"ServerSideEncryption": method})
         add_remote(site, "old", minio.url, STORE_KEYS)
-        assert imported(site, "old")["by_content"] >= 3
+        assert imported(site, "old")["by_content"] == 2
         assert everything(site.s3(), "secret") == everything(minio.s3, "secret")
         assert site.s3().head_object(Bucket="secret", Key="aws:kms parts")["ServerSideEncryption"] == "AES256"
 
         add_remote(cluster, "cluster", site.url(), ROOT_KEYS)
         history(cluster, site.s3(), "cluster", "own-history")
         site.s3().put_object(Bucket="own-history", Key="customer", Body=b"x", **CUSTOMER)
-        for flags in (["--dry-run"], []):
+        for flags in (["--no-settings", "--dry-run"], ["--no-settings"]):
             (found,) = imported(cluster, "cluster/own-history", *flags, complete=False)["exceptions"]
             assert found["key"] == "customer" and "SSE-C" in found["detail"], found
 
@@ -228,5 +230,5 @@ def test_from_seaweedfs(seaweedfs, cluster):
         put_many(seaweedfs.s3, bucket, keys)
         for flags in ([], ["--dry-run", "--delete", "--quick"]):
             report = imported(cluster, f"seaweed/{bucket}", *flags)
-            assert (report["arrived"]["objects"], report["exceptions"]) == (len(keys), []), report
+            assert (report["arrived"]["objects"], exceptions(report)) == (len(keys), []), report
         assert [entry[0] for entry in versions(cluster.s3(), bucket)] == keys

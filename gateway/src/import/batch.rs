@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     gateway::Gateway,
-    remotes::listing::Listed,
-    replication::{Failure, remote},
+    remotes::{listing::Listed, throttle::is_throttled},
+    replication::Failure,
 };
 use ashlar_catalog::import::{Options, Phase, Position, Progress};
 use ashlar_s3api::import::settings;
@@ -18,6 +18,8 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+/// A version fails if the source throttles it for so long while it answers listings. It may have lost the object.
+const THROTTLED_MAX: Duration = Duration::from_secs(300);
 
 /// The state that all batches of a run share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,12 +55,11 @@ pub(super) struct Worker<'a> {
 
 impl Plan {
     pub(super) async fn source(&self, gateway: &Gateway) -> Result<Source, Failure> {
-        let bucket = ashlar_s3api::replication::plain::encoded(&self.options.bucket);
-        let remote = remote(gateway, &self.options.remote).await?;
-        if remote.config.url != self.options.url {
+        let source = Source::new(gateway, &self.options, self.traits).await?;
+        if source.remote.config.url != self.options.url {
             return Err(Failure::refused("the remote has another URL now; run the import again"));
         }
-        Ok(Source { remote, bucket, traits: self.traits })
+        Ok(source)
     }
 
     /// `None` in a dry run.
@@ -105,24 +106,48 @@ impl Batch {
 }
 
 impl Worker<'_> {
-    /// Repeats a step twice after an outage.
+    /// Runs a step like `retrying`, within the concurrency that the source tolerates. Steps must not be nested.
+    pub(super) async fn step<T, F: Future<Output = Result<T, Trouble>>>(
+        &self,
+        step: impl Fn() -> F,
+    ) -> Result<T, Trouble> {
+        self.retrying(|| async {
+            let _permit = self.source.remote.throttle.admit().await;
+            step().await
+        })
+        .await
+    }
+
+    /// Repeats a step while the source throttles it, and twice after another outage.
     pub(super) async fn retrying<T, F: Future<Output = Result<T, Trouble>>>(
         &self,
         step: impl Fn() -> F,
     ) -> Result<T, Trouble> {
-        for pause in RETRY_PAUSES {
-            match Box::pin(step()).await {
-                Err(trouble) if trouble.is_outage() => self.gateway.member.env.clock.sleep(pause).await,
+        let (clock, mut pauses, mut throttled_at) = (&self.source.clock, RETRY_PAUSES.into_iter(), None);
+        loop {
+            let pause = match Box::pin(step()).await {
+                Err(Trouble::Source(error)) if is_throttled(&error) => {
+                    if Box::pin(self.source.server()).await.is_err() {
+                        return Err(Trouble::Busy(error));
+                    }
+                    let now = clock.monotonic();
+                    if now > *throttled_at.get_or_insert(now) + THROTTLED_MAX {
+                        return Err(error.into());
+                    }
+                    RETRY_PAUSES[0]
+                }
+                Err(trouble) if trouble.is_outage() => pauses.next().ok_or(trouble)?,
                 result => return result,
-            }
+            };
+            clock.sleep(pause).await;
         }
-        Box::pin(step()).await
     }
 
     /// The reason for a version's failure. An outage fails the batch instead, unless the source answers other requests:
     /// an object that it has lost must not stop the import.
     pub(super) async fn reason(&self, trouble: Trouble) -> Result<String, Failure> {
-        if trouble.is_outage() && (matches!(trouble, Trouble::Here(_)) || self.source.server().await.is_err())
+        if trouble.is_outage()
+            && (!matches!(trouble, Trouble::Source(_)) || self.source.server().await.is_err())
         {
             return Err(trouble.into());
         }

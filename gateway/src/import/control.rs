@@ -4,10 +4,7 @@ use super::{
     Plan,
     source::{KEY_VERSIONS_MAX, Source, denied},
 };
-use crate::{
-    gateway::Gateway,
-    replication::{Failure, remote},
-};
+use crate::{gateway::Gateway, replication::Failure};
 use ashlar_catalog::{
     Ask, ask,
     command::{Done, PartitionCommand},
@@ -101,7 +98,7 @@ impl Gateway {
         name: BucketName,
         owner: Option<&str>,
     ) -> Result<Plan, Failure> {
-        let source = Box::pin(Source::open(remote(self, &options.remote).await?, &options.bucket)).await?;
+        let source = Box::pin(Source::open(self, &options)).await?;
         source.server().await.map_err(|error| denied(error, "the listing"))?;
         options.url.clone_from(&source.remote.config.url);
         let bucket = match self.buckets.get_fresh(&name).await {
@@ -205,8 +202,7 @@ impl Gateway {
                 .await
                 .map(|now| BucketInfo { owner: now.owner, ..bucket.clone() })?,
         );
-        let traits =
-            Box::pin(Source::open(remote(self, &options.remote).await?, &options.bucket)).await?.traits;
+        let traits = Box::pin(Source::open(self, &options)).await?.traits;
         Ok(Plan { options, name: bucket.name.clone(), bucket: Some(bucket), run: Some(import.run), traits })
     }
 

@@ -1,9 +1,9 @@
 //! Copies one version, or checks one that is here.
 //!
-//! No version is committed unverified. Its bytes must give the source's ETag; where that is no MD5, as with most encrypted
+//! No version is committed unverified. Its bytes must give the source's ETag; where that is no MD5, as with many encrypted
 //! objects, a second download must give the same CRC-64/NVME.
 
-use super::{batch::Worker, key::own_id, source::Trouble};
+use super::{batch::Worker, key::own_id, lacking, source::Trouble};
 use crate::remotes::{
     Kind,
     listing::{Listed, extended},
@@ -11,7 +11,9 @@ use crate::remotes::{
 use ashlar_catalog::import::ImportCommand;
 use ashlar_datapath::Arriving;
 use ashlar_hashing::{combine_crc64nvme, multipart_etag};
+use ashlar_runtime::sync::lock;
 use ashlar_s3api::{import::object, replication::check_time};
+use ashlar_s3client::Reply;
 use ashlar_types::{
     BodyError, BodyFrame, BodyStream, ChecksumAlgorithm, ChecksumKind, ObjectError, ObjectKey,
     ObjectMetadata, PieceTag, ReadStream, SealWith, Timestamp, UploadId, VersionInfo,
@@ -22,7 +24,10 @@ use ashlar_types::{
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Method};
-use std::ops::Range;
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex},
+};
 
 const PARTS_AT_ONCE: usize = 4;
 /// The part size for an object whose own parts cannot be kept.
@@ -41,6 +46,8 @@ pub(super) struct Outcome {
     pub(super) is_read: bool,
     pub(super) is_updated: bool,
     pub(super) note: Option<&'static str>,
+    /// What the version lacks, because its key is left alone.
+    pub(super) lacks: Vec<&'static str>,
 }
 
 fn refused<T>(why: &str) -> Result<T, Trouble> {
@@ -107,7 +114,7 @@ impl Copying<'_> {
         else {
             return Ok(SealWith::default());
         };
-        match self.worker.gateway.member.store.keyring().check(&seal) {
+        match self.worker.gateway.member.store.keyring().check_present(&seal) {
             Ok(_) => Ok(seal),
             Err(error) => refused(&format!("it must be encrypted here: {error}")),
         }
@@ -201,24 +208,45 @@ impl Copying<'_> {
     }
 
     async fn copy_whole(&self, bucket: &BucketInfo, mut origin: Origin) -> Result<Outcome, Trouble> {
-        let Worker { gateway, source, .. } = self.worker;
-        let mut reply = source.read(Method::GET, self.key, self.listed, None).await?;
-        let md5 = origin.etag.md5().filter(|_| reply.header(ENCRYPTION).is_none());
-        if md5.is_none() {
+        let download = || Box::pin(self.worker.source.read(Method::GET, self.key, self.listed, None));
+        let (reply, digest) = (download().await?, Arc::default());
+        origin.crc64 = if let Some(md5) = origin.etag.md5() {
+            let is_encrypted = reply.headers.contains_key(ENCRYPTION);
+            match Box::pin(self.put(bucket, origin.clone(), reply, Some(md5), Arc::clone(&digest))).await {
+                Err(Trouble::Here(ObjectError::BadContentMd5 { .. })) if is_encrypted => lock(&digest).1,
+                put => return put.map(|()| Outcome::default()),
+            }
+        } else {
             self.seal(&reply.headers)?;
-            origin.crc64 = source.digest(reply).await?.1;
-            reply = source.read(Method::GET, self.key, self.listed, None).await?;
-        }
+            self.worker.source.digest(reply).await?.1
+        };
+        Box::pin(self.put(bucket, origin, download().await?, None, Arc::default())).await?;
+        Ok(Outcome { is_read: true, ..Outcome::default() })
+    }
+
+    /// Stores a download that has this MD5, or else the origin's CRC. `digest` gets its size and CRC in any case.
+    async fn put(
+        &self,
+        bucket: &BucketInfo,
+        mut origin: Origin,
+        reply: Reply,
+        md5: Option<[u8; 16]>,
+        digest: Arc<Mutex<(u64, u64)>>,
+    ) -> Result<(), Trouble> {
+        let Worker { gateway, source, .. } = self.worker;
         origin.checksum =
             object::checksum(&reply.headers, false).filter(|whole| whole.kind == ChecksumKind::FullObject);
         let piece =
             Piece { checksum: origin.checksum.clone().map(|whole| whole.checksum), ..piece(0, origin.size) };
         let arriving = self.arriving(bucket, &reply.headers, origin).await?;
         let (body, interruption) = source.body(reply);
+        let body = Box::pin(body.inspect_ok(move |bytes| {
+            let mut digest = lock(&digest);
+            *digest = extended(*digest, bytes);
+        }));
         Box::pin(gateway.member.store.put_verified(arriving, &piece, md5, frames(body)))
             .await
-            .map_err(|error| interruption.or(error))?;
-        Ok(Outcome { is_read: md5.is_none(), ..Outcome::default() })
+            .map_err(|error| interruption.or(error))
     }
 
     /// `None` if they are unknown or beyond the limits of S3.
@@ -326,6 +354,31 @@ impl Copying<'_> {
         }
     }
 
+    /// Finds what a version lacks whose key is left alone, and changes nothing.
+    pub(super) async fn examine(&self, info: &VersionInfo) -> Result<Outcome, Trouble> {
+        let (Worker { plan, source, .. }, here) = (self.worker, &info.metadata);
+        let is_imported = here.lineage.as_deref().and_then(Lineage::import_run).is_some();
+        let mut outcome = Outcome::default();
+        let there = match &self.listed.changeable {
+            _ if info.delete_marker => return Ok(outcome),
+            Some(listed) if is_imported && *listed == changeable(here) => return Ok(outcome),
+            None if is_imported && plan.options.is_quick => return Ok(outcome),
+            Some(_) | None => source.read(Method::HEAD, self.key, self.listed, None).await?.headers,
+        };
+        let (is_encrypted, there) = (there.contains_key(ENCRYPTION), self.metadata(&there).await?);
+        let lacks_tags = lacking::lacks_pair(&here.tags, &there.tags);
+        outcome.lacks = lacking::of_lock(&here.lock, &there.lock, source.clock.wall());
+        if is_imported {
+            // It arrived with its tags, and a client may have replaced them.
+            outcome.note = lacks_tags.then_some("the source has other tags; those here are kept");
+        } else {
+            outcome.lacks.extend(lacking::of_metadata(here, &there));
+            outcome.lacks.extend(lacks_tags.then_some("tags"));
+            outcome.lacks.extend((is_encrypted && here.seal.is_none()).then_some("encryption"));
+        }
+        Ok(outcome)
+    }
+
     /// Follows changes of the tags and the lock of a version that is here.
     pub(super) async fn refresh(&self, info: &VersionInfo) -> Result<Outcome, Trouble> {
         let (Worker { gateway, plan, source, .. }, own) = (self.worker, changeable(&info.metadata));
@@ -349,6 +402,8 @@ impl Copying<'_> {
         let note = (lock != there.lock).then_some(
             "its lock is weaker at the source now; --delete lifts a legal hold or GOVERNANCE here too",
         );
+        let note = note.or((!lacking::of_metadata(&info.metadata, &there).is_empty())
+            .then_some("its metadata has changed at the source, and stays as it was imported"));
         Ok(Outcome { is_updated, note, ..Outcome::default() })
     }
 }

@@ -3,9 +3,12 @@
 use super::{
     batch::Worker,
     copy::{Copying, Outcome},
-    source::{KEY_VERSIONS_MAX, Trouble},
+    source::{KEY_VERSIONS_MAX, Listing, Trouble},
 };
-use crate::{remotes::listing::Listed, replication::Failure};
+use crate::{
+    remotes::{Kind, listing::Listed},
+    replication::Failure,
+};
 use ashlar_catalog::import::{Exception, ExceptionKind, ImportCommand, KeyVersions, Phase, Progress};
 use ashlar_s3api::{bucket_log::VersionLine, import::object};
 use ashlar_types::{
@@ -24,7 +27,7 @@ pub(super) struct KeyImport<'a> {
     key: &'a ObjectKey,
     progress: Progress,
     /// By the id at the source: why a version has not arrived.
-    failures: HashMap<&'a str, String>,
+    failures: HashMap<&'a str, (ExceptionKind, String)>,
 }
 
 pub(super) fn exception(kind: ExceptionKind, key: &str, version: &str, detail: &str) -> Exception {
@@ -75,10 +78,16 @@ impl<'a> KeyImport<'a> {
         key: String,
         mut there: Vec<Listed>,
     ) -> Result<Progress, Failure> {
-        if there.is_empty() {
-            there = Box::pin(worker.source.versions_of(&key)).await?;
-        }
         let mut progress = Progress::default();
+        if there.is_empty() {
+            let (source, throttle) = (&worker.source, &worker.source.remote.throttle);
+            let _permit = throttle.admit().await;
+            there = Box::pin(throttle.send(&*source.clock, || source.versions_of(&key))).await?;
+            if phase != Phase::Local && source.traits.listing != Listing::Both {
+                let note = "only the second listing has it: it is new, or the first leaves keys out";
+                progress.exceptions.push(exception(ExceptionKind::Note, &key, "", note));
+            }
+        }
         if phase == Phase::Local && !there.is_empty() {
             return Ok(progress);
         }
@@ -101,7 +110,9 @@ impl<'a> KeyImport<'a> {
 
     async fn all(mut self, there: &'a [Listed]) -> Result<Progress, Failure> {
         let mut here = self.here().await?;
-        if !here.is_changed {
+        if here.is_changed {
+            Box::pin(self.examine(there, &here)).await?;
+        } else {
             if self.copy(there, &here).await? {
                 here = self.here().await?;
             }
@@ -138,7 +149,7 @@ impl<'a> KeyImport<'a> {
             let result = match here.get(&own_id(listed)) {
                 Some(info) if is_same(info, listed) => {
                     time = info.last_modified;
-                    worker.retrying(|| copying.refresh(info)).await
+                    worker.step(|| copying.refresh(info)).await
                 }
                 Some(info) if info.version_id != VersionId::Null => {
                     Err(Trouble::Refused("a different version has its id here".to_owned()))
@@ -147,7 +158,7 @@ impl<'a> KeyImport<'a> {
                 null => {
                     time = null.map_or(time, |null| time.max(Timestamp(null.last_modified.0 + 1)));
                     has_copied = true;
-                    let copied = worker.retrying(|| copying.copy(time)).await;
+                    let copied = worker.step(|| copying.copy(time)).await;
                     if let (Ok(_), Some((bucket, _))) = (&copied, worker.plan.target()) {
                         let line = VersionLine {
                             operation: "IMPORT.PUT.OBJECT",
@@ -162,29 +173,51 @@ impl<'a> KeyImport<'a> {
             };
             // Versions are ordered by time, and most stores list whole seconds.
             least = Timestamp(time.0.saturating_add(1));
-            let result = match result {
-                Ok(outcome)
-                    if worker.plan.options.reads && worker.plan.run.is_some() && !listed.is_delete_marker =>
-                {
-                    worker.retrying(|| copying.compare()).await.map(|()| Outcome { is_read: true, ..outcome })
-                }
-                result => result,
-            };
-            match result {
-                Ok(outcome) => {
-                    self.progress.tally.by_content += u64::from(outcome.is_read);
-                    self.progress.tally.updated += u64::from(outcome.is_updated);
-                    outcome
-                        .note
-                        .into_iter()
-                        .for_each(|note| self.report(ExceptionKind::Note, &listed.version, note));
-                }
-                Err(trouble) => {
-                    drop(self.failures.insert(&listed.version, Box::pin(worker.reason(trouble)).await?))
-                }
-            }
+            Box::pin(self.record(listed, result)).await?;
         }
         Ok(has_copied)
+    }
+
+    /// Checks the versions that both sides have of a key that is left alone.
+    async fn examine(&mut self, there: &'a [Listed], here: &KeyVersions) -> Result<(), Failure> {
+        let (worker, here) = (self.worker, by_id(here));
+        for listed in there {
+            if let Some(info) = here.get(&own_id(listed)).filter(|info| is_same(info, listed)) {
+                let copying = Copying { worker, key: self.key, listed };
+                self.record(listed, worker.step(|| copying.examine(info)).await).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the result for a version, after the comparison of `--read`.
+    async fn record(&mut self, listed: &'a Listed, result: Result<Outcome, Trouble>) -> Result<(), Failure> {
+        let worker = self.worker;
+        let copying = Copying { worker, key: self.key, listed };
+        let result = match result {
+            Ok(outcome)
+                if worker.plan.options.reads && worker.plan.run.is_some() && !listed.is_delete_marker =>
+            {
+                worker.step(|| copying.compare()).await.map(|()| Outcome { is_read: true, ..outcome })
+            }
+            result => result,
+        };
+        let failure = match result {
+            Ok(Outcome { lacks, .. }) if !lacks.is_empty() => {
+                (ExceptionKind::Conflict, format!("it is here, but lacks the source's {}", lacks.join(", ")))
+            }
+            Ok(outcome) => {
+                self.progress.tally.by_content += u64::from(outcome.is_read);
+                self.progress.tally.updated += u64::from(outcome.is_updated);
+                if let Some(note) = outcome.note {
+                    self.report(ExceptionKind::Note, &listed.version, note);
+                }
+                return Ok(());
+            }
+            Err(trouble) => (ExceptionKind::Failed, Box::pin(worker.reason(trouble)).await?),
+        };
+        self.failures.insert(&listed.version, failure);
+        Ok(())
     }
 
     /// Returns whether it has deleted a version.
@@ -217,22 +250,26 @@ impl<'a> KeyImport<'a> {
 
     async fn remove(&self, info: &VersionInfo) -> Result<ExceptionKind, Trouble> {
         let Worker { gateway, plan, source, .. } = self.worker;
+        let exists = || async {
+            Ok(match info.version_id {
+                // MinIO stops listing a key `a/b` when `a` is written.
+                _ if !plan.options.deletes && source.remote.kind != Kind::Minio => false,
+                id @ VersionId::Id { sequence: DERIVED, .. } => {
+                    source.versions_of(self.key.as_str()).await?.iter().any(|listed| own_id(listed) == id)
+                }
+                id @ (VersionId::Null | VersionId::Id { .. }) => {
+                    source.has(self.key, &id.to_string()).await?
+                }
+            })
+        };
+        if self.worker.step(exists).await? {
+            return Err(Trouble::Refused("the source still serves it".to_owned()));
+        }
         if !plan.options.deletes {
             return Ok(ExceptionKind::Vanished);
         }
         if !self.failures.is_empty() {
             return Err(Trouble::Refused("another version of its key has failed".to_owned()));
-        }
-        let exists = match info.version_id {
-            VersionId::Id { sequence: DERIVED, .. } => source
-                .versions_of(self.key.as_str())
-                .await?
-                .iter()
-                .any(|listed| own_id(listed) == info.version_id),
-            id @ (VersionId::Null | VersionId::Id { .. }) => source.has(self.key, &id.to_string()).await?,
-        };
-        if exists {
-            return Err(Trouble::Refused("the source still serves it".to_owned()));
         }
         if gateway.member.is_held().await {
             return Err(Trouble::Refused("the restore of this cluster is not confirmed".to_owned()));
@@ -252,7 +289,7 @@ impl<'a> KeyImport<'a> {
                 (None, _) if here.is_changed => {
                     Err((ExceptionKind::Conflict, "the key was written, changed or deleted here".to_owned()))
                 }
-                (_, Some(why)) => Err((ExceptionKind::Failed, why)),
+                (_, Some(failure)) => Err(failure),
                 (Some(info), _) if std::mem::replace(&mut newer, info.last_modified) < info.last_modified => {
                     Err((
                         ExceptionKind::Failed,
@@ -278,7 +315,7 @@ impl<'a> KeyImport<'a> {
                 Err((kind, why)) => self.report(kind, &listed.version, &why),
             }
         }
-        if here.is_changed && self.progress.exceptions.is_empty() {
+        if here.is_changed && self.progress.exceptions.iter().all(|found| found.kind == ExceptionKind::Note) {
             self.report(
                 ExceptionKind::ChangedHere,
                 "",

@@ -1,5 +1,7 @@
 //! Imports the settings of a bucket, after its objects. A setting that was changed here is left alone.
 
+mod differences;
+
 use super::{
     Plan,
     key::exception,
@@ -8,14 +10,16 @@ use super::{
 use crate::{gateway::Gateway, remotes::Kind, replication::Failure};
 use ashlar_catalog::{
     Ask, ask,
-    import::{ExceptionKind, Phase, Position, Progress},
+    import::{ExceptionKind, Phase, Position, Progress, Tally},
 };
 use ashlar_datapath::query_error;
 use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, IMPORTED, LIFECYCLE, OBJECT_LOCK, POLICY, PUBLIC_ACCESS},
     policy::{Policy, PolicyOf},
+    xml::Element,
 };
-use ashlar_types::{GroupId, Versioning};
+use ashlar_types::{GroupId, NamedKey, ObjectError, SealWith};
+use bytes::Bytes;
 use std::{collections::BTreeMap, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -39,12 +43,34 @@ struct SettingsImport<'a> {
 
 type Remark = Option<(ExceptionKind, String)>;
 
+/// A public access block in the form of S3. Ceph 16 has another root element, and also sends it if nothing is set.
+fn standard_block(document: Bytes) -> Bytes {
+    const CEPH_ROOT: &str = "BlockPublicAccessBlockConfiguration";
+    match String::from_utf8_lossy(&document).into_owned() {
+        text if !text.contains(CEPH_ROOT) => document,
+        text if text.contains("true") => text.replace(CEPH_ROOT, "PublicAccessBlockConfiguration").into(),
+        _ => Bytes::new(),
+    }
+}
+
+/// Whether an ACL grants something to anyone but the owner.
+fn has_grants(acl: &Element) -> bool {
+    let owner = acl.child("Owner").and_then(|owner| owner.child_text("ID")).unwrap_or_default();
+    let grants = acl.children("AccessControlList").flat_map(Element::elements);
+    let mut fields = grants.filter_map(|grant| grant.child("Grantee")).flat_map(Element::elements);
+    fields.any(|field| {
+        ["ID", "URI", "EmailAddress"].contains(&field.name()) && !["", owner].contains(&field.text())
+    })
+}
+
 impl Plan {
-    /// The last step of a run.
+    /// The last step of a run: checks its tally against the source's count, and imports the settings.
     #[ashlar_runtime::boxed]
-    pub async fn import_settings(&self, gateway: &Gateway) -> Result<Progress, Failure> {
+    pub async fn conclude(&self, gateway: &Gateway, tally: &Tally) -> Result<Progress, Failure> {
         let mut progress =
             Progress { to: Position { phase: Phase::Done, after: String::new() }, ..Progress::default() };
+        let source = self.source(gateway).await?;
+        progress.exceptions.extend(Box::pin(source.check_count(&self.options.bucket, tally)).await?);
         if self.options.skips_settings {
             return Ok(progress);
         }
@@ -55,8 +81,7 @@ impl Plan {
             ),
             None => (gateway.first_documents(self.traits.has_lock), BTreeMap::new()),
         };
-        let mut import =
-            SettingsImport { gateway, plan: self, source: self.source(gateway).await?, documents, imported };
+        let mut import = SettingsImport { gateway, plan: self, source, documents, imported };
         let names: Vec<_> = IMPORTED
             .iter()
             .map(|name| (*name, None))
@@ -76,17 +101,8 @@ impl Plan {
                 .exceptions
                 .extend(remark.map(|(kind, why)| exception(kind, "", "", &format!("{name}: {why}"))));
         }
-        if let Some(bucket) = &self.bucket
-            && self.traits.versioning != Versioning::Enabled
-            && gateway.buckets.versioning(bucket).await? == Versioning::Enabled
-        {
-            progress.exceptions.push(exception(
-                ExceptionKind::Note,
-                "",
-                "",
-                "versioning: it is enabled here, but not at the source",
-            ));
-        }
+        let differences = Box::pin(import.differences()).await?;
+        progress.exceptions.extend(differences.iter().map(|(kind, text)| exception(*kind, "", "", text)));
         Ok(Progress { settings: Some(import.imported), ..progress })
     }
 }
@@ -140,13 +156,22 @@ impl SettingsImport<'_> {
     /// The source's document, if it can be used here.
     async fn read(&self, name: &str) -> Result<Option<String>, Trouble> {
         let (member, bucket) = (&self.gateway.member, self.plan.name.as_str());
-        let Some(document) = settings::stored(name, &self.source.setting(name).await?, bucket)? else {
+        let document = self.source.setting(name).await?;
+        let document = if name == PUBLIC_ACCESS { standard_block(document) } else { document };
+        let Some(document) = settings::stored(name, &document, bucket)? else {
             return Ok(None);
         };
         if name == ENCRYPTION
             && let Some(seal) = settings::default_encryption(&document)
+            && let Err(error) = member.store.keyring().check_present(&seal)
         {
-            member.store.keyring().check(&seal).map_err(|error| Trouble::Refused(error.to_string()))?;
+            return Err(Trouble::Refused(match (seal, error) {
+                (SealWith::Named(key), ObjectError::NoNamedKey) => format!(
+                    "there is no key {0} here; add it with `ashlar key new FILE --name {0}`, and import again",
+                    NamedKey::bare(&key.id)
+                ),
+                (_, error) => error.to_string(),
+            }));
         }
         if name == POLICY
             && let Ok(policy) = Policy::parse(&document, PolicyOf::Bucket(bucket))
@@ -180,7 +205,11 @@ impl SettingsImport<'_> {
         let (gateway, source) = (self.gateway, &self.source);
         let mut how = how.to_owned();
         let is_there = match name {
-            "quota" if source.remote.kind != Kind::Minio => false,
+            "quota" if source.remote.kind == Kind::Ashlar => false,
+            "quota" if source.remote.kind == Kind::S3 => {
+                source.ceph_figure("x-rgw-quota-bucket-size").await?.is_some()
+                    || source.ceph_figure("x-rgw-quota-bucket-objects").await?.is_some()
+            }
             "quota" => match source
                 .optional(&format!("/minio/admin/v3/get-bucket-quota?bucket={}", source.bucket))
                 .await
@@ -200,13 +229,16 @@ impl SettingsImport<'_> {
             },
             // MinIO has no ACLs.
             "acl" if source.remote.kind == Kind::Minio => false,
-            "acl" => settings::content(&source.setting(name).await?)?.is_some_and(|root| {
-                root.child("AccessControlList").is_some_and(|list| list.elements().len() > 1)
-            }),
-            _ => settings::content(&source.setting(name).await?)?.is_some(),
+            "acl" => settings::content(&source.setting(name).await?)?.as_ref().is_some_and(has_grants),
+            _ => {
+                let document = source.setting(name).await?;
+                // AWS's switch for EventBridge is an element without content.
+                String::from_utf8_lossy(&document).contains("<EventBridgeConfiguration")
+                    || settings::content(&document)?.is_some()
+            }
         };
         let is_here = match (name, self.plan.bucket.as_ref().filter(|_| is_there)) {
-            ("quota", Some(bucket)) => gateway.bucket_stats(bucket).await?.quota.bytes.is_some(),
+            ("quota", Some(bucket)) => gateway.bucket_stats(bucket).await?.quota != Default::default(),
             ("replication", Some(bucket)) => gateway.replication_document(bucket).await?.is_some(),
             ("notification", Some(bucket)) => {
                 let question = ask::NotificationDocument { bucket: bucket.id };

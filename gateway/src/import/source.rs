@@ -1,14 +1,17 @@
 //! The requests of an import to its source. An error is never taken for absence.
 
 use crate::{
+    gateway::Gateway,
     remotes::{
         Kind, Remote,
         listing::{Listed, Marker, extended},
         path,
+        throttle::is_throttled,
     },
-    replication::Failure,
+    replication::{Failure, remote},
 };
-use ashlar_runtime::sync::lock;
+use ashlar_catalog::import::Options;
+use ashlar_runtime::{Clock, sync::lock};
 use ashlar_s3api::{
     error::S3Error,
     import::{object, settings},
@@ -36,6 +39,9 @@ const SETTING_LEN_MAX: usize = 2 << 20;
 pub(super) enum Trouble {
     #[error("the source: {0}")]
     Source(#[from] Error),
+    /// The source throttles listings too, so the whole batch waits.
+    #[error("the source: {0}")]
+    Busy(Error),
     #[error("{0}")]
     Here(#[from] ObjectError),
     #[error("{0}")]
@@ -56,7 +62,7 @@ impl From<S3Error> for Trouble {
 impl Trouble {
     pub(super) fn is_outage(&self) -> bool {
         match self {
-            Self::Source(error) => error.is_outage(),
+            Self::Source(error) | Self::Busy(error) => error.is_outage(),
             Self::Here(error) => Failure::from(error.clone()).is_outage,
             Self::Refused(_) => false,
         }
@@ -90,6 +96,7 @@ pub(super) struct Source {
     pub(super) remote: Arc<Remote>,
     pub(super) bucket: String,
     pub(super) traits: Traits,
+    pub(super) clock: Arc<dyn Clock>,
 }
 
 /// Takes the error that has ended the stream of a body.
@@ -122,11 +129,21 @@ fn is_unset(error: &Error) -> bool {
 }
 
 impl Source {
-    pub(super) async fn open(remote: Arc<Remote>, bucket: &str) -> Result<Self, Trouble> {
+    pub(super) async fn open(gateway: &Gateway, options: &Options) -> Result<Self, Failure> {
         let traits =
             Traits { versioning: Versioning::Unversioned, has_lock: false, listing: Listing::Versions };
-        let mut source = Self { remote, bucket: encoded(bucket), traits };
-        let versioning = source.setting("versioning").await?;
+        let source = Self::new(gateway, options, traits).await?;
+        Ok(Self { traits: Box::pin(source.read_traits()).await?, ..source })
+    }
+
+    pub(super) async fn new(gateway: &Gateway, options: &Options, traits: Traits) -> Result<Self, Failure> {
+        let (remote, clock) =
+            (remote(gateway, &options.remote).await?, Arc::clone(&gateway.member.env.clock));
+        Ok(Self { remote, bucket: encoded(&options.bucket), traits, clock })
+    }
+
+    async fn read_traits(&self) -> Result<Traits, Trouble> {
+        let versioning = self.setting("versioning").await?;
         let versioning =
             match settings::content(&versioning)?.as_ref().and_then(|root| root.child_text("Status")) {
                 Some("Enabled") => Versioning::Enabled,
@@ -134,20 +151,36 @@ impl Source {
                 _ => Versioning::Unversioned,
             };
         let has_lock = versioning == Versioning::Enabled
-            && settings::content(&source.setting(settings::OBJECT_LOCK).await?)?.is_some();
-        let listing = match (source.remote.kind, versioning) {
+            && settings::content(&self.setting(settings::OBJECT_LOCK).await?)?.is_some();
+        let listing = match (self.remote.kind, versioning) {
             (Kind::Ashlar | Kind::Minio, _) => Listing::Versions,
             (Kind::S3, Versioning::Unversioned) => Listing::Objects,
-            (Kind::S3, _) if source.server().await?.starts_with("SeaweedFS") => Listing::Both,
+            (Kind::S3, _) if self.server().await?.starts_with("SeaweedFS") => Listing::Both,
             (Kind::S3, _) => Listing::Versions,
         };
-        source.traits = Traits { versioning, has_lock, listing };
-        Ok(source)
+        Ok(Traits { versioning, has_lock, listing })
     }
 
-    async fn send(&self, method: Method, target: &str, headers: HeaderMap) -> Result<Reply, Error> {
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        headers: HeaderMap,
+    ) -> Result<Reply, Error> {
         let is_head = method == Method::HEAD;
-        let mut reply = Box::pin(self.remote.client.retrying(method, target, headers, Bytes::new())).await?;
+        let (client, method, headers) = (&self.remote.client, &method, &headers);
+        // The client's own retries would hide refusals from the throttle.
+        let request = || async move {
+            match client.send(method.clone(), target, headers.clone(), Bytes::new().into()).await {
+                Err(error)
+                    if error.is_outage() && !is_throttled(&error) && !matches!(error, Error::Timeout) =>
+                {
+                    client.retrying(method.clone(), target, headers.clone(), Bytes::new()).await
+                }
+                reply => reply,
+            }
+        };
+        let mut reply = Box::pin(self.remote.throttle.send(&*self.clock, request)).await?;
         if is_head {
             // Returns the connection to the pool.
             reply.next().await?;
@@ -157,7 +190,10 @@ impl Source {
 
     /// The `Server` header. Fails if the source is down.
     pub(super) async fn server(&self) -> Result<String, Error> {
-        let reply = self.send(Method::GET, &format!("/{}?max-keys=1", self.bucket), HeaderMap::new()).await?;
+        let target = format!("/{}?max-keys=1", self.bucket);
+        let reply =
+            Box::pin(self.remote.client.retrying(Method::GET, &target, HeaderMap::new(), Bytes::new()))
+                .await?;
         Ok(reply.header("server").unwrap_or_default().to_owned())
     }
 
@@ -170,9 +206,33 @@ impl Source {
     }
 
     pub(super) async fn setting(&self, name: &str) -> Result<Bytes, Trouble> {
-        self.optional(&format!("/{}?{name}=", self.bucket))
-            .await
-            .map_err(|error| denied(error, &format!("the bucket's {name}")))
+        let is_listing = |document: &[u8]| {
+            String::from_utf8_lossy(&document[..document.len().min(80)]).contains("<ListBucketResult")
+        };
+        match self.optional(&format!("/{}?{name}=", self.bucket)).await {
+            // Ceph refuses the APIs that are switched off.
+            Err(error)
+                if error.has_code("MethodNotAllowed") && ["website", "notification"].contains(&name) =>
+            {
+                Ok(Bytes::new())
+            }
+            // The store does not know the subresource. The keys in its answer need not be valid XML.
+            Ok(document) if is_listing(&document) => Ok(Bytes::new()),
+            document => document.map_err(|error| denied(error, &format!("the bucket's {name}"))),
+        }
+    }
+
+    /// A page of current keys from another operation than that of `page`, in the same order.
+    pub(super) async fn second_page(&self, marker: &Marker) -> Result<(Vec<String>, Option<Marker>), Error> {
+        let (page, next) = match self.remote.kind {
+            Kind::S3 => self.remote.objects_v1(&self.bucket, marker, PAGE).await?,
+            Kind::Minio | Kind::Ashlar => self.remote.objects(&self.bucket, marker, PAGE, "").await?,
+        };
+        let mut keys: Vec<_> = page.into_iter().map(|listed| listed.key).collect();
+        if self.traits.listing == Listing::Versions {
+            keys.sort();
+        }
+        if next.as_ref() == Some(marker) { Err(Error::Malformed) } else { Ok((keys, next)) }
     }
 
     pub(super) async fn page(
@@ -250,7 +310,7 @@ impl Source {
         };
         let reply = match self.send(method.clone(), &target, headers.clone()).await {
             // Only a GET gives the reason.
-            Err(error) if method == Method::HEAD && !error.is_outage() => {
+            Err(error) if method == Method::HEAD && (!error.is_outage() || has_status(&error, 503)) => {
                 self.send(Method::GET, &target, headers).await
             }
             reply => reply,

@@ -1,4 +1,7 @@
-//! Turns the listing of one phase into batches of whole keys. It holds about one page, and assumes no order of keys.
+//! Turns the listing of one phase into batches of whole keys. It holds about one page of each listing.
+//!
+//! A second kind of listing runs beside the first, and adds the keys that the first leaves out. If the two differ in
+//! their order, a key may be handled and counted twice.
 
 use super::{
     Batch, Plan,
@@ -28,6 +31,34 @@ pub struct Walk<'a> {
     marker: Option<Marker>,
     /// The last key may continue on the next page.
     keys: VecDeque<(String, Vec<Listed>)>,
+    second: SecondListing,
+}
+
+struct SecondListing {
+    /// The key after which the walk began.
+    start: String,
+    /// `None`: the listing has ended.
+    marker: Option<Marker>,
+    keys: VecDeque<String>,
+}
+
+impl SecondListing {
+    /// Takes a key that the first listing has left out before `next`, its next key.
+    async fn missing_before(
+        &mut self,
+        source: &Source,
+        next: Option<&String>,
+    ) -> Result<Option<String>, Trouble> {
+        while let Some(marker) = self.marker.as_ref().filter(|_| self.keys.is_empty()) {
+            let page;
+            (page, self.marker) = source.second_page(marker).await?;
+            self.keys.extend(page.into_iter().filter(|key| *key > self.start));
+        }
+        if self.keys.front().zip(next).is_some_and(|(own, next)| own > next) {
+            return Ok(None);
+        }
+        Ok(self.keys.pop_front().filter(|key| Some(key) != next))
+    }
 }
 
 impl<'a> Walk<'a> {
@@ -37,7 +68,13 @@ impl<'a> Walk<'a> {
             (position.phase, plan.traits.listing),
             (Phase::Versions, Listing::Objects) | (Phase::Objects, Listing::Versions)
         );
+        let has_second = !is_unused && position.phase != Phase::Local && plan.traits.listing != Listing::Both;
         Ok(Self {
+            second: SecondListing {
+                start: position.after.clone(),
+                marker: has_second.then(|| (position.after.clone(), None)),
+                keys: VecDeque::new(),
+            },
             gateway,
             source: plan.source(gateway).await?,
             plan: plan.clone(),
@@ -59,7 +96,11 @@ impl<'a> Walk<'a> {
         } else {
             Box::pin(self.source_keys()).await?
         };
-        if self.marker.is_none() && self.keys.is_empty() {
+        if self.marker.is_none()
+            && self.keys.is_empty()
+            && self.second.marker.is_none()
+            && self.second.keys.is_empty()
+        {
             let phase = [Phase::Objects, Phase::Local]
                 .into_iter()
                 .find(|next| *next > self.phase)
@@ -73,6 +114,15 @@ impl<'a> Walk<'a> {
         let (mut keys, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
         while count < BATCH_VERSIONS && bytes < BATCH_BYTES {
             self.fill().await?;
+            let next = self.keys.front().map(|(key, _)| key);
+            if let Some(key) = Box::pin(self.second.missing_before(&self.source, next)).await? {
+                if key > self.position.after {
+                    self.position.after.clone_from(&key);
+                }
+                count += 1;
+                keys.push((key, Vec::new()));
+                continue;
+            }
             let Some((key, versions)) = self.keys.pop_front() else { break };
             self.position.after.clone_from(&key);
             count += versions.len();

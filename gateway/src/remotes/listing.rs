@@ -55,16 +55,11 @@ impl Remote {
         let root = self
             .document(&format!("/{bucket}?versions=&encoding-type=url&max-keys={limit}{markers}{more}"))
             .await?;
-        let next = || {
-            let version =
-                root.child_text("NextVersionIdMarker").filter(|id| !id.is_empty()).map(str::to_owned);
-            Some((decoded(&root, root.child_text("NextKeyMarker").filter(|key| !key.is_empty())?)?, version))
-        };
         // A store that does not know the operation may list objects instead.
-        let (mut entries, next) =
-            page(&root, next).filter(|_| root.child("Contents").is_none()).ok_or(Error::Malformed)?;
-        // Some stores list all versions of a page before its delete markers.
-        entries.sort_by(|a, b| a.key.cmp(&b.key).then((b.is_latest, b.time).cmp(&(a.is_latest, a.time))));
+        let (mut entries, next) = page(&root, |entries| next_version(&root, entries))
+            .filter(|_| root.child("Contents").is_none())
+            .ok_or(Error::Malformed)?;
+        sort_versions(&mut entries);
         Ok((entries, next))
     }
 
@@ -143,7 +138,25 @@ impl Remote {
             .document(&format!("/{bucket}?list-type=2&encoding-type=url&max-keys={limit}{markers}{more}"))
             .await?;
         let token = root.child_text("NextContinuationToken").filter(|token| !token.is_empty());
-        page(&root, || Some((String::new(), Some(token?.to_owned())))).ok_or(Error::Malformed)
+        page(&root, |_| Some((String::new(), Some(token?.to_owned())))).ok_or(Error::Malformed)
+    }
+
+    /// A page of the original ListObjects, which every store has. It continues after a key, and needs no token.
+    pub(crate) async fn objects_v1(
+        &self,
+        bucket: &str,
+        (key, _): &Marker,
+        limit: u32,
+    ) -> Result<(Vec<Listed>, Option<Marker>), Error> {
+        let marker = parameters([("marker", key)]);
+        let root = self.document(&format!("/{bucket}?encoding-type=url&max-keys={limit}{marker}")).await?;
+        let next = |entries: &[Listed]| match entries.last() {
+            Some(last) => Some((last.key.clone(), None)),
+            None => {
+                Some((decoded(&root, root.child_text("NextMarker").filter(|key| !key.is_empty())?)?, None))
+            }
+        };
+        page(&root, next).ok_or(Error::Malformed)
     }
 
     /// The size and the CRC-64/NVME of a version's content.
@@ -168,8 +181,36 @@ pub(crate) fn extended((size, crc64): (u64, u64), bytes: &[u8]) -> (u64, u64) {
     (size + bytes.len() as u64, combine_crc64nvme(crc64, crc64nvme(bytes), bytes.len() as u64))
 }
 
+/// The marker after a page of versions. Ceph 16 encodes the keys but not the marker, so the last key shows how to read it.
+fn next_version(root: &Element, entries: &[Listed]) -> Option<Marker> {
+    let given = root.child_text("NextKeyMarker").filter(|key| !key.is_empty())?;
+    let version = root.child_text("NextVersionIdMarker").filter(|id| !id.is_empty()).map(str::to_owned);
+    match (entries.iter().max_by_key(|listed| &listed.key), decoded(root, given)) {
+        (None, key) => Some((key?, version)),
+        (Some(last), _) if last.key == given => Some((given.to_owned(), version)),
+        // MinIO appends the id of its listing to the key.
+        (Some(last), Some(key)) if key == given || key.starts_with(&last.key) => Some((key, version)),
+        (Some(last), _) => Some((last.key.clone(), Some(last.version.clone()))),
+    }
+}
+
+/// Sorts a page by key, the newest first. Times decide only where the store's order cannot, because SeaweedFS gives a
+/// version a new time when its legal hold changes.
+fn sort_versions(entries: &mut [Listed]) {
+    let changes =
+        |entries: &[Listed]| entries.chunk_by(|a, b| a.is_delete_marker == b.is_delete_marker).count() - 1;
+    // Some stores list the versions of a page apart from its delete markers.
+    let may_be_apart = !entries.is_empty() && changes(entries) == 1;
+    entries.sort_by(|a, b| a.key.cmp(&b.key));
+    for versions in entries.chunk_by_mut(|a, b| a.key == b.key) {
+        if may_be_apart && changes(versions) > 0 || versions.iter().skip(1).any(|listed| listed.is_latest) {
+            versions.sort_by_key(|listed| std::cmp::Reverse((listed.is_latest, listed.time)));
+        }
+    }
+}
+
 /// Those that have a value.
-fn parameters(pairs: [(&str, &str); 2]) -> String {
+fn parameters<const N: usize>(pairs: [(&str, &str); N]) -> String {
     pairs
         .iter()
         .filter(|(_, value)| !value.is_empty())
@@ -188,7 +229,10 @@ fn decode(is_encoded: bool, key: &str) -> Option<String> {
     }
 }
 
-fn page(root: &Element, next: impl FnOnce() -> Option<Marker>) -> Option<(Vec<Listed>, Option<Marker>)> {
+fn page(
+    root: &Element,
+    next: impl FnOnce(&[Listed]) -> Option<Marker>,
+) -> Option<(Vec<Listed>, Option<Marker>)> {
     let is_encoded = root.child_text("EncodingType") == Some("url");
     let listed = |entry: &Element| {
         Some(Listed {
@@ -206,6 +250,7 @@ fn page(root: &Element, next: impl FnOnce() -> Option<Marker>) -> Option<(Vec<Li
         .elements()
         .iter()
         .filter(|entry| matches!(entry.name(), "Version" | "DeleteMarker" | "Contents"));
-    let next = if root.child_text("IsTruncated")? == "true" { Some(next()?) } else { None };
-    Some((entries.map(listed).collect::<Option<_>>()?, next))
+    let entries: Vec<_> = entries.map(listed).collect::<Option<_>>()?;
+    let next = if root.child_text("IsTruncated")? == "true" { Some(next(&entries)?) } else { None };
+    Some((entries, next))
 }

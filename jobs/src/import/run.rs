@@ -98,7 +98,7 @@ impl Run {
             let plan = gateway.resume_import(bucket, &import).await?;
             if import.position.phase == Phase::Settings || self.has_seen_all(&import).await? {
                 gateway.abort_import_uploads(bucket, self.number).await?;
-                self.commit(import.position, plan.import_settings(gateway).await?).await?;
+                self.commit(import.position, plan.conclude(gateway, &import.tally).await?).await?;
             } else {
                 Box::pin(self.walk(&plan, import.position)).await?;
             }

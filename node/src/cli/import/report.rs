@@ -194,7 +194,7 @@ impl Report {
             "running" => println!("  running since {}; waiting: {}", started, state.error),
             "stopped" => println!("  STOPPED: {}", state.error),
             _ if state.complete && !self.dry_run => {
-                println!("  everything has arrived that the source has had since {}", started)
+                println!("  everything has arrived that the source lists and has had since {}", started)
             }
             _ => {}
         }
