@@ -1,5 +1,8 @@
 //! Sends the pending rows that a group's leader has given this node, and acknowledges them.
 
+pub(super) mod copies;
+mod order;
+
 use super::link::{Deletion, Failure, Link, Peer};
 use crate::{
     gateway::Gateway,
@@ -15,14 +18,14 @@ use ashlar_catalog::{
     },
 };
 use ashlar_datapath::{Outgoing, query_error};
-use ashlar_s3api::{bucket_log::VersionLine, replication::plain};
+use ashlar_s3api::bucket_log::VersionLine;
 use ashlar_types::{
-    Feature, GroupId, ListEntry, ObjectKey, Sealer, Sequence, Timestamp, VersionId, VersionInfo,
-    VersionQuery,
-    lineage::{Delivery, LaneId, SKIPPED, Source},
+    Feature, GroupId, ObjectKey, Timestamp, VersionId, VersionInfo,
+    lineage::{Delivery, LaneId, SKIPPED},
     replication::Destination,
     service::BucketInfo,
 };
+use copies::Copies;
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -36,6 +39,8 @@ use std::{
 
 /// Between two checks that the rule still exists.
 const RECHECK: Duration = Duration::from_secs(2);
+/// Throttling counts as an outage for so long. After that versions fail, so that they block no others for ever.
+const THROTTLED_MAX: Duration = Duration::from_mins(5);
 const FAILURE_LEN_MAX: usize = 400;
 const DEADLINE: Duration = Duration::from_secs(10);
 const UNKNOWN_COPY: &str = "the store may have the deleted version under an unknown id";
@@ -63,15 +68,6 @@ pub struct Sent {
 
 fn delivery(info: &VersionInfo, lane: LaneId) -> Option<&Delivery> {
     info.metadata.lineage.as_ref()?.delivery(lane)
-}
-
-/// The id of the copy or marker that a repair adds with this time.
-pub(super) fn repeated_id(key: &ObjectKey, time: Timestamp) -> VersionId {
-    let hash = blake3::hash(format!("{} {key}", time.0).as_bytes());
-    VersionId::Id {
-        sequence: Sequence(0),
-        salt: u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("it has 32 bytes")),
-    }
 }
 
 fn report(row: &Pending, result: Result<Option<String>, String>) -> Report {
@@ -120,7 +116,11 @@ impl Batch {
             let mut results = Vec::new();
             for index in indexes.into_iter().take_while(|_| !is_down.load(Ordering::Relaxed)) {
                 let result = Box::pin(self.send_or_blame(link, &self.rows[index], is_down)).await;
+                let is_left = result.as_ref().is_err_and(|failure| failure.is_outage);
                 results.push((index, result));
+                if is_left {
+                    break;
+                }
             }
             results
         });
@@ -133,7 +133,9 @@ impl Batch {
                     (sent.done, sent.bytes) = (sent.done + 1, sent.bytes + row.size);
                     reports.extend(report);
                 }
-                Err(Failure { why, is_outage: true, .. }) => sent.failure = Some(why),
+                Err(Failure { why, is_outage: true, .. }) => {
+                    (sent.failure, sent.has_left) = (Some(why), true)
+                }
                 Err(Failure { mut why, .. }) => {
                     why.truncate(why.floor_char_boundary(FAILURE_LEN_MAX));
                     sent.failure = Some(format!("{}: {why}", row.key));
@@ -141,24 +143,34 @@ impl Batch {
                 }
             }
         }
-        sent.has_left = self.acknowledge(gateway, reports).await? || is_down.load(Ordering::Relaxed);
+        sent.has_left |= self.acknowledge(gateway, reports).await? || is_down.load(Ordering::Relaxed);
         Ok(sent)
     }
 
     /// Takes an outage for a failure of the version if it recurs while the destination answers probes, so that the
     /// version blocks no other. The batch ends either way, which bounds the failures during a real outage.
+    /// Throttling only slows the batch down.
     async fn send_or_blame(
         &self,
         link: &Link<'_>,
         row: &Pending,
         is_down: &AtomicBool,
     ) -> Result<Option<Report>, Failure> {
+        let clock = &link.gateway.member.env.clock;
         let mut attempts = usize::from(row.failure.is_some());
         loop {
             let failure = match Box::pin(self.send_row(link, row)).await {
                 Err(failure) if failure.is_outage => failure,
                 result => return result,
             };
+            if failure.is_throttled
+                && row.failure.is_none()
+                && let Peer::Remote(remote) = &link.peer
+                && remote.throttle.record(clock.monotonic()) < THROTTLED_MAX
+            {
+                clock.sleep(RECHECK / 2).await;
+                return Err(failure);
+            }
             let known = link.rules.route(&self.destination).peer;
             let probed = link.gateway.probe(&self.bucket, link.rules, &self.destination).await;
             let is_up = probed.is_ok_and(|answer| {
@@ -169,7 +181,7 @@ impl Batch {
                 is_down.fetch_or(!is_up || row.failure.is_none(), Ordering::Relaxed);
                 return Err(Failure { is_outage: !is_up, ..failure });
             }
-            link.gateway.member.env.clock.sleep(RECHECK / 2).await;
+            clock.sleep(RECHECK / 2).await;
         }
     }
 
@@ -282,38 +294,6 @@ impl Batch {
         Ok(())
     }
 
-    /// The remote, if only the order of arrival makes this version current there. That includes an Ashlar that got an
-    /// older version by a plain request, under its former kind, after this one was written.
-    #[ashlar_runtime::boxed]
-    async fn ordered_by_arrival<'a>(
-        &'a self,
-        link: &'a Link<'a>,
-        info: &'a VersionInfo,
-    ) -> Result<Option<&'a Arc<Remote>>, Failure> {
-        let Peer::Remote(remote) = &link.peer else { return Ok(None) };
-        // A rule that forwards is younger than the recognition of Ashlar by a request.
-        if remote.kind != Kind::Ashlar || link.rules.forwards(&self.destination, None) {
-            return Ok((remote.kind == Kind::S3).then_some(remote));
-        }
-        let (prefix, version_after) = (info.key.to_string(), Some(info.version_id));
-        let query = VersionQuery {
-            key_after: prefix.clone(),
-            prefix,
-            version_after,
-            max_entries: 1,
-            ..VersionQuery::default()
-        };
-        let older = link.gateway.member.store.list_versions(&self.bucket, query).await?.entries.pop();
-        let Some(ListEntry::Object(older)) = older else { return Ok(None) };
-        match delivery(&older, self.lane)
-            .and_then(|delivery| delivery.remote_id.as_ref())
-            .filter(|_| older.key == info.key)
-        {
-            Some(id) => Ok(link.may_be_later(remote, info, id).await?.then_some(remote)),
-            None => Ok(None),
-        }
-    }
-
     async fn send_delete(
         &self,
         link: &Link<'_>,
@@ -326,13 +306,7 @@ impl Batch {
         if link.gateway.member.is_held().await {
             return Err(Failure::refused("deletes wait until the restore of this cluster is confirmed"));
         }
-        let id = deleted.remote_id.clone();
-
-        let delivered = match link.plain(id.as_ref()) {
-            Some(remote) => link.delete_foreign(remote, &deleted.info, id).await?,
-            None => link.delete_native(deleted).await?,
-        };
-        if delivered == Deletion::Protected {
+        if self.delete_copies(link, deleted).await? == Deletion::Protected {
             return self.skip(link, row, "a lock or MFA delete at the destination refuses its delete").await;
         }
         if link.may_have_unknown_copy(&deleted.info).await? {
@@ -346,58 +320,6 @@ impl Batch {
         }
         link.log(&deleted.info, ["REPLICATION.DELETE.OBJECT"; 2]).await;
         Ok(Some(report(row, Ok(None))))
-    }
-
-    /// Whether the store has one of the newest versions of the key. If they are all unsent, they follow this one.
-    async fn has_sent_newer(&self, link: &Link<'_>, row: &Pending) -> Result<bool, Failure> {
-        let query = VersionQuery { prefix: row.key.to_string(), max_entries: 100, ..VersionQuery::default() };
-        let page = link.gateway.member.store.list_versions(&self.bucket, query).await?.entries;
-        let versions = page
-            .iter()
-            .filter_map(|entry| if let ListEntry::Object(info) = entry { Some(info) } else { None });
-        let mut newer = versions.take_while(|info| info.key == row.key && info.version_id != row.version_id);
-        Ok(newer.any(|info| {
-            delivery(info, self.lane).is_some_and(|delivery| {
-                delivery.remote_id.is_some() || delivery.is_sent && info.delete_marker
-            })
-        }))
-    }
-
-    /// The older versions of the row's key that are still to be sent, the newest first.
-    async fn unsent_before(&self, link: &Link<'_>, row: &Pending) -> Result<Vec<VersionId>, Failure> {
-        let (prefix, mut unsent) = (row.key.as_str().to_owned(), Vec::new());
-        let mut marker = Some((prefix.clone(), Some(row.version_id)));
-        while let Some((key_after, version_after)) = marker.filter(|(key, _)| *key == prefix) {
-            let query = VersionQuery {
-                prefix: prefix.clone(),
-                key_after,
-                version_after,
-                max_entries: 16,
-                ..VersionQuery::default()
-            };
-            let page = link.gateway.member.store.list_versions(&self.bucket, query).await?;
-            for entry in page.entries {
-                let ListEntry::Object(info) = entry else { continue };
-                let can_travel = info
-                    .metadata
-                    .seal
-                    .as_ref()
-                    .is_none_or(|seal| !matches!(seal.by, Sealer::Customer { .. }))
-                    && plain::instruction(&info.metadata).is_none();
-                let source = info.metadata.lineage.as_ref().map(|lineage| lineage.source);
-                match delivery(&info, self.lane) {
-                    _ if info.key != row.key => return Ok(unsent),
-                    // A changed replica counts as sent, which proves nothing about older versions.
-                    Some(Delivery { is_sent: true, remote_id: None, .. })
-                        if source == Some(Source::Replica) && !info.delete_marker => {}
-                    Some(Delivery { is_sent: true, .. }) => return Ok(unsent),
-                    Some(delivery) if can_travel && !delivery.is_skipped() => unsent.push(info.version_id),
-                    Some(_) | None => {}
-                }
-            }
-            marker = page.next;
-        }
-        Ok(unsent)
     }
 
     async fn send_version(
@@ -439,31 +361,25 @@ impl Batch {
             // Tags that were never changed do not replace those of the destination.
             metadata.lineage.iter_mut().for_each(|lineage| lineage.changed.tags = Timestamp(0));
         }
-        let (info, named) = (&version.info, (version.info.key.clone(), version.info.version_id));
-        let id = match (link.plain(remote_id.as_ref()).filter(|_| is_sent), remote_id) {
-            (Some(remote), Some(id)) => {
-                Box::pin(link.change_foreign(remote, info, &id)).await.map(|()| None)?
-            }
-            // A replica that never went there.
-            (Some(_), None) => None,
-            (None, _) if is_sent => {
-                Box::pin(link.send_native(&version, rule, true, kind)).await.map(|()| None)?
-            }
-            (None, _) => match plain {
-                Some(remote) => Box::pin(link.send_foreign(remote, &version, rule)).await?,
-                None => link.send_whole(&version, rule, kind).await?,
-            },
+        let named = (version.info.key.clone(), version.info.version_id);
+        let mut copies = Copies::parse(remote_id.as_deref());
+        let stored = match plain {
+            _ if is_sent => link.send_changes(&version, rule, copies.id.as_ref()).await.map(|()| None),
+            Some(remote) => Box::pin(link.send_foreign(remote, Kind::S3, &version, rule)).await,
+            None => link.send_whole(&version, rule, kind).await,
         };
+        if !copies.repeated.is_empty() {
+            link.send_repeated(&mut version, rule, &copies.repeated, kind).await?;
+        }
+        let (stored, is_announced) = (stored?, copies.announce(kind));
+        let id = (stored.is_some() || is_announced)
+            .then(|| Copies { id: stored.or(copies.id), ..copies }.to_text());
         if lacks_lock && is_sent {
             let why = "the destination cannot keep a GOVERNANCE retention for later: resend it when its COMPLIANCE has ended";
             return self.step(link, named, VersionStep::Skip(Some(why.into()))).await.map(|_| None);
         }
-        // The row stays for that.
-        let revision = revision.wrapping_sub((lacks_lock && plain.is_none()).into());
-        if let PendingKind::Repeated(time) = *kind {
-            (version.info.version_id, version.info.last_modified) = (repeated_id(&named.0, time), time);
-            link.send_whole(&version, rule, kind).await?;
-        }
+        // The row stays for that, and for a copy that is now recorded.
+        let revision = revision.wrapping_sub((lacks_lock && plain.is_none() || is_announced).into());
         link.log(&version.info, ["REPLICATION.GET.OBJECT", "REPLICATION.PUT.OBJECT"]).await;
         Ok(Some(Report { number, version: named, revision, result: Ok(id) }))
     }
@@ -479,7 +395,7 @@ impl Link<'_> {
         kind: &PendingKind,
     ) -> Result<Option<String>, Failure> {
         match self.foreign() {
-            Some(remote) => Box::pin(self.send_foreign(remote, version, rule)).await,
+            Some(remote) => Box::pin(self.send_foreign(remote, remote.kind, version, rule)).await,
             None => Box::pin(self.send_native(version, rule, false, kind)).await.map(|()| None),
         }
     }

@@ -1,7 +1,8 @@
 //! Compares a bucket with a destination, version by version, a page of keys at a time.
 
 use super::{
-    foreign::uuid,
+    batch::copies::Copies,
+    foreign::{keys, uuid},
     link::{Failure, Link, Peer},
 };
 use crate::{
@@ -19,7 +20,10 @@ use ashlar_types::{
     service::{BucketInfo, GetObject, Selection},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The destination never got it.
 pub const MISSING: &str = "missing";
@@ -141,8 +145,8 @@ impl Gateway {
 /// The kind of a difference, and its detail.
 type Found = (&'static str, String);
 
-fn remote_id(info: &VersionInfo, lane: Option<LaneId>) -> Option<&String> {
-    info.metadata.lineage.as_ref()?.delivery(lane?)?.remote_id.as_ref()
+fn remote_id(info: &VersionInfo, lane: Option<LaneId>) -> Option<String> {
+    Copies::of(info, lane?).id
 }
 
 fn pending(info: &VersionInfo, lane: Option<LaneId>) -> Option<Found> {
@@ -170,11 +174,19 @@ impl Link<'_> {
         &self,
         key: String,
         here: Vec<VersionInfo>,
-        there: Vec<Listed>,
+        mut there: Vec<Listed>,
         lane: Option<LaneId>,
         reads: bool,
     ) -> Result<wire::CompareBucketReply, Failure> {
-        let (mut reply, theirs) = (wire::CompareBucketReply::default(), there.first().cloned());
+        let mut reply = wire::CompareBucketReply::default();
+        let theirs = match self.complete_listing(&here, &mut there, lane).await {
+            Ok(theirs) => theirs,
+            Err(Failure { why, .. }) => {
+                let version = here.first().map(|info| info.version_id.to_string()).unwrap_or_default();
+                reply.differences.push(difference(UNREADABLE, &key, version, &why));
+                return Ok(reply);
+            }
+        };
         let mut there: BTreeMap<_, _> =
             there.into_iter().map(|listed| (listed.version.clone(), listed)).collect();
         let by_id: Vec<_> = here.iter().map(|info| self.take_by_id(info, lane, &mut there)).collect();
@@ -184,7 +196,7 @@ impl Link<'_> {
             let found = found.or_else(|| self.take_alike(info, lane, &mut there));
             let verdict = match &found {
                 Some(listed) => self
-                    .check(info, listed, self.plain(remote_id(info, lane)).is_none(), reads)
+                    .check(info, listed, self.plain(remote_id(info, lane).as_ref()).is_none(), reads)
                     .await?
                     .map(Some),
                 None => self.absence(info, lane).map_or(Ok(None), Err),
@@ -217,6 +229,52 @@ impl Link<'_> {
         }
         reply.differences.extend(there.into_keys().map(|version| difference(ONLY_THERE, &key, version, "")));
         Ok(reply)
+    }
+
+    /// Adds the versions of a key that another store has, but has left out of its listing. Returns its latest version.
+    #[ashlar_runtime::boxed]
+    async fn complete_listing(
+        &self,
+        here: &[VersionInfo],
+        there: &mut Vec<Listed>,
+        lane: Option<LaneId>,
+    ) -> Result<Option<Listed>, Failure> {
+        let (first, len) = (there.first().cloned(), there.len());
+        let (Some(remote), Some(VersionInfo { key, .. })) = (self.foreign(), here.first()) else {
+            return Ok(first);
+        };
+        // A HEAD could find it under another key.
+        if !keys::is_ordinary(key.as_str()) {
+            return first.map(|first| keys::check_dots(key.as_str()).map(|()| first)).transpose();
+        }
+        let mut seen: BTreeSet<_> = there.iter().map(|listed| listed.version.clone()).collect();
+        let mut lacks_marker = false;
+        for info in here {
+            let id = remote_id(info, lane)
+                .or_else(|| (remote.kind == Kind::Minio && lane.is_none()).then(|| uuid(info)));
+            if let Some(id) = id.filter(|id| seen.insert(id.clone())) {
+                let found = self.head(remote, key, Some(&id)).await?.filter(|found| found.version == id);
+                lacks_marker |= found.is_none() && info.delete_marker;
+                there.extend(found);
+            }
+        }
+        // SeaweedFS answers a HEAD of a marker like one of an absent version.
+        if lacks_marker {
+            let since = here.last().map(|oldest| oldest.last_modified).unwrap_or_default();
+            there.extend(
+                remote
+                    .versions_since(&self.destination.bucket, key, since)
+                    .await?
+                    .into_iter()
+                    .filter(|listed| listed.is_delete_marker),
+            );
+        }
+        if there.len() == len {
+            return Ok(first);
+        }
+        Ok(self.head(remote, key, None).await?.map(|current| {
+            there.iter().find(|listed| listed.version == current.version).cloned().unwrap_or(current)
+        }))
     }
 
     /// Whether the rules ask for this version, or without one for the absence of the key.
@@ -258,7 +316,7 @@ impl Link<'_> {
             (Some(sent), _)
                 if info.delete_marker
                     && sent.is_sent
-                    && sent.remote_id.is_none()
+                    && remote_id(info, lane).is_none()
                     && self.foreign().is_some() =>
             {
                 return None;
@@ -323,7 +381,7 @@ impl Link<'_> {
         lane: Option<LaneId>,
         there: &mut BTreeMap<String, Listed>,
     ) -> Option<Listed> {
-        remote_id(info, lane).and_then(|id| there.remove(id)).or_else(|| match self.foreign() {
+        remote_id(info, lane).and_then(|id| there.remove(&id)).or_else(|| match self.foreign() {
             Some(_) => there.remove(&uuid(info)),
             // Either side may have renamed a `null` version.
             None => {
@@ -348,8 +406,9 @@ impl Link<'_> {
         there: &mut BTreeMap<String, Listed>,
     ) -> Option<Listed> {
         let delivery = lane.and_then(|lane| info.metadata.lineage.as_ref()?.delivery(lane));
-        self.foreign()
-            .filter(|_| delivery.is_none_or(|delivery| delivery.is_sent && delivery.remote_id.is_none()))?;
+        self.foreign().filter(|_| {
+            delivery.is_none_or(|delivery| delivery.is_sent && remote_id(info, lane).is_none())
+        })?;
         let is_alike = |listed: &&Listed| {
             listed.is_delete_marker == info.delete_marker && (info.delete_marker || listed.etag == info.etag)
         };
@@ -400,27 +459,34 @@ impl Link<'_> {
         }
     }
 
+    /// Names the first of the chosen parts of a version that differs.
+    pub(super) fn differing(
+        &self,
+        info: &VersionInfo,
+        theirs: &Changeable,
+        [tags, retention, hold]: [bool; 3],
+    ) -> Option<&'static str> {
+        let (own, now) = (self.changeable(info), self.gateway.member.env.clock.wall());
+        let in_force = |of: &Changeable| {
+            of.retention
+                .map(|kept| (kept.mode, kept.until.seconds()))
+                .filter(|(_, until)| *until > now.seconds())
+        };
+        let all = [
+            (tags && own.tags != theirs.tags, "the tags"),
+            (retention && in_force(&own) != in_force(theirs), "the retention"),
+            (hold && own.legal_hold.unwrap_or(false) != theirs.legal_hold.unwrap_or(false), "the legal hold"),
+        ];
+        all.into_iter().find_map(|(differs, what)| differs.then_some(what))
+    }
+
     async fn check_changeable(
         &self,
         info: &VersionInfo,
         listed: &Listed,
     ) -> Result<Option<&'static str>, Failure> {
-        let (own, has_locks, now) =
-            (self.changeable(info), self.source.has_object_lock(), self.gateway.member.env.clock.wall());
-        let retention = |of: &Changeable| {
-            of.retention.filter(|kept| kept.until > now).map(|kept| (kept.mode, kept.until.seconds()))
-        };
-        let differing = |theirs: &Changeable| {
-            let all = [
-                (own.tags != theirs.tags, "the tags"),
-                (has_locks && retention(&own) != retention(theirs), "the retention"),
-                (
-                    has_locks && own.legal_hold.unwrap_or(false) != theirs.legal_hold.unwrap_or(false),
-                    "the legal hold",
-                ),
-            ];
-            all.into_iter().find_map(|(differs, what)| differs.then_some(what))
-        };
+        let has_locks = self.source.has_object_lock();
+        let differing = |theirs: &Changeable| self.differing(info, theirs, [true, has_locks, has_locks]);
         let by_listing = listed.changeable.as_ref().map(differing);
         match &self.peer {
             // A listing leaves out what the keys may not read, and only that of MinIO has locks.

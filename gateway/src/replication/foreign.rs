@@ -1,24 +1,26 @@
 //! Sends a version to a store other than Ashlar, by plain S3 requests. MinIO also keeps its time and ETag, under an id
 //! that follows from ours, so that a repeated request stores nothing twice.
-//!
-//! MinIO chooses the id of a delete marker itself. With an id, a repeated request would remove the marker.
+
+mod changes;
+pub(super) mod keys;
+mod markers;
 
 use super::{
-    link::{Deletion, Failure, Link},
+    link::{Failure, Link},
     native::PARTS_AT_ONCE,
 };
-use crate::remotes::{Kind, Remote, path};
+use crate::remotes::{Kind, Remote, listing::Listed, path};
 use ashlar_datapath::Outgoing;
 use ashlar_hashing::EtagHasher;
 use ashlar_s3api::{
     http_date,
     replication::plain::{self, encoded},
-    xml::{self, XmlWriter},
+    xml::XmlWriter,
 };
 use ashlar_s3client::{Body, Error, Reply, between};
 use ashlar_types::{
-    ETag, ListEntry, PieceTag, Sealer, VersionId, VersionInfo, VersionQuery,
-    replication::{Changeable, Piece, Rule},
+    ETag, ObjectKey, PieceTag, Sealer, VersionId, VersionInfo,
+    replication::{Piece, Rule},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -27,6 +29,8 @@ use http::{HeaderMap, Method, StatusCode};
 use std::sync::Arc;
 
 const ANSWER_LEN_MAX: usize = 1 << 20;
+/// The length of a UUID without its last group, which is random in the id of a delete marker.
+const STEM_LEN: usize = 24;
 
 fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
     headers.insert(name, value.parse().expect("ids, times and digests are ASCII"));
@@ -45,6 +49,15 @@ pub(super) fn uuid(info: &VersionInfo) -> String {
     let hash = blake3::hash(format!("{} {} {}", info.version_id, info.last_modified.0, info.key).as_bytes())
         .to_hex();
     format!("{}-{}-4{}-8{}-{}", &hash[..8], &hash[8..12], &hash[12..15], &hash[15..18], &hash[18..30])
+}
+
+/// Whether this cluster has chosen the id for the version, which has then kept its time too.
+pub(super) fn is_id_of(info: &VersionInfo, id: &str) -> bool {
+    id.starts_with(&uuid(info)[..STEM_LEN])
+}
+
+fn given_id(reply: &Reply) -> Option<&str> {
+    reply.header("x-amz-version-id").filter(|id| (1..=1024).contains(&id.len()) && *id != "null")
 }
 
 /// The headers by which MinIO takes a replica.
@@ -89,26 +102,31 @@ impl Link<'_> {
         }
     }
 
-    /// Returns the id that the version has there.
+    /// Returns the id that the version has there. `kind` may be lower than that of the remote.
     pub(super) async fn send_foreign(
         &self,
         remote: &Arc<Remote>,
+        kind: Kind,
         version: &Outgoing,
         rule: Option<&Rule>,
     ) -> Result<Option<String>, Failure> {
         let (info, own) = (&version.info, version.info.version_id.to_string());
         let is_imported =
             info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.import_run().is_some());
-        self.check_key(remote, info).await?;
+        if let Some(why) = self.key_refusal(remote, &info.key).await? {
+            return Err(why);
+        }
         let id = if is_imported && self.has_foreign(remote, info, &own).await? {
             own
-        } else if let Some(id) = self.marker_at_minio(remote, info).await? {
-            id
+        } else if kind == Kind::Minio && info.delete_marker {
+            self.store_marker(remote, info).await?
         } else {
-            match Box::pin(self.store_foreign(remote, version, rule)).await {
+            match Box::pin(self.store_foreign(remote, kind, version, rule)).await {
                 // MinIO refuses a replica that it has, as after a lost response.
-                Err(_)
-                    if remote.kind == Kind::Minio && self.has_foreign(remote, info, &uuid(info)).await? =>
+                Err(failure)
+                    if kind == Kind::Minio
+                        && !failure.is_throttled
+                        && self.has_foreign(remote, info, &uuid(info)).await? =>
                 {
                     uuid(info)
                 }
@@ -118,98 +136,36 @@ impl Link<'_> {
         self.change_foreign(remote, info, &id).await.map(|()| Some(id))
     }
 
-    /// Refuses a key that the store would take for another one. An upload that is begun and aborted shows that without
-    /// touching any object.
+    /// The version with this id, or the current object, by a HEAD. A delete marker has no time.
     #[ashlar_runtime::boxed]
-    async fn check_key(&self, remote: &Remote, info: &VersionInfo) -> Result<(), Failure> {
-        let (key, path) = (info.key.as_str(), path(&self.destination.bucket, &info.key));
-        if !key.strip_suffix('/').unwrap_or(key).split('/').any(|segment| matches!(segment, "" | "." | ".."))
-        {
-            return Ok(());
-        }
-        let send = async |method, query: String| {
-            remote
-                .client
-                .retrying(method, &format!("{path}?{query}"), HeaderMap::new(), Bytes::new())
-                .await?
-                .bytes(ANSWER_LEN_MAX)
-                .await
-        };
-        let begun = xml::parse(&send(Method::POST, "uploads=".into()).await?, &xml::Limits::default())
-            .map_err(|_| Error::Malformed)?;
-        let upload = begun.child_text("UploadId").filter(|id| !id.is_empty()).ok_or(Error::Malformed)?;
-        drop(send(Method::DELETE, format!("uploadId={}", encoded(upload))).await);
-        match begun.child_text("Key").unwrap_or_default() {
-            stored if stored == key => Ok(()),
-            stored => Err(Failure::refused(format!("the remote would store it under the key {stored:.200}"))),
-        }
-    }
-
-    /// The id of this delete marker at MinIO, which keeps its time. In doubt it is `None`: a second marker does no harm.
-    #[ashlar_runtime::boxed]
-    async fn marker_at_minio(&self, remote: &Remote, info: &VersionInfo) -> Result<Option<String>, Failure> {
-        if remote.kind != Kind::Minio || !info.delete_marker {
-            return Ok(None);
-        }
-        let listed =
-            match remote.versions_since(&self.destination.bucket, &info.key, info.last_modified).await {
-                Err(error) if error.has_code("AccessDenied") => Vec::new(),
-                listed => listed?,
-            };
-        let mut alike = listed
-            .into_iter()
-            .rev()
-            .filter(|listed| listed.is_delete_marker && listed.time == info.last_modified)
-            .peekable();
-        if alike.peek().is_none() {
-            return Ok(None);
-        }
-        // Older markers of the same millisecond come first.
-        let (prefix, version_after) = (info.key.to_string(), Some(info.version_id));
-        let query = VersionQuery {
-            key_after: prefix.clone(),
-            prefix,
-            version_after,
-            max_entries: 100,
-            ..VersionQuery::default()
-        };
-        let older = self.gateway.member.store.list_versions(self.source.bucket(), query).await?.entries;
-        let is_alike = |entry: &&ListEntry| matches!(entry, ListEntry::Object(own) if own.key == info.key && own.delete_marker && own.last_modified == info.last_modified);
-        Ok(alike.nth(older.iter().filter(is_alike).count()).map(|listed| listed.version))
-    }
-
-    pub(super) async fn delete_foreign(
+    pub(super) async fn head(
         &self,
         remote: &Remote,
-        info: &VersionInfo,
-        id: Option<String>,
-    ) -> Result<Deletion, Failure> {
-        let id = match id {
-            None if remote.kind == Kind::Minio => {
-                self.marker_at_minio(remote, info).await?.unwrap_or_else(|| uuid(info))
+        key: &ObjectKey,
+        id: Option<&str>,
+    ) -> Result<Option<Listed>, Error> {
+        let query = id.map(|id| format!("?versionId={}", encoded(id))).unwrap_or_default();
+        let target = path(&self.destination.bucket, key) + &query;
+        let reply = match remote.client.retrying(Method::HEAD, &target, HeaderMap::new(), Bytes::new()).await
+        {
+            // An id of another store's format is a bad request.
+            Err(Error::Refused { status: StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST, .. }) => {
+                return Ok(None);
             }
-            None => return Ok(Deletion::Done),
-            Some(id) => id,
+            Err(Error::Refused { status: StatusCode::METHOD_NOT_ALLOWED, .. }) => None,
+            reply => Some(reply?),
         };
-        self.check_key(remote, info).await?;
-        let target = format!("{}?versionId={}", path(&self.destination.bucket, &info.key), encoded(&id));
-        match remote.client.retrying(Method::DELETE, &target, HeaderMap::new(), Bytes::new()).await {
-            Err(error) if error.is_outage() => return Err(error.into()),
-            Err(error) if error.has_code("NoSuchVersion") || error.has_code("NoSuchKey") => {}
-            // The words of MinIO and of S3.
-            Err(Error::Refused { message, .. })
-                if !info.metadata.lock.is_unset()
-                    || message.contains("WORM")
-                    || message.contains("object lock") =>
-            {
-                return Ok(Deletion::Protected);
-            }
-            reply => drop(reply?.bytes(ANSWER_LEN_MAX).await?),
-        }
-        match self.has_foreign(remote, info, &id).await? {
-            true => Err(Failure::refused("the remote has confirmed the delete, and still has the version")),
-            false => Ok(Deletion::Done),
-        }
+        let header = |name| reply.as_ref().and_then(|reply| reply.header(name));
+        Ok(Some(Listed {
+            key: key.to_string(),
+            version: header("x-amz-version-id").or(id).unwrap_or("null").to_owned(),
+            is_delete_marker: reply.is_none(),
+            size: header("content-length").and_then(|len| len.parse().ok()).unwrap_or(0),
+            etag: ETag::parse(header("etag").unwrap_or_default()),
+            time: header("last-modified").and_then(http_date::parse_http).unwrap_or_default(),
+            is_latest: id.is_none(),
+            changeable: None,
+        }))
     }
 
     /// Whether the copy with this id may rank above a version that keeps its time.
@@ -233,7 +189,9 @@ impl Link<'_> {
     /// Whether a store that chooses its ids serves the bytes of a deleted version, as after a lost reply.
     #[ashlar_runtime::boxed]
     pub(super) async fn may_have_unknown_copy(&self, deleted: &VersionInfo) -> Result<bool, Failure> {
-        if self.foreign().is_none_or(|remote| remote.kind != Kind::S3) {
+        if self.foreign().is_none_or(|remote| remote.kind != Kind::S3)
+            || keys::check_dots(deleted.key.as_str()).is_err()
+        {
             return Ok(false);
         }
         let is_alike = |is_marker, etag: &ETag| {
@@ -265,6 +223,7 @@ impl Link<'_> {
     async fn store_foreign(
         &self,
         remote: &Arc<Remote>,
+        kind: Kind,
         version: &Outgoing,
         rule: Option<&Rule>,
     ) -> Result<Option<String>, Failure> {
@@ -279,8 +238,8 @@ impl Link<'_> {
         }
         let sending =
             Sending { link: self, remote, version, path: path(&self.destination.bucket, &info.key) };
-        let id = (remote.kind == Kind::Minio && !info.delete_marker).then(|| uuid(info));
-        let origin = if remote.kind == Kind::Minio { of_minio(info) } else { HeaderMap::new() };
+        let id = (kind == Kind::Minio).then(|| uuid(info));
+        let origin = if kind == Kind::Minio { of_minio(info) } else { HeaderMap::new() };
         let query = id.as_ref().map(|id| format!("?versionId={id}")).unwrap_or_default();
         let target = format!("{}{query}", sending.path);
         let reply = if info.delete_marker {
@@ -299,7 +258,7 @@ impl Link<'_> {
                 }
             }
         };
-        match reply.header("x-amz-version-id").filter(|id| (1..=1024).contains(&id.len()) && *id != "null") {
+        match given_id(&reply) {
             Some(given) if id.is_none_or(|id| id == given) => Ok(Some(given.to_owned())),
             Some(_) => Err(Failure::refused(
                 "the remote has not kept the version id, so it is not of the kind minio",
@@ -320,35 +279,6 @@ impl Link<'_> {
                 Err(error) => return Err(error.into()),
             };
         if is_right { Ok(()) } else { Err(Failure::refused("the reply of the remote names no version")) }
-    }
-
-    /// A version that is gone there needs no change.
-    pub(super) async fn change_foreign(
-        &self,
-        remote: &Remote,
-        info: &VersionInfo,
-        id: &str,
-    ) -> Result<(), Failure> {
-        for (resource, document) in
-            plain::changes(&Changeable::of(info), self.gateway.member.env.clock.wall())
-        {
-            let target = format!(
-                "{}?{resource}=&versionId={}",
-                path(&self.destination.bucket, &info.key),
-                encoded(id)
-            );
-            let mut md5 = EtagHasher::new();
-            md5.update(&document);
-            match remote
-                .client
-                .retrying(Method::PUT, &target, with_md5(md5.finish(), HeaderMap::new()), document.into())
-                .await
-            {
-                Err(error) if error.has_code("NoSuchVersion") || error.has_code("NoSuchKey") => break,
-                reply => drop(reply?.bytes(ANSWER_LEN_MAX).await?),
-            }
-        }
-        Ok(())
     }
 }
 

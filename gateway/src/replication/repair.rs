@@ -1,8 +1,9 @@
 //! Fixes the differences that a comparison has found. It only adds versions and markers at the destination.
 
 use super::{
-    batch::repeated_id,
+    batch::copies::{Copies, repeated_id},
     compare::{CURRENT, DELETED_THERE, MISSING, PENDING, is_expiry},
+    foreign::keys::check_dots,
     link::{Failure, Link, Peer},
 };
 use crate::{
@@ -29,6 +30,8 @@ use std::time::Duration;
 /// Listings may have times in whole seconds.
 const PRECISION: Duration = Duration::from_secs(1);
 const DOCUMENT_LEN_MAX: usize = 4 << 20;
+/// The most copies that repairs add of one version, whose record names them all.
+const COPIES_MAX: usize = 32;
 const EXPIRED_THERE: &str = "a lifecycle rule of the destination may have expired it";
 const EXPIRED_HERE: &str = "a lifecycle rule may have expired it here, and its deletes do not cross";
 
@@ -151,6 +154,7 @@ impl Repair<'_> {
             found.kind == PENDING,
             "it is pending or skipped; `ashlar bucket replication resend` tries it again",
         )?;
+        self.link.foreign().map_or(Ok(()), |_| check_dots(key.as_str()))?;
         let (own, id) =
             (self.link.gateway.latest(self.link.source.bucket(), key).await?, found.version.parse().ok());
         let is_latest = own.as_ref().is_some_and(|own| Some(own.version_id) == id);
@@ -193,12 +197,17 @@ impl Repair<'_> {
             "it no longer differs",
         )?;
         self.check_may_cover(key, own.as_ref(), &theirs).await?;
-        match own.filter(|own| !own.delete_marker) {
+        let repeats = !self.orders_by_arrival() && link.gateway.member.has(Feature::VerifiedReplication);
+        match own.filter(|own| repeats || !own.delete_marker) {
             Some(own) if self.orders_by_arrival() => {
                 self.queue(ReplicationCommand::Resend(self.lane, vec![(own.key, own.version_id)])).await
             }
             Some(own) => {
                 link.gateway.member.require(Feature::VerifiedReplication).map_err(ObjectError::from)?;
+                refuse_if(
+                    Copies::of(&own, self.lane).repeated.len() >= COPIES_MAX,
+                    "it was repaired too often; write it again",
+                )?;
                 self.queue(ReplicationCommand::Version(
                     self.lane,
                     own.key,

@@ -71,11 +71,12 @@ pub fn changes(of: &Changeable, now: Timestamp) -> Vec<(&'static str, Vec<u8>)> 
         }
         changes.push(("tagging", xml.finish()));
     }
-    if let Some(Retention { mode, until }) =
-        in_force(of.retention, now).filter(|_| of.changed.retention.0 > 0)
-    {
+    if of.changed.retention.0 > 0 {
+        // An empty document removes the retention.
         let mut xml = XmlWriter::new("Retention");
-        xml.element("Mode", mode.name()).element("RetainUntilDate", http_date::format_iso(until));
+        if let Some(Retention { mode, until }) = in_force(of.retention, now) {
+            xml.element("Mode", mode.name()).element("RetainUntilDate", http_date::format_iso(until));
+        }
         changes.push(("retention", xml.finish()));
     }
     if of.changed.legal_hold.0 > 0 {

@@ -26,6 +26,8 @@ struct State {
     trace: Trace,
     /// The bytes of each key that is not deleted.
     current: BTreeMap<String, Vec<u8>>,
+    /// The tags and locks that were put, by key and query.
+    documents: BTreeMap<String, String>,
 }
 
 impl Foreign {
@@ -34,6 +36,7 @@ impl Foreign {
             random,
             trace: cluster.shared.trace.clone(),
             current: BTreeMap::new(),
+            documents: BTreeMap::new(),
         }));
         let shared = Arc::clone(&state);
         let address = cluster.add_host("foreign", move || listen(Arc::clone(&shared)));
@@ -82,16 +85,32 @@ async fn serve(mut stream: BufReader<TcpStream>, state: Arc<Mutex<State>>) -> Op
 
 impl State {
     /// `None`: the connection is closed instead.
-    fn answer(&mut self, method: &str, target: &str, body: Vec<u8>) -> Option<(u16, String, &'static str)> {
-        let (key, bare) = (target.rsplit('/').next()?.to_owned(), |status| Some((status, String::new(), "")));
+    fn answer(&mut self, method: &str, target: &str, body: Vec<u8>) -> Option<(u16, String, String)> {
+        let (key, bare) =
+            (target.rsplit('/').next()?.to_owned(), |status| Some((status, String::new(), String::new())));
         let len = body.len();
         match (method, self.random.below(200)) {
+            ("GET", _) if key.contains("versionId=") => {
+                let code =
+                    if key.contains("?tagging") { "NoSuchTagSet" } else { "NoSuchObjectLockConfiguration" };
+                return Some(match self.documents.get(&key) {
+                    Some(document) => (200, String::new(), document.clone()),
+                    None => (404, String::new(), format!("<Error><Code>{code}</Code></Error>")),
+                });
+            }
             ("GET", _) => {
-                return Some((200, String::new(), "<Configuration><Status>Enabled</Status></Configuration>"));
+                return Some((
+                    200,
+                    String::new(),
+                    "<Configuration><Status>Enabled</Status></Configuration>".into(),
+                ));
             }
             ("HEAD", _) => return bare(if self.current.contains_key(&key) { 200 } else { 404 }),
             ("POST", _) => return bare(400),
-            _ if key.contains('?') => return bare(200),
+            _ if key.contains('?') => {
+                self.documents.insert(key, String::from_utf8(body).ok()?);
+                return bare(200);
+            }
             (_, 0) => return bare(200),
             (_, 1) => return bare(500),
             ("PUT", _) => self.current.insert(key, body),
@@ -99,6 +118,6 @@ impl State {
         };
         let id = (!self.random.chance(1)).then(|| self.random.number());
         self.trace.event(format_args!("the foreign store takes {method} {target}, {len} bytes, as {id:?}"));
-        id.map(|id| (200, format!("x-amz-version-id: {id}\r\n"), ""))
+        id.map(|id| (200, format!("x-amz-version-id: {id}\r\n"), String::new()))
     }
 }
