@@ -305,6 +305,10 @@ pub enum RightsQuery {
     KeyPage {
         after: String,
     },
+    /// The next access keys that still have the secret that an import gave them; none at the end.
+    ImportedKeys {
+        after: String,
+    },
 }
 
 impl RightsQuery {

@@ -31,6 +31,7 @@ pub mod health;
 pub mod http_date;
 pub mod import;
 mod incoming;
+pub mod json_text;
 mod late_document;
 pub mod log_delivery;
 mod metrics;

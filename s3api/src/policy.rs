@@ -113,6 +113,8 @@ pub enum Values<'a> {
     /// It hangs on something that was not read yet.
     Unknown,
     Are(Vec<Cow<'a, str>>),
+    /// The key has these values, at least one, and further ones that are not known.
+    Include(Vec<Cow<'a, str>>),
 }
 
 /// Truth, as far as it is known.

@@ -87,6 +87,7 @@ fn of_rights(query: &RightsQuery) -> Feature {
         | RightsQuery::Bindings
         | RightsQuery::WasDeleted { .. } => Feature::ExternalUsers,
         RightsQuery::KeyPage { .. } => Feature::KeyPages,
+        RightsQuery::ImportedKeys { .. } => Feature::OutsideServices,
     }
 }
 

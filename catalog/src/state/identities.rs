@@ -119,6 +119,7 @@ impl Apply<'_> {
         let mut record = AccessKeyRecord { secret: secret.to_owned(), user: user.to_owned(), kept };
         if is_new {
             self.revoke_sessions_of_key(&mut record);
+            record.kept.remove(AccessKeyRecord::IMPORTED);
         }
         self.put(Table::Identities, row, &record);
         Ok(Done::Nothing)

@@ -200,6 +200,7 @@ impl Apply<'_> {
             RightsChange::ImportServiceAccount { id, secret, user, account, disabled } => {
                 self.user(user)?;
                 self.create_service_account(id, secret, user, account)?;
+                self.mark_key_imported(id)?;
                 if *disabled { self.set_key_disabled(id, true) } else { Ok(Done::Nothing) }
             }
             RightsChange::RegisterUser { user, provider } => self.register_user(user, provider),

@@ -37,6 +37,11 @@ def test_mistakes_in_json_are_named(cluster, command, text):
     cluster.cli(*command, cluster.file("saved", f"\ufeff\r\n{text}\r\n"))
 
 
+def test_null_is_not_read_as_text(cluster):
+    saved = cluster.file("saved", json.dumps(RULES).replace("{}", '{"Prefix": null}'))
+    cluster.refused("`Filter.Prefix` must be a string, not null", *PLAN, saved)
+
+
 def test_valid_json_is_not_called_invalid(cluster):
     for old, cause in (("Allow", 'Effect must be exactly "Allow" or "Deny"'), ("Action", "unknown field `ACTION`")):
         done = cluster.run(*PUT, cluster.file("saved", POLICY.replace(old, old.upper())))

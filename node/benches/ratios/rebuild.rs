@@ -120,6 +120,7 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         labels: Labels::default(),
         key_file: None,
         vault: Default::default(),
+        outbound: Default::default(),
         memory_limit: default_memory_limit(),
         sizing: Sizing::new(Machine::real(), default_memory_limit(), 0, Tuning::default()),
         segment_bytes_max: 64 << 20,

@@ -61,7 +61,8 @@ pub(super) struct Import {
 enum Other {
     /// Create the users, groups, policies and service accounts of MinIO, with their secret keys.
     ///
-    /// It replaces nothing that exists. Exit code 1 if something failed or had to be disabled.
+    /// It replaces nothing that exists. Exit code 1 if something failed or had to be disabled, or if a key that
+    /// MinIO has revoked is still valid here.
     Identities(identities::Identities),
     /// Show the progress or the report of the last run. Exit code 0: it has ended, and everything has arrived.
     Status {

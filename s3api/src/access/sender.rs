@@ -7,7 +7,7 @@ use crate::{
     http_date,
     policy::{Context, Values},
 };
-use ashlar_types::Timestamp;
+use ashlar_types::{Timestamp, identity::EVERYONE};
 use std::{borrow::Cow, net::IpAddr};
 
 /// For requests without a signature, as AWS calls their sender.
@@ -65,6 +65,11 @@ impl<'a> Sender<'a> {
                 let mut claims = identity.scope.login.iter().flat_map(|login| &login.claims);
                 match claims.find(|(known, _)| known == name) {
                     None => Values::Absent,
+                    Some((name, None)) if name.ends_with(":groups") => {
+                        let groups = identity.scope.login.iter().flat_map(|login| &login.groups);
+                        let known: Vec<_> = groups.filter(|name| *name != EVERYONE).map(Cow::from).collect();
+                        if known.is_empty() { Values::Unknown } else { Values::Include(known) }
+                    }
                     Some((_, None)) => Values::Unknown,
                     Some((_, Some(values))) => {
                         Values::Are(values.iter().map(|value| Cow::Borrowed(&**value)).collect())

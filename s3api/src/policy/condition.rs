@@ -115,9 +115,10 @@ impl Condition {
     }
 
     pub(super) fn holds(&self, context: &dyn Context) -> Known {
-        let values = match context.values(&self.key) {
+        let (values, rest) = match context.values(&self.key) {
             Values::Unknown => return Known::Unknown,
-            Values::Are(values) => values,
+            Values::Are(values) => (values, None),
+            Values::Include(values) => (values, Some(Known::Unknown)),
             Values::Absent => return self.holds_without_values().into(),
         };
         if let [Test::Absent(absent), ..] = self.tests.as_slice() {
@@ -127,6 +128,7 @@ impl Condition {
             let fits = Known::any(self.tests.iter().map(|test| test.fits(value, context)));
             if self.negated { !fits } else { fits }
         });
+        let satisfied = satisfied.chain(rest);
         match (self.quantifier, self.negated) {
             (Quantifier::ForAllValues, _) | (Quantifier::Plain, true) => {
                 satisfied.min().unwrap_or(Known::Yes)

@@ -241,7 +241,9 @@ impl Translator {
             scope.resource.extend(buckets);
         } else if LISTING.contains(&action) && !buckets.is_empty() {
             return vec![Statement { resource: buckets, ..given.clone() }, scope];
-        } else if action.level() == Level::Bucket && !buckets.is_empty() {
+        } else if (action.level() == Level::Bucket || is_object_acl && !scope.reaches(action))
+            && !buckets.is_empty()
+        {
             self.lose("BUCKET/* does not match the bucket itself here, so it no longer allows", action);
         }
         if is_object_acl {

@@ -169,7 +169,7 @@ impl Pattern {
                 {
                     Some(values)
                 }
-                (Values::Are(_) | Values::Unknown, _) => None,
+                (Values::Are(_) | Values::Include(_) | Values::Unknown, _) => None,
             };
             combinations *= values.as_ref().map_or(1, Vec::len);
             if values.as_ref().is_none_or(|values| values.len() > 1) {

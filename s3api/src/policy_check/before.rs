@@ -34,7 +34,7 @@ impl Before<'_> {
     fn as_of(&self, action: Action, key: &str) -> Values<'_> {
         match self.request.context(action, self.object).values(key) {
             Values::Absent => Values::Absent,
-            Values::Unknown => Values::Unknown,
+            Values::Unknown | Values::Include(_) => Values::Unknown,
             Values::Are(values) => {
                 Values::Are(values.into_iter().map(|value| Cow::Owned(value.into_owned())).collect())
             }

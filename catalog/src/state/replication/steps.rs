@@ -33,7 +33,12 @@ impl Apply<'_> {
     }
 
     /// The pending or skipped row of a version, or of its delete.
-    fn row_of(&self, bucket: BucketId, id: LaneId, version: Named<'_>) -> Applied<Option<Pending>> {
+    pub(super) fn row_of(
+        &self,
+        bucket: BucketId,
+        id: LaneId,
+        version: Named<'_>,
+    ) -> Applied<Option<Pending>> {
         if let Some(number) = self.delivery(bucket, id, version)?.and_then(|delivery| delivery.pending) {
             return Ok(Some(self.promised(Outbox, &rows::pending(bucket, id, number))?));
         }
@@ -42,7 +47,7 @@ impl Apply<'_> {
     }
 
     /// Replaces a row by one with a new number, for which no attempt in flight counts.
-    fn replace_row(
+    pub(super) fn replace_row(
         &mut self,
         (bucket, id, lane): (BucketId, LaneId, &mut Lane),
         old: &Pending,

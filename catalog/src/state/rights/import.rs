@@ -8,12 +8,27 @@ use crate::{
         apply::{Applied, Apply},
         identities::row_key,
     },
-    tables,
+    tables::{self, record::AccessKeyRecord},
 };
 use ashlar_kv::{KvRead, Table::Identities};
-use ashlar_types::{identity::built_in_policy, service::User};
+use ashlar_types::{Feature, identity::built_in_policy, service::User};
+
+impl AccessKeyRecord {
+    /// The tag of the empty extension field of a key whose secret was imported.
+    pub(in crate::state) const IMPORTED: u32 = 3;
+}
 
 impl Apply<'_> {
+    pub(super) fn mark_key_imported(&mut self, id: &str) -> Applied {
+        let row = row_key(tables::ACCESS_KEYS, id)?;
+        if self.group.has(Feature::OutsideServices)
+            && let Some(mut key) = self.record::<AccessKeyRecord>(Identities, &row)?
+        {
+            key.kept.put(AccessKeyRecord::IMPORTED, Vec::new());
+            self.put(Identities, row, &key);
+        }
+        Ok(Done::Nothing)
+    }
     /// The key of a row that must not exist.
     fn free_row(&self, kind: &[u8], name: &str) -> Applied<Vec<u8>> {
         let row = row_key(kind, name)?;
@@ -55,7 +70,10 @@ impl Apply<'_> {
         }
         let user = User { id: id.to_owned(), display_name: id.to_owned(), email: String::new() };
         match secret {
-            Some(secret) => self.create_user(&user, id, &secret.0, false),
+            Some(secret) => {
+                self.create_user(&user, id, &secret.0, false)?;
+                self.mark_key_imported(id)
+            }
             None => self.put_user(&user),
         }?;
         self.set_user_policies(id, policies)?;

@@ -48,9 +48,14 @@ impl Reader<'_> {
                 RightsAnswer::Keys(self.service_accounts(user)?)
             }
             RightsQuery::Keys { service_accounts_of: None } => {
-                RightsAnswer::Keys(self.key_states("", usize::MAX)?)
+                RightsAnswer::Keys(self.keys_with(super::STATE, "", usize::MAX)?)
             }
-            RightsQuery::KeyPage { after } => RightsAnswer::Keys(self.key_states(after, KEY_PAGE_LEN)?),
+            RightsQuery::KeyPage { after } => {
+                RightsAnswer::Keys(self.keys_with(super::STATE, after, KEY_PAGE_LEN)?)
+            }
+            RightsQuery::ImportedKeys { after } => {
+                RightsAnswer::Keys(self.keys_with(AccessKeyRecord::IMPORTED, after, KEY_PAGE_LEN)?)
+            }
             RightsQuery::Groups => RightsAnswer::Groups(
                 self.identities(tables::USER_GROUPS, |name, names| (name.to_owned(), names))?,
             ),
@@ -130,13 +135,19 @@ impl Reader<'_> {
         Ok(Some(UserRights { user: record.user, state, policies, login_ended }))
     }
 
-    fn key_states(&self, after: &str, limit: usize) -> Result<Vec<(String, String, KeyState)>, StateError> {
+    /// The next keys that have the extension field with this tag.
+    fn keys_with(
+        &self,
+        tag: u32,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<(String, String, KeyState)>, StateError> {
         let (mut keys, mut range) = (Vec::new(), KeyRange::prefix(tables::ACCESS_KEYS));
         range.from.extend(after.bytes().take(NAME_LEN_MAX));
         for_each(self.kv, Identities, &range, |row, value| {
             let id = tables::parse_identity(row).ok_or(StateError::Key { table: Identities })?;
             let key: AccessKeyRecord = decode(Identities, value)?;
-            if id > after && key.kept.has(super::STATE) {
+            if id > after && key.kept.has(tag) {
                 keys.push((id.to_owned(), key.user, state(&key.kept)?));
             }
             Ok(if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })

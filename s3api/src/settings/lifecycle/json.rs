@@ -71,7 +71,8 @@ fn write(field: &str, value: &Value, xml: &mut String) -> S3Result<()> {
                 fields.iter().try_for_each(|(field, value)| write(field, value, xml))?;
             }
             Value::String(text) => *xml += &escape(text),
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) => *xml += &value.to_string(),
+            Value::Null => return Err(ErrorCode::MalformedXML.into()),
+            Value::Bool(_) | Value::Number(_) | Value::Array(_) => *xml += &value.to_string(),
         }
         *xml += &format!("</{name}>");
     }

@@ -128,7 +128,7 @@ fn expected_instead(parent: &str, field: &str, value: &Value) -> Option<String> 
             let names = Vec::from_iter(targets().map(|class| class.name())).join(", ");
             return (!is_target).then(|| format!("one of {names}"));
         }
-        _ => (!value.is_object(), "a string"),
+        _ => (!value.is_object() && !value.is_null(), "a string"),
     };
     (!is_valid).then(|| expected.to_owned())
 }
