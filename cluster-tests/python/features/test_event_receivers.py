@@ -101,6 +101,7 @@ def test_parts_without_effect_get_a_warning(cluster, hook):
         return answer["ResponseMetadata"]["HTTPHeaders"].get("x-ashlar-warning", "")
 
     assert warning(suffix="*.jpg") == ""
+    assert "only literally" in warning(suffix="*a*.jpg")
     for name in ("s3:ObjectAccessed:*", "s3:IntelligentTiering"):
         assert warning(name).startswith(f"{name} is never sent")
         assert f"{name} is never sent" in cluster.logs()

@@ -43,7 +43,7 @@ impl Kafka {
         let connector = &Connector { outbound, trust: Trust::parse(&config.ca)?, config, secrets };
         let describe =
             |host, port| async move { connector.open(host, port).await?.describe(&config.topic).await };
-        let metadata = first_of(&config.address, describe).await?;
+        let metadata = first_of(&outbound.env, &config.address, describe).await?;
         let leaders = leaders(&metadata, &config.topic)?;
         let leading = metadata.brokers.iter().filter(|broker| leaders.contains(&broker.node_id.0));
         let opening: Vec<_> = leading
@@ -110,7 +110,11 @@ impl Sink for Kafka {
         loop {
             let batch = self.batch(messages);
             match leader.produce(&self.topic, partition.try_into()?, batch).await? {
-                None => return Ok(batch.len()),
+                None => {
+                    // The limit may have shrunk for a single event.
+                    self.batch_bytes.update(Relaxed, Relaxed, |bytes| BATCH_BYTES.min(bytes + bytes / 16));
+                    return Ok(batch.len());
+                }
                 // Nothing was stored. Smaller batches pass, or single out the event that never will.
                 Some(MessageTooLarge | RecordListTooLarge | InvalidRecord | InvalidTimestamp)
                     if batch.len() > 1 =>

@@ -22,6 +22,8 @@ use std::{
 
 /// A longer response to an event is not read, and its connection is closed.
 const ANSWER_LEN_MAX: usize = 64 << 10;
+/// The wait for the body of such a response, which some receivers never end.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(200);
 /// For the head of a function's response, and for each piece of its body.
 const FUNCTION_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -88,7 +90,8 @@ impl Webhook {
         }
         anyhow::ensure!(status.is_success(), "the webhook answered {status}");
         // The body is read only so that the connection can be used again.
-        drop(Limited::new(response.into_body(), ANSWER_LEN_MAX).collect().await);
+        let reading = Limited::new(response.into_body(), ANSWER_LEN_MAX).collect();
+        drop(self.outbound.env.clock.timeout(ANSWER_TIME_MAX, reading).await);
         Ok(())
     }
 

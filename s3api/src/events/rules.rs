@@ -84,6 +84,14 @@ pub(crate) fn read<'a>(
                 warnings.extend(names::never_sent(pattern));
             }
             let (prefix, suffix) = filter(entry, &mut xml)?;
+            let only_filter =
+                EventRule { prefix: prefix.clone(), suffix: suffix.clone(), ..EventRule::default() };
+            if !only_filter.is_plain() && !only_filter.may_be_pattern() {
+                let len = ashlar_types::event::PATTERN_LEN_MAX;
+                warnings.insert(format!(
+                    "a filter with several stars or over {len} bytes matches only literally"
+                ));
+            }
             if prefix.contains('?') || suffix.contains('?') {
                 warnings.insert("? in a filter matches only a question mark".to_owned());
             }
