@@ -177,6 +177,15 @@ def test_compare_finds_and_repairs_what_clients_read(cluster, other):
     assert report["queued"] == 0 and "lifecycle" in report["skipped"][0]["detail"]
 
 
+def test_compare_sees_the_metadata_of_another_current_version(cluster, other):
+    replicated(cluster, "typed", "other")
+    cluster.s3().put_object(Bucket="typed", Key="k", Body=b"same", ContentType="text/html")
+    caught_up(cluster, "typed")
+    for content_type, code in (("text/html", 0), ("text/plain", 1)):
+        other.s3().put_object(Bucket="typed", Key="k", Body=b"same", ContentType=content_type)
+        assert cluster.run("bucket", "compare", "typed", "other/typed").returncode == code
+
+
 def test_refused_versions_block_nothing(cluster, other, resources):
     relay = resources.enter_context(Relay(other.url()))
     add_remote(cluster, "picky", relay.url)

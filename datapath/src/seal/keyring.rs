@@ -199,6 +199,11 @@ impl Keyring {
         }
     }
 
+    /// Whether an object could be encrypted like this now. Unlike `check`, it looks for a named key.
+    pub fn check_present(&self, with: &SealWith) -> Result<(), ObjectError> {
+        if let SealWith::Named(key) = with { self.named(key).map(drop) } else { self.check(with) }
+    }
+
     fn used(&self, key: &Kept) -> Sealer {
         self.is_needed.store(true, Ordering::Relaxed);
         Sealer::Store { key: key.mark }

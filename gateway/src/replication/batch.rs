@@ -41,6 +41,8 @@ use std::{
 const RECHECK: Duration = Duration::from_secs(2);
 /// Throttling counts as an outage for so long. After that versions fail, so that they block no others for ever.
 const THROTTLED_MAX: Duration = Duration::from_mins(5);
+/// The most copies of one version that its record names. Repairs add no more.
+pub(super) const COPIES_MAX: usize = 32;
 const FAILURE_LEN_MAX: usize = 400;
 const DEADLINE: Duration = Duration::from_secs(10);
 const UNKNOWN_COPY: &str = "the store may have the deleted version under an unknown id";

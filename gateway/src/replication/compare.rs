@@ -298,12 +298,41 @@ impl Link<'_> {
             }
             (None, Some(_)) => Some("it is readable only there".into()),
             (Some(_), None) => Some("it is deleted there".into()),
-            (Some(own), Some(theirs)) => self
-                .check(own, theirs, false, reads)
-                .await?
-                .err()
-                .map(|(_, what)| format!("another version is current there: {what}")),
+            (Some(own), Some(theirs)) => match self.check(own, theirs, false, reads).await? {
+                Err((_, what)) => Some(what.to_string()),
+                Ok(_) => {
+                    self.lacks_metadata(own).await?.then(|| "its content type or metadata differs".to_owned())
+                }
+            }
+            .map(|what| format!("another version is current there: {what}")),
         })
+    }
+
+    /// Whether the destination's current version, which a client may have written, lacks metadata of this one.
+    #[ashlar_runtime::boxed]
+    async fn lacks_metadata(&self, own: &VersionInfo) -> Result<bool, Failure> {
+        let theirs = match &self.peer {
+            Peer::Local(to) => self.gateway.latest(to.bucket(), &own.key).await?.map(|info| info.metadata),
+            Peer::Remote(remote) => {
+                let target = crate::remotes::path(&self.destination.bucket, &own.key);
+                match remote
+                    .client
+                    .retrying(http::Method::HEAD, &target, Default::default(), Default::default())
+                    .await
+                {
+                    Err(error) if error.is_outage() => return Err(error.into()),
+                    // An object with SSE-C shows nothing without its key.
+                    reply => reply
+                        .ok()
+                        .and_then(|reply| ashlar_s3api::import::object::metadata(&reply.headers, "").ok()),
+                }
+            }
+        };
+        let (content_type, user) = (&own.metadata.headers.content_type, &own.metadata.user);
+        Ok(theirs.is_some_and(|theirs| {
+            content_type.is_some() && *content_type != theirs.headers.content_type
+                || user.iter().any(|pair| !theirs.user.contains(pair))
+        }))
     }
 
     /// Why the destination lacks a version. `None`: it is not meant to have it.

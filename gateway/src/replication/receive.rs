@@ -239,7 +239,7 @@ impl Gateway {
             Encryption::Store => (own.or(Some(SealWith::Store)), None),
             Encryption::Named { id, context } => {
                 let same = Some(SealWith::Named(NamedKey { id, context, bucket_key: false }));
-                let same = same.filter(|same| self.member.store.keyring().check(same).is_ok());
+                let same = same.filter(|same| self.member.store.keyring().check_present(same).is_ok());
                 if same.is_none() && !terms.may_change_key {
                     return Err(ObjectError::Replication(
                         "The destination lacks the named key, and a policy forbids its default encryption.",

@@ -1,5 +1,6 @@
 //! Fixes the differences that a comparison has found. It only adds versions and markers at the destination.
 
+use super::batch::COPIES_MAX;
 use super::{
     batch::copies::{Copies, repeated_id},
     compare::{CURRENT, DELETED_THERE, MISSING, PENDING, is_expiry},
@@ -30,8 +31,7 @@ use std::time::Duration;
 /// Listings may have times in whole seconds.
 const PRECISION: Duration = Duration::from_secs(1);
 const DOCUMENT_LEN_MAX: usize = 4 << 20;
-/// The most copies that repairs add of one version, whose record names them all.
-const COPIES_MAX: usize = 32;
+
 const EXPIRED_THERE: &str = "a lifecycle rule of the destination may have expired it";
 const EXPIRED_HERE: &str = "a lifecycle rule may have expired it here, and its deletes do not cross";
 

@@ -46,6 +46,8 @@ impl Copies {
         let PendingKind::Repeated(time) = kind else { return false };
         let is_new = !self.repeated.contains(time);
         self.repeated.extend(is_new.then_some(*time));
+        // Clients can undelete one version without end.
+        self.repeated.drain(..self.repeated.len().saturating_sub(super::COPIES_MAX));
         is_new
     }
 }
