@@ -25,7 +25,11 @@ impl Endpoint {
             (if self.tls.is_some() { "https" } else { "http" }, split_bucket(target));
         // A wildcard certificate covers no name with a dot. Ashlar's admin calls begin with a hyphen.
         let fits = |sign| matches!(sign, 'a'..='z' | '0'..='9' | '-') || sign == '.' && self.tls.is_none();
-        if self.is_virtual_hosted && bucket.starts_with(char::is_alphanumeric) && bucket.chars().all(fits) {
+        if self.is_virtual_hosted
+            && !target.starts_with("/minio/admin/")
+            && bucket.starts_with(char::is_alphanumeric)
+            && bucket.chars().all(fits)
+        {
             format!("{scheme}://{bucket}.{}/{}", self.host, rest.strip_prefix('/').unwrap_or(rest))
         } else {
             format!("{scheme}://{}{target}", self.host)

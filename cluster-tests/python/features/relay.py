@@ -22,6 +22,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             dropped = ("server", "transfer-encoding", "content-length", "connection")
             headers = [header for header in reply.getheaders() if header[0].lower() not in dropped]
             headers.append(("Content-Length", reply.getheader("Content-Length", str(len(data)))))
+        if changed := self.server.rewrites(self.path, status, data):
+            status, data = changed
+            headers[-1] = ("Content-Length", str(len(data)))
         if self.server.loses(self.command, self.path):
             self.close_connection = True
             return
@@ -35,14 +38,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Relay(http.server.ThreadingHTTPServer):
-    """Tests replace `before`, which may return a status to answer with, and `loses`."""
+    """Tests replace `before`, which may return a status, `rewrites` (a status and a body), and `loses`."""
 
     request_queue_size = 128
 
     def __init__(self, url):
         super().__init__(("127.0.0.1", 0), Handler)
         self.target, self.url, self.seen = url.removeprefix("http://"), f"http://127.0.0.1:{self.server_port}", []
-        self.before = self.loses = lambda *_: None
+        self.before = self.rewrites = self.loses = lambda *_: None
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def __exit__(self, *_):

@@ -265,6 +265,16 @@ def test_twenty_seconds_of_slow_down_fail_nothing(cluster, minio, relayed):
     assert imported(cluster, "slow/slow")["arrived"]["objects"] == 200
 
 
+def test_objects_that_are_always_throttled_starve_no_others(cluster, minio, relayed):
+    relay = relayed(minio, "stuck")
+    put_many(minio.s3, "stuck", map(str, range(10, 70)))
+    relay.before = lambda _, path, __: 503 if re.fullmatch(r"/stuck/1[012]", path) else None
+    cluster.cli("import", "stuck/stuck", "--no-wait")
+    until("the other objects", lambda: cluster.s3().list_objects_v2(Bucket="stuck")["KeyCount"], 20, equals=57)
+    relay.before = lambda *_: None
+    imported(cluster, "status", "stuck", "--wait")
+
+
 def test_the_concurrency_falls_to_what_the_source_allows(cluster, minio, relayed):
     relay, places, refused = relayed(minio, "narrow"), threading.Semaphore(2), []
     put_many(minio.s3, "narrow", map(str, range(200)))

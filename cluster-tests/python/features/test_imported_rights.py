@@ -6,7 +6,7 @@ import zipfile
 
 import pytest
 
-from harness.s3 import ROOT_KEYS, client, error, policy
+from harness.s3 import ROOT_KEYS, client, error, keys_of, policy
 from harness.stores import STORE_KEYS
 
 ALL = ("Allow", "s3:*", "*")
@@ -56,7 +56,7 @@ CONDITIONAL = [
 ]
 FEW = [(["s3:GetObject", "s3:PutObject"], "shared/*"), ("s3:DeleteObjectVersion", "*"), *CONDITIONAL[:2]]
 MANY = [(f"s3:{name}", "*") for name in ACTIONS.split()] + CONDITIONAL[2:]
-MANY += [("s3:*", resource) for resource in ("shared", "shared/*", "shared/d/*", "*red", "*/*")]
+MANY += [("s3:*", resource) for resource in ("shared", "shared/*", "shared/d/*", "*red", "shared?", "*/*")]
 
 
 def prepare(s3):
@@ -239,3 +239,16 @@ def test_a_second_import_reports_and_disables_what_was_revoked(minio, new_cluste
     assert reported("locked-out", "--disable-revoked", code=1) == revoked
     assert valid(cluster.url()) == everybody - revoked
     assert reported("failed", code=1) == {"rotated", "key-rotated"}
+
+
+def test_keys_added_here_do_not_hide_a_revoked_user(minio, new_cluster):
+    cluster, names = new_cluster(nodes=1, drives=4), ["replaced", "both"]
+    add_users(minio, dict.fromkeys(names, policy(("Allow", "s3:*", "**"))))
+    run_import(minio, cluster)
+    added = {name: keys_of(cluster.cli("user", "key", "add", "--user", name)) for name in names}
+    cluster.cli("user", "key", "delete", "replaced")
+    for words in ("remove there replaced", "add there both another-secret", "disable there both"):
+        minio.mc("admin", "user", *words.split())
+    report = run_import(minio, cluster, "--disable-revoked")
+    assert [report["user", name]["outcome"] for name in names] == ["only-here", "locked-out"]
+    assert not served(cluster.url(), added["both"], [("list_buckets", {}, "")])

@@ -7,7 +7,9 @@ use ashlar_s3client::Error;
 use std::{sync::Mutex, time::Duration};
 use tokio::sync::Notify;
 
-const PAUSES_MS: [u64; 7] = [100, 250, 500, 1000, 2000, 4000, 4000];
+const PAUSES_MS: [u64; 11] = [100, 250, 500, 1000, 2000, 4000, 4000, 4000, 4000, 4000, 4000];
+/// A pause of this length makes room for another transfer, so that objects that are always refused starve no others.
+const LONG_PAUSE_MS: u64 = 1000;
 /// The limit rises after this many answers for each transfer that it allows.
 const ANSWERS_TO_RISE: usize = 8;
 
@@ -20,6 +22,8 @@ pub(crate) struct Throttle {
 #[derive(Default)]
 struct State {
     running: usize,
+    /// The requests that are in a long pause.
+    resting: usize,
     /// The limit of `running`. There is none before the first refusal.
     limit: Option<usize>,
     answers: usize,
@@ -34,6 +38,15 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         lock(&self.0.state).running -= 1;
         self.0.has_room.notify_waiters();
+    }
+}
+
+/// A long pause of one request.
+struct Rest<'a>(&'a Throttle);
+
+impl Drop for Rest<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.state).resting -= 1;
     }
 }
 
@@ -54,13 +67,20 @@ impl Throttle {
         *series = Some((first, now));
         now.saturating_sub(first)
     }
+
+    fn rest(&self) -> Rest<'_> {
+        lock(&self.state).resting += 1;
+        self.has_room.notify_waiters();
+        Rest(self)
+    }
+
     /// Waits until the limit allows another transfer. It is cancel-safe.
     pub(crate) async fn admit(&self) -> Permit<'_> {
         loop {
             let has_room = self.has_room.notified();
             {
                 let mut state = lock(&self.state);
-                if state.limit.is_none_or(|limit| state.running < limit) {
+                if state.limit.is_none_or(|limit| state.running < limit + state.resting) {
                     state.running += 1;
                     return Permit(self);
                 }
@@ -69,7 +89,7 @@ impl Throttle {
         }
     }
 
-    /// Sends a request, and repeats it for about 12 seconds while the store asks to slow down.
+    /// Sends a request, and repeats it for about 28 seconds while the store asks to slow down.
     pub(crate) async fn send<T, F: Future<Output = Result<T, Error>>>(
         &self,
         clock: &dyn Clock,
@@ -81,6 +101,7 @@ impl Throttle {
             if !result.as_ref().is_err_and(is_throttled) {
                 break;
             }
+            let _rest = (pause >= LONG_PAUSE_MS).then(|| self.rest());
             clock.sleep(Duration::from_millis(pause)).await;
             result = Box::pin(request()).await;
         }

@@ -33,19 +33,30 @@ pub(super) async fn report(
     request: &wire::ImportIdentitiesRequest,
 ) -> Result<Report, ChangeError> {
     let (marked, now) = (marked_keys(gateway).await?, gateway.member.env.clock.wall());
-    let (mut report, mut refused) = (Vec::new(), BTreeSet::new());
+    let (mut report, mut only_here, mut refused) = (Vec::new(), Vec::new(), BTreeSet::new());
     for row in gateway.users().await?.into_iter().filter(|row| row.user.id != ROOT_USER) {
         // An imported user has a key with the user's id. The stand-in for MinIO's root user has only service accounts.
         let may_be_imported = row
             .access_keys
             .iter()
             .any(|id| *id == row.user.id || marked.contains(id) || export.accounts.contains_key(id));
+        if !row.access_keys.contains(&row.user.id) {
+            only_here.extend(without_imported_key(gateway, export, &row.user.id, &row.access_keys).await?);
+        }
         for id in row.access_keys.into_iter().filter(|_| may_be_imported) {
             let Some(key) = gateway.identities.key(&id).await?.filter(|key| is_valid(key, now)) else {
                 continue;
             };
-            let Some(revocation) = revocation(export, &id, &key, now) else { continue };
             let is_user = key.state.service.is_none();
+            // A user whom MinIO has disabled loses all keys, also if the secret has changed there.
+            let disabled = export
+                .why_disabled(&id)
+                .filter(|_| is_user && marked.contains(&id) && export.users.contains_key(&id));
+            let Some(revocation) =
+                disabled.map(Revocation::Refused).or_else(|| revocation(export, &id, &key, now))
+            else {
+                continue;
+            };
             let kind = if is_user { "user" } else { "service-account" };
             let change = if is_user && !matches!(revocation, Revocation::NewSecret) {
                 RightsChange::SetUserDisabled { user: id.clone(), disabled: true }
@@ -90,7 +101,28 @@ pub(super) async fn report(
             gateway.identities.change(change.clone()).await?;
         }
     }
-    Ok(Report { entries: report.into_iter().map(|(entry, _)| entry).collect(), refused })
+    Ok(Report { entries: report.into_iter().map(|(entry, _)| entry).chain(only_here).collect(), refused })
+}
+
+/// Lists a user whose imported key may have been replaced here, unless MinIO still has that user enabled.
+async fn without_imported_key(
+    gateway: &Gateway,
+    export: &Export,
+    user: &str,
+    keys: &[String],
+) -> Result<Option<wire::ImportedIdentity>, ChangeError> {
+    let is_known =
+        export.users.contains_key(user) || export.accounts.values().any(|account| account.parent == user);
+    let Some(id) = keys.first().filter(|_| !is_known || export.why_disabled(user).is_some()) else {
+        return Ok(None);
+    };
+    let state = gateway.identities.key(id).await?.map(|key| key.rights.state.clone());
+    Ok(state.filter(|state| state.restricted && !state.disabled && state.provider.is_none()).map(|_| wire::ImportedIdentity {
+        kind: "user".into(),
+        name: user.to_owned(),
+        outcome: ONLY_HERE.into(),
+        notes: vec![format!("it is absent or disabled in the export; if it came from MinIO, run `ashlar user disable {user}`")],
+    }))
 }
 
 async fn marked_keys(gateway: &Gateway) -> Result<BTreeSet<String>, ChangeError> {
