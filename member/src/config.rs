@@ -338,6 +338,11 @@ pub fn parse_listen(text: &str, all: Ipv4Addr) -> Result<SocketAddr, String> {
     }
 }
 
+/// Leaves out the lines of a syntax error that may quote the proxy's password.
+fn without_passwords(message: &str) -> String {
+    message.split_inclusive('\n').filter(|line| !line.contains('@')).collect()
+}
+
 impl Config {
     /// The addresses to listen on, each with its configuration key.
     pub fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
@@ -357,8 +362,10 @@ impl Config {
 
     /// `path` only names the file in errors.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let file: File = toml::from_str(text)
-            .map_err(|error| ConfigError::Syntax { path: path.to_owned(), message: error.to_string() })?;
+        let file: File = toml::from_str(text).map_err(|error| ConfigError::Syntax {
+            path: path.to_owned(),
+            message: without_passwords(&error.to_string()),
+        })?;
         let wrong = |key, problem: String| ConfigError::Value { path: path.to_owned(), key, problem };
         let (s3_listen, rpc_listen) = (file.s3_listen.0, file.rpc_listen.0);
 

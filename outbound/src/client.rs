@@ -60,6 +60,10 @@ impl Error {
             }
             // rustls has no variant for it.
             Some(InvalidCertificate(_)) if text.contains("CaUsedAsEndEntity") => return Self::Untrusted,
+            Some(InvalidCertificate(_)) if text.contains("UnsupportedCertVersion") => {
+                "the server's certificate is of X.509 version 1; issue it again with a subjectAltName"
+                    .to_owned()
+            }
             Some(InvalidMessage(_)) => {
                 format!("the port does not speak TLS ({text}); check whether the URL needs http://")
             }
@@ -136,7 +140,7 @@ impl Http {
         self.connector.outbound.env.clock.timeout(time_max, reading).await.map_err(|_| Error::Timeout)?
     }
 
-    /// Opens a connection and closes it.
+    /// Opens a connection and closes it. For `http` through a proxy, that reaches only the proxy.
     pub async fn probe(&self, url: &Uri) -> Result<(), Error> {
         self.connector.clone().call(url.clone()).await.map(drop).map_err(|error| Error::of(&error, true))
     }
