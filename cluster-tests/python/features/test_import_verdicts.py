@@ -184,6 +184,29 @@ def test_a_second_listing_adds_keys_that_the_first_leaves_out(cluster, minio, re
     assert named(report, "note").keys() == {*keys[::2], "listing", "object ACLs"}
 
 
+def test_a_lock_that_cannot_be_read_under_one_prefix_fails_its_version(cluster, minio):
+    minio.s3.create_bucket(Bucket="partly", ObjectLockEnabledForBucket=True)
+    put_many(minio.s3, "partly", map(str, range(40)))
+    minio.s3.put_object(Bucket="partly", Key="z/k", Body=b"x", **LOCK)
+    rights = policy(("Allow", "s3:*", "partly*"), ("Deny", "s3:GetObjectRetention", "partly/z/*"))
+    minio.mc("admin", "policy", "create", "there", "partly", cluster.file("partly.json", rights))
+    minio.mc("admin", "user", "add", "there", "partly", "partly-secret")
+    minio.mc("admin", "policy", "attach", "there", "partly", "--user", "partly")
+    add_remote(cluster, "partly", minio.url, ("partly", "partly-secret"))
+    assert named(imported(cluster, "partly/partly", "--no-settings", complete=False), "failed").keys() == {"z/k"}
+
+
+def test_an_undelete_of_a_key_that_was_changed_here_is_a_conflict(cluster, minio):
+    where = {"Bucket": "undeleted", "Key": "k"}
+    minio.s3.create_bucket(Bucket="undeleted")
+    minio.s3.put_bucket_versioning(Bucket="undeleted", **VERSIONED)
+    version, marker = (call(**where)["VersionId"] for call in (minio.s3.put_object, minio.s3.delete_object))
+    imported(cluster, "minio/undeleted")
+    cluster.s3().put_object_tagging(**where, VersionId=version, **TAGGED)
+    minio.s3.delete_object(**where, VersionId=marker)
+    assert "hides it" in named(imported(cluster, "minio/undeleted", "--delete", complete=False), "conflict")["k"]
+
+
 def test_a_lock_that_a_key_lacks_after_a_change_here_is_a_conflict(cluster, minio):
     def lock(s3):
         s3.put_object_legal_hold(Bucket="locks", Key="held", LegalHold={"Status": "ON"})

@@ -239,6 +239,8 @@ def test_a_second_import_reports_and_disables_what_was_revoked(minio, new_cluste
     assert reported("locked-out", "--disable-revoked", code=1) == revoked
     assert valid(cluster.url()) == everybody - revoked
     assert reported("failed", code=1) == {"rotated", "key-rotated"}
+    minio.mc("admin", "user", "enable", "there", "disabled")
+    assert "`ashlar user enable disabled`" in str(run_import(minio, cluster, code=1)["user", "disabled"]["notes"])
 
 
 def test_keys_added_here_do_not_hide_a_revoked_user(minio, new_cluster):

@@ -86,10 +86,9 @@ fn own_parts(size: u64) -> Vec<u64> {
 impl Copying<'_> {
     async fn check_rights(&self) -> Result<(), Trouble> {
         let Worker { source, has_rights, .. } = self.worker;
-        has_rights
-            .get_or_try_init(|| Box::pin(source.check_rights(self.key, &self.listed.version)))
-            .await
-            .copied()
+        let check = || Box::pin(source.check_rights(self.key, &self.listed.version));
+        // A lock that the keys may not read looks like none, and rights can differ by prefix.
+        if source.traits.has_lock { check().await } else { has_rights.get_or_try_init(check).await.copied() }
     }
 
     async fn metadata(&self, headers: &HeaderMap) -> Result<ObjectMetadata, Trouble> {

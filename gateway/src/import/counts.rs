@@ -61,16 +61,15 @@ impl MinioCount {
         let listed = tally.source;
         let keys_max = listed.objects + listed.delete_markers;
         let unlisted = self.keys.saturating_sub(keys_max).max(self.entries.saturating_sub(listed.entries()));
-        // The scan may have counted these before they were deleted.
-        let gone = [ExceptionKind::Vanished, ExceptionKind::Deleted];
-        if unlisted > gone.iter().filter_map(|kind| tally.exceptions.get(kind)).sum() {
+        // The scan may have counted versions that are deleted now, but they must not excuse as many hidden ones.
+        if unlisted > 0 {
             let text = format!(
                 "the source counts at least {unlisted} more versions than it lists. {MINIO_HIDES}. \
                  If the bucket has changed lately, run the import again after MinIO's next scan"
             );
             return finding(ExceptionKind::Failed, &text);
         }
-        let evidence = if unlisted == 0 && self.keys >= listed.objects && self.size == listed.bytes {
+        let evidence = if self.keys >= listed.objects && self.size == listed.bytes {
             "Its last scan agrees with the listings; such keys that were written later cannot be known".into()
         } else {
             format!(
@@ -100,7 +99,8 @@ impl Source {
             }
             Kind::S3 => match self.ceph_figure("x-rgw-object-count").await? {
                 Some(count) => return Box::pin(self.check_ceph_count(count, tally.source.versions)).await,
-                None => "the source gives no count, so versions that both of its listings leave out cannot be known"
+                None => "the source gives no count, so versions that both of its listings leave out cannot be known. \
+                         A MinIO behind a proxy needs a remote with --kind minio"
                     .to_owned(),
             },
         };
@@ -111,6 +111,10 @@ impl Source {
     async fn minio_count(&self, name: &str) -> Result<Option<MinioCount>, Error> {
         for method in ["datausageinfo", "accountinfo"] {
             let reply = self.send(Method::GET, &format!("/minio/admin/v3/{method}"), HeaderMap::new()).await;
+            // A proxy may have no route for these paths.
+            if matches!(reply, Err(Error::Refused { status: http::StatusCode::BAD_GATEWAY, .. })) {
+                continue;
+            }
             let Some(mut reply) = if_known(reply)? else { continue };
             let document = if_known(reply.bytes(USAGE_LEN_MAX).await)?.unwrap_or_default();
             let MinioUsage { by_name, list } = serde_json::from_slice(&document).unwrap_or_default();

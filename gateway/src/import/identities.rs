@@ -135,6 +135,15 @@ impl Gateway {
     }
 }
 
+/// A note for a key that works at MinIO and not here. An import enables nothing.
+fn disabled_here(id: &str, key: &ashlar_catalog::rights::KeyRights) -> Option<String> {
+    let command =
+        if key.state.disabled { Some("user key") } else { key.rights.state.disabled.then_some("user") };
+    command.map(|command| {
+        format!("it is enabled at MinIO and disabled here; `ashlar {command} enable {id}` changes that")
+    })
+}
+
 /// The user here who stands for MinIO's root user.
 fn root_id(name: &str) -> &str {
     if name == ROOT_USER { "minio-root" } else { name }
@@ -322,13 +331,20 @@ impl Importer<'_> {
         self.notes.extend(
             lacking.iter().map(|policy| format!("it holds the policy {policy}, which cannot be enforced")),
         );
+        self.notes.extend(
+            key.as_ref()
+                .filter(|key| !disabled && Some(&key.secret) == secret.as_ref())
+                .and_then(|key| disabled_here(id, key)),
+        );
         let outcome = match identities.user(id).await? {
             _ if id == ROOT_USER => return invalid("the user root is never imported"),
             _ if key.as_ref().is_some_and(|key| key.rights.user.id != id) => {
                 return invalid("another user has its access key");
             }
             Some(_) if key.map(|key| key.secret) != secret => {
-                return invalid("a user of this name exists with another key, and is left alone");
+                return invalid(
+                    "a user of this name exists with another key, and is left alone; `ashlar user key add` sets a new secret",
+                );
             }
             Some(known)
                 if attached != Some(&policies)
@@ -336,7 +352,9 @@ impl Importer<'_> {
                     || !known.state.restricted
                     || disabled && !known.state.disabled =>
             {
-                return invalid("it exists with other rights, and is left alone");
+                return invalid(format!(
+                    "it exists with other rights, and is left alone; the export gives it the policies {policies:?} and the groups {groups:?}"
+                ));
             }
             Some(_) => UNCHANGED,
             None => {
@@ -372,7 +390,7 @@ impl Importer<'_> {
             ));
         };
         if !self.parents.contains(parent) {
-            return invalid(format!("its parent {parent} was not imported"));
+            return invalid(format!("its parent {parent} is absent here, or differs from the export"));
         }
         let expires = account.expires()?;
         if expires.is_some_and(|expires| expires < self.gateway.member.env.clock.wall()) {
@@ -413,6 +431,7 @@ impl Importer<'_> {
                     && key.state.service.as_ref() == Some(&account)
                     && (key.state.disabled || !disabled) =>
             {
+                self.notes.extend(disabled_here(id, &key).filter(|_| !disabled && key.state.disabled));
                 UNCHANGED
             }
             Some(_) => return invalid("a different key with this id exists, and is left alone"),

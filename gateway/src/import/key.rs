@@ -180,6 +180,13 @@ impl<'a> KeyImport<'a> {
 
     /// Checks the versions that both sides have of a key that is left alone.
     async fn examine(&mut self, there: &'a [Listed], here: &KeyVersions) -> Result<(), Failure> {
+        if let Some((latest, wanted)) = here.versions.first().zip(there.first())
+            && imported(latest).is_some()
+            && there.iter().all(|listed| own_id(listed) != latest.version_id)
+        {
+            let why = "it is the latest version at the source, but a vanished one hides it here".to_owned();
+            self.failures.insert(&wanted.version, (ExceptionKind::Conflict, why));
+        }
         let (worker, here) = (self.worker, by_id(here));
         for listed in there {
             if let Some(info) = here.get(&own_id(listed)).filter(|info| is_same(info, listed)) {

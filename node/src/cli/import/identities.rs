@@ -122,7 +122,7 @@ impl Identities {
         let (failed, disabled) = (with("failed").count(), with("disabled").count());
         ensure!(
             failed + disabled == 0,
-            "not everything can be imported: {failed} failed, {disabled} disabled"
+            "not everything can be imported: {failed} failed, {disabled} disabled because of a policy"
         );
         if with("created").chain(with("locked-out")).next().is_none() {
             eprintln!("nothing changed: everything is imported already");
