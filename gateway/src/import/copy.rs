@@ -46,7 +46,7 @@ pub(super) struct Outcome {
     pub(super) is_read: bool,
     pub(super) is_updated: bool,
     pub(super) note: Option<&'static str>,
-    /// What the version lacks, because its key is left alone.
+    /// The attributes that the version lacks, because its key is left alone.
     pub(super) lacks: Vec<&'static str>,
 }
 

@@ -42,7 +42,7 @@ fn refilling() -> Standing {
     Standing::Stopped("the destination is being refilled".into())
 }
 
-/// What the answer to a probe means, and what the route has to record.
+/// Judges the answer to a probe. Returns the standing, and the change that the route has to record.
 pub(super) fn judge(
     state: &LaneState,
     route: &Route,

@@ -1,4 +1,4 @@
-//! What `bucket replication status` and `site status` say about a destination.
+//! The state of a destination, for `bucket replication status` and `site status`.
 
 use super::{
     compare::difference,

@@ -50,7 +50,7 @@ pub(super) fn discord((own, site): (&Head, &Site), (theirs, other): (&Head, &Sit
 
 #[derive(Default)]
 pub struct Follower {
-    /// What both sites had reported before the last complete pass, and when it began.
+    /// The counters that both sites had reported before the last complete pass, and when it began.
     passed: Option<([u64; 5], Duration)>,
 }
 

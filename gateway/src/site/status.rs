@@ -1,4 +1,4 @@
-//! What the loss of this site would cost now. `ashlar site status` and the metrics use this one function.
+//! The report of data that only this site has. `ashlar site status` and the metrics use this one function.
 
 use super::{
     buckets::lacking,

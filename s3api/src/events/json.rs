@@ -143,7 +143,7 @@ pub fn event_id(event: &ObjectEvent) -> String {
     format!("{:012X}{:012X}-{:X}", event.time.0, event.number, event.bucket_id.0)
 }
 
-/// What a target receives.
+/// The content that a target receives.
 pub fn message(event: &ObjectEvent, dialect: Dialect, sender: &Sender) -> Bytes {
     let is_minio = dialect == Dialect::Minio;
     let encoded = if is_minio { IN_MINIO_KEY } else { IN_KEY };

@@ -102,7 +102,7 @@ pub(super) fn is_denied(action: Action, matches: impl Fn(Action) -> bool) -> boo
     matches(action) || instead_of(action).or(guard_of(action)).is_some_and(matches)
 }
 
-/// What a Deny refuses here and not at MinIO.
+/// The requests that a Deny refuses here and not at MinIO.
 pub(super) fn denied_only_here(action: Action, matches: impl Fn(Action) -> bool) -> Option<String> {
     let name = action.name();
     if action == ListBucket && !matches(ListBucketVersions) {

@@ -1,6 +1,6 @@
 //! Translates the conditions of a MinIO statement for one action.
 //!
-//! Where no condition means the same here, an Allow is dropped and a Deny loses the condition.
+//! A condition without an equivalent here drops its Allow, and is removed from a Deny.
 
 use super::actions::OBJECT_ACLS;
 use crate::{
