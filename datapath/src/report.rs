@@ -5,7 +5,7 @@
 use crate::store::Core;
 use ashlar_catalog::{ask, command::PartitionCommand};
 use ashlar_runtime::ClockExt;
-use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, ShardId, ShardOwner};
+use ashlar_types::{BucketId, ChunkId, DriveId, GroupId, MissingSlot, ObjectKey, ShardId, ShardOwner};
 use std::sync::Arc;
 
 /// The object that a damaged slot belongs to.
@@ -16,6 +16,16 @@ pub(crate) struct Subject {
     pub(crate) key: ObjectKey,
     /// `None` if the shards were written for parts: which, the shards themselves know.
     pub(crate) owner: Option<ShardOwner>,
+}
+
+impl Subject {
+    /// Whether metadata confirms that the object no longer has the chunk, whose shards may then have been collected.
+    #[ashlar_runtime::boxed]
+    pub(crate) async fn has_dropped(&self, core: &Core, chunk: ChunkId) -> bool {
+        let Some(owner) = self.owner else { return false };
+        let query = ask::Chunk { bucket: self.bucket, key: self.key.clone(), owner, chunk };
+        matches!(core.ask(self.group, query).await, Ok(None))
+    }
 }
 
 /// A damaged slot, and where others of its chunk may be asked.

@@ -13,7 +13,7 @@ from harness.wait import until
 SETTLE_SECONDS = 120
 # Each look starts a program.
 LOOK_SECONDS = 0.2
-# Re-striping pauses for up to 5 s between the parts of an object. With a shorter grace, it can find the shards of a
+# Repair and re-striping pause within an object. With a shorter grace, a released build can find the shards of a
 # deleted object gone, and logs them as unreadable.
 READ_GRACE = "10s"
 # The Raft library reports errors of its own when a node stops in order.

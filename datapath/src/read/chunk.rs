@@ -34,6 +34,8 @@ pub(crate) struct ChunkReader {
     pub(crate) range: ChunkRange,
     pub(super) reach: Reach,
     has_slow_client: bool,
+    /// The caller keeps the chunk from garbage collection. If not, reading a collected one gives `NoSuchVersion`.
+    pub(crate) is_held: bool,
     pub(super) subject: Subject,
     placed: Chunk,
     slots: Vec<SlotReader>,
@@ -130,6 +132,7 @@ impl ChunkReader {
             range,
             reach: Reach::Rows(SPAN_ROWS),
             has_slow_client: false,
+            is_held: true,
             subject: subject.clone(),
             placed,
             slots,

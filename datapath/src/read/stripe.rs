@@ -102,6 +102,11 @@ impl ChunkReader {
             known.gathered = gathered.set;
             match known.judge(self.trust()) {
                 Next::Whole => break,
+                Next::Unreadable
+                    if !self.is_held && self.subject.has_dropped(&self.core, self.chunk).await =>
+                {
+                    return Err(ObjectError::NoSuchVersion);
+                }
                 Next::Unreadable => return Err(self.unreadable(stripe)),
                 Next::Rebuild(tries) => {
                     if self.reconstruct(&shape, &mut gathered, known.lacking(), tries).await? {

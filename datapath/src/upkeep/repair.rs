@@ -305,8 +305,10 @@ async fn repair(
         let mut pacer = Pacer::new(core, at_once, admitted, has_margin);
         let rebuilt = rebuild(core, &target, &blob, (slot, source), Some(&mut pacer)).await;
         pacer.pause().await;
-        let Rebuild::Written(drive) = rebuilt else {
-            return if has_place(core, slot) { Err(NOT_REBUILT) } else { Ok(None) };
+        let drive = match rebuilt {
+            Rebuild::Written(drive) => drive,
+            Rebuild::Later | Rebuild::NotHere if has_place(core, slot) => return Err(NOT_REBUILT),
+            Rebuild::Later | Rebuild::NotHere | Rebuild::Unwanted => return Ok(None),
         };
         if !may_stand(&core.map(), slot, drive) || slots.len() > 1 && placed(&core.map(), slot) != Some(drive)
         {

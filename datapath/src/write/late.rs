@@ -95,7 +95,7 @@ async fn again_and_again(core: &Arc<Core>, target: &Target, blob: &Blob, slot: M
                 }
                 return;
             }
-            Rebuild::NotHere => return,
+            Rebuild::NotHere | Rebuild::Unwanted => return,
             Rebuild::Later => core.env.clock.sleep(pause).await,
         }
         pause *= 2;

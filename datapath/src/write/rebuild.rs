@@ -21,6 +21,8 @@ pub(crate) enum Rebuild {
     Later,
     /// Nothing that this gateway could do better later.
     NotHere,
+    /// The object was deleted meanwhile.
+    Unwanted,
 }
 
 /// Where the bytes of a new shard come from.
@@ -49,6 +51,7 @@ pub(crate) async fn rebuild(
     let Some(drive) = drive_for(core, chunk, usize::from(missing.slot.0)) else { return Rebuild::Later };
     match write(core, target, blob, chunk, (missing, source), drive, pacer).await {
         Ok(()) => Rebuild::Written(drive),
+        Err(RebuildError::Read(ObjectError::NoSuchVersion)) => Rebuild::Unwanted,
         // The read has logged it.
         Err(RebuildError::Read(ObjectError::Unreadable)) => Rebuild::Later,
         Err(error) => {
@@ -126,6 +129,7 @@ async fn write(
         ChunkRange { index: missing.chunk.index, chunk_len, range: ByteRange { start: 0, end: chunk_len } };
     let mut experience = Experience::new(core);
     let mut reader = ChunkReader::new(core, &coding, &subject, blob, range, &Suspects::default())?;
+    reader.is_held = false;
     if source == Source::Others {
         reader.distrust(missing.slot);
     }

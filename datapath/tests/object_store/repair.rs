@@ -78,6 +78,32 @@ async fn a_repair_in_vain_deletes_no_shard_that_an_object_counts_on() {
 }
 
 #[tokio::test]
+async fn shards_that_vanish_during_a_repair_are_a_loss_only_if_their_object_exists() {
+    for is_deleted in [false, true] {
+        let world = World::new(Choice::of(profile(4, 2, 1000, 0)));
+        world.put("key", &world.bytes(32 * 4096)).await.unwrap();
+        let shards = world.drives.shards();
+        let (drive, shard) = shards[0];
+        assert!(
+            world.store.report_damaged(drive, world.drives.shard(drive, shard).unwrap().meta).await.unwrap()
+        );
+        shards.iter().for_each(|(drive, _)| world.drives.fault(*drive, |faults| faults.holds_get = true));
+        let collect = async {
+            world.drives.until(|drives| drives.gets() >= 4).await;
+            if is_deleted {
+                world.delete("key").await;
+            }
+            for (drive, shard) in &shards {
+                world.drives.remove(*drive, *shard);
+                world.drives.fault(*drive, |faults| faults.holds_get = false);
+            }
+        };
+        let (page, ()) = tokio::join!(world.repair(1, ..), collect);
+        assert_eq!((page.repaired, page.failed), (0, usize::from(!is_deleted)));
+    }
+}
+
+#[tokio::test]
 async fn objects_that_miss_most_are_repaired_first() {
     let world = World::new(Choice { drives: 10, ..Choice::of(profile(4, 2, 2, 2048)) });
     let mut lost = Vec::new();
