@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from features.transfers import add_remote
 from harness.s3 import error, policy
 from harness.stores import STORE_KEYS
@@ -37,6 +39,7 @@ def without_keep_alive(s3):
     return s3
 
 
+@pytest.mark.release(part="services")
 def test_identities_of_minio(minio, cluster):
     minio.s3.create_bucket(Bucket="shared")
     minio.s3.put_bucket_versioning(Bucket="shared", VersioningConfiguration={"Status": "Enabled"})

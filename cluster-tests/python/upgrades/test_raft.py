@@ -5,7 +5,7 @@ win, and only node 0 can send what node 2 lacks. That holds also if the leadersh
 """
 
 import pytest
-from harness.releases import ALL_RELEASES, LAST_RELEASE, released_build
+from harness.releases import ALL_RELEASES, released_build
 from load.buckets import fill, open_bucket
 
 from upgrades.mixed import MixedCluster
@@ -17,10 +17,7 @@ WRITES = 20
 FILLERS = 7000
 FILL_SECONDS = 300
 
-RELEASES = [
-    LAST_RELEASE,
-    *(pytest.param(release, marks=pytest.mark.release(part="upgrade")) for release in ALL_RELEASES[:-1]),
-]
+RELEASES = [pytest.param(release, marks=pytest.mark.release(part="upgrade")) for release in ALL_RELEASES]
 
 
 def replica(cluster, node):
