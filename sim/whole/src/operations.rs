@@ -93,6 +93,7 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::Split(ranges) => world.split(ranges)?,
             Step::Moved => world.until_moved()?,
             Step::RotateKeys => world.rotate_keys()?,
+            Step::SkipEvent => world.skip_event()?,
             Step::Purge => world.purge()?,
             Step::Crash(all) => world.crash(all)?,
             Step::CutOff(seconds) => world.cut_off(seconds)?,

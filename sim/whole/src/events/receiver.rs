@@ -22,6 +22,8 @@ pub(crate) struct Receiver {
 #[derive(Default)]
 struct State {
     is_down: bool,
+    /// While it is set, the next new event is refused every time. It then has that event's id.
+    refusal: Option<Option<String>>,
     requests: u64,
     /// Repetitions are recognised by the event's id alone.
     ids: BTreeSet<String>,
@@ -38,6 +40,15 @@ impl Receiver {
 
     pub(crate) fn set_down(&self, is_down: bool) {
         lock(&self.state).is_down = is_down;
+    }
+
+    /// Begins or ends refusing one event, which counts as received.
+    pub(crate) fn set_refusing(&self, is_refusing: bool) {
+        lock(&self.state).refusal = is_refusing.then_some(None);
+    }
+
+    pub(crate) fn refused(&self) -> Option<String> {
+        lock(&self.state).refusal.clone().flatten()
     }
 
     pub(crate) fn received(&self) -> Versions {
@@ -100,6 +111,12 @@ impl State {
         let field = |name| event["Records"][0]["s3"]["object"][name].as_str().map(str::to_owned);
         if self.ids.insert(id.to_owned()) {
             self.received.entry(field("key")?).or_default().push(field("versionId").unwrap_or_default());
+            if let Some(refused @ None) = &mut self.refusal {
+                *refused = Some(id.to_owned());
+            }
+        }
+        if self.refusal.iter().flatten().any(|refused| refused == id) {
+            return Some(422);
         }
         (!self.requests.is_multiple_of(37)).then_some(200)
     }

@@ -73,6 +73,7 @@ pub(super) enum Step {
     /// Waits until the keys have moved.
     Moved,
     RotateKeys,
+    SkipEvent,
     Purge,
     /// `true`: of all machines.
     Crash(bool),

@@ -130,6 +130,20 @@ impl World {
         Ok(self.call("RewrapAll", json!({ "start": true }))?.is_ok())
     }
 
+    /// Skips an event that the webhook refuses. All others must still arrive, which `reports` checks.
+    pub(super) fn skip_event(&mut self) -> Result<bool, Failed> {
+        self.swarm.receiver.iter().for_each(|receiver| receiver.set_refusing(true));
+        self.write()?;
+        self.write()?;
+        self.wait(3)?;
+        let is_skipped = match self.swarm.receiver.as_ref().and_then(Receiver::refused) {
+            Some(id) => self.call("SkipEvent", json!({ "target": "hook", "id": id }))?.is_ok(),
+            None => false,
+        };
+        self.swarm.receiver.iter().for_each(|receiver| receiver.set_refusing(false));
+        Ok(is_skipped)
+    }
+
     /// Follows the advice of `status` that concerns the features.
     pub(super) fn tend_features(&mut self, codes: &[&str]) -> Result<(), Failed> {
         if codes.contains(&"keys-without-backup") {

@@ -66,6 +66,7 @@ fn of_feature(feature: Feature, on: &Features, random: &mut Seed) -> Vec<Step> {
     let restripe = Restripe(["2+1", "2+2", "4+2"][random.index(3)]);
     match (feature, random.index(4)) {
         (Feature::Rewrap, _) => vec![RotateKeys],
+        (Feature::Events, 0) => vec![SkipEvent],
         (Feature::Splits, 0) if on.contains(&Feature::Restores) => vec![Rest, RecoverStale],
         (Feature::Splits, 1) => vec![Split(3), Moved, Split(1), Moved, GroupOutage],
         (Feature::Splits, 2) => vec![Split(3), Moved, GroupOutage],
