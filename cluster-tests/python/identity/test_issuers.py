@@ -116,6 +116,7 @@ def test_unusable_settings_are_refused(site):
         ("is empty", ""),
         ("JWK set", "-----BEGIN PUBLIC KEY-----"),
         ("no RSA", '{"keys": []}'),
+        ("incomplete", '{"keys": [{"kty": "RSA", "n": "xjlCRBqk", "e": "AQAB"}]}'),
         ("private key", '{"keys": [{"kty": "RSA", "n": "AQAB", "d": "canary-of-key"}]}'),
     ):
         site.refused(reason, *command, "--keys-file", site.file("keys.json", text))

@@ -18,6 +18,17 @@ pub(super) fn invalid(why: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::InvalidIdentityToken).message(why)
 }
 
+/// A number of a JWK.
+fn number(key: &Value, name: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok()
+}
+
+/// Whether a JWK is an RSA key that can verify no signature.
+pub(super) fn is_cut(key: &Value) -> bool {
+    key["kty"] == "RSA"
+        && (number(key, "n").is_none_or(|modulus| modulus.len() < 256) || number(key, "e").is_none())
+}
+
 /// A token whose signature has not been checked.
 pub(super) struct Jwt<'a> {
     header: Value,
@@ -76,7 +87,7 @@ impl<'a> Jwt<'a> {
         {
             return None;
         }
-        let number = |name: &str| URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok();
+        let number = |name: &str| number(key, name);
         let (message, signature) = (self.signed.as_bytes(), &self.signature[..]);
         let rsa = |parameters| {
             let unpadded =

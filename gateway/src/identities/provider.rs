@@ -78,6 +78,9 @@ fn check_key_file(text: &str) -> Result<(), String> {
     if !keys.iter().any(|key| key["n"].is_string() || key["x"].is_string()) {
         return Err("the key file has no RSA, ECDSA or Ed25519 key".into());
     }
+    if keys.iter().any(super::jwt::is_cut) {
+        return Err("the key file has an RSA key that is incomplete, or shorter than 2048 bits".into());
+    }
     Ok(())
 }
 
