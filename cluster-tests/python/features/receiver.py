@@ -30,7 +30,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if status == 200:
             self.server.accepted.append((self.path, self.headers, message))
         self.send_response(status)
-        for name, value in {**headers, "Content-Length": len(body)}.items():
+        for name, value in {"Content-Length": len(body), **headers}.items():
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(body)

@@ -73,6 +73,14 @@ def test_a_refused_event_is_shown_and_skipped(cluster, hook):
     assert '{"SkipEvent":' in json.dumps(cluster.audit())
 
 
+def test_an_answer_that_never_ends_confirms_its_event(cluster, hook):
+    notify(cluster, "endless", rule(connect(cluster, "endless", hook)), SkipDestinationValidation=True)
+    hook.headers = {"Content-Length": 1}
+    cluster.s3().put_object(Bucket="endless", Key="k")
+    until("an empty queue", lambda: target(cluster, "endless")["waiting"], equals=0)
+    assert len(hook.accepted) == 1
+
+
 def test_filters_may_be_encoded_or_have_stars(cluster, hook):
     cases = [
         ("t/v%3D1/", "", ["t/v=1/a", "t/v%3D1/a"], ["t/v=2/a"]),

@@ -7,7 +7,7 @@ mod broker;
 use super::{
     config::Secrets,
     servers::first_of,
-    sink::{Message, Sink},
+    sink::{Message, SEND_TIME_MAX, Sink},
 };
 use anyhow::{Context, bail};
 use ashlar_outbound::{Outbound, Trust};
@@ -43,7 +43,8 @@ impl Kafka {
         let connector = &Connector { outbound, trust: Trust::parse(&config.ca)?, config, secrets };
         let describe =
             |host, port| async move { connector.open(host, port).await?.describe(&config.topic).await };
-        let metadata = first_of(&outbound.env, &config.address, describe).await?;
+        // The connections to the leaders need the other half of the time.
+        let metadata = first_of(&outbound.env, &config.address, SEND_TIME_MAX / 2, describe).await?;
         let leaders = leaders(&metadata, &config.topic)?;
         let leading = metadata.brokers.iter().filter(|broker| leaders.contains(&broker.node_id.0));
         let opening: Vec<_> = leading

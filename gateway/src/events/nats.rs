@@ -58,7 +58,8 @@ impl Nats {
             };
             Ok(dial(&*outbound.env.clock, host, port, open).await?)
         };
-        let mut jetstream = jetstream::new(first_of(&outbound.env, &config.address, connect).await?);
+        let mut jetstream =
+            jetstream::new(first_of(&outbound.env, &config.address, SEND_TIME_MAX, connect).await?);
         // It applies twice: to sending, and to the acknowledgement.
         jetstream.set_timeout(SEND_TIME_MAX / 2);
         let nats = Self { jetstream, subject: config.topic.clone(), denials: noted.subscribe() };

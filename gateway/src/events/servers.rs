@@ -1,20 +1,18 @@
 //! The choice among the servers of a Kafka or NATS target.
 
-use super::sink::SEND_TIME_MAX;
 use anyhow::{Context, bail};
 use ashlar_runtime::{ClockExt, Env, RngExt};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::time::Duration;
 
 const HEAD_START: Duration = Duration::from_secs(1);
-/// The time for one server. Kafka needs two connections in a row within [`SEND_TIME_MAX`].
-const SERVER_TIME_MAX: Duration = Duration::from_secs(SEND_TIME_MAX.as_secs() / 2 - 1);
 
 /// Tries the servers of `host:port,host:port`, and returns the first success or all failures. A random one has a head
 /// start, because the fastest may be cut off from its cluster and give outdated answers.
 pub(super) async fn first_of<'a, T: Send, F: Future<Output = anyhow::Result<T>> + Send>(
     env: &Env,
     list: &'a str,
+    time_max: Duration,
     connect: impl Fn(&'a str, u16) -> F,
 ) -> anyhow::Result<T> {
     let (mut attempts, mut failures) = (FuturesUnordered::new(), Vec::new());
@@ -24,7 +22,7 @@ pub(super) async fn first_of<'a, T: Send, F: Future<Output = anyhow::Result<T>> 
         let connecting = Box::pin(connect(host.trim_matches(['[', ']']), port.parse()?));
         attempts.push(async move {
             env.clock.sleep(if index == first { Duration::ZERO } else { HEAD_START }).await;
-            let result = env.clock.timeout(SERVER_TIME_MAX, connecting).await;
+            let result = env.clock.timeout(time_max.saturating_sub(HEAD_START), connecting).await;
             result
                 .unwrap_or_else(|elapsed| Err(elapsed.into()))
                 .map_err(|error| format!("{server}: {error:#}"))
@@ -38,4 +36,22 @@ pub(super) async fn first_of<'a, T: Send, F: Future<Output = anyhow::Result<T>> 
     }
     failures.sort();
     bail!(failures.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_fastest_server_is_not_always_chosen() {
+        let (env, mut chosen) = (&Env::real(), std::collections::BTreeSet::new());
+        let connect = |_, port: u16| async move {
+            env.clock.sleep(Duration::from_millis(port.into())).await;
+            Ok(port)
+        };
+        for _ in 0..64 {
+            chosen.insert(first_of(env, "a:1,b:5", 10 * HEAD_START, connect).await.unwrap());
+        }
+        assert_eq!(chosen, [1, 5].into());
+    }
 }
