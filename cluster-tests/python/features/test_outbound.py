@@ -114,6 +114,7 @@ def test_a_proxy_and_a_client_certificate(store, new_cluster, folder, free_ports
     resources.callback(proxy.shutdown)
     settings = f'outbound.proxy = "http://ann:p%40ss@127.0.0.1:{proxy.server_address[1]}"\n'
     settings += f'outbound.client_certificates = [{{ hosts = ["test"], certificate = "{chain}", key = "{key}" }}]\n'
+    settings += 'outbound.no_proxy = ["0.0.0.0"]\n'
     node = new_cluster(nodes=1, drives=4, settings=Cluster.settings + settings)
     with in_front(store, port, (served[0], f"{served[1]}; ssl_client_certificate {chain}; ssl_verify_client on")):
         for scheme in ("http", "https"):
@@ -124,8 +125,15 @@ def test_a_proxy_and_a_client_certificate(store, new_cluster, folder, free_ports
         proxy.password = b"another"
         message = refusal(node, "https://store.test")
         assert "proxy authorization required" in message and "ann" not in message.replace("cannot", "")
+        add_remote(node, "direct", store.url().replace("127.0.0.1", "0.0.0.0"))
         # Loopback passes no proxy, and this name gets no client certificate.
         assert "400" in refusal(node, f"https://localhost:{port}", "--ca-file", served[0])
+
+
+def test_a_syntax_error_does_not_quote_the_password_of_the_proxy(ashlar, store):
+    config = store.file("broken.toml", 'outbound.proxy = "http://ann:canary@127.0.0.1:1\n')
+    message = run(ashlar, "server", "--config", config, check=False).stderr
+    assert "line 1" in message and "canary" not in message
 
 
 def test_temporary_keys_and_virtual_hosted_style(store, free_ports):

@@ -12,6 +12,7 @@
       ansible.builtin.slurp:
         src: "{{ ashlar_config }}"
       register: ashlar_present_config
+      no_log: true
       failed_when: false
 
 - name: Note whether a running node needs a new configuration
