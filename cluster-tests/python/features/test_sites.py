@@ -9,6 +9,7 @@ import re
 import threading
 import urllib.request
 
+import pytest
 
 from features.calls import CUSTOMER
 from features.receiver import receiver
@@ -214,7 +215,7 @@ def test_no_promotion_or_restore_undoes_a_revocation(sites):
     kill(b)
     a.cli("user", "key", "delete", eve[0])
     late = keys_of(a.cli("user", "create", "late"))
-    changes, found = [f"access key {eve[0]} of user eve", "user late"], status(a)
+    changes, found = [f"deletion of access key {eve[0]} of user eve", "creation of user late"], status(a)
     pending = [line.split("UTC  ")[1] for line in found["pending_changes"]]
     assert pending == changes
     assert "2 changes of users and settings" in found["verdict"]
@@ -272,6 +273,7 @@ def test_a_pair_needs_root_a_way_back_and_a_private_link(new_cluster):
         a.refused("no second site", "site", command)
 
 
+@pytest.mark.release(part="transfers")
 def test_ansible_pairs_once_and_overwrites_nothing(sites, tmp_path):
     a, b = sites
     key, secret, _ = keys_of(b.cli("service-account", "create", "--user", "root"))

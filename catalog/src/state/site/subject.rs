@@ -55,6 +55,15 @@ fn key(id: &str, user: &str) -> Option<Subject> {
     })
 }
 
+/// Says which part of the subject changes.
+fn part(what: &str, subject: Option<Subject>) -> Option<Subject> {
+    subject.map(|subject| Subject { text: format!("{what} of {}", subject.text), ..subject })
+}
+
+fn switched(is_disabled: bool, subject: Option<Subject>) -> Option<Subject> {
+    local(is_disabled, part(if is_disabled { "disabling" } else { "enabling" }, subject))
+}
+
 fn local(is_local: bool, subject: Option<Subject>) -> Option<Subject> {
     subject.map(|subject| Subject { is_local, ..subject })
 }
@@ -65,7 +74,7 @@ impl Apply<'_> {
             C::Rights(change) => self.subject_of_rights(change)?,
             C::PutUser { user } | C::RestoreUser { user } => named(Kind::User, &user.id),
             C::SetUserPolicies { user, .. } | C::AttachPolicy { user, .. } | C::DetachPolicy { user, .. } => {
-                named(Kind::User, user)
+                part("policies", named(Kind::User, user))
             }
             C::DeleteUser { id } => {
                 let all = self.rows::<AccessKeyRecord>(Identities, &KeyRange::prefix(tables::ACCESS_KEYS))?;
@@ -73,16 +82,17 @@ impl Apply<'_> {
                     .iter()
                     .filter(|(_, key)| key.user == *id)
                     .filter_map(|(row, _)| tables::parse_identity(row));
-                named(Kind::User, id)
+                part("deletion", named(Kind::User, id))
                     .map(|subject| Subject { keys: own.map(str::to_owned).collect(), ..subject })
             }
-            C::CreateUser { user, access_key, .. } => named(Kind::User, &user.id)
+            C::CreateUser { user, access_key, .. } => part("creation", named(Kind::User, &user.id))
                 .map(|subject| Subject { keys: vec![access_key.clone()], ..subject }),
             C::AddAccessKey { user, access_key, .. } => key(access_key, &user.id),
             C::PutAccessKey { id, user, .. } => key(id, user),
-            C::DeleteAccessKey { id } | C::RemoveAccessKey { id } => self.stored_key(id)?,
-            C::PutPolicy { name, .. } | C::DeletePolicy { name } | C::RemovePolicy { name } => {
-                named(Kind::Policy, name)
+            C::DeleteAccessKey { id } | C::RemoveAccessKey { id } => part("deletion", self.stored_key(id)?),
+            C::PutPolicy { name, .. } => named(Kind::Policy, name),
+            C::DeletePolicy { name } | C::RemovePolicy { name } => {
+                part("deletion", named(Kind::Policy, name))
             }
             // Some clients create their bucket again before every upload.
             C::ReserveBucket { name, .. } => {
@@ -121,19 +131,20 @@ impl Apply<'_> {
 
     fn subject_of_rights(&self, change: &R) -> Applied<Option<Subject>> {
         Ok(match change {
-            R::SetUserDisabled { user, disabled } => local(*disabled, named(Kind::User, user)),
-            R::SetKeyDisabled { id, disabled } => local(*disabled, self.stored_key(id)?),
+            R::SetUserDisabled { user, disabled } => switched(*disabled, named(Kind::User, user)),
+            R::SetKeyDisabled { id, disabled } => switched(*disabled, self.stored_key(id)?),
             R::RevokeSessions { user } => sessions(user),
             R::SetSessionSecret { replace: true, .. } => sessions(""),
             R::RegisterUser { user, .. } => local(true, named(Kind::User, &user.id)),
             R::BindUser { user, .. } => local(true, named(Kind::User, user)),
-            R::SetDefaultRights { user, .. }
-            | R::SetMfaDevice { user, .. }
-            | R::SetGroupMember { user, .. } => named(Kind::User, user),
-            R::CreateGroup { name }
-            | R::DeleteGroup { name }
-            | R::ImportGroup { name, .. }
-            | R::SetGroupPolicy { group: name, .. } => named(Kind::Group, name),
+            R::SetDefaultRights { user, .. } => part("default rights", named(Kind::User, user)),
+            R::SetMfaDevice { user, .. } => part("MFA device", named(Kind::User, user)),
+            R::SetGroupMember { user, .. } => part("groups", named(Kind::User, user)),
+            R::CreateGroup { name } | R::ImportGroup { name, .. } => {
+                part("creation", named(Kind::Group, name))
+            }
+            R::DeleteGroup { name } => part("deletion", named(Kind::Group, name)),
+            R::SetGroupPolicy { group, .. } => part("policies", named(Kind::Group, group)),
             R::CreateServiceAccount { id, user, .. } | R::ImportServiceAccount { id, user, .. } => {
                 key(id, user)
             }

@@ -12,8 +12,9 @@ use crate::{
         Binding, ExternalUser, KeyRights, KeyState, MfaDevice, RightsAnswer, RightsChange, RightsQuery,
         RightsRefusal, Secret, ServiceAccount, UserState,
     },
+    site::{Pass, Site, SiteCommand},
 };
-use ashlar_types::{Feature, Revision, Timestamp, identity::Login};
+use ashlar_types::{ClusterId, Feature, Revision, Timestamp, identity::Login};
 
 #[track_caller]
 fn change(group: &mut Group, change: RightsChange) {
@@ -34,6 +35,36 @@ fn member(member: bool) -> RightsChange {
 fn account(id: &str, user: &str, account: ServiceAccount) -> RightsChange {
     let (secret, account) = (Secret("s".into()), Box::new(account));
     RightsChange::CreateServiceAccount { id: id.into(), secret, user: user.into(), account }
+}
+
+#[test]
+fn only_the_newest_pass_changes_a_standby() {
+    let mut group = with_ann();
+    let site = Site {
+        remote: "a".into(),
+        other: ClusterId(1),
+        is_primary: false,
+        promotion: 2,
+        is_unannounced: false,
+        restore: 0,
+        options: Default::default(),
+        followed: None,
+        copying: 7,
+        revocations: (0, 0),
+        is_complete: false,
+        shared: 0,
+        problems: Vec::new(),
+    };
+    run(&mut group, SystemCommand::Site(SiteCommand::Set { expected: None, site: Some(Box::new(site)) }))
+        .unwrap();
+    let copy = |promotion, change| SystemCommand::Following {
+        pass: Pass { promotion, change },
+        command: Box::new(SystemCommand::Rights(RightsChange::CreateGroup { name: "g".into() })),
+    };
+    for older in [copy(2, 6), copy(1, 7)] {
+        assert_eq!(refused(&mut group, older), Refusal::Conflict);
+    }
+    run(&mut group, copy(2, 7)).unwrap();
 }
 
 #[test]
