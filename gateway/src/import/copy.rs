@@ -87,8 +87,12 @@ impl Copying<'_> {
     async fn check_rights(&self) -> Result<(), Trouble> {
         let Worker { source, has_rights, .. } = self.worker;
         let check = || Box::pin(source.check_rights(self.key, &self.listed.version));
-        // A lock that the keys may not read looks like none, and rights can differ by prefix.
-        if source.traits.has_lock { check().await } else { has_rights.get_or_try_init(check).await.copied() }
+        // A lock that the keys may not read looks like none, and so do tags at Ashlar. Rights can differ by prefix.
+        if source.traits.has_lock || source.remote.kind == Kind::Ashlar {
+            check().await
+        } else {
+            has_rights.get_or_try_init(check).await.copied()
+        }
     }
 
     async fn metadata(&self, headers: &HeaderMap) -> Result<ObjectMetadata, Trouble> {

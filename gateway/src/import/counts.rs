@@ -111,8 +111,9 @@ impl Source {
     async fn minio_count(&self, name: &str) -> Result<Option<MinioCount>, Error> {
         for method in ["datausageinfo", "accountinfo"] {
             let reply = self.send(Method::GET, &format!("/minio/admin/v3/{method}"), HeaderMap::new()).await;
-            // A proxy may have no route for these paths.
+            // A proxy may have no route for these paths. It answers the same while MinIO is down.
             if matches!(reply, Err(Error::Refused { status: http::StatusCode::BAD_GATEWAY, .. })) {
+                self.server().await?;
                 continue;
             }
             let Some(mut reply) = if_known(reply)? else { continue };

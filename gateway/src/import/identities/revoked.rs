@@ -111,8 +111,8 @@ async fn without_imported_key(
     user: &str,
     keys: &[String],
 ) -> Result<Option<wire::ImportedIdentity>, ChangeError> {
-    let is_known =
-        export.users.contains_key(user) || export.accounts.values().any(|account| account.parent == user);
+    let is_known = export.users.contains_key(user)
+        || export.accounts.values().any(|account| super::root_id(&account.parent) == user);
     let Some(id) = keys.first().filter(|_| !is_known || export.why_disabled(user).is_some()) else {
         return Ok(None);
     };
