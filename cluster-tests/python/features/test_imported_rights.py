@@ -5,7 +5,9 @@ import re
 import zipfile
 
 import pytest
+import urllib3
 
+from features.transfers import add_remote, imported
 from harness.s3 import ROOT_KEYS, client, error, keys_of, policy
 from harness.stores import STORE_KEYS
 
@@ -163,6 +165,10 @@ def run_import(minio, cluster, *flags, code=0):
 def test_nobody_gains_a_right_and_losses_are_named(minio, new_cluster, statements):
     cluster = new_cluster(nodes=1, drives=4, encrypted=True)
     texts = [text for given in statements for text in (policy(("Allow", *given)), policy(ALL, ("Deny", *given)))]
+    if statements is MANY:
+        for action in ("s3:GetObject", "s3:GetObjectVersion", "s3:Put*", "s3:DeleteObjectVersion", "s3:ListBucket"):
+            both = policy(("Allow", action, "*")), policy(ALL, ("Deny", action, "*"))
+            texts += [text.replace(f'"Action": "{action}"', f'"NotAction": "{action}"') for text in both]
     policies = {f"user-{number}": text for number, text in enumerate(texts)}
     policies |= {"user-all": policy(ALL), "user-none": policy(("Deny", "s3:*", "*"))}
     policies = {
@@ -197,6 +203,31 @@ def test_nobody_gains_a_right_and_losses_are_named(minio, new_cluster, statement
         notes = " ".join(report["policy", "user-0"]["notes"])
         assert "with tags needs s3:PutObjectTagging" in notes and "needs s3:GetObjectTagging" in notes
         assert report["user", "user-0"]["notes"] == ["it can lose rights: see the policy user-0"]
+
+
+def test_a_bucket_policy_gives_nobody_more_than_at_minio(minio, new_cluster):
+    cluster, public = new_cluster(nodes=1, drives=4), {"Principal": "*"}
+    add_remote(cluster, "old", minio.url, STORE_KEYS)
+    minio.s3.create_bucket(Bucket="site")
+    for key in ("open", "secret/k"):
+        minio.s3.put_object(Bucket="site", Key=key, Body=b"x")
+
+    def readable(url):
+        paths = [key + query for key in ("open", "secret/k") for query in ("", "?versionId=null", "?acl")] + [""]
+        return [path for path in paths if urllib3.request("GET", f"{url}/site/{path}").status == 200]
+
+    for allowed in ("s3:Get*", "s3:*", ["s3:GetObject", "s3:GetObjectVersion"]):
+        text = policy(("Allow", allowed, "site/*", public), ("Deny", "s3:GetObject", "site/secret/*", public))
+        minio.s3.put_bucket_policy(Bucket="site", Policy=text)
+        imported(cluster, "old/site")
+        assert readable(cluster.url()) == readable(minio.url) == ["open", "open?versionId=null"]
+    minio.s3.delete_bucket_policy(Bucket="site")
+    minio.mc("anonymous", "set", "public", "there/site/pre")
+    assert "rewritten" not in str(imported(cluster, "old/site"))
+    cluster.cli("user", "create", "ann")
+    named = {"Principal": {"AWS": ["arn:aws:iam:::user/ann"]}}
+    minio.s3.put_bucket_policy(Bucket="site", Policy=policy(("Allow", "s3:GetObject", "site/*", named)))
+    assert "no effect at MinIO" in str(imported(cluster, "old/site", complete=False))
 
 
 def test_a_second_import_reports_and_disables_what_was_revoked(minio, new_cluster):

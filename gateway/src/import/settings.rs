@@ -15,7 +15,7 @@ use ashlar_catalog::{
 use ashlar_datapath::query_error;
 use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, IMPORTED, LIFECYCLE, OBJECT_LOCK, POLICY, PUBLIC_ACCESS},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio::translate_bucket_policy},
     xml::Element,
 };
 use ashlar_types::{GroupId, NamedKey, ObjectError, SealWith};
@@ -157,7 +157,14 @@ impl SettingsImport<'_> {
     async fn read(&self, name: &str) -> Result<Option<String>, Trouble> {
         let (member, bucket) = (&self.gateway.member, self.plan.name.as_str());
         let document = self.source.setting(name).await?;
-        let document = if name == PUBLIC_ACCESS { standard_block(document) } else { document };
+        let document = match name {
+            PUBLIC_ACCESS => standard_block(document),
+            POLICY if self.source.remote.kind == Kind::Minio => translate_bucket_policy(&document)
+                .map_err(Trouble::Refused)?
+                .text
+                .map_or(document, Bytes::from),
+            _ => document,
+        };
         let Some(document) = settings::stored(name, &document, bucket)? else {
             return Ok(None);
         };

@@ -5,8 +5,11 @@
 //! result share a statement again.
 
 mod actions;
+mod bucket;
 mod conditions;
 mod statement;
+
+pub use bucket::translate_bucket_policy;
 
 use super::{Policy, PolicyOf};
 use crate::{
@@ -35,7 +38,7 @@ pub enum Holder {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Translated {
-    /// `None`: no statement is left.
+    /// `None`: no statement of a user's policy is left, or a bucket's policy stays as it is.
     pub text: Option<String>,
     /// What it allows no longer.
     pub notes: BTreeSet<String>,
@@ -89,10 +92,7 @@ pub fn translate(policy: &Value, holder: Holder) -> Result<Translated, String> {
             Err(why) => return Err(format!("its Deny in statement {number} cannot be enforced: {why}")),
         }
     }
-    let Translator { mut notes, losses, .. } = translator;
-    notes.extend(
-        losses.into_iter().map(|(why, actions)| format!("{why} {}", Vec::from_iter(actions).join(", "))),
-    );
+    let mut notes = translator.into_notes();
     notes.extend(further_needs(&kept));
     let allowing =
         |action| kept.iter().filter(move |it| it.allows() && it.matches_here(action) && it.reaches(action));
@@ -128,6 +128,14 @@ fn further_needs(statements: &[Statement]) -> impl Iterator<Item = String> {
 }
 
 impl Translator {
+    fn into_notes(self) -> BTreeSet<String> {
+        let losses = self.losses.into_iter();
+        losses
+            .map(|(why, actions)| format!("{why} {}", Vec::from_iter(actions).join(", ")))
+            .chain(self.notes)
+            .collect()
+    }
+
     /// Translates one statement, given as JSON.
     fn text(&mut self, text: &str) -> Result<Vec<Statement>, String> {
         let mut variables = text.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
@@ -174,7 +182,7 @@ impl Translator {
         all.extend(groups.into_iter().map(|(scope, actions)| scope.for_actions(&actions)));
         if given.condition.values().flat_map(BTreeMap::keys).any(|key| key.contains("ObjectTag")) {
             self.notes
-                .insert("its conditions on tags also apply to the source of CopyObject here".to_owned());
+                .insert("its conditions on tags ignore the case of a tag's name here, and also apply to the source of CopyObject".to_owned());
         }
         check(&all).map(|()| all)
     }
@@ -227,8 +235,15 @@ impl Translator {
         } else if !given.allows() && !actions::is_denied(action, matches) {
             return Vec::new();
         }
+        // In the policy of a bucket, `BUCKET/*` does not match the bucket at MinIO either.
+        let is_of_bucket = self.principal_types == bucket::ANONYMOUS;
+        let buckets_of = |resources| if is_of_bucket { BTreeSet::new() } else { buckets_of(resources) };
         let (mut scope, buckets) = (given.clone(), buckets_of(&given.resource));
         let is_object_acl = OBJECT_ACLS.contains(&action);
+        if is_of_bucket && is_object_acl && given.allows() {
+            self.lose("MinIO has no ACLs, so it no longer allows", action);
+            return Vec::new();
+        }
         if action.level() != Level::Object || is_object_acl {
             scope.resource.retain(|resource| !matches_buckets_only_here(resource));
             scope.not_resource.retain(|resource| !matches_buckets_only_here(resource));

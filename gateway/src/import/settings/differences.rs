@@ -5,7 +5,7 @@ use crate::{import::source::Trouble, mfa_delete, remotes::Kind};
 use ashlar_catalog::import::ExceptionKind::{self, Note, Setting};
 use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, LIFECYCLE, POLICY},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio::translate_bucket_policy},
 };
 use ashlar_types::{NamedKey, SealWith, Versioning};
 
@@ -16,6 +16,16 @@ impl SettingsImport<'_> {
     /// Each text begins with the name of its setting.
     pub(super) async fn differences(&self) -> Result<Vec<(ExceptionKind, String)>, Trouble> {
         let mut found = Box::pin(self.of_versioning()).await?;
+        if self.source.remote.kind == Kind::Minio && self.imported.contains_key(POLICY) {
+            let translated = translate_bucket_policy(&self.source.setting(POLICY).await?).unwrap_or_default();
+            found.extend(
+                translated
+                    .notes
+                    .iter()
+                    .take(POLICY_WARNINGS_MAX)
+                    .map(|note| (Note, format!("{POLICY}: {note}"))),
+            );
+        }
         let unsupported = Box::pin(self.unsupported()).await?;
         found.extend(self.other_meanings().into_iter().chain(unsupported).map(|text| (Note, text)));
         Ok(found)
@@ -87,7 +97,9 @@ impl SettingsImport<'_> {
         if let Some(text) = imported(POLICY) {
             if kind == Kind::Minio {
                 notes.push(format!(
-                    "{POLICY}: MinIO applies it only to anonymous requests; here it applies to users too"
+                    "{POLICY}: MinIO applies it only to anonymous requests; here it applies to users and root too. \
+                     Requests for versions need their own actions here, such as s3:GetObjectVersion, and an absent key \
+                     gives 403 unless the whole bucket may be listed"
                 ));
             }
             let reviewed = Policy::review(text, PolicyOf::Bucket(self.plan.name.as_str()));
