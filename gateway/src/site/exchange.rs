@@ -132,6 +132,17 @@ impl Side<'_> {
         Ok(head)
     }
 
+    /// Whether `ashlar status` on the other site reports data that cannot be read.
+    #[ashlar_runtime::boxed]
+    pub(super) async fn has_unreadable(&self) -> Result<bool, Failure> {
+        let Some(remote) = &self.remote else { return Ok(false) };
+        let asking = remote.administer("Status", b"{}".to_vec(), REPLY_LEN_MAX);
+        let reply =
+            self.gateway.member.env.clock.timeout(DEADLINE, asking).await.unwrap_or(Err(Error::Timeout))?;
+        let status: serde_json::Value = serde_json::from_slice(&reply).map_err(|_| malformed())?;
+        Ok(status["verdict"]["level"] == "danger" && status["verdict"]["reads"] == false)
+    }
+
     pub(super) async fn items(&self) -> Result<BTreeMap<Name, Item>, Failure> {
         let (mut all, mut next) = (BTreeMap::new(), Some(Name(Kind::Policy, String::new())));
         while let Some(from) = next {

@@ -74,7 +74,8 @@ impl Gateway {
         };
         let (mut shared, mut unknown) = (site.shared, None);
         let asked = async {
-            let theirs = self.there(&site.remote).await?.head().await?;
+            let mut there = self.there(&site.remote).await?;
+            let theirs = there.head().await?;
             let other = partner(&own, site, &theirs)?;
             discord((&own, site), (&theirs, other)).map_or(Ok(()), |why| Err(Failure::refused(why)))?;
             status.not_covered.extend(lacking(&own, &theirs, &site.remote));
@@ -92,6 +93,11 @@ impl Gateway {
                     is_behind.then(|| "the standby has not copied the users and settings yet".to_owned());
             } else {
                 status.pending_changes = self.unshared_revocations(other, own.restore).await?;
+            }
+            if there.has_unreadable().await? {
+                status
+                    .not_covered
+                    .push(format!("objects that {} cannot read: see `ashlar status` there", site.remote));
             }
             Ok::<_, Failure>(())
         };
