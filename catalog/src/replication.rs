@@ -55,6 +55,8 @@ pub enum Met {
     Other,
     /// A new lane sends everything again, to this destination.
     Refill(Option<Peer>),
+    /// This cluster has this new restore count.
+    Restored(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,12 +64,15 @@ pub struct Pairing {
     pub destination: Destination,
     pub peer: Peer,
     pub deletes: bool,
+    /// See `Route::own_restore`. Only a new lane takes it.
+    pub own_restore: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VersionStep {
-    /// Takes the row out of the queue, with this reason or that of its failure. Answers `Filled`.
-    Skip(Option<String>),
+    /// Takes the row out of the queue. A sender gives its number and a reason, because a delete or a resend may have
+    /// replaced it. Answers `Filled`.
+    Skip(Option<(u64, String)>),
     /// Queues a copy with this time, which makes the version current at the destination. Answers `Filled`.
     Repeat(Timestamp),
     /// A store that orders versions by their arrival has stored this revision. Answers like `Acknowledge`.
@@ -142,6 +147,8 @@ pub enum PendingKind {
     /// See [`VersionStep::Repeat`].
     Repeated(Timestamp),
     Deleted(Box<DeletedVersion>),
+    /// A version that both sites had. A restore may have brought it back after its delete had crossed.
+    Restored,
 }
 
 /// The data that a destination needs to delete a version that no longer exists here.
@@ -159,6 +166,13 @@ impl Pending {
     /// Whether the row is younger than what it stands for, so that its time is no recovery point.
     pub fn is_existing(&self) -> bool {
         !matches!(self.kind, PendingKind::Written | PendingKind::Deleted(_))
+    }
+
+    /// Whether the destination may have deleted the version before this cluster was `restored`.
+    pub fn may_be_revived(&self, restored: Option<Timestamp>) -> bool {
+        self.kind == PendingKind::Restored
+            || matches!(self.kind, PendingKind::Written | PendingKind::Existing)
+                && restored > Some(self.since)
     }
 
     /// The id by which commands name the row.

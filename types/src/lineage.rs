@@ -91,6 +91,11 @@ pub struct Delivery {
     pub remote_id: Option<String>,
 }
 
+/// The times of the further copies of a version at a destination. They follow the first line of a `remote_id`.
+pub fn copy_times(remote_id: Option<&str>) -> impl Iterator<Item = Timestamp> {
+    remote_id.unwrap_or_default().lines().skip(1).filter_map(|time| time.parse().ok().map(Timestamp))
+}
+
 impl Delivery {
     pub fn is_skipped(&self) -> bool {
         self.pending.is_some_and(|number| number >= SKIPPED)

@@ -245,6 +245,8 @@ impl Apply<'_> {
         body: VersionBody,
         changed: Changed,
     ) -> Applied<VersionRecord> {
+        let may_be_hidden = slot.is_latest && place.replicates && place.is_of_pair();
+        let copy = if may_be_hidden { self.newest_copy(place, current.as_ref())? } else { None };
         if slot.is_latest {
             // An imported history ages as it did at its source.
             self.make_room(place, current, if place.imported.is_some() { slot.time } else { self.now() })?;
@@ -282,6 +284,9 @@ impl Apply<'_> {
             record.set_lineage(&Lineage { source, details, ..Lineage::default() });
         }
         if place.replicates && !is_expiry {
+            if let Some(copy) = copy.filter(|(_, time)| *time > slot.time) {
+                self.queue_hidden(place, &mut record, copy)?;
+            }
             self.queue_new(place, &mut record)?;
         }
         self.put_placed(place, &record);

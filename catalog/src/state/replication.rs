@@ -140,7 +140,8 @@ impl Apply<'_> {
                 || names.is_some_and(|names| names.iter().all(|name| name.id != id));
             live.extend((!lane.is_removed).then_some(id));
             wanted.retain(|to| lane.is_removed || **to != lane.destination);
-            if of(rules, &lane.destination) != of(&before, &lane.destination) {
+            let to = &lane.destination;
+            if rules.route(to).restored > before.route(to).restored || of(rules, to) != of(&before, to) {
                 lane.walk = walk(&lane.destination);
             }
             self.put_lane(bucket, id, &lane);
@@ -475,6 +476,7 @@ impl Apply<'_> {
             for entry in page.entries.iter().rev() {
                 let ListEntry::Object(info) = entry else { continue };
                 self.track(bucket, (&info.key, info.version_id), |apply, tracked| {
+                    apply.queue_restored(&rules, (bucket, id, &mut lane), tracked);
                     apply.queue_existing(&rules, (bucket, id, &mut lane), tracked);
                 })?;
             }

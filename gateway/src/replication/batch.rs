@@ -22,7 +22,7 @@ use ashlar_s3api::bucket_log::VersionLine;
 use ashlar_types::{
     Feature, GroupId, ObjectKey, Timestamp, VersionId, VersionInfo,
     lineage::{Delivery, LaneId, SKIPPED},
-    replication::Destination,
+    replication::{Destination, Presence, Receipt},
     service::BucketInfo,
 };
 use copies::Copies;
@@ -46,6 +46,8 @@ pub(super) const COPIES_MAX: usize = 32;
 const FAILURE_LEN_MAX: usize = 400;
 const DEADLINE: Duration = Duration::from_secs(10);
 const UNKNOWN_COPY: &str = "the store may have the deleted version under an unknown id";
+const REVIVED: &str =
+    "a restore has brought it back, and the other site has deleted it: delete it here too, or resend it";
 const LATE: &str = "the store has a newer version, and would make this one current";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -217,7 +219,7 @@ impl Batch {
         if !link.gateway.member.has(Feature::VerifiedReplication) {
             return Err(Failure::refused(why));
         }
-        self.step(link, (row.key.clone(), row.id()), VersionStep::Skip(Some(why.to_owned())))
+        self.step(link, (row.key.clone(), row.id()), VersionStep::Skip(Some((row.number, why.to_owned()))))
             .await
             .map(|_| None)
     }
@@ -242,7 +244,19 @@ impl Batch {
         let Some(version) = store.outgoing(&self.bucket, &row.key, row.version_id).await? else {
             return Ok(None);
         };
-        let is_new = delivery(&version.info, self.lane).is_some_and(|delivery| !delivery.is_sent);
+        let known = delivery(&version.info, self.lane);
+        let is_new = known.is_some_and(|delivery| !delivery.is_sent);
+        if row.may_be_revived(link.rules.route(&self.destination).restored) {
+            match (link.offer(&version.info).await?, known) {
+                // Without further copies there, the offer was all that is due.
+                (Receipt::Version(Presence::Present), Some(&Delivery { remote_id: None, revision, .. })) => {
+                    return Ok(Some(Report { revision, ..report(row, Ok(None)) }));
+                }
+                (Receipt::Version(Presence::Present), _) => {}
+                (Receipt::Version(Presence::Absent), _) if is_new => {}
+                _ => return self.skip(link, row, REVIVED).await,
+            }
+        }
         let plain = if is_new { self.ordered_by_arrival(link, &version.info).await? } else { None };
         if plain.is_none() {
             return self.send_version(link, version, &row.kind, None).await;
@@ -307,6 +321,12 @@ impl Batch {
         }
         if link.gateway.member.is_held().await {
             return Err(Failure::refused("deletes wait until the restore of this cluster is confirmed"));
+        }
+        // The rules of the buckets follow the option later.
+        if link.rules.is_pair(&self.destination)
+            && link.gateway.site().await?.0.is_none_or(|site| !site.options.deletes)
+        {
+            return self.skip(link, row, "deletes no longer cross between the sites").await;
         }
         if self.delete_copies(link, deleted).await? == Deletion::Protected {
             return self.skip(link, row, "a lock or MFA delete at the destination refuses its delete").await;
@@ -378,7 +398,7 @@ impl Batch {
             .then(|| Copies { id: stored.or(copies.id), ..copies }.to_text());
         if lacks_lock && is_sent {
             let why = "the destination cannot keep a GOVERNANCE retention for later: resend it when its COMPLIANCE has ended";
-            return self.step(link, named, VersionStep::Skip(Some(why.into()))).await.map(|_| None);
+            return self.step(link, named, VersionStep::Skip(Some((number, why.into())))).await.map(|_| None);
         }
         // The row stays for that, and for a copy that is now recorded.
         let revision = revision.wrapping_sub((lacks_lock && plain.is_none() || is_announced).into());

@@ -103,12 +103,22 @@ impl Gateway {
             self.replicate(bucket, ReplicationCommand::Pair(None)).await?;
             return Ok(Standing::Stopped("the sites are no longer paired".into()));
         }
+        let is_restored = || is_pair && route.own_restore != self.member.restore_count();
+        if is_restored() {
+            self.member.refresh_upkeep().await;
+        }
         if is_pair && self.member.restore_hold() != Hold::No {
             return Ok(Standing::Stopped(
                 "this site was restored, and sends nothing until `ashlar restore confirm`".into(),
             ));
         }
-        let (standing, met) = judge(state, &route, self.probe(bucket, &settings.rules, to).await);
+        let (standing, met) = match judge(state, &route, self.probe(bucket, &settings.rules, to).await) {
+            (Standing::Verified | Standing::Unreachable(_), _) if is_restored() => (
+                Standing::Stopped("this site was restored, and its versions are being checked".into()),
+                Some(Met::Restored(self.member.restore_count())),
+            ),
+            judged => judged,
+        };
         let Some(met) = met else { return Ok(standing) };
         tracing::info!(bucket = %bucket.name, %to, ?met, "the destination of a bucket has a new state");
         match self.replicate(bucket, ReplicationCommand::Meet(state.id, met)).await {

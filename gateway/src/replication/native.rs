@@ -76,6 +76,12 @@ impl Link<'_> {
         Ok(if receipt == Receipt::Protected { Deletion::Protected } else { Deletion::Done })
     }
 
+    /// Sends the changes of a version, but not its bytes.
+    #[ashlar_runtime::boxed]
+    pub(super) async fn offer(&self, info: &VersionInfo) -> Result<Receipt, Failure> {
+        self.exchange(&info.key, Message::Offer(replica(info, None, false)), self.envelope(info), None).await
+    }
+
     /// Sends a version or its changes. One that the destination has deleted is not stored again, except that the paired
     /// site must have the current and the locked versions.
     pub(super) async fn send_native(

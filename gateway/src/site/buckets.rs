@@ -145,6 +145,7 @@ impl Gateway {
                         peer: rules.route(&rule.destination).peer?,
                         destination: rule.destination.clone(),
                         deletes: rule.deletes,
+                        own_restore: self.member.restore_count(),
                     })
                 });
                 let peers = rules.routes.iter().filter_map(|route| route.peer).collect();
@@ -317,8 +318,8 @@ impl Gateway {
         let known =
             home.pairing.as_ref().map(|pairing| pairing.peer).filter(|peer| peer.is_same_bucket(theirs.peer));
         let destination = Destination { remote: Some(site.remote.clone()), bucket: info.name.clone() };
-        let pairing =
-            Some(Pairing { destination, peer: known.unwrap_or(theirs.peer), deletes: site.options.deletes });
+        let (deletes, own_restore) = (site.options.deletes, self.member.restore_count());
+        let pairing = Some(Pairing { destination, peer: known.unwrap_or(theirs.peer), deletes, own_restore });
         if pairing != home.pairing && theirs.home()?.versioning == Versioning::Enabled {
             self.replicate(info, ReplicationCommand::Pair(pairing)).await?;
         }

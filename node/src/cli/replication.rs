@@ -244,6 +244,12 @@ fn print_state(state: &wire::ReplicationState, has_rate: bool) {
             .skipped_versions
             .iter()
             .for_each(|row| println!("    {} {}: {}", row.key, row.version, row.detail));
+        if state.skipped > state.skipped_versions.len() as u64 {
+            println!(
+                "    and more; `ashlar bucket compare {} {}` lists those that exist",
+                state.bucket, state.to
+            );
+        }
     }
     println!(
         "  pending  {} ({}), {} of them failed",

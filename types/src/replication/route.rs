@@ -48,6 +48,10 @@ pub struct Route {
     pub began: Option<Timestamp>,
     /// When the rules last began to select more.
     pub widened: Option<Timestamp>,
+    /// For the paired site: the restore count of this cluster that the lane has taken into account.
+    pub own_restore: u64,
+    /// When it was recorded, if deletes crossed then. The paired site may have deleted older versions.
+    pub restored: Option<Timestamp>,
 }
 
 impl Route {
@@ -59,6 +63,8 @@ impl Route {
             is_doubted: false,
             began: None,
             widened: None,
+            own_restore: 0,
+            restored: None,
         }
     }
 }

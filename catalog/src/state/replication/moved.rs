@@ -34,6 +34,7 @@ impl Apply<'_> {
                 delivery.pending = Some(self.put_old_row((bucket, id, &mut lane), row.clone()));
             }
             // The source's walk may not have reached the key, and this group's may have passed it.
+            self.queue_restored(&rules, (bucket, id, &mut lane), &mut tracked);
             self.queue_existing(&rules, (bucket, id, &mut lane), &mut tracked);
             self.put_lane(bucket, id, &lane);
         }

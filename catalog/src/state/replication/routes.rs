@@ -53,6 +53,7 @@ impl Apply<'_> {
 
     pub(super) fn meet(&mut self, bucket: BucketId, id: LaneId, met: Met) -> Applied {
         let (to, mut configuration) = (self.live_lane(bucket, id)?.destination, self.configuration(bucket)?);
+        let deletes = configuration.0.pair().is_some_and(|rule| rule.deletes);
         let route = configuration.0.route_mut(&to);
         route.is_doubted = met == Met::Other;
         match met {
@@ -60,7 +61,10 @@ impl Apply<'_> {
                 return Err(Refusal::Conflict.into());
             }
             Met::Same(peer) => route.peer = Some(peer),
-            Met::Refill(peer) => route.peer = peer,
+            Met::Refill(peer) => (route.peer, route.restored) = (peer, None),
+            Met::Restored(count) => {
+                (route.own_restore, route.restored) = (count, deletes.then(|| self.now()))
+            }
             Met::Other => {}
         }
         self.put_replication(bucket, configuration, matches!(met, Met::Refill(_)).then_some(&to))
@@ -73,9 +77,13 @@ impl Apply<'_> {
         };
         let refill = pairing.filter(|new| !is_filled(new)).map(|new| &new.destination);
         rules.rules.retain(|rule| !rule.is_pair);
-        if let Some(Pairing { destination, peer, deletes }) = pairing.cloned() {
+        if let Some(Pairing { destination, peer, deletes, own_restore }) = pairing.cloned() {
             let route = rules.route_mut(&destination);
             (route.peer, route.is_doubted) = (Some(peer), false);
+            route.restored.take_if(|_| refill.is_some() || !deletes);
+            if refill.is_some() {
+                route.own_restore = own_restore;
+            }
             rules.rules.insert(0, Rule { deletes, is_pair: true, ..Rule::everything(destination) });
         }
         self.put_replication(bucket, (rules, document), refill)

@@ -76,9 +76,13 @@ impl Apply<'_> {
         versions: &[(ObjectKey, VersionId)],
     ) -> Applied {
         let (mut lane, mut queued) = (self.live_lane(bucket, id)?, Vec::new());
+        let restored = self.replication_rules(bucket)?.route(&lane.destination).restored;
         for (key, version) in versions {
             let at = (bucket, id, &mut lane);
             match self.row_of(bucket, id, (key, *version))?.filter(|_| self.verifies()) {
+                Some(row) if row.number >= SKIPPED && row.may_be_revived(restored) => {
+                    queued.push(self.send_whole(at, (key, *version))?);
+                }
                 Some(row) if row.failure.is_some() || matches!(row.kind, PendingKind::Deleted(_)) => {
                     self.replace_row(at, &row, &Pending { number: 0, failure: None, ..row.clone() })?;
                     queued.push(true);
@@ -117,9 +121,11 @@ impl Apply<'_> {
         let (mut lane, record) = (self.live_lane(bucket, id)?, self.bucket(bucket)?);
         let (at, mut done) = ((bucket, id, &mut lane), Done::Filled(vec![true]));
         match (step, self.row_of(bucket, id, version)?) {
-            (VersionStep::Skip(why), Some(row)) if row.number < SKIPPED => {
-                let failure =
-                    why.clone().or(row.failure.clone()).or(Some("an administrator has skipped it".into()));
+            (VersionStep::Skip(why), Some(row))
+                if row.number < SKIPPED && why.as_ref().is_none_or(|(number, _)| *number == row.number) =>
+            {
+                let why = why.clone().map(|(_, why)| why);
+                let failure = why.or(row.failure.clone()).or(Some("an administrator has skipped it".into()));
                 self.replace_row(at, &row, &Pending { number: SKIPPED, failure, ..row.clone() })?;
                 self.notify_row(&record, &row, EventName::ReplicationSkipped)?;
                 if record.keeps_ages()? {
@@ -225,7 +231,7 @@ impl Apply<'_> {
         row: &Pending,
         name: EventName,
     ) -> Applied<()> {
-        if self.verifies() && self.notifies(bucket) {
+        if self.verifies() && self.notifies(bucket) && row.kind != PendingKind::Restored {
             let version = self.version_by_id(bucket.info.id, &row.key, row.version_id)?;
             self.notify(bucket.info.id, name, row.key.as_str(), version.as_ref())?;
         }

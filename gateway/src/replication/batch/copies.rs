@@ -13,7 +13,9 @@ use crate::{
 use ashlar_catalog::replication::{DeletedVersion, PendingKind, ReplicationCommand};
 use ashlar_datapath::Outgoing;
 use ashlar_types::{
-    ObjectKey, Sequence, Timestamp, VersionId, VersionInfo, lineage::LaneId, replication::Rule,
+    ObjectKey, Sequence, Timestamp, VersionId, VersionInfo,
+    lineage::{LaneId, copy_times},
+    replication::Rule,
 };
 
 /// The contents of a delivery's `remote_id`: the id, and a further line for each time.
@@ -30,9 +32,8 @@ impl Copies {
     }
 
     pub(super) fn parse(text: Option<&str>) -> Self {
-        let mut lines = text.unwrap_or_default().lines();
-        let id = lines.next().filter(|id| !id.is_empty()).map(str::to_owned);
-        Self { id, repeated: lines.filter_map(|time| time.parse().ok().map(Timestamp)).collect() }
+        let id = text.unwrap_or_default().lines().next().filter(|id| !id.is_empty());
+        Self { id: id.map(str::to_owned), repeated: copy_times(text).collect() }
     }
 
     pub(super) fn to_text(&self) -> String {

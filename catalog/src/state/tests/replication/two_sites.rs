@@ -193,6 +193,20 @@ fn a_delete_is_remembered_on_both_sides_and_outlives_a_refill() {
 }
 
 #[test]
+fn a_late_skip_of_a_version_does_not_skip_its_delete() {
+    let mut group = receiving();
+    let rules = vec![Rule { deletes: true, ..Rule::everything(other()) }];
+    run(&mut group, ReplicationCommand::Configure(Some((Rules { rules, ..Rules::default() }, "d".into()))));
+    let (lane, version) = (lanes(&group)[0].id, group.put("k").version_id.unwrap());
+    group.delete("k", Some(version)).unwrap();
+    for (number, pending) in [(0, 1), (1, 0)] {
+        let skip = VersionStep::Skip(Some((number, "why".into())));
+        run(&mut group, ReplicationCommand::Version(lane, key("k"), version, skip));
+        assert_eq!(lanes(&group)[0].lane.pending, pending);
+    }
+}
+
+#[test]
 fn late_replicas_and_overdue_rows_have_events_of_their_own() {
     let mut group = receiving();
     notify::notify(&mut group, NotifyCommand::Listen { bucket: Some(BUCKET), for_ms: DAY });
