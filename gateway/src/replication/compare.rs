@@ -1,7 +1,7 @@
 //! Compares a bucket with a destination, version by version, a page of keys at a time.
 
 use super::{
-    batch::copies::Copies,
+    batch::copies::{Copies, repeated_id},
     foreign::{keys, uuid},
     link::{Failure, Link, Peer},
 };
@@ -83,6 +83,9 @@ impl Gateway {
         let lane = self.lanes(bucket).await?.into_iter().find(|state| state.lane.destination == *to);
         let rules = self.replication_rules(bucket).await?.unwrap_or_default();
         let link = &Link::to_compare(self, bucket, &rules, to).await?;
+        if after.is_empty() && link.leads_back().await {
+            return Err(Failure::refused(format!("{to} is this very bucket of this cluster")));
+        }
         let limit = if reads { READ_PAGE } else { PAGE };
         let (mut here, here_last) = whole_keys(
             after,
@@ -169,6 +172,11 @@ pub(super) fn is_expiry(info: &VersionInfo) -> bool {
     info.metadata.lineage.as_ref().is_some_and(|lineage| lineage.source == Source::Lifecycle)
 }
 
+/// Whether a repair or an undelete has put the version here. Its sender has it under another id.
+fn is_added_copy(info: &VersionInfo) -> bool {
+    info.version_id == repeated_id(&info.key, info.last_modified)
+}
+
 impl Link<'_> {
     async fn compare_key(
         &self,
@@ -202,7 +210,7 @@ impl Link<'_> {
                 None => self.absence(info, lane).map_or(Ok(None), Err),
             };
             let is_covered = info.is_latest && found.is_some() && found != theirs;
-            is_settled |= info.is_latest && !is_covered && !is_expiry(info);
+            is_settled |= info.is_latest && !is_covered && !is_expiry(info) && !is_added_copy(info);
             match verdict.map_err(|found| pending(info, lane).unwrap_or(found)) {
                 Ok(Some(is_read)) => {
                     (reply.same, reply.same_bytes, reply.read) =
@@ -340,6 +348,7 @@ impl Link<'_> {
         let lineage = info.metadata.lineage.clone().unwrap_or_default();
         let (kind, detail) = match (lane.and_then(|lane| lineage.delivery(lane)), lineage.source) {
             (_, Source::Lifecycle) => return None,
+            _ if is_added_copy(info) => return None,
             _ if lane.is_none() => (MISSING, ""),
             // The store has confirmed that it has nothing under the key to mark as deleted.
             (Some(sent), _)

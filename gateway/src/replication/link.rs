@@ -10,7 +10,7 @@ use ashlar_s3api::{
 };
 use ashlar_s3client::{Body, Error};
 use ashlar_types::{
-    BodyError, BodyFrame, BucketName, Feature, ObjectError, ObjectKey, ReadStream,
+    BodyError, BodyFrame, BucketName, Feature, ObjectError, ObjectKey, ReadStream, VersionId,
     replication::{Author, Destination, Envelope, Handshake, Message, Presence, Receipt, Rules},
     service::{BucketInfo, BucketSettings},
 };
@@ -262,6 +262,19 @@ impl<'a> Link<'a> {
             (None, Some(remote)) => self.probe_foreign(remote, has_locks).await.map(|()| None),
             _ => Ok(None),
         }
+    }
+
+    /// Whether the destination proves to be the source itself. Unlike a probe, this changes nothing there.
+    #[ashlar_runtime::boxed]
+    pub(super) async fn leads_back(&self) -> bool {
+        let source = self.source.bucket();
+        if self.destination.bucket != source.name || self.foreign().is_some() {
+            return false;
+        }
+        let envelope = Envelope { to: Some(self.gateway.peer(source).fingerprint()), ..Envelope::default() };
+        let key = ObjectKey::parse("*").expect("it is a valid key");
+        let asking = self.transmit(&key, Message::Describe(VersionId::Null), Some(envelope), None);
+        self.destination.remote.is_none() || matches!(asking.await, Ok(Receipt::Described { .. }))
     }
 
     /// Sends a message to a destination that is Ashlar, with the bytes of its piece and their length.
