@@ -10,6 +10,7 @@ import pytest
 from features.relay import Relay
 from features.transfers import LOCK, add_remote, caught_up, confirm, content, put_many, restore, state, tags, versions
 from harness.cluster import Cluster
+from harness.processes import run
 from harness.releases import LAST_RELEASE, released_build
 from harness.s3 import ROOT_KEYS
 from harness.stores import STORE_KEYS
@@ -175,6 +176,16 @@ def test_compare_finds_and_repairs_what_clients_read(cluster, other):
     there.delete_object(Bucket="reads", Key="tagged", VersionId=last["tagged"])
     _, report = compared(cluster, "reads", "other", "--repair", "--resend-deleted", "--yes")
     assert report["queued"] == 0 and "lifecycle" in report["skipped"][0]["detail"]
+
+
+def test_a_replica_gets_the_store_key_if_its_named_key_is_absent(ashlar, new_cluster, resources):
+    source, other = Cluster(ashlar, **SMALL, encrypted=True), new_cluster(**SMALL, encrypted=True)
+    run(ashlar, "key", "new", source.folder / "keys", "--name", "photos")
+    add_remote(resources.enter_context(source), "other", other.url())
+    named = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "photos"}
+    replicated(source, "named", "other").put_object(Bucket="named", Key="k", Body=b"x", **named)
+    caught_up(source, "named")
+    assert other.s3().head_object(Bucket="named", Key="k")["ServerSideEncryption"] == "AES256"
 
 
 def test_compare_sees_the_metadata_of_another_current_version(cluster, other):

@@ -5,12 +5,14 @@ import functools
 import pytest
 
 from features.sites import connect, settled, status, works
-from features.transfers import content, kill, revive, versions
+from features.transfers import add_remote, caught_up, confirm, content, kill, restore, revive, state, versions
 from harness.cluster import Cluster
 from harness.dev import running_dev
+from harness.metrics import metric
 from harness.s3 import error, keys_of, policy
 from harness.wait import until
 
+FREED = "ashlar_datapath_garbage_rows_total"
 KEY = {"Bucket": "data", "Key": "k"}
 
 
@@ -48,6 +50,105 @@ def test_a_current_or_locked_version_returns_to_the_site_that_lacks_it(sites):
     here.put_object_legal_hold(**KEY, VersionId=first, LegalHold={"Status": "ON"})
     settled(a)
     assert there.head_object(**KEY, VersionId=first)["ObjectLockLegalHoldStatus"] == "ON"
+
+
+def test_an_undelete_hides_no_write_that_was_on_its_way(sites):
+    a, b = sites
+    here, there = a.s3(), b.s3()
+    here.create_bucket(Bucket="data")
+    pair(a, b)
+    here.put_object(**KEY, Body=b"old")
+    marker = here.delete_object(**KEY)["VersionId"]
+    settled(a)
+    b.cli("jobs", "pause", "replication")
+    b.restart(0)
+    settled(b)
+    for body in (b"new", b"newer"):
+        there.put_object(**KEY, Body=body)
+    here.delete_object(**KEY, VersionId=marker)
+    settled(a)
+    assert content(there, "data", "k") == b"old"
+    b.cli("jobs", "resume", "replication")
+    settled(b, a)
+    assert [content(s3, "data", "k") for s3 in (here, there)] == [b"newer"] * 2
+    there.delete_object(**KEY, VersionId=marker)
+    b.cli("bucket", "compare", "data", "a/data")
+
+
+def test_versions_that_a_restore_brings_back_are_named(sites):
+    a, b = sites
+    here, there = a.s3(), b.s3()
+    here.create_bucket(Bucket="data")
+    pair(a, b, "--deletes")
+    writers = {"kept": here, "ours": here, "theirs": there}
+    ids = {key: s3.put_object(Bucket="data", Key=key, Body=b"x")["VersionId"] for key, s3 in writers.items()}
+    marker = {"Bucket": "data", "Key": "theirs"}
+    marker["VersionId"] = there.delete_object(**marker)["VersionId"]
+    settled(a, b)
+    kill(a)
+    there.put_object_tagging(Bucket="data", Key="ours", Tagging={"TagSet": [{"Key": "is", "Value": "pending"}]})
+    b.cli("backup", "metadata", b.folder / "backup")
+    revive(a)
+    settled(b)
+    for key in ("ours", "theirs"):
+        here.delete_object(Bucket="data", Key=key, VersionId=ids[key])
+    here.delete_object(**marker)
+    settled(a)
+    restore(b, b.folder / "backup")
+    confirm(b)
+    for skipped in (["ours", "theirs", "theirs"], ["ours", "theirs"]):
+        settled(b, verdict="you would lose what is not covered")
+        assert sorted(found["key"] for found in state(b, "data")["skipped_versions"]) == skipped
+        assert [key for key, *_ in versions(here, "data")] == ["kept"]
+        there.delete_object(**marker)
+    b.cli("bucket", "replication", "resend", "data", "ours", ids["ours"])
+    there.delete_object(Bucket="data", Key="theirs", VersionId=ids["theirs"])
+    settled(b, a)
+    assert [[key for key, *_ in versions(s3, "data")] for s3 in (here, there)] == [["kept", "ours"]] * 2
+
+
+def test_no_delete_crosses_once_the_option_is_off(sites):
+    a, b = sites
+    a.s3().create_bucket(Bucket="data")
+    pair(a, b, "--deletes")
+    version = a.s3().put_object(**KEY, Body=b"x")["VersionId"]
+    a.cli("jobs", "pause", "site")
+    a.restart(0)
+    settled(a)
+    a.cli("site", "add", "b", "--yes", "--deletes=false")
+    a.s3().delete_object(**KEY, VersionId=version)
+    caught_up(a, "data")
+    assert content(b.s3(), "data", "k") == b"x"
+
+
+def test_an_unreadable_copy_is_not_covered(sites):
+    a, b = sites
+    here, there, body = a.s3(), b.s3(), bytes(1 << 20)
+    here.create_bucket(Bucket="data")
+    pair(a, b)
+    version = here.put_object(**KEY, Body=body)["VersionId"]
+    settled(a)
+    b.cli("backup", "metadata", b.folder / "backup")
+    b.cli("cluster", "set", "read-grace", "1s", "--force")
+    there.delete_object(**KEY, VersionId=version)
+    until("the garbage collection", lambda: b.cli("jobs", "run", "gc") and metric(b.metrics_url(), FREED), interval=1)
+    restore(b, b.folder / "backup")
+    confirm(b)
+    settled(a, verdict="you would lose what is not covered")
+    assert status(a)["not_covered"] == ["objects that b cannot read: see `ashlar status` there"]
+    here.copy_object(**KEY, CopySource=KEY | {"VersionId": version})
+    caught_up(a, "data")
+    there.delete_object(**KEY, VersionId=version)
+    settled(a)
+    assert content(there, "data", "k") == body
+
+
+def test_a_bucket_is_not_compared_with_itself(new_cluster):
+    site = new_cluster(nodes=1, drives=4)
+    site.bucket("data")
+    add_remote(site, "self", site.url())
+    for to in ("data", "self/data"):
+        site.refused("this very bucket", "bucket", "compare", "data", to)
 
 
 def test_a_bucket_that_the_primary_has_deleted_is_closed_to_others(sites):
@@ -106,6 +207,21 @@ def test_reports_name_what_only_one_site_has(sites):
     assert "1 change of users" in status(b)["verdict"]
     a.s3().put_object(**KEY)
     assert "would lose 1 version" in str(b.cli("site", "promote")["warnings"])
+
+
+def test_each_site_has_its_own_folder_in_the_audit_bucket(sites):
+    a, b = sites
+    a.s3().create_bucket(Bucket="audit")
+    pair(a, b)
+    for site in sites:
+        site.cli("cluster", "set", "audit-bucket", "audit")
+
+    def folders():
+        for site in sites:
+            site.cli("jobs", "run", "audit-copy")
+        return {key.rpartition("/")[0] for key, *_ in versions(a.s3(), "audit")}
+
+    until("two folders", lambda: len(folders()), equals=2, interval=1)
 
 
 def test_deletes_at_a_remote_need_the_administrator(sites):
