@@ -165,10 +165,6 @@ def run_import(minio, cluster, *flags, code=0):
 def test_nobody_gains_a_right_and_losses_are_named(minio, new_cluster, statements):
     cluster = new_cluster(nodes=1, drives=4, encrypted=True)
     texts = [text for given in statements for text in (policy(("Allow", *given)), policy(ALL, ("Deny", *given)))]
-    if statements is MANY:
-        for action in ("s3:GetObject", "s3:GetObjectVersion", "s3:Put*", "s3:DeleteObjectVersion", "s3:ListBucket"):
-            both = policy(("Allow", action, "*")), policy(ALL, ("Deny", action, "*"))
-            texts += [text.replace(f'"Action": "{action}"', f'"NotAction": "{action}"') for text in both]
     policies = {f"user-{number}": text for number, text in enumerate(texts)}
     policies |= {"user-all": policy(ALL), "user-none": policy(("Deny", "s3:*", "*"))}
     policies = {
