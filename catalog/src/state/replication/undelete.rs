@@ -1,6 +1,6 @@
 //! Versions that an undelete or a restore brings back, and what the paired site must learn of them.
 //!
-//! That site must serve an undeleted version too. There it may be noncurrent, so that a lifecycle rule deletes it.
+//! The paired site must serve an undeleted version too. Its copy may be noncurrent, so a lifecycle rule can delete it.
 
 use super::Tracked;
 use crate::{
