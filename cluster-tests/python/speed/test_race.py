@@ -1,0 +1,33 @@
+"""The requests of `bench/race` by curl: a failure never counts as a fast transfer."""
+
+import pytest
+from harness.dev import running_dev
+from harness.tools import tool
+
+from bench import curl
+from bench.cluster import KEYS
+
+
+def test_only_whole_successful_transfers_are_measured(ashlar, folder, monkeypatch):
+    tool("curl")
+    monkeypatch.delenv("AWS_SESSION_TOKEN", raising=False)
+    for name, value in KEYS.items():
+        monkeypatch.setenv(name, value)
+    file = folder / "object"
+    file.write_bytes(bytes(100))
+    with running_dev(ashlar, folder) as dev:
+        bucket = f"{dev.url()}/race"
+        urls = [f"{bucket}/a/{number}" for number in range(9)]
+        with pytest.raises(SystemExit, match="status 404"):
+            curl.transfer(urls[:1], 100, 1, upload=file)
+        curl.request("PUT", bucket)
+        curl.transfer(urls, 100, 8, upload=file)
+        assert len(curl.transfer(urls, 100, 8)) == 9
+        with pytest.raises(SystemExit, match="status 200 with 100 bytes, expected 200 with 101"):
+            curl.transfer(urls, 101, 1)
+        with pytest.raises(SystemExit, match="BucketNotEmpty"):
+            curl.request("DELETE", bucket)
+        curl.delete_objects(bucket)
+        assert dev.s3().list_objects_v2(Bucket="race")["KeyCount"] == 0
+        with pytest.raises(SystemExit, match="status 404"):
+            curl.transfer(urls, 100, 1)
