@@ -99,7 +99,7 @@ use crate::{
 use ashlar_kv::{Kv, KvError, KvRead, Table};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::sync::{self, Arc, Mutex, RwLock, lock};
-use ashlar_types::{FEATURE_LEVEL, GroupId};
+use ashlar_types::{FEATURE_LEVEL, Feature, GroupId};
 use bytes::Bytes;
 
 /// One replica's tables. All methods may be called from any thread; applying is serialised.
@@ -168,6 +168,7 @@ pub enum StateError {
 impl StateMachine {
     pub fn open(group: GroupId, kv: Arc<dyn Kv>) -> Result<Self, StateError> {
         let cached = Cached::read(group, &*kv)?;
+        cached.allow_formats(&*kv)?;
         Ok(Self {
             group,
             kv,
@@ -271,6 +272,7 @@ impl StateMachine {
         // What is written and not known to be is no reason to go on with older answers.
         self.remembered.forget();
         let done = done?;
+        cached.allow_formats(&*self.kv)?;
         *sync::write(&self.cached) = cached;
         applying.failed = false;
         Ok(done)
@@ -278,6 +280,11 @@ impl StateMachine {
 }
 
 impl Cached {
+    /// Tells the store which formats the group's level allows. The level is written first, so no crash leaves a format without it.
+    fn allow_formats(&self, kv: &dyn Kv) -> Result<(), KvError> {
+        if self.group.has(Feature::SeparateValues) { kv.separate_values() } else { Ok(()) }
+    }
+
     fn read(group: GroupId, kv: &dyn KvRead) -> Result<Self, StateError> {
         let group: GroupRecord =
             record(kv, Table::Meta, tables::GROUP)?.unwrap_or_else(|| GroupRecord::new(group));

@@ -56,10 +56,16 @@ pub trait Kv: KvRead {
         self.snapshot()
     }
 
-    /// The size of the table files and of the rows that wait to be written to them. The default suits an engine without
+    /// The size of the files and of the rows that wait to be written to them. The default suits an engine without
     /// files.
     fn stored_bytes(&self) -> u64 {
         0
+    }
+
+    /// Lets the store keep the values of `Inline` in a format that releases below feature level 6 cannot read. Existing rows
+    /// move in the background, until the store is closed or replaced. The default suits an engine without files.
+    fn separate_values(&self) -> Result<(), KvError> {
+        Ok(())
     }
 
     /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.
@@ -69,6 +75,11 @@ pub trait Kv: KvRead {
 /// The next content of a store, being loaded.
 pub trait KvReplacement {
     fn write(&mut self, batch: Batch) -> Result<(), KvError>;
+
+    /// As [`Kv::separate_values`]. Called before the first row of `Inline`, it saves moving the rows later.
+    fn separate_values(&mut self) -> Result<(), KvError> {
+        Ok(())
+    }
 
     /// Makes the loaded rows durable, then the whole content of the store, durably and atomically.
     fn commit(self: Box<Self>) -> Result<(), KvError>;

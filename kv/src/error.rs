@@ -8,7 +8,7 @@ use ashlar_runtime::disk::is_out_of_files;
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     #[error("the key-value engine failed")]
-    Engine(#[source] ::fjall::Error),
+    Engine(#[from] ::fjall::Error),
     #[error("the key-value engine cannot {step}")]
     Io {
         step: &'static str,
@@ -18,6 +18,8 @@ pub enum KvError {
     /// Flushed data is corrupt, so the rest of the journal cannot be used.
     #[error("the journal {journal} of the key-value engine is damaged")]
     Damaged { journal: std::path::PathBuf },
+    #[error("the small objects in {path} are damaged or missing")]
+    DamagedValues { path: std::path::PathBuf },
     /// A bug of the caller. Nothing of the batch was written.
     #[error("a key in table {table:?} has {len} bytes; the limit is {KEY_LEN_MAX}")]
     KeyTooLong { table: Table, len: usize },
@@ -36,7 +38,11 @@ impl KvError {
         }
         match self {
             Self::Engine(::fjall::Error::Io(_)) | Self::Failed => true,
-            Self::Engine(_) | Self::Damaged { .. } | Self::KeyTooLong { .. } | Self::NotCached => false,
+            Self::Engine(_)
+            | Self::Damaged { .. }
+            | Self::DamagedValues { .. }
+            | Self::KeyTooLong { .. }
+            | Self::NotCached => false,
             Self::Io { source, .. } => source.kind() != std::io::ErrorKind::NotFound,
         }
     }

@@ -3,6 +3,7 @@
 //! ```text
 //! <dir>/CURRENT   decimal number of the generation that counts; written aside, flushed, renamed
 //! <dir>/<n>/      a fjall database: all tables in one keyspace, the table number before the key
+//! <dir>/<n>/values/   the long values of `Inline`, from feature level 6 on
 //! ```
 //!
 //! One keyspace, because a node runs dozens of groups and each keyspace costs a memtable, level files and
@@ -13,21 +14,28 @@
 //!
 //! The first error poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
 //! `journal` handles the journals of earlier releases, `removed` makes removed rows visible to scans that count them,
-//! `rows` caches lookups, `memory` is what the stores of a node share.
+//! `rows` caches lookups, `memory` is what the stores of a node share. `inline` keeps small objects in the files of
+//! `values`, which `upkeep` maintains on the thread of `worker`.
 
 mod buffers;
 mod generation;
+mod inline;
 mod journal;
+mod keys;
 mod memory;
 mod pins;
 mod removed;
 mod rows;
+mod upkeep;
+mod values;
+mod worker;
 
-use self::{generation::Generation, memory::Shared, pins::Pin, rows::Version};
+use self::{generation::Generation, memory::Shared, pins::Pin, rows::Version, worker::Worker};
 use super::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
 use ashlar_runtime::sync::{
-    self, Arc, RwLock,
+    self, Arc, Mutex, RwLock,
     atomic::{AtomicBool, Ordering},
+    lock,
 };
 use bytes::Bytes;
 use fjall::Snapshot;
@@ -115,7 +123,9 @@ const CURRENT: &str = "CURRENT";
 pub struct FjallKv {
     dir: PathBuf,
     shared: Arc<Shared>,
-    generation: RwLock<Arc<Generation>>,
+    generation: Arc<RwLock<Arc<Generation>>>,
+    /// Started by [`Kv::separate_values`].
+    worker: Mutex<Option<Worker>>,
     failed: Arc<AtomicBool>,
 }
 
@@ -147,8 +157,8 @@ impl FjallKv {
         if current.is_none() {
             set_current(dir, number)?;
         }
-        let generation = RwLock::new(generation);
-        Ok(Self { dir: dir.to_owned(), shared: Arc::clone(shared), generation, failed })
+        let (generation, worker) = (Arc::new(RwLock::new(generation)), Mutex::default());
+        Ok(Self { dir: dir.to_owned(), shared: Arc::clone(shared), generation, worker, failed })
     }
 
     fn generation(&self) -> Arc<Generation> {
@@ -175,6 +185,9 @@ impl FjallKv {
 /// Closes the engine before the drop returns, unless a snapshot holds it: the owner may rename the directory next.
 impl Drop for FjallKv {
     fn drop(&mut self) {
+        if let Some(worker) = lock(&self.worker).take() {
+            worker.stop();
+        }
         self.shared.remove(&self.generation());
     }
 }
@@ -291,7 +304,24 @@ impl KvRead for FjallKv {
 
 impl Kv for FjallKv {
     fn write(&self, batch: Batch) -> Result<(), KvError> {
-        self.generation().write(batch)
+        let generation = self.generation();
+        generation.write(batch)?;
+        if worker::is_flush_due(&generation) {
+            lock(&self.worker).iter().for_each(Worker::wake);
+        }
+        Ok(())
+    }
+
+    fn separate_values(&self) -> Result<(), KvError> {
+        if self.generation().allow_separation() {
+            return Ok(());
+        }
+        let mut worker = lock(&self.worker);
+        match &*worker {
+            Some(worker) => worker.wake(),
+            None => *worker = Some(Worker::start(Arc::clone(&self.generation))?),
+        }
+        Ok(())
     }
 
     fn persist(&self) -> Result<(), KvError> {
@@ -337,6 +367,12 @@ struct FjallReplacement<'a> {
 impl KvReplacement for FjallReplacement<'_> {
     fn write(&mut self, batch: Batch) -> Result<(), KvError> {
         self.next.write(batch)
+    }
+
+    fn separate_values(&mut self) -> Result<(), KvError> {
+        self.next.check()?;
+        // One step migrates an empty table.
+        self.next.settle(self.next.inline().migrate(0))
     }
 
     fn commit(self: Box<Self>) -> Result<(), KvError> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub const KEY_LEN_MAX: usize = 65_534;
 
 /// The tables of a group. The number is the first byte of every stored key and part of the format; unused
-/// numbers belong to tables that this version does not write.
+/// numbers belong to tables that this version does not write. Those from 128 on are the store's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]

@@ -13,10 +13,11 @@
 use super::{Cached, StateError, StateMachine, decode, digest::Digests, gaps::Gaps, recent::Recent};
 use crate::{
     planted::{Plant, planted},
-    tables,
+    tables::{self, record::GroupRecord},
 };
 use ashlar_kv::{Batch, Change, Table};
 use ashlar_runtime::sync::lock;
+use ashlar_types::Feature;
 
 const FORMAT_VERSION: u8 = 1;
 const ROWS: u8 = 0;
@@ -88,6 +89,9 @@ impl StateMachine {
                             kept = value.clone();
                         }
                     }
+                    if batch.changes.iter().any(allows_separate_values) {
+                        replacement.separate_values()?;
+                    }
                     replacement.write(batch)?;
                 }
                 [FORMAT_VERSION, END, body @ ..] => {
@@ -109,6 +113,12 @@ impl StateMachine {
             }
         }
     }
+}
+
+fn allows_separate_values(Change { table, key, value }: &Change) -> bool {
+    (*table, key.as_ref()) == (Table::Meta, tables::GROUP)
+        && decode::<GroupRecord>(Table::Meta, value.as_deref().unwrap_or_default())
+            .is_ok_and(|group| group.has(Feature::SeparateValues))
 }
 
 /// The beginning of a piece of rows.

@@ -6,22 +6,30 @@
 //! This uses items that the pinned release of the engine exports but does not document. Invariants:
 //!  - a buffer is sealed only between two batches, and the engine flushes sealed buffers in order, so a crash leaves a
 //!    prefix of the batches;
+//!  - the value files are flushed before a buffer that points into them is sealed;
 //!  - a snapshot never shows a part of a batch.
 
+use super::{keys, removed::Drops, values::ValueFiles};
+use crate::{Direction, KeyRange};
 use ashlar_runtime::sync::{
     Mutex,
     atomic::{AtomicU64, Ordering},
     lock,
 };
-use fjall::{Database, Keyspace, PersistMode, Snapshot, UserKey, UserValue};
+use fjall::{Database, Keyspace, PersistMode, Readable, Snapshot, UserKey, UserValue};
 use lsm_tree::AbstractTree;
 use std::collections::VecDeque;
 
 const NO_BATCH: u64 = u64::MAX;
 
+/// A row as the engine stores it. One without a value is removed.
+pub(super) type StoredRow = (UserKey, Option<UserValue>);
+
 pub(super) struct Buffers {
     pub(super) keyspace: Keyspace,
     pub(super) database: Database,
+    pub(super) values: ValueFiles,
+    pub(super) drops: Drops,
     /// A buffer is sealed when it has so many bytes.
     limit_bytes: u64,
     /// Held while a batch is written or a buffer is sealed.
@@ -33,16 +41,27 @@ pub(super) struct Buffers {
 }
 
 impl Buffers {
-    pub(super) fn new(keyspace: Keyspace, database: Database, limit_bytes: u64) -> Self {
+    pub(super) fn new(
+        keyspace: Keyspace,
+        database: Database,
+        values: ValueFiles,
+        drops: Drops,
+        limit_bytes: u64,
+    ) -> Self {
         let (writer, sealed_bytes) = (Mutex::default(), Mutex::default());
-        Self { keyspace, database, limit_bytes, writer, writing: AtomicU64::new(NO_BATCH), sealed_bytes }
+        Self {
+            keyspace,
+            database,
+            values,
+            drops,
+            limit_bytes,
+            writer,
+            writing: AtomicU64::new(NO_BATCH),
+            sealed_bytes,
+        }
     }
 
-    /// A row without a value is removed.
-    pub(super) fn write(
-        &self,
-        rows: impl Iterator<Item = (UserKey, Option<UserValue>)>,
-    ) -> fjall::Result<()> {
+    pub(super) fn write(&self, rows: impl Iterator<Item = StoredRow>) -> fjall::Result<()> {
         let _writer = lock(&self.writer);
         let (engine, tree) = (&self.database.supervisor, &self.keyspace.tree);
         self.writing.store(engine.seqno.get(), Ordering::SeqCst);
@@ -68,6 +87,24 @@ impl Buffers {
         view
     }
 
+    /// The stored rows of a range, whose keys start with `prefix`.
+    pub(super) fn rows(
+        &self,
+        view: &Snapshot,
+        prefix: u8,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> impl Iterator<Item = fjall::Result<(UserKey, UserValue)>> + use<> {
+        let mut rows =
+            keys::bounds(prefix, range).map(|bounds| view.range::<UserKey, _>(&self.keyspace, bounds));
+        std::iter::from_fn(move || match direction {
+            Direction::Forward => rows.as_mut()?.next(),
+            Direction::Backward => rows.as_mut()?.next_back(),
+        })
+        .map(fjall::Guard::into_inner)
+        .fuse()
+    }
+
     /// Of all buffers that are not flushed yet.
     pub(super) fn bytes(&self) -> u64 {
         let sealed: u64 = lock(&self.sealed_bytes).iter().take(self.sealed()).sum();
@@ -81,12 +118,15 @@ impl Buffers {
 
     /// Has the current buffer flushed in the background.
     pub(super) fn seal(&self) -> fjall::Result<()> {
+        // This leaves little to flush while writers wait.
+        self.values.flush()?;
         let _writer = lock(&self.writer);
         self.seal_locked()
     }
 
     fn seal_locked(&self) -> fjall::Result<()> {
         self.check()?;
+        self.values.flush()?;
         let bytes = self.keyspace.tree.active_memtable().size();
         if self.keyspace.rotate_memtable()? {
             let mut sizes = lock(&self.sealed_bytes);
@@ -103,6 +143,12 @@ impl Buffers {
         let flushing = tree.get_flush_lock();
         tree.flush(&flushing, self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc())?;
         Ok(())
+    }
+
+    /// Merges all table files into new ones of `table_bytes` each.
+    pub(super) fn compact(&self, table_bytes: u64) -> fjall::Result<()> {
+        let obsolete_below = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        Ok(self.keyspace.tree.major_compact(table_bytes, obsolete_below)?)
     }
 
     /// Fails if the engine's background thread has.

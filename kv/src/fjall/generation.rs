@@ -3,26 +3,28 @@
 use super::{
     super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
     buffers::Buffers,
+    inline::Inline,
+    io_error,
     journal::{self, JournalError, Tail},
+    keys,
     memory::Shared,
     pins::{Pin, Pins},
     removed,
     rows::Rows,
+    values::ValueFiles,
 };
 use ashlar_runtime::{
     disk::is_out_of_files,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 use bytes::Bytes;
-use fjall::{
-    Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, UserKey, UserValue, compaction::Leveled,
-};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, compaction::Leveled};
+use lsm_tree::AbstractTree;
 use std::{
     fs,
-    ops::Bound,
     path::{Path, PathBuf},
 };
 
@@ -34,7 +36,10 @@ const UNSORTED_TABLES: usize = 20;
 /// youngest level again, because keys come in any order: with twice the engine's number and a quarter of its size small objects
 /// are written half as often, and writers wait half as long in the worst case.
 const MERGED_BUFFERS: u8 = 8;
-const TABLE_BYTES: u64 = 16 << 20;
+pub(super) const TABLE_BYTES: u64 = 16 << 20;
+
+/// The length of a value file, in write buffers: 64 MiB unless memory is small.
+const VALUE_FILE_BUFFERS: u64 = 4;
 
 const KEYSPACE: &str = "tables";
 
@@ -43,11 +48,15 @@ const PAUSES_MAX: u64 = 10;
 
 pub(super) struct Generation {
     pub(super) number: u64,
-    path: PathBuf,
-    shared: Arc<Shared>,
+    pub(super) path: PathBuf,
+    pub(super) shared: Arc<Shared>,
     /// `None` only while dropping.
-    open: Option<Buffers>,
-    pins: Arc<Pins>,
+    open: Option<Inline>,
+    /// See [`Kv::separate_values`](crate::Kv::separate_values).
+    separates: AtomicBool,
+    /// Removals since the last full compaction.
+    pub(super) removed_rows: AtomicU64,
+    pub(super) pins: Arc<Pins>,
     pub(super) rows: Rows,
     /// Of the whole store.
     failed: Arc<AtomicBool>,
@@ -65,12 +74,16 @@ impl Generation {
         if path.is_dir() {
             retire_journals(&path, shared)?;
         }
-        let buffers = open_engine(&path, shared).map_err(KvError::Engine)?;
+        let buffers = open_engine(&path, shared)?;
+        let removed_rows = AtomicU64::new(buffers.keyspace.tree.tombstone_count());
+        let inline = Inline::open(buffers, VALUE_FILE_BUFFERS * shared.options.memtable_bytes)?;
         let generation = Arc::new(Self {
             number,
             path,
             shared: Arc::clone(shared),
-            open: Some(buffers),
+            open: Some(inline),
+            separates: AtomicBool::new(false),
+            removed_rows,
             pins: Arc::default(),
             rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
@@ -80,7 +93,20 @@ impl Generation {
         Ok(generation)
     }
 
+    /// Returns whether it was allowed before.
+    pub(super) fn allow_separation(&self) -> bool {
+        self.separates.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn separates(&self) -> bool {
+        self.separates.load(Ordering::Acquire)
+    }
+
     fn buffers(&self) -> &Buffers {
+        &self.inline().buffers
+    }
+
+    pub(super) fn inline(&self) -> &Inline {
         self.open.as_ref().expect("taken only by drop")
     }
 
@@ -102,18 +128,19 @@ impl Generation {
     }
 
     /// Remembers an engine error: see the contract of `kv`.
-    fn settle<T>(&self, result: fjall::Result<T>) -> Result<T, KvError> {
-        result.map_err(|error| {
-            self.failed.store(true, Ordering::Release);
-            tracing::error!(path = %self.path.display(), %error, "key-value engine failed");
-            KvError::Engine(error)
+    pub(super) fn settle<T>(&self, result: Result<T, impl Into<KvError>>) -> Result<T, KvError> {
+        result.map_err(Into::into).inspect_err(|error| {
+            if !self.failed.swap(true, Ordering::AcqRel) {
+                let cause = std::error::Error::source(error).map(tracing::field::display);
+                tracing::error!(path = %self.path.display(), %error, cause, "key-value engine failed");
+            }
         })
     }
 
     /// A read that had no file handle has changed nothing, and says nothing about the data.
-    fn settle_read<T>(&self, result: fjall::Result<T>) -> Result<T, KvError> {
-        match result {
-            Err(error) if is_out_of_files(&error) => Err(KvError::Engine(error)),
+    pub(super) fn settle_read<T>(&self, result: Result<T, impl Into<KvError>>) -> Result<T, KvError> {
+        match result.map_err(Into::into) {
+            Err(error) if is_out_of_files(&error) => Err(error),
             result => self.settle(result),
         }
     }
@@ -128,7 +155,7 @@ impl Generation {
     }
 
     pub(super) fn stored_bytes(&self) -> u64 {
-        self.keyspace().disk_space() + self.write_buffer_bytes()
+        self.keyspace().disk_space() + self.inline().stored_bytes() + self.write_buffer_bytes()
     }
 
     pub(super) fn is_flushing(&self) -> bool {
@@ -147,7 +174,7 @@ impl Generation {
     }
 
     /// Waits until the engine and the budget have room for a batch.
-    fn make_room(&self) -> Result<(), KvError> {
+    pub(super) fn make_room(&self) -> Result<(), KvError> {
         let overdue = self.pinned_bytes() / self.shared.options.write_buffer_bytes.max(1);
         for _ in 0..overdue.min(PAUSES_MAX) {
             self.shared.pause();
@@ -171,18 +198,25 @@ impl Generation {
         let bytes =
             batch.changes.iter().map(|change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len));
         self.pins.add_written(bytes.sum::<usize>() as u64);
-        self.rows.write(batch, |batch| self.commit(batch))
+        let removed = batch.changes.iter().filter(|change| change.value.is_none()).count();
+        self.removed_rows.fetch_add(removed as u64, Ordering::Relaxed);
+        self.rows.write(batch, |batch| self.settle(self.inline().write(&batch)))?;
+        // The worker is behind, or this is a replacement, which has none.
+        if self.buffers().values.unflushed_bytes() > self.shared.options.memtable_bytes {
+            self.flush_values()?;
+        }
+        Ok(())
     }
 
-    fn commit(&self, batch: Batch) -> Result<(), KvError> {
-        self.settle(self.buffers().write(stored_rows(&batch)))
+    pub(super) fn flush_values(&self) -> Result<(), KvError> {
+        self.settle(self.buffers().values.flush().map_err(io_error("flush the value files")))
     }
 
     /// Writes as the releases with a journal did.
     #[cfg(test)]
     pub(super) fn write_journaled(&self, batch: &Batch) {
         let mut out = self.buffers().database.batch();
-        for (key, value) in stored_rows(batch) {
+        for (key, value) in batch.changes.iter().map(keys::plain_row) {
             match value {
                 Some(value) => out.insert(self.keyspace(), key, value),
                 None => out.remove(self.keyspace(), key),
@@ -208,7 +242,12 @@ impl Generation {
         if key.len() > KEY_LEN_MAX {
             return Ok(None);
         }
-        let found = self.settle_read(self.keyspace().get(stored_key(table, key)))?;
+        if table == Table::Inline {
+            // The pin keeps the value's file.
+            let (view, _pin) = self.snapshot()?;
+            return self.get(&view, table, key);
+        }
+        let found = self.settle_read(self.keyspace().get(keys::prefixed(table.number(), key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
 
@@ -217,7 +256,10 @@ impl Generation {
         if key.len() > KEY_LEN_MAX {
             return Ok(None);
         }
-        let found = self.settle_read(view.get(self.keyspace(), stored_key(table, key)))?;
+        if table == Table::Inline {
+            return self.settle_read(self.inline().get(view, key));
+        }
+        let found = self.settle_read(view.get(self.keyspace(), keys::prefixed(table.number(), key)))?;
         Ok(found.and_then(|stored| removed::value(table, &stored).map(Bytes::copy_from_slice)))
     }
 
@@ -229,18 +271,17 @@ impl Generation {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), KvError> {
-        let Some(mut rows) = self.range(view, table, range)? else { return Ok(()) };
-        loop {
-            let row = match direction {
-                Direction::Forward => rows.next(),
-                Direction::Backward => rows.next_back(),
-            };
-            let Some(row) = row else { return Ok(()) };
-            let (key, stored) = self.settle_read(row.into_inner())?;
+        self.check()?;
+        if table == Table::Inline {
+            return self.settle_read(self.inline().scan(view, range, direction, visit));
+        }
+        for row in self.buffers().rows(view, table.number(), range, direction) {
+            let (key, stored) = self.settle_read(row)?;
             if removed::value(table, &stored).is_some_and(|value| visit(&key[1..], value).is_break()) {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     }
 
     /// Forward; see [`KvRead::scan_bounded`](crate::KvRead::scan_bounded).
@@ -252,8 +293,12 @@ impl Generation {
         patience: &mut u32,
         visit: &mut Visit<'_>,
     ) -> Result<Option<Bytes>, KvError> {
-        for row in self.range(view, table, range)?.into_iter().flatten() {
-            let (key, stored) = self.settle_read(row.into_inner())?;
+        if !removed::is_marking(table) {
+            return self.scan(view, table, range, Direction::Forward, visit).map(|()| None);
+        }
+        self.check()?;
+        for row in self.buffers().rows(view, table.number(), range, Direction::Forward) {
+            let (key, stored) = self.settle_read(row)?;
             match removed::value(table, &stored) {
                 Some(value) if visit(&key[1..], value).is_break() => return Ok(None),
                 Some(_) => {}
@@ -262,26 +307,6 @@ impl Generation {
             }
         }
         Ok(None)
-    }
-
-    /// Rows as they are stored; `None`: the range is empty.
-    fn range(&self, view: &Snapshot, table: Table, range: &KeyRange) -> Result<Option<fjall::Iter>, KvError> {
-        self.check()?;
-        if range.is_empty() {
-            return Ok(None);
-        }
-        // The engine panics on a bound that is longer than a key. No key lies between such a bound and its
-        // first bytes, so these take its place.
-        let from = match range.from.split_at_checked(KEY_LEN_MAX) {
-            Some((start, [_, ..])) => Bound::Excluded(stored_key(table, start)),
-            Some(_) | None => Bound::Included(stored_key(table, &range.from)),
-        };
-        let to = match &range.to {
-            Some(to) if to.len() > KEY_LEN_MAX => Bound::Included(stored_key(table, &to[..KEY_LEN_MAX])),
-            Some(to) => Bound::Excluded(stored_key(table, to)),
-            None => Bound::Excluded(UserKey::from([table.number() + 1])),
-        };
-        Ok(Some(view.range::<UserKey, _>(self.keyspace(), (from, to))))
     }
 }
 
@@ -306,11 +331,13 @@ impl Drop for Generation {
 }
 
 fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
+    let drops = removed::Drops::default();
+    let filter = drops.clone();
     let mut config = Database::builder(path)
         .max_cached_files(Some(shared.options.open_files))
         .worker_threads(shared.options.workers)
-        .with_compaction_filter_factories(std::sync::Arc::new(|keyspace| {
-            (keyspace == KEYSPACE).then(|| std::sync::Arc::new(removed::Drops) as _)
+        .with_compaction_filter_factories(std::sync::Arc::new(move |keyspace| {
+            (keyspace == KEYSPACE).then(|| std::sync::Arc::new(filter.clone()) as _)
         }))
         .into_config();
     config.cache = Arc::clone(&shared.cache);
@@ -323,7 +350,7 @@ fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
             .max_memtable_size(memtable_bytes)
             .compaction_strategy(std::sync::Arc::new(merging))
     })?;
-    Ok(Buffers::new(keyspace, database, memtable_bytes))
+    Ok(Buffers::new(keyspace, database, ValueFiles::new(path), drops, memtable_bytes))
 }
 
 /// Moves the batches that an earlier release left in journals to the table files. The engine would replay them at every
@@ -341,21 +368,4 @@ fn retire_journals(path: &Path, shared: &Shared) -> Result<(), KvError> {
         journal::clear(path).map_err(failed)?;
     }
     Ok(())
-}
-
-fn stored_rows(batch: &Batch) -> impl Iterator<Item = (UserKey, Option<UserValue>)> {
-    batch.changes.iter().map(|change| {
-        let value = match &change.value {
-            Some(value) => Some(removed::stored(change.table, value).as_ref().into()),
-            None => removed::is_marking(change.table).then(removed::mark),
-        };
-        (stored_key(change.table, &change.key), value)
-    })
-}
-
-fn stored_key(table: Table, key: &[u8]) -> UserKey {
-    let mut stored = Vec::with_capacity(1 + key.len());
-    stored.push(table.number());
-    stored.extend_from_slice(key);
-    UserKey::from(stored)
 }

@@ -20,6 +20,8 @@ pub(super) struct Shared {
     pub(super) options: FjallOptions,
     pub(super) cache: Arc<Cache>,
     pub(super) rows: Arc<RowCache>,
+    /// Held for upkeep that takes disk space, so that the stores do not all count on the same free bytes.
+    pub(super) upkeep_turn: std::sync::Mutex<()>,
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Read-locked while a thread holds the stores of others, which keeps them open.
     borrowed: RwLock<()>,
@@ -33,6 +35,7 @@ impl Shared {
             options,
             cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes / 4 * 3)),
             rows: Arc::new(RowCache::new(options.cache_bytes / 4)),
+            upkeep_turn: std::sync::Mutex::default(),
             stores: Mutex::default(),
             borrowed: RwLock::new(()),
             pause: Condvar::new(),

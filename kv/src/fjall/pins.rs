@@ -34,8 +34,21 @@ impl Pins {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    pub(super) fn written(&self) -> u64 {
+        self.written.load(Ordering::SeqCst)
+    }
+
+    /// Returns a number that tells the snapshots taken so far from later ones.
+    pub(super) fn mark(&self) -> u64 {
+        self.written.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    pub(super) fn is_open_before(&self, mark: u64) -> bool {
+        self.open().range(..mark).next().is_some()
+    }
+
     pub(super) fn pin(self: &Arc<Self>) -> Pin {
-        let at = self.written.load(Ordering::Relaxed);
+        let at = self.written();
         *self.open().entry(at).or_default() += 1;
         Pin { pins: Arc::clone(self), at }
     }

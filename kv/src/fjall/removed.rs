@@ -13,6 +13,10 @@
 //! Of the other tables the values are stored as they are.
 
 use crate::Table;
+use ashlar_runtime::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 use bytes::Bytes;
 use fjall::UserValue;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
@@ -49,7 +53,11 @@ pub(super) fn value(table: Table, stored: &[u8]) -> Option<&[u8]> {
 }
 
 /// Lets compaction drop the marks.
-pub(super) struct Drops;
+#[derive(Clone, Default)]
+pub(super) struct Drops {
+    /// The plain rows of `Inline` are dropped too. Set once all are durably separated.
+    pub(super) plain_rows: Arc<AtomicBool>,
+}
 
 impl Factory for Drops {
     fn name(&self) -> &str {
@@ -57,17 +65,20 @@ impl Factory for Drops {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(Self)
+        Box::new(self.clone())
     }
 }
 
 impl CompactionFilter for Drops {
     fn filter_item(&mut self, item: ItemAccessor<'_>, context: &Context) -> lsm_tree::Result<Verdict> {
+        let table = item.key().first().and_then(|number| Table::from_number(*number));
+        if table == Some(Table::Inline) && self.plain_rows.load(Ordering::Acquire) {
+            return Ok(Verdict::Destroy);
+        }
         // Elsewhere the mark still hides a row of a deeper level, and still has to be counted.
         if !context.is_last_level {
             return Ok(Verdict::Keep);
         }
-        let table = item.key().first().and_then(|number| Table::from_number(*number));
         let removed = table.is_some_and(is_marking) && *item.value()? == *MARK;
         Ok(if removed { Verdict::Remove } else { Verdict::Keep })
     }

@@ -77,6 +77,9 @@ fn write(dir: &Path, life: Life, honesty: Honesty) -> Result<(), KvError> {
     loop {
         number += 1;
         say(TRYING, number);
+        if honesty == Honesty::Flushes {
+            kv.separate_values()?;
+        }
         match life.step(number) {
             Step::Write(batch) => {
                 kv.write(batch)?;
@@ -90,6 +93,10 @@ fn write(dir: &Path, life: Life, honesty: Honesty) -> Result<(), KvError> {
             Step::Replace(_) if honesty == Honesty::OnlySaysSo => continue,
             Step::Replace(batch) => {
                 let mut next = kv.replace()?;
+                // The rows of the other replacements are migrated while the writes go on.
+                if number.is_multiple_of(2) {
+                    next.separate_values()?;
+                }
                 next.write(batch)?;
                 next.commit()?;
             }

@@ -23,7 +23,9 @@ pub(crate) enum Step {
 pub(crate) const POSITION: (Table, &[u8]) = (Table::Meta, b"position");
 /// Few, so that most writes overwrite.
 const KEYS: u64 = 400;
-const TABLES: [Table; 3] = [Table::Current, Table::Versions, Table::Requests];
+/// Fewer still, so that value files are collected between two replacements.
+const INLINE_KEYS: u64 = 24;
+const TABLES: [Table; 4] = [Table::Current, Table::Versions, Table::Requests, Table::Inline];
 /// One change in so many is a delete.
 const DELETES: u64 = 3;
 /// One value in so many is long, as the bytes of small objects are.
@@ -39,9 +41,12 @@ impl Life {
         let replaces = random.one_in(REPLACEMENTS);
         let mut changes = BTreeMap::new();
         for _ in 0..random.below(8) + if replaces { 50 } else { 0 } {
-            let table = TABLES[usize::try_from(random.below(3)).unwrap()];
-            let key = format!("key/{:04}", random.below(KEYS)).into_bytes();
-            let value = (replaces || !random.one_in(DELETES)).then(|| value(number, &mut random));
+            let table = TABLES[usize::try_from(random.below(4)).unwrap()];
+            let (keys, long_values) =
+                if table == Table::Inline { (INLINE_KEYS, 2) } else { (KEYS, LONG_VALUES) };
+            let key = format!("key/{:04}", random.below(keys)).into_bytes();
+            let value =
+                (replaces || !random.one_in(DELETES)).then(|| value(number, long_values, &mut random));
             changes.insert((table, key), value);
         }
         for ((table, key), value) in changes {
@@ -59,8 +64,8 @@ impl Life {
     }
 }
 
-fn value(number: u64, random: &mut Random) -> Vec<u8> {
-    let len = if random.one_in(LONG_VALUES) { 4000 + random.below(12_000) } else { random.below(600) };
+fn value(number: u64, long_values: u64, random: &mut Random) -> Vec<u8> {
+    let len = if random.one_in(long_values) { 4000 + random.below(12_000) } else { random.below(600) };
     let mut value = number.to_be_bytes().to_vec();
     value.resize(8 + usize::try_from(len).unwrap(), u8::try_from(number % 251).unwrap());
     value

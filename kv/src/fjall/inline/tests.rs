@@ -1,0 +1,250 @@
+//! Value files against a model. The tests take the steps of the upkeep themselves.
+
+use crate::{
+    Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, Table,
+    fjall::upkeep::{Conditions, Upkeep},
+};
+use proptest::prelude::*;
+use std::{
+    collections::BTreeMap,
+    fs,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
+use tempfile::TempDir;
+
+const IDLE: Conditions = Conditions { free_bytes: 1 << 40, is_idle: true };
+const BUSY: Conditions = Conditions { is_idle: false, ..IDLE };
+const MIB: u64 = 1 << 20;
+
+type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+
+struct Store {
+    kv: FjallKv,
+    dir: TempDir,
+    upkeep: Upkeep,
+    model: Rows,
+    writes: u8,
+}
+
+/// Value files have 256 KiB.
+fn options() -> FjallOptions {
+    FjallOptions { memtable_bytes: 64 << 10, ..FjallOptions::default() }
+}
+
+impl Store {
+    fn plain() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let kv = FjallKv::open(dir.path(), options()).unwrap();
+        Self { kv, dir, upkeep: Upkeep::default(), model: Rows::new(), writes: 0 }
+    }
+
+    /// 256 separated rows of 4 KiB.
+    fn separated() -> Self {
+        let mut store = Self::plain();
+        // A new store does not wait for space.
+        store.settle(Conditions { free_bytes: MIB, ..BUSY });
+        (0..256).for_each(|key| store.write([key], Some(4096)));
+        store
+    }
+
+    fn write(&mut self, keys: impl IntoIterator<Item = u16>, len: Option<usize>) {
+        let mut batch = Batch::default();
+        for key in keys.into_iter().map(|key| key.to_be_bytes().to_vec()) {
+            self.writes = self.writes.wrapping_add(1);
+            if let Some(len) = len {
+                self.model.insert(key.clone(), vec![self.writes; len]);
+                batch.put(Table::Inline, key, vec![self.writes; len]);
+            } else {
+                self.model.remove(&key);
+                batch.remove(Table::Inline, key);
+            }
+        }
+        self.kv.write(batch).unwrap();
+    }
+
+    fn step(&mut self, conditions: Conditions) -> bool {
+        self.upkeep.step(&self.kv.generation(), conditions).unwrap()
+    }
+
+    fn settle(&mut self, conditions: Conditions) {
+        assert!((0..10_000).any(|_| !self.step(conditions)), "the upkeep does not end");
+        check(&self.kv, &self.model);
+    }
+
+    fn reopen(self) -> Self {
+        drop(self.kv);
+        Self { kv: FjallKv::open(self.dir.path(), options()).unwrap(), upkeep: Upkeep::default(), ..self }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join("0").join(name)
+    }
+
+    fn bytes(&self, name: &str) -> u64 {
+        bytes_under(&self.path(name))
+    }
+
+    fn flip(&self, name: &str, at: usize) {
+        let mut bytes = fs::read(self.path(name)).unwrap();
+        bytes[at] ^= 1;
+        fs::write(self.path(name), bytes).unwrap();
+    }
+}
+
+fn bytes_under(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| bytes_under(&entry.unwrap().path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
+    }
+}
+
+fn check(view: &dyn KvRead, model: &Rows) {
+    let part = KeyRange { from: vec![0, 5], to: Some(vec![0, 15]) };
+    for (range, direction) in [(KeyRange::all(), Direction::Forward), (part, Direction::Backward)] {
+        let mut expected = model.iter().filter(|(key, _)| range.contains(key));
+        let scanned = view.scan(Table::Inline, &range, direction, &mut |key, value| {
+            let next = if direction == Direction::Forward { expected.next() } else { expected.next_back() };
+            assert!(next.is_some_and(|row| row.0 == key && row.1 == value), "row {key:?}");
+            ControlFlow::Continue(())
+        });
+        scanned.unwrap();
+        assert_eq!(expected.count(), 0);
+    }
+    for key in (0..24).map(|key| vec![0, key]) {
+        assert!(view.get(Table::Inline, &key).unwrap().as_deref() == model.get(&key).map(Vec::as_slice));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { max_shrink_iters: 20, ..ProptestConfig::with_cases(6) })]
+
+    #[test]
+    fn upkeep_and_restarts_change_no_row_and_no_snapshot(
+        steps in prop::collection::vec((0u8..20, 0u16..22, prop::sample::select(&[0, 21, 511, 512, 3000][..])), 120),
+    ) {
+        let (mut store, mut snapshot) = (Store::plain(), None);
+        store.write(0..20, Some(2000));
+        for (kind, key, len) in steps {
+            match kind {
+                0..=5 => store.write(key..key + 2, Some(len)),
+                6..=7 => store.write([key], None),
+                8..=17 => _ = store.step(IDLE),
+                18 => snapshot = Some((store.kv.snapshot().unwrap(), store.model.clone())),
+                _ => {
+                    snapshot = None;
+                    store = store.reopen();
+                }
+            }
+            check(&store.kv, &store.model);
+            snapshot.iter().for_each(|(view, model)| check(&**view, model));
+        }
+        drop(snapshot);
+        store.write(0..24, None);
+        let mut store = store.reopen();
+        store.settle(IDLE);
+        prop_assert_eq!(store.bytes("values"), 0);
+    }
+}
+
+#[test]
+fn writes_between_the_read_and_the_commit_of_a_step_win() {
+    let mut store = Store::plain();
+    store.write([0, 2, 4, 6, 8], Some(1000));
+    let generation = store.kv.generation();
+    let inline = generation.inline();
+    let read = inline.read_plain(3000).unwrap().unwrap();
+    store.write([0, 1, 5, 6, 7], Some(1000));
+    store.write([2], None);
+    inline.separate(read).unwrap();
+    store.settle(BUSY);
+
+    let live = inline.live_records(inline.buffers.values.records(0, 0..3000).unwrap()).unwrap();
+    assert_eq!(live.len(), 3);
+    store.write([0], Some(1000));
+    store.write([1], None);
+    inline.relocate(live).unwrap();
+    check(&store.kv, &store.model);
+}
+
+#[test]
+fn the_migration_waits_for_space_and_returns_it_on_the_way() {
+    let mut store = Store::plain();
+    store.write(0..512, Some(8192));
+    store.kv.persist().unwrap();
+    store.kv.generation().inline().buffers.compact(64 << 10).unwrap();
+    let mut store = store.reopen();
+    store.settle(Conditions { free_bytes: 500 * MIB, ..IDLE });
+    assert!(!store.path("values").exists());
+    while store.step(BUSY) {
+        assert!(store.bytes("values") + store.bytes("keyspaces") < 6 * MIB);
+    }
+    store.settle(IDLE);
+    assert!(store.bytes("values") > 4 * MIB && store.bytes("keyspaces") < MIB / 16);
+}
+
+#[test]
+fn obsolete_rows_among_those_of_other_tables_are_compacted_away() {
+    let mut store = Store::plain();
+    let mut batch = Batch::default();
+    batch.put(Table::Current, "key", "value");
+    store.kv.write(batch).unwrap();
+    store.write(0..64, Some(4096));
+    store.settle(BUSY);
+    let mut store = store.reopen();
+    store.settle(IDLE);
+    assert!(store.bytes("keyspaces") < MIB / 16);
+    assert_eq!(store.kv.get(Table::Current, b"key").unwrap().unwrap(), "value");
+}
+
+#[test]
+fn space_returns_after_removals_without_further_writes() {
+    let mut store = Store::separated();
+    store.write(1000..3000, Some(400));
+    store.kv.persist().unwrap();
+    store.write((0..256).step_by(4).chain(1000..3000), None);
+    for conditions in [BUSY, Conditions { free_bytes: MIB, ..IDLE }] {
+        store.settle(conditions);
+        assert!(store.bytes("values") > MIB && store.bytes("keyspaces") > MIB / 2, "{conditions:?}");
+    }
+    store.settle(IDLE);
+    assert_eq!(store.bytes("values"), 192 * (4096 + 16));
+    assert!(store.bytes("keyspaces") < MIB / 16);
+
+    let (snapshot, before) = (store.kv.snapshot().unwrap(), store.model.clone());
+    store.write(0..256, None);
+    store.settle(Conditions { free_bytes: MIB, ..BUSY });
+    check(&*snapshot, &before);
+    drop(snapshot);
+    store.settle(BUSY);
+    assert_eq!(store.bytes("values"), 0);
+}
+
+#[test]
+fn damage_fails_a_read_of_its_value_but_not_the_upkeep() {
+    let mut store = Store::separated();
+    store.write(0..40, None);
+    store.flip("values/0", 100);
+    store.settle(IDLE);
+    store.flip("values/1", 100);
+    let error = store.kv.get(Table::Inline, &[0, 64]).unwrap_err();
+    assert!(matches!(error, KvError::DamagedValues { .. }) && !error.is_of_the_disk(), "{error:?}");
+    assert!(matches!(store.kv.persist(), Err(KvError::Failed)));
+}
+
+#[test]
+fn opening_removes_unrecorded_values_and_refuses_missing_ones() {
+    let store = Store::separated();
+    let (file, bytes) = (store.path("values/3"), store.bytes("values"));
+    fs::write(&file, fs::read(&file).unwrap().repeat(2)).unwrap();
+    fs::write(store.path("values/4"), "unflushed").unwrap();
+    let store = store.reopen();
+    assert_eq!(store.bytes("values"), bytes);
+    drop(store.kv);
+    let is_refused =
+        || matches!(FjallKv::open(store.dir.path(), options()), Err(KvError::DamagedValues { .. }));
+    fs::write(&file, "short").unwrap();
+    assert!(is_refused());
+    fs::remove_file(&file).unwrap();
+    assert!(is_refused());
+}

@@ -1,0 +1,180 @@
+//! The background work of a store with value files, one step at a time: `worker` calls it.
+//!
+//! In order of urgency: delete empty value files, empty those with much garbage, migrate plain rows, and compact the tables
+//! of an idle store. Work that needs more space than the disk has waits.
+
+use super::{
+    generation::{Generation, TABLE_BYTES},
+    inline::Usage,
+};
+use crate::KvError;
+use ashlar_runtime::sync::atomic::Ordering;
+use lsm_tree::AbstractTree;
+use std::collections::BTreeSet;
+
+/// A step copies this fraction of a value file: 1 MiB of 64.
+const STEPS_PER_FILE: u64 = 64;
+/// The migration and compactions leave this much free: twice the space at which a node accepts objects again.
+const AMPLE_BYTES: u64 = 512 << 20;
+/// Emptying a file leaves this much free, for the flush that precedes its deletion.
+const RESERVE_BYTES: u64 = 24 << 20;
+/// A file is emptied at this share of garbage. A busy store waits longer, because more of the file may be removed soon.
+const BUSY_GARBAGE_PERCENT: u64 = 50;
+const IDLE_GARBAGE_PERCENT: u64 = 20;
+/// Larger tables are left to the engine's own compaction, because a full one suspends it.
+const COMPACTED_BYTES_MAX: u64 = 1 << 30;
+/// The tables are compacted after removals of one in so many of their entries.
+const REMOVED_PART: u64 = 8;
+
+/// The circumstances of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Conditions {
+    pub(super) free_bytes: u64,
+    /// Little was written for some seconds.
+    pub(super) is_idle: bool,
+}
+
+/// The progress of the work on one generation. A restart may lose it.
+#[derive(Default)]
+pub(super) struct Upkeep {
+    /// The file that is being emptied, and the offset of its next record.
+    collecting: Option<(u64, u64)>,
+    damaged: BTreeSet<u64>,
+    /// Files that wait for the snapshots from before a mark of `pins`.
+    forgotten: Vec<(u64, u64)>,
+    /// Steps of the migration since obsolete rows were last dropped; `None` before the first time.
+    migration_steps: Option<u64>,
+    waits_for_space: bool,
+    has_obsolete_rows: bool,
+}
+
+impl Upkeep {
+    /// Returns whether there may be more to do.
+    pub(super) fn step(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+        store.check()?;
+        for (file, _) in self.forgotten.extract_if(.., |(_, mark)| !store.pins.is_open_before(*mark)) {
+            store.inline().buffers.values.delete(file)?;
+        }
+        Ok(self.collect(store, conditions)?
+            || self.migrate(store, conditions)?
+            || conditions.is_idle && self.compact(store, conditions)?)
+    }
+
+    fn collect(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+        let inline = store.inline();
+        let is_eager = conditions.is_idle || conditions.free_bytes < AMPLE_BYTES;
+        let percent = if is_eager { IDLE_GARBAGE_PERCENT } else { BUSY_GARBAGE_PERCENT };
+        if is_eager {
+            inline.end_file_if(|usage| usage.len >= step_bytes(store) && garbage_percent(usage) >= percent);
+        }
+        let mut files = inline.ended_files();
+        let empty: Vec<_> =
+            files.iter().filter(|(_, usage)| usage.live_bytes == 0).map(|(file, _)| *file).collect();
+        if !empty.is_empty() {
+            store.make_room()?;
+            store.settle(inline.forget(&empty))?;
+            let mark = store.pins.mark();
+            self.forgotten.extend(empty.into_iter().map(|file| (file, mark)));
+            return Ok(true);
+        }
+        files.retain(|(file, usage)| {
+            garbage_percent(usage) >= percent
+                && usage.live_bytes + RESERVE_BYTES <= conditions.free_bytes
+                && !self.damaged.contains(file)
+        });
+        let offset =
+            |file| self.collecting.filter(|(begun, _)| *begun == file).map_or(0, |(_, offset)| offset);
+        let best = files.into_iter().max_by_key(|(file, usage)| (offset(*file), garbage_percent(usage)));
+        let Some((file, usage)) = best else { return Ok(false) };
+        self.relocate(store, file, offset(file)..usage.len.min(offset(file) + step_bytes(store)))?;
+        Ok(true)
+    }
+
+    fn relocate(
+        &mut self,
+        store: &Generation,
+        file: u64,
+        range: std::ops::Range<u64>,
+    ) -> Result<(), KvError> {
+        let inline = store.inline();
+        let records = match inline.buffers.values.records(file, range) {
+            // The damage may be in garbage. Otherwise a read or the scrub finds it.
+            Err(KvError::DamagedValues { .. }) => Vec::new(),
+            read => read?,
+        };
+        let Some(end) = records.last().map(|last| last.pointer.end()) else {
+            let error = inline.buffers.values.damaged(file);
+            tracing::error!(%error, "cannot reclaim the space of a value file; check the metadata disk");
+            self.damaged.insert(file);
+            return Ok(());
+        };
+        let live = inline.live_records(records)?;
+        store.make_room()?;
+        store.settle(inline.relocate(live))?;
+        self.collecting = Some((file, end));
+        Ok(())
+    }
+
+    fn migrate(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+        let (inline, path) = (store.inline(), store.path.display());
+        let fits = || conditions.free_bytes >= AMPLE_BYTES || store.stored_bytes() <= step_bytes(store);
+        let goes_on = !inline.is_migrated() && fits();
+        if self.migration_steps.is_none_or(|steps| steps >= if goes_on { STEPS_PER_FILE } else { 1 }) {
+            if inline.has_obsolete_rows()? {
+                store.settle(inline.drop_obsolete_rows())?;
+                self.has_obsolete_rows = inline.is_migrated();
+                if inline.is_migrated() && self.migration_steps.is_some() {
+                    tracing::info!(%path, "moved all small objects of a metadata replica to value files");
+                }
+            }
+            self.migration_steps = Some(0);
+            return Ok(true);
+        }
+        if !goes_on {
+            if !inline.is_migrated() && !std::mem::replace(&mut self.waits_for_space, true) {
+                tracing::warn!(%path, "moving small objects to value files waits for 512 MiB of free space");
+            }
+            return Ok(false);
+        }
+        if let Ok(_turn) = store.shared.upkeep_turn.try_lock() {
+            store.make_room()?;
+            inline.migrate(step_bytes(store))?;
+            self.migration_steps = self.migration_steps.map(|steps| steps + 1);
+        }
+        Ok(true)
+    }
+
+    /// The engine compacts and deletes table files only after writes, so an idle store would keep its removed rows.
+    fn compact(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+        let (inline, keyspace) = (store.inline(), &store.inline().buffers.keyspace);
+        let (removed, bytes) = (store.removed_rows.load(Ordering::Relaxed), keyspace.disk_space());
+        let is_due = self.has_obsolete_rows || removed * REMOVED_PART > keyspace.approximate_len() as u64;
+        if is_due
+            && (step_bytes(store)..=COMPACTED_BYTES_MAX).contains(&bytes)
+            && bytes + AMPLE_BYTES <= conditions.free_bytes
+            && let Ok(_turn) = store.shared.upkeep_turn.try_lock()
+        {
+            store.settle(inline.checkpoint())?;
+            store.settle(inline.buffers.compact(TABLE_BYTES))?;
+            store.removed_rows.fetch_sub(removed, Ordering::Relaxed);
+            self.has_obsolete_rows = false;
+            return Ok(true);
+        }
+        // A flush itself leaves one old version, which keeps no table file.
+        if keyspace.tree.version_free_list_len() > 1
+            && conditions.free_bytes >= RESERVE_BYTES
+            && !store.pins.is_open_before(u64::MAX)
+        {
+            store.settle(inline.checkpoint())?;
+        }
+        Ok(false)
+    }
+}
+
+fn step_bytes(store: &Generation) -> u64 {
+    store.inline().file_bytes.div_ceil(STEPS_PER_FILE)
+}
+
+fn garbage_percent(usage: &Usage) -> u64 {
+    (usage.len - usage.live_bytes) * 100 / usage.len
+}

@@ -1,0 +1,282 @@
+//! Value files: append-only files beside the engine's, which hold the long values of `Inline`.
+//!
+//! Owns their bytes and flushes. `inline` knows which records are in use; `docs/formats/values.md` has the layout.
+//! A read opens its file and closes it again, so the number of open files does not grow with the store.
+
+use super::io_error;
+use crate::KvError;
+use ashlar_runtime::sync::{Arc, Mutex, lock};
+use bytes::Bytes;
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, BufReader, Read, Seek, SeekFrom, Write},
+    num::NonZeroU64,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const CHECKSUM_LEN: usize = 8;
+/// The checksum, the length of the record and the length of the key.
+const HEADER_LEN: usize = CHECKSUM_LEN + 4 + 2;
+
+/// The location of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pointer {
+    pub(super) file: u64,
+    pub(super) offset: u64,
+    pub(super) len: u32,
+}
+
+impl Pointer {
+    pub(super) fn encode(self) -> Vec<u8> {
+        [&self.file.to_le_bytes()[..], &self.offset.to_le_bytes(), &self.len.to_le_bytes()].concat()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (file, rest) = bytes.split_first_chunk()?;
+        let (offset, len) = rest.split_first_chunk()?;
+        let len = u32::from_le_bytes(len.try_into().ok()?);
+        Some(Self { file: u64::from_le_bytes(*file), offset: u64::from_le_bytes(*offset), len })
+    }
+
+    pub(super) fn end(self) -> u64 {
+        self.offset + u64::from(self.len)
+    }
+
+    /// The seed makes a record invalid at any other location.
+    fn checksum(self, body: &[u8]) -> [u8; CHECKSUM_LEN] {
+        xxh3_64_with_seed(body, self.file.rotate_left(32) ^ self.offset).to_le_bytes()
+    }
+}
+
+/// A verified record.
+pub(super) struct Record {
+    pub(super) pointer: Pointer,
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+}
+
+impl Record {
+    fn decode(pointer: Pointer, bytes: Vec<u8>) -> Option<Self> {
+        let (checksum, body) = bytes.split_first_chunk()?;
+        let [.., low, high] = *bytes.first_chunk::<HEADER_LEN>()?;
+        let value_at = HEADER_LEN + usize::from(u16::from_le_bytes([low, high]));
+        if *checksum != pointer.checksum(body) || value_at > bytes.len() {
+            return None;
+        }
+        let bytes = Bytes::from(bytes);
+        Some(Self { pointer, key: bytes.slice(HEADER_LEN..value_at), value: bytes.slice(value_at..) })
+    }
+}
+
+/// The file that takes new records.
+pub(super) struct Tail {
+    pub(super) number: u64,
+    /// Includes the pending records.
+    pub(super) len: u64,
+    /// Created with its first record.
+    file: Option<Arc<File>>,
+    pending: Vec<u8>,
+}
+
+impl Tail {
+    pub(super) fn new(number: u64) -> Self {
+        Self { number, len: 0, file: None, pending: Vec::new() }
+    }
+
+    /// Adds a record, which is readable after [`ValueFiles::write`].
+    pub(super) fn push(&mut self, key: &[u8], value: &[u8]) -> Pointer {
+        let len = u32::try_from(HEADER_LEN + key.len() + value.len()).expect("values are far below 4 GiB");
+        let key_len = u16::try_from(key.len()).expect("the keys of a batch are checked");
+        let (pointer, start) = (Pointer { file: self.number, offset: self.len, len }, self.pending.len());
+        for part in [&[0; CHECKSUM_LEN][..], &len.to_le_bytes(), &key_len.to_le_bytes(), key, value] {
+            self.pending.extend_from_slice(part);
+        }
+        let (checksum, body) = self.pending[start..].split_at_mut(CHECKSUM_LEN);
+        checksum.copy_from_slice(&pointer.checksum(body));
+        self.len = pointer.end();
+        pointer
+    }
+}
+
+#[derive(Default)]
+struct Unflushed {
+    files: BTreeMap<u64, Arc<File>>,
+    bytes: u64,
+    has_new_file: bool,
+}
+
+/// The value files of one generation.
+pub(super) struct ValueFiles {
+    generation: PathBuf,
+    dir: PathBuf,
+    unflushed: Mutex<Unflushed>,
+    /// Held during a flush. The kernel reports a failure only once, so it is remembered.
+    flush_failed: Mutex<bool>,
+}
+
+impl ValueFiles {
+    pub(super) fn new(generation: &Path) -> Self {
+        let (unflushed, flush_failed) = Default::default();
+        Self { generation: generation.to_owned(), dir: generation.join("values"), unflushed, flush_failed }
+    }
+
+    fn path(&self, file: u64) -> PathBuf {
+        self.dir.join(file.to_string())
+    }
+
+    pub(super) fn damaged(&self, file: u64) -> KvError {
+        KvError::DamagedValues { path: self.path(file) }
+    }
+
+    /// The error for a row that should describe the files, and does not.
+    pub(super) fn malformed(&self) -> KvError {
+        KvError::DamagedValues { path: self.dir.clone() }
+    }
+
+    fn read_error(&self, file: u64, error: io::Error) -> KvError {
+        if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) {
+            return self.damaged(file);
+        }
+        io_error("read a value file")(error)
+    }
+
+    /// Cuts the files to the lengths that the tables in the directory `tables` record, and deletes all other files.
+    pub(super) fn recover(&self, tables: &Path, lens: &BTreeMap<u64, u64>) -> Result<(), KvError> {
+        let failed = io_error("recover the value files");
+        if lens.is_empty() && !self.dir.try_exists().map_err(&failed)? {
+            return Ok(());
+        }
+        // After a kill, the tables' newest version may be visible but not durable.
+        sync_dir(tables).map_err(&failed)?;
+        for (&file, &len) in lens {
+            let found = fs::metadata(self.path(file)).map_err(|error| self.read_error(file, error))?.len();
+            if found < len {
+                return Err(self.damaged(file));
+            } else if found > len {
+                let opened = File::options().write(true).open(self.path(file));
+                opened.and_then(|opened| opened.set_len(len)).map_err(&failed)?;
+            }
+        }
+        for entry in fs::read_dir(&self.dir).map_err(&failed)? {
+            let file = entry.map_err(&failed)?.file_name().to_str().and_then(|name| name.parse().ok());
+            if let Some(file) = file.filter(|file| !lens.contains_key(file)) {
+                self.delete(file)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(&self, file: u64) -> Result<(), KvError> {
+        fs::remove_file(self.path(file)).map_err(io_error("delete a value file"))
+    }
+
+    /// Writes the pending records, without a flush.
+    pub(super) fn write(&self, tail: &mut Tail) -> Result<(), KvError> {
+        let (pending, is_new) = (std::mem::take(&mut tail.pending), tail.file.is_none());
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let failed = io_error("write a value file");
+        let file = match &mut tail.file {
+            Some(file) => file,
+            none => {
+                fs::create_dir_all(&self.dir).map_err(&failed)?;
+                none.insert(Arc::new(File::create_new(self.path(tail.number)).map_err(&failed)?))
+            }
+        };
+        file.write_all(&pending).map_err(&failed)?;
+        let mut unflushed = lock(&self.unflushed);
+        unflushed.files.insert(tail.number, Arc::clone(file));
+        unflushed.bytes += pending.len() as u64;
+        unflushed.has_new_file |= is_new;
+        Ok(())
+    }
+
+    pub(super) fn unflushed_bytes(&self) -> u64 {
+        lock(&self.unflushed).bytes
+    }
+
+    /// Makes all written records durable. Writers are not blocked.
+    pub(super) fn flush(&self) -> io::Result<()> {
+        let mut failed = lock(&self.flush_failed);
+        if std::mem::replace(&mut *failed, true) {
+            return Err(io::Error::other(KvError::Failed));
+        }
+        let unflushed = std::mem::take(&mut *lock(&self.unflushed));
+        unflushed.files.values().try_for_each(|file| file.sync_data())?;
+        if unflushed.has_new_file {
+            sync_dir(&self.dir)?;
+            sync_dir(&self.generation)?;
+        }
+        *failed = false;
+        Ok(())
+    }
+
+    pub(super) fn read(&self, pointer: Pointer, key: &[u8]) -> Result<Bytes, KvError> {
+        let mut bytes = vec![0; pointer.len as usize];
+        File::open(self.path(pointer.file))
+            .and_then(|file| file.read_exact_at(&mut bytes, pointer.offset))
+            .map_err(|error| self.read_error(pointer.file, error))?;
+        let record = Record::decode(pointer, bytes).filter(|record| record.key == key);
+        record.map(|record| record.value).ok_or_else(|| self.damaged(pointer.file))
+    }
+
+    /// Starts to read a record into the page cache. The later read reports any error.
+    pub(super) fn prefetch(&self, pointer: Pointer) {
+        if let Ok(file) = File::open(self.path(pointer.file)) {
+            let len = NonZeroU64::new(pointer.len.into());
+            let _ = rustix::fs::fadvise(file, pointer.offset, len, rustix::fs::Advice::WillNeed);
+        }
+    }
+
+    /// Reads the records that start in `range`. The first is at its start.
+    pub(super) fn records(&self, file: u64, range: std::ops::Range<u64>) -> Result<Vec<Record>, KvError> {
+        let failed = |error| self.read_error(file, error);
+        let mut reader = BufReader::with_capacity(64 << 10, File::open(self.path(file)).map_err(failed)?);
+        let (mut records, mut offset) =
+            (Vec::new(), reader.seek(SeekFrom::Start(range.start)).map_err(failed)?);
+        while offset < range.end {
+            let mut header = [0; HEADER_LEN];
+            reader.read_exact(&mut header).map_err(failed)?;
+            let [.., a, b, c, d, _, _] = header;
+            let pointer = Pointer { file, offset, len: u32::from_le_bytes([a, b, c, d]) };
+            // The length is not verified yet, so it must not size an allocation.
+            let (mut bytes, rest) =
+                (header.to_vec(), u64::from(pointer.len).saturating_sub(HEADER_LEN as u64));
+            reader.by_ref().take(rest).read_to_end(&mut bytes).map_err(failed)?;
+            records.push(Record::decode(pointer, bytes).ok_or_else(|| self.damaged(file))?);
+            offset = pointer.end();
+        }
+        Ok(records)
+    }
+}
+
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_has_fixed_bytes_and_is_valid_only_unchanged_and_at_its_location() {
+        let mut tail = Tail::new(7);
+        let pointer = tail.push(b"key", b"value");
+        assert_eq!(pointer.encode(), b"\x07\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x16\0\0\0");
+        let body = b"\x16\0\0\0\x03\0keyvalue";
+        assert_eq!(tail.pending, [&xxh3_64_with_seed(body, 7 << 32).to_le_bytes()[..], body].concat());
+        assert_eq!(Record::decode(pointer, tail.pending.clone()).unwrap().value, "value");
+        for moved in [Pointer { file: 8, ..pointer }, Pointer { offset: 1, ..pointer }] {
+            assert!(Record::decode(moved, tail.pending.clone()).is_none());
+        }
+        for at in 0..tail.pending.len() {
+            let mut changed = tail.pending.clone();
+            changed[at] ^= 1;
+            assert!(Record::decode(pointer, changed).is_none(), "byte {at}");
+        }
+    }
+}
