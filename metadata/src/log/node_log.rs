@@ -143,6 +143,13 @@ impl NodeLog {
         &self.owner.0
     }
 
+    /// Adapts the number of spare segments to the load and the disk's free space. To be called once a second.
+    pub(crate) fn limit_spares(&self, available_bytes: u64) {
+        if self.shared().lock().space.limit_spares(available_bytes) {
+            self.shared().make.notify_one();
+        }
+    }
+
     /// All replicas that the log knows of.
     pub fn replicas(&self) -> Vec<LoggedReplica> {
         let state = self.shared().lock();

@@ -16,7 +16,7 @@ use std::{
     },
 };
 
-/// Zeros written at once to a new segment.
+/// Zeros written at once to a new segment. Each piece is flushed, so that a commit waits behind one at most.
 const ZEROS: u64 = 1 << 20;
 
 /// An open segment.
@@ -144,6 +144,9 @@ impl Files {
             let piece = usize::try_from(len - offset).unwrap_or(usize::MAX).min(step);
             file.write(&zeros[..piece], offset)?;
             offset += piece as u64;
+            if offset < len {
+                file.sync()?;
+            }
         }
         let mut head = AlignedBuf::with_capacity(step);
         head.extend_from_slice(&SegmentHead { salt, id }.encode());

@@ -17,8 +17,14 @@ use super::{
 };
 use std::{collections::VecDeque, io, ops::RangeInclusive, sync::Arc};
 
-/// Spare segments kept; more are deleted.
-const SPARES: usize = 2;
+/// Spare segments of a log that is idle or short of space; more are deleted.
+const SPARES_MIN: usize = 2;
+/// Spare segments of a busy log. A purge frees many at once, and each that is deleted has to be zeroed again.
+const SPARES_MAX: usize = 32;
+/// A log is idle after so many calls of [`Space::limit_spares`] without a new segment.
+const IDLE_CHECKS: u32 = 60;
+/// Spares beyond the minimum take at most one part in so many of the free space.
+const SPARES_PART: u64 = 8;
 /// With fewer segments in use nothing is moved to free one.
 const USES_MIN: usize = 4;
 
@@ -54,6 +60,9 @@ pub(super) struct Space {
     /// The last of `uses` takes no more batches.
     sealed: bool,
     spares: Vec<Arc<SegmentFile>>,
+    spares_max: usize,
+    /// Calls of [`Self::limit_spares`] since a segment was begun.
+    idle_checks: u32,
     released: Vec<Arc<SegmentFile>>,
     surplus: Vec<SegmentId>,
     next_id: SegmentId,
@@ -72,6 +81,8 @@ impl Space {
             tail: 0,
             sealed: false,
             spares: Vec::new(),
+            spares_max: SPARES_MIN,
+            idle_checks: 0,
             released: Vec::new(),
             surplus: Vec::new(),
             next_id,
@@ -153,7 +164,7 @@ impl Space {
             return false;
         };
         self.uses.push_back(Use::new(self.spares.remove(at), first));
-        (self.tail, self.sealed) = (BLOCK_BYTES, false);
+        (self.tail, self.sealed, self.idle_checks) = (BLOCK_BYTES, false, 0);
         true
     }
 
@@ -181,12 +192,25 @@ impl Space {
         for file in std::mem::take(&mut self.released) {
             if Arc::strong_count(&file) > 1 {
                 self.released.push(file);
-            } else if self.spares.len() < SPARES && file.len >= self.sizes.next {
+            } else if self.spares.len() < self.spares_max && file.len >= self.sizes.next {
                 self.spares.push(file);
             } else {
                 self.surplus.push(file.id);
             }
         }
+    }
+
+    /// Adapts the number of spares to the load and the free space. Returns whether segments are to be deleted.
+    pub(super) fn limit_spares(&mut self, available_bytes: u64) -> bool {
+        self.idle_checks = self.idle_checks.saturating_add(1);
+        let affordable =
+            usize::try_from(available_bytes / SPARES_PART / self.sizes.largest).unwrap_or(SPARES_MAX);
+        let wanted = if self.idle_checks > IDLE_CHECKS { SPARES_MIN } else { SPARES_MAX };
+        self.spares_max = affordable.clamp(SPARES_MIN, wanted);
+        // The newest may have been made for a long batch that is waiting.
+        let excess = self.spares.len().saturating_sub(self.spares_max);
+        self.surplus.extend(self.spares.drain(..excess).map(|file| file.id));
+        excess > 0
     }
 
     /// The use to be emptied, if so much of the log is dead that it pays.

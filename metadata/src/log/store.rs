@@ -51,6 +51,8 @@ struct Handle {
     pool: Pool,
     options: LogOptions,
     before_purge: Mutex<Option<BeforePurge>>,
+    /// See [`LogStore::flushed_position`].
+    flushed_position: Arc<Mutex<Option<LogId>>>,
     /// Makes the state machine durable for a purge.
     purger: Mutex<Option<TaskHandle>>,
     /// Changed only while the state of the log is locked.
@@ -109,6 +111,7 @@ impl LogStore {
             pool,
             options,
             before_purge: Mutex::new(Some(before_purge)),
+            flushed_position: Arc::default(),
             purger: Mutex::default(),
             overflow: Mutex::default(),
             mover: Mutex::default(),
@@ -223,8 +226,12 @@ impl LogStore {
             };
             let before_purge = lock(&self.0.before_purge).clone();
             let before_purge = before_purge.ok_or_else(|| io::Error::other("the log is closed"))?;
-            let before_purge: BeforePurge =
-                if planted(Plant::PurgePastPersisted) { Arc::new(|| Ok(())) } else { before_purge };
+            let is_flushed = *lock(&self.0.flushed_position) >= Some(upto);
+            let before_purge: BeforePurge = if is_flushed || planted(Plant::PurgePastPersisted) {
+                Arc::new(|| Ok(()))
+            } else {
+                before_purge
+            };
             let durable = self.0.pool.run(move || before_purge()).await.map_err(io::Error::other);
             let mut state = self.shared().lock();
             match durable.and_then(|durable| durable) {
@@ -240,6 +247,11 @@ impl LogStore {
                 }
             }
         }
+    }
+
+    /// The last entry that the state machine reports as durable. A purge up to it needs no further flush of the tables.
+    pub(crate) fn flushed_position(&self) -> Arc<Mutex<Option<LogId>>> {
+        Arc::clone(&self.0.flushed_position)
     }
 
     /// Purges while the replica goes on.

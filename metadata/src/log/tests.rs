@@ -120,6 +120,41 @@ async fn segments_of_purged_entries_are_used_again() {
 }
 
 #[tokio::test]
+async fn a_busy_log_makes_no_new_segments_and_gives_spares_up_when_idle_or_short_of_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, mut store) = open(dir.path());
+    let mut newest = Vec::new();
+    for round in 0..4 {
+        log.limit_spares(u64::MAX);
+        // The first rounds are longer, so the later ones need no more segments.
+        let (first, count) = (round * 10_000, if round < 2 { 9000 } else { 6000 });
+        for start in (first..first + count).step_by(200) {
+            store.blocking_append(entries(1, start..start + 200)).await.unwrap();
+        }
+        store.purge(id(1, first + 9999)).await.unwrap();
+        store.save_vote(&Vote::new(round + 1, 1)).await.unwrap();
+        newest.push(std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name()).max());
+    }
+    assert_eq!(newest[2], newest[3]);
+    log.limit_spares(8 * 4 * small().segment_bytes);
+    assert_eq!(log.stats().spare_segments, 4);
+    (0..60).for_each(|_| log.limit_spares(u64::MAX));
+    assert_eq!(log.stats().spare_segments, 2);
+    log.close().await;
+}
+
+#[tokio::test]
+async fn only_a_purge_beyond_the_last_snapshot_flushes_the_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = NodeLog::open(&Env::real(), dir.path(), small()).unwrap();
+    let mut store = replica(&log, GROUP, Arc::new(|| Err(io::Error::other("flushed")))).unwrap();
+    *store.flushed_position().lock().unwrap() = Some(id(1, 5));
+    store.purge(id(1, 5)).await.unwrap();
+    assert_eq!(store.purge(id(1, 6)).await.unwrap_err().to_string(), "flushed");
+    log.close().await;
+}
+
+#[tokio::test]
 async fn entries_are_purged_only_after_the_state_machine_was_made_durable() {
     let dir = tempfile::tempdir().unwrap();
     let (asked, refuse) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));

@@ -127,6 +127,7 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
     }
     let room = &node.shared.room;
     room.set(marks.is_short(room.is_short(), available), node.shared.env.clock.monotonic());
+    node.shared.log.get().limit_spares(available);
     *seen = available;
     !marks.is_cramped(available)
 }

@@ -17,7 +17,10 @@ use ashlar_catalog::{
     command::Done,
     state::{StateMachine, StateSnapshot},
 };
-use ashlar_runtime::{Pool, Tasks};
+use ashlar_runtime::{
+    Pool, Tasks,
+    sync::{Mutex, lock},
+};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::{
@@ -59,6 +62,8 @@ pub(crate) struct Machine {
     watched: Watched,
     /// The engine found the device full.
     starved: Arc<AtomicBool>,
+    /// The position of the last snapshot that was built, for the log.
+    flushed: Arc<Mutex<Option<LogId>>>,
 }
 
 impl Machine {
@@ -72,8 +77,18 @@ impl Machine {
         let position = read_position(state.position().map_err(failed)?.as_ref())?;
         on_change(&state);
         let (catch_up, watched) = (Arc::new(CatchUp::new(&RaftSettings::default())), Watched::default());
-        let starved = Arc::default();
-        Ok(Self { state, tasks: tasks.clone(), pool, position, on_change, catch_up, watched, starved })
+        let (starved, flushed) = (Arc::default(), Arc::default());
+        Ok(Self {
+            state,
+            tasks: tasks.clone(),
+            pool,
+            position,
+            on_change,
+            catch_up,
+            watched,
+            starved,
+            flushed,
+        })
     }
 
     /// Makes no snapshot, and so keeps the log, while members have to be brought up.
@@ -83,6 +98,10 @@ impl Machine {
 
     pub(crate) fn watched_by(self, watched: Watched) -> Self {
         Self { watched, ..self }
+    }
+
+    pub(crate) fn reports_to(self, flushed: Arc<Mutex<Option<LogId>>>) -> Self {
+        Self { flushed, ..self }
     }
 
     pub(crate) fn starved(&self) -> Arc<AtomicBool> {
@@ -245,11 +264,16 @@ impl RaftSnapshotBuilder<RaftTypes> for Machine {
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::alias::SnapshotOf<RaftTypes, SnapshotData>, io::Error> {
+        let flushed = Arc::clone(&self.flushed);
         self.blocking(move |state| {
             let (meta, snapshot) = take_snapshot(state)?;
             state.persist().map_err(failed)?;
+            *lock(&flushed) = meta.last_log_id;
             Ok(Snapshot { meta, snapshot })
         })
         .await
     }
 }
+
+#[cfg(test)]
+mod tests;

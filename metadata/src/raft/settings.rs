@@ -26,7 +26,7 @@ pub struct RaftSettings {
     pub pinned_entries: u64,
     /// The log is not kept for a member that has made no progress for so long. Default 60 s.
     pub catch_up_stall: Duration,
-    /// Entries purged at once; each purge flushes the tables first. Default 1 000.
+    /// Entries purged at once. Default 1 000.
     pub purge_entries: u64,
     /// Entries in one message to a follower; the log limits their bytes too. Default 1 024.
     pub message_entries: u64,

@@ -145,5 +145,5 @@ pub(in crate::raft) fn open_parts(
         None => Err(io::Error::other("the tables are closed")),
     });
     let log = shared.log.get().replica(group, id.raft_id(), shared.apply_pool.clone(), before_purge)?;
-    Ok((state, machine, log))
+    Ok((state, machine.reports_to(log.flushed_position()), log))
 }
