@@ -154,6 +154,9 @@ features! {
     Sites = 6, "a standby site";
     /// Further options of remotes, identity providers, imports and event targets.
     OutsideServices = 6, "this option for outside services";
+    /// Metadata tables keep long values in files that compaction does not rewrite.
+    SeparateValues = 6, "storing small objects outside the metadata tables";
+    PayloadConnections = 6, "separate connections for shard payloads";
 }
 
 impl Feature {
