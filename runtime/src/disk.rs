@@ -83,6 +83,8 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Reads only what is in memory already: `false` if the device would have to be asked, and `out` holds nothing
     /// of value then. Does not block.
     fn read_cached_at(&self, out: &mut [u8], offset: u64) -> io::Result<bool>;
+    /// A hint that these bytes will be read soon. May block, but does not wait for them.
+    fn read_ahead(&self, _offset: u64, _len: u64) {}
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Writes the parts one after another from `offset` on.
     fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> io::Result<()>;

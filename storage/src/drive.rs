@@ -11,6 +11,7 @@ use crate::{
     handles::Handle,
     index::RunFiles,
     layout::Layout,
+    long_reads::LongReads,
     metrics::DriveMetrics,
     planted::{Plant, planted},
     segment_file::{Opener, SegmentFile},
@@ -102,6 +103,7 @@ pub(crate) struct Drive {
     pub(crate) opening_extents: Mutex<()>,
     /// For what is read: new memory would be cleared first.
     pub(crate) buffers: BufPool,
+    pub(crate) long_reads: LongReads,
     /// Shards whose record did not verify since the drive was opened, with the number of that record.
     pub(crate) undescribed: Mutex<BTreeSet<(ShardId, u64)>>,
     failure: OnceLock<DriveFailure>,
@@ -175,6 +177,7 @@ impl Drive {
             preparing: Mutex::new(()),
             opening_extents: Mutex::new(()),
             buffers: BufPool::new(BUFFERS_IDLE),
+            long_reads: LongReads::default(),
             undescribed: Mutex::new(BTreeSet::new()),
             failure: OnceLock::new(),
             lock: Mutex::new(Some(parts.lock)),

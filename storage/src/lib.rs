@@ -22,6 +22,7 @@ mod housekeeping;
 mod index;
 mod layout;
 mod listing;
+mod long_reads;
 mod lookup;
 mod merging;
 mod metrics;

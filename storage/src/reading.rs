@@ -7,7 +7,7 @@ use crate::{
     answers::UnitRead,
     drive::Drive,
     error::{DriveFailure, FileOperation, Severity, StoreError, severity},
-    format::{BLOCK, Body, Entry, Epoch, RecordHeader, RecordKind},
+    format::{BLOCK, Body, Entry, Epoch, Extent, RecordHeader, RecordKind},
     planted::{Plant, planted},
     segment_file::{Access, SegmentFile},
     sync::Arc,
@@ -22,6 +22,8 @@ use std::{io, ops::Range};
 const WHOLE_RECORD_MAX: u64 = 32 * 1024;
 /// Payload of at least this length is read past the page cache.
 const DIRECT_PAYLOAD_MIN: u64 = 1 << 20;
+/// A read of so many units that does not reach the end of its shard is probably followed by another.
+const LONG_STEP_UNITS: usize = 4;
 /// How often a shard that moves is looked up again.
 const LOOKUPS_MAX: usize = 8;
 
@@ -54,7 +56,7 @@ enum Wanted {
 
 /// A record that verified, as far as it was read.
 struct ReadRecord {
-    body: Body,
+    body: Arc<Body>,
     /// What was read of a small shard's payload.
     payload: Option<Bytes>,
 }
@@ -78,12 +80,27 @@ impl Drive {
         Ok(read)
     }
 
+    /// Hints the kernel at the extents of these units. Its own read-ahead follows the segment, in which shards alternate.
+    pub(crate) fn read_ahead(&self, shard: ShardId, units: &Range<u32>) -> Option<()> {
+        let found = self.with_entry(shard, Access::Any, |tables, entry| {
+            entry.and_then(|entry| Some((entry.clone(), tables.file(entry.segment)?)))
+        });
+        let (entry, (file, epoch)) = found.ok()???;
+        let record = self.record_for(shard, &entry, &file, epoch, units, Access::Any).ok()?;
+        let (offset, wanted) = locate(&record.body, units)?;
+        for (extent, at, part) in extent_parts(&entry, offset..offset + len_of(wanted)) {
+            let (file, _) = self.read_tables(|tables| tables.file(extent.segment))?;
+            file.read_ahead(at, part.end - part.start).ok()?;
+        }
+        Some(())
+    }
+
     /// What the shard says of itself.
     pub(crate) fn read_stat(&self, shard: ShardId) -> Result<ShardStat, StoreError> {
         let stat = self.settle(shard, 0, Access::Any, |entry, file, epoch, access| {
             let record = record_at(shard, entry, file, epoch, Wanted::Body, access)?;
             let units = entry.units;
-            Ok(ShardStat { meta: record.body.meta, len: entry.payload_len, units })
+            Ok(ShardStat { meta: Arc::unwrap_or_clone(record.body).meta, len: entry.payload_len, units })
         })?;
         stat.ok_or(StoreError::NotFound)
     }
@@ -95,14 +112,15 @@ impl Drive {
             self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
         let record = record_at(shard, entry, &file, epoch, Wanted::Units(0..entry.units), Access::Device)?;
         let read = self.units_of(&record, entry, 0..entry.units, Access::Device)?;
-        Ok((record.body, read.into_iter().map(|unit| unit.bytes).collect()))
+        Ok((Arc::unwrap_or_clone(record.body), read.into_iter().map(|unit| unit.bytes).collect()))
     }
 
     /// The body of a shard's record alone.
     pub(crate) fn read_body(&self, shard: ShardId, entry: &Entry) -> Result<Body, ReadFault> {
         let (file, epoch) =
             self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
-        record_at(shard, entry, &file, epoch, Wanted::Body, Access::Device).map(|record| record.body)
+        record_at(shard, entry, &file, epoch, Wanted::Body, Access::Device)
+            .map(|record| Arc::unwrap_or_clone(record.body))
     }
 
     /// Looks the shard up and reads; again if it moved meanwhile, and from the device if it does not verify.
@@ -175,8 +193,35 @@ impl Drive {
         if units.end > entry.units {
             return Err(ReadFault::NoSuchUnit(entry.units));
         }
-        let record = record_at(shard, entry, file, epoch, Wanted::Units(units.clone()), access)?;
-        self.units_of(&record, entry, units, access)
+        let record = self.record_for(shard, entry, file, epoch, &units, access)?;
+        let read = self.units_of(&record, entry, units.clone(), access)?;
+        if units.start > 0 && units.end == entry.units {
+            self.long_reads.close(shard);
+        }
+        Ok(read)
+    }
+
+    /// The record for reading these units. It is kept if they look like a step of a long read.
+    fn record_for(
+        &self,
+        shard: ShardId,
+        entry: &Entry,
+        file: &SegmentFile,
+        epoch: Epoch,
+        units: &Range<u32>,
+        access: Access,
+    ) -> Result<ReadRecord, ReadFault> {
+        if access != Access::Device && !entry.extents.is_empty() {
+            if let Some(body) = self.long_reads.body(shard, entry.record) {
+                return Ok(ReadRecord { body, payload: None });
+            }
+            if units.len() >= LONG_STEP_UNITS && units.end < entry.units {
+                let record = record_at(shard, entry, file, epoch, Wanted::Units(0..entry.units), access)?;
+                self.long_reads.open(entry.record, Arc::clone(&record.body));
+                return Ok(record);
+            }
+        }
+        record_at(shard, entry, file, epoch, Wanted::Units(units.clone()), access)
     }
 
     fn units_of(
@@ -186,17 +231,11 @@ impl Drive {
         units: Range<u32>,
         access: Access,
     ) -> Result<Vec<UnitRead>, ReadFault> {
-        let table = &record.body.units;
         if units.is_empty() {
             return Ok(Vec::new());
         }
-        let (start, end) = (width::memory(units.start.into()), width::memory(units.end.into()));
-        let (before, wanted) = match (table.get(..start), table.get(start..end)) {
-            (Some(before), Some(wanted)) => (before, wanted),
-            _ => return Err(ReadFault::NoSuchUnit(entry.units)),
-        };
-        let len_of = |sums: &[UnitSum]| sums.iter().map(|sum| u64::from(sum.len)).sum::<u64>();
-        let (offset, len) = (len_of(before), len_of(wanted));
+        let (offset, wanted) = locate(&record.body, &units).ok_or(ReadFault::NoSuchUnit(entry.units))?;
+        let len = len_of(wanted);
         let payload = match &record.payload {
             Some(payload) => {
                 let range = width::memory(offset)..width::memory(offset + len);
@@ -244,32 +283,49 @@ impl Drive {
         let blocks = offset / BLOCK * BLOCK..(offset + len).next_multiple_of(BLOCK);
         let direct = access == Access::Device || (access == Access::Any && len >= DIRECT_PAYLOAD_MIN);
         let mut buffer = self.buffers.take(width::memory(blocks.end - blocks.start));
-        let mut extent_start = 0;
-        for extent in &entry.extents {
-            let extent_end = extent_start + extent.len.next_multiple_of(BLOCK);
-            let (from, to) = (blocks.start.max(extent_start), blocks.end.min(extent_end));
-            if from < to {
-                let (file, epoch) =
-                    self.read_tables(|tables| tables.file(extent.segment)).ok_or(ReadFault::BadRecord)?;
-                if epoch != extent.epoch {
-                    return Err(ReadFault::BadRecord);
-                }
-                let out = &mut buffer[width::memory(from - blocks.start)..width::memory(to - blocks.start)];
-                let at = extent.offset + (from - extent_start);
-                if direct {
-                    file.read_blocks(out, at).map_err(|error| ReadFault::Io(FileOperation::Read, error))?;
-                } else {
-                    fill(&file, out, at, access)?;
-                }
+        let mut filled = blocks.start;
+        for (extent, at, part) in extent_parts(entry, blocks.clone()) {
+            let (file, epoch) =
+                self.read_tables(|tables| tables.file(extent.segment)).ok_or(ReadFault::BadRecord)?;
+            if epoch != extent.epoch {
+                return Err(ReadFault::BadRecord);
             }
-            extent_start = extent_end;
+            let out =
+                &mut buffer[width::memory(part.start - blocks.start)..width::memory(part.end - blocks.start)];
+            if direct {
+                file.read_blocks(out, at).map_err(|error| ReadFault::Io(FileOperation::Read, error))?;
+            } else {
+                fill(&file, out, at, access)?;
+            }
+            filled = part.end;
         }
-        if extent_start < blocks.end {
+        if filled < blocks.end {
             return Err(ReadFault::BadRecord);
         }
         let skip = width::memory(offset - blocks.start);
         Ok(Bytes::from_owner(buffer).slice(skip..skip + width::memory(len)))
     }
+}
+
+fn len_of(units: &[UnitSum]) -> u64 {
+    units.iter().map(|sum| u64::from(sum.len)).sum()
+}
+
+/// The offset of some units in the payload, and their checksums.
+fn locate<'a>(body: &'a Body, units: &Range<u32>) -> Option<(u64, &'a [UnitSum])> {
+    let (start, end) = (width::memory(units.start.into()), width::memory(units.end.into()));
+    Some((len_of(body.units.get(..start)?), body.units.get(start..end)?))
+}
+
+/// Divides a range of the payload by extents: each with the offset of its part in the segment, and the part.
+fn extent_parts(entry: &Entry, range: Range<u64>) -> impl Iterator<Item = (&Extent, u64, Range<u64>)> {
+    let mut end = 0;
+    entry.extents.iter().filter_map(move |extent| {
+        let start = end;
+        end += extent.len.next_multiple_of(BLOCK);
+        let part = range.start.max(start)..range.end.min(end);
+        (!part.is_empty()).then(|| (extent, extent.offset + (part.start - start), part))
+    })
 }
 
 fn verifies(bytes: &[u8], sum: &UnitSum) -> bool {
@@ -317,5 +373,5 @@ fn record_at(
         bytes.get(RecordHeader::LEN..described).and_then(|body| Body::decode_for(body, &header, units));
     let body = body.ok_or(ReadFault::BadRecord)?;
     let payload = (whole && entry.extents.is_empty()).then(|| Bytes::from(bytes).slice(described..));
-    Ok(ReadRecord { body, payload })
+    Ok(ReadRecord { body: Arc::new(body), payload })
 }

@@ -118,6 +118,10 @@ impl SegmentFile {
         }
     }
 
+    pub(crate) fn read_ahead(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.cached().map(|open| open.file.read_ahead(offset, len))
+    }
+
     /// Reads blocks into `out`, which is aligned as `offset` is, without a copy.
     pub(crate) fn read_blocks(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         self.direct()?.file.read_exact_at(out, offset)

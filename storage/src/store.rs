@@ -179,7 +179,23 @@ impl DriveStore {
             return Ok(warm);
         }
         let read = self.0.read_job(move |drive| drive.read_units(shard, units, Access::Any)).await??;
+        self.0.drive.long_reads.mark_cold(shard);
         read.ok_or(StoreError::NotFound)
+    }
+
+    /// Starts to load units into the page cache, unless the drive's read queue is full. Returns at once.
+    pub fn read_ahead(&self, shard: ShardId, units: Range<u32>) {
+        if !units.is_empty()
+            && self.0.drive.long_reads.begin_read_ahead(shard, &units)
+            && let Ok(place) = Arc::clone(&self.0.reading).try_acquire_owned()
+        {
+            let drive = Arc::clone(&self.0.drive);
+            // The read itself reports any error.
+            drop(self.0.reads.run(move || {
+                let _place = place;
+                drive.read_ahead(shard, &units)
+            }));
+        }
     }
 
     /// Removes shards; those that are not there are skipped. Durable on return. When the future is dropped, or on an

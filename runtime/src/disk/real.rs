@@ -244,6 +244,15 @@ impl DiskFile for RealFile {
         }
     }
 
+    #[allow(unsafe_code, reason = "posix_fadvise has no safe wrapper in the standard library")]
+    fn read_ahead(&self, offset: u64, len: u64) {
+        // A length of 0 would mean the rest of the file.
+        if let (Ok(offset), Ok(len @ 1..)) = (position(offset), position(len)) {
+            // SAFETY: no memory is passed; the descriptor is open. The read itself reports any error.
+            unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, len, libc::POSIX_FADV_WILLNEED) };
+        }
+    }
+
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_parts_at(&[bytes], offset)
     }
