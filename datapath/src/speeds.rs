@@ -22,6 +22,17 @@ const ASKED_AGAIN: Duration = Duration::from_secs(30);
 const PATIENCE: f64 = 10.0;
 /// Shorter pauses are those of processors and schedulers.
 const PATIENCE_MIN: Duration = Duration::from_millis(20);
+/// The least that a read waits for its first units. Timers are no more precise.
+const FIRST_PATIENCE_MIN: Duration = Duration::from_millis(1);
+/// Steps that settle at about the 97th percentile.
+const OF_TAIL: Steps = Steps { up: 1.3, down: 1.008 };
+
+/// Answers after which the percentile is used.
+const FIRST_ANSWERS_MIN: u32 = 100;
+
+/// After a burst, only one read in so many may hedge before `PATIENCE_MIN`. Some drives may always be slower than the rest.
+const READS_PER_EARLY_HEDGE: u32 = 10;
+const EARLY_HEDGES_BURST: u32 = 100;
 
 /// By what a median moves with each answer. Some ten slow answers make a drive slow, and one does not.
 const OF_ALL: Steps = Steps { up: 1.02, down: 1.02 };
@@ -35,6 +46,13 @@ pub(crate) struct Speeds(Mutex<Known>);
 struct Known {
     all: Median,
     drives: BTreeMap<DriveId, Median>,
+    /// The 97th percentile of each drive's time for the first unit of a read, and the median of those. A slow drive
+    /// raises only its own.
+    tails: BTreeMap<DriveId, Median>,
+    usual_tail: Median,
+    first_answers: u32,
+    /// Rises with each hedge before `PATIENCE_MIN`, and falls by one with each read.
+    hedge_debt: u32,
     /// Slow drives, with when each answered last.
     slow: BTreeMap<DriveId, Duration>,
     /// Those that other gateways know of.
@@ -78,6 +96,34 @@ impl Speeds {
         } else {
             known.slow.insert(drive, now);
         }
+    }
+
+    /// The same for the first unit of a read, in addition.
+    pub(crate) fn felt_first(&self, drive: DriveId, latency: Duration) {
+        let known = &mut *self.known();
+        let tail = known.tails.entry(drive).or_insert(known.usual_tail).take(latency, &OF_TAIL);
+        known.usual_tail.take(Duration::from_secs_f64(tail), &OF_ALL);
+        known.first_answers = known.first_answers.saturating_add(1);
+    }
+
+    /// How long a new read waits for its first units: as long as healthy drives rarely take.
+    pub(crate) fn begin_read(&self, most: Duration) -> Duration {
+        let mut known = self.known();
+        known.hedge_debt = known.hedge_debt.saturating_sub(1);
+        let may_hedge_early = known.hedge_debt < EARLY_HEDGES_BURST * READS_PER_EARLY_HEDGE;
+        let least = if may_hedge_early { FIRST_PATIENCE_MIN } else { PATIENCE_MIN };
+        let tail = known.usual_tail.0.filter(|_| known.first_answers >= FIRST_ANSWERS_MIN);
+        drop(known);
+        tail.map_or_else(|| self.patience(most), |tail| Duration::from_secs_f64(tail).max(least).min(most))
+    }
+
+    /// Counts a hedge for first units, and returns whether it came too early to show that a drive is slow.
+    pub(crate) fn count_if_early(&self, waited: Duration) -> bool {
+        let is_early = waited < PATIENCE_MIN;
+        if is_early {
+            self.known().hedge_debt += READS_PER_EARLY_HEDGE;
+        }
+        is_early
     }
 
     /// A write went on without the drive. That is evidence enough: until it is avoided, each write that uses it holds its
@@ -162,6 +208,34 @@ mod tests {
         assert!(speeds.slow(ASKED_AGAIN + MS).is_empty() && speeds.was_slow(sick));
         (0..2).for_each(|_| speeds.felt(sick, MS, MS));
         assert!(!speeds.was_slow(sick));
+    }
+
+    #[test]
+    fn the_wait_for_first_units_follows_the_tail_of_healthy_drives() {
+        let patience_ms = |latency_ms: fn(u32, u32) -> u32| {
+            let speeds = Speeds::default();
+            assert_eq!(speeds.begin_read(200 * MS), 200 * MS);
+            for round in 0..500 {
+                (0..10).for_each(|drive| speeds.felt_first(DriveId(drive), latency_ms(drive, round) * MS));
+            }
+            speeds.begin_read(200 * MS).as_secs_f64() * 1000.0
+        };
+        assert!(
+            (1.9..2.1).contains(&patience_ms(|drive, _| if drive == 3 { 50 } else { 2 })),
+            "one slow drive"
+        );
+        assert!(patience_ms(|_, round| if round % 10 == 0 { 12 } else { 2 }) > 11.0, "all are late at times");
+    }
+
+    #[test]
+    fn drives_that_are_always_slower_cause_a_bounded_share_of_early_hedges() {
+        let speeds = Speeds::default();
+        (0..200).for_each(|_| speeds.felt_first(DriveId(1), MS));
+        let hedges =
+            |reads| (0..reads).filter(|_| speeds.count_if_early(speeds.begin_read(200 * MS))).count();
+        assert_eq!(hedges(100), 100);
+        hedges(100);
+        assert_eq!(hedges(1000), 100);
     }
 
     #[test]

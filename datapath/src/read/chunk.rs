@@ -184,6 +184,28 @@ impl ChunkReader {
             .collect()
     }
 
+    fn wanted(&self, slot: u8, stripe: u32, helper: bool) -> Wanted {
+        let (last, last_slots) = self.last;
+        // Every stripe has parity.
+        let to_the_end =
+            helper || stripe == last || last_slots.contains(slot) || slot >= self.coding.geometry.k();
+        Wanted {
+            shard: ShardId { chunk: self.chunk, slot: SlotIndex(slot) },
+            end_unit: if to_the_end { last + 1 } else { last },
+            unit_bytes: self.coding.profile.stripe_unit().into(),
+            reach: self.reach,
+        }
+    }
+
+    /// Requests a slot's units from `stripe` on for a later [`Self::fetch`], unless the shard may have moved.
+    pub(super) fn request(&mut self, slot: u8, stripe: u32, helper: bool) {
+        let wanted = self.wanted(slot, stripe, helper);
+        let reader = &mut self.slots[usize::from(slot)];
+        if let [drive] = reader.drives[..] {
+            reader.open = Spans::early(&self.core, drive, wanted, stripe);
+        }
+    }
+
     /// Asks a slot for its unit of a stripe. `helper`: the slot is asked in the place of another, and is likely to be
     /// needed to the end. The future owns what it needs; dropping it closes the slot's stream.
     pub(crate) fn fetch(
@@ -192,26 +214,17 @@ impl ChunkReader {
         stripe: u32,
         helper: bool,
     ) -> impl Future<Output = Fetched> + Send + use<> {
-        let (last, last_slots) = self.last;
-        // Every stripe has parity.
-        let to_the_end =
-            helper || stripe == last || last_slots.contains(slot) || slot >= self.coding.geometry.k();
-        let wanted = Wanted {
-            shard: ShardId { chunk: self.chunk, slot: SlotIndex(slot) },
-            end_unit: if to_the_end { last + 1 } else { last },
-            unit_bytes: self.coding.profile.stripe_unit().into(),
-            reach: self.reach,
-        };
+        let wanted = self.wanted(slot, stripe, helper);
         let expected_len = self.coding.geometry.unit_data_len(self.range.chunk_len, stripe, slot);
         let core = Arc::clone(&self.core);
         let reader = &mut self.slots[usize::from(slot)];
-        let drives = reader.drives.clone();
-        let open = reader.open.take().filter(|open| open.next_unit() == stripe);
+        let open =
+            reader.open.take().filter(|open| open.next_unit() == stripe).ok_or_else(|| reader.drives.clone());
         async move {
             let started = core.now();
             let (open, outcome) = match open {
-                Some(open) => continue_source(&core, open, wanted, expected_len).await,
-                None => open_any(&core, &drives, wanted, stripe, expected_len).await,
+                Ok(open) => continue_source(&core, open, wanted, expected_len).await,
+                Err(drives) => open_any(&core, &drives, wanted, stripe, expected_len).await,
             };
             Fetched { slot, open, outcome, latency: core.now().saturating_sub(started) }
         }
@@ -263,11 +276,22 @@ impl ChunkReader {
     }
 
     /// Takes note of how long a slot's drive took.
-    pub(crate) fn felt(&self, slot: u8, latency: Duration) {
+    pub(crate) fn felt(&self, slot: u8, latency: Duration, is_first_stripe: bool) {
         if !self.has_slow_client
             && let Some(drive) = self.slots[usize::from(slot)].drives.first()
         {
             self.core.reading.felt(*drive, latency, self.core.now());
+            if is_first_stripe {
+                self.core.reading.felt_first(*drive, latency);
+            }
+        }
+    }
+
+    /// A slot's first unit is slightly late. Only this chunk avoids the slot.
+    pub(super) fn late(&mut self, slot: u8, waited: Duration) {
+        self.distrust(SlotIndex(slot));
+        if let Some(drive) = self.slots[usize::from(slot)].drives.first() {
+            self.core.reading.felt_first(*drive, waited);
         }
     }
 

@@ -11,6 +11,8 @@ const SLACK_NANOS_PER_BYTE: u64 = 2;
 #[derive(Debug)]
 pub(crate) struct Pace {
     min: Duration,
+    /// Replaces the minimum during the first stripe of a client's read, for which nothing was requested ahead.
+    first_min: Option<Duration>,
     factor: u32,
     recent: Vec<Duration>,
     next: usize,
@@ -21,11 +23,26 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) fn new(min: Duration, factor: u32) -> Self {
-        Self { min, factor, recent: Vec::with_capacity(WINDOW), next: 0, slack: Duration::ZERO }
+        Self {
+            min,
+            first_min: None,
+            factor,
+            recent: Vec::with_capacity(WINDOW),
+            next: 0,
+            slack: Duration::ZERO,
+        }
     }
 
     pub(crate) fn set_min(&mut self, min: Duration) {
         self.min = min;
+    }
+
+    pub(crate) fn set_first_min(&mut self, min: Duration) {
+        self.first_min = Some(min);
+    }
+
+    pub(crate) fn is_first(&self) -> bool {
+        self.first_min.is_some()
     }
 
     pub(crate) fn record(&mut self, latency: Duration) {
@@ -39,11 +56,15 @@ impl Pace {
     /// Adds the slack for reading `bytes`, as far as the minimum and the slack stay within `most`.
     pub(crate) fn grant(&mut self, bytes: u64, most: Duration) {
         let more = Duration::from_nanos(bytes.saturating_mul(SLACK_NANOS_PER_BYTE));
-        self.slack = self.slack.saturating_add(more).min(most.saturating_sub(self.min));
+        self.slack = self
+            .slack
+            .saturating_add(more)
+            .min(most.saturating_sub(self.min.max(self.first_min.unwrap_or_default())));
     }
 
     /// A stripe took so long.
     pub(crate) fn spend(&mut self, time: Duration) {
+        self.first_min = None;
         if time > self.min {
             self.slack = self.slack.saturating_sub(time.saturating_sub(self.usual_limit()));
         }
@@ -55,6 +76,10 @@ impl Pace {
     }
 
     fn usual_limit(&self) -> Duration {
+        if let Some(min) = self.first_min {
+            // If other drives were late too, the delay is probably this node's.
+            return min.max(self.recent.iter().max().map_or(min, |slowest| slowest.saturating_mul(2)));
+        }
         let count = self.recent.len();
         let is_long = |latency: &&Duration| latency.saturating_mul(self.factor) > self.min;
         // As a rule the median is far below the minimum, and need not be computed.

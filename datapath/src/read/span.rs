@@ -69,7 +69,8 @@ struct Following {
 /// Units of a shard on one drive, span after span. Dropping it cancels the requests and returns their memory.
 pub(super) struct Spans {
     drive: DriveId,
-    source: Box<dyn ShardSource>,
+    /// `None` until the first span is taken, if that was requested early.
+    source: Option<Box<dyn ShardSource>>,
     /// Its range begins at the next unit.
     current: Span,
     following: Option<Following>,
@@ -84,7 +85,19 @@ impl Spans {
     ) -> Result<Self, ShardError> {
         let current = Span::reserve(core, wanted, first_unit);
         let source = core.shards.get(drive, wanted.shard, current.units.clone()).await?;
-        Ok(Self { drive, source, current, following: None })
+        let Range { start, end } = current.units;
+        // A drive of this node fills the page cache. Units are copied when they are needed, and are in the CPU cache then.
+        if source.verifies() && end - start > 1 && matches!(wanted.reach, Reach::Rows(_)) {
+            core.shards.read_ahead(drive, wanted.shard, end..(end + (end - start)).min(wanted.end_unit));
+        }
+        Ok(Self { drive, source: Some(source), current, following: None })
+    }
+
+    /// Requests the first span without waiting for it, if there is memory.
+    pub(super) fn early(core: &Core, drive: DriveId, wanted: Wanted, first_unit: u32) -> Option<Self> {
+        let current = Span { units: first_unit..first_unit, _memory: None };
+        let spans = Self { drive, source: None, current, following: None };
+        Some(Self { following: Some(spans.request_following(core, wanted)?), ..spans })
     }
 
     pub(super) fn next_unit(&self) -> u32 {
@@ -93,7 +106,7 @@ impl Spans {
 
     /// See [`ShardSource::verifies`].
     pub(super) fn verifies(&self) -> bool {
-        self.source.verifies()
+        self.source.as_ref().is_some_and(|source| source.verifies())
     }
 
     /// `None` if the shard ends early. Not cancel-safe.
@@ -102,17 +115,17 @@ impl Spans {
             match self.following.take() {
                 Some(following) => {
                     self.current = following.span;
-                    self.source = following.source.await.unwrap_or(Err(ShardError::Unreachable))?;
+                    self.source = Some(following.source.await.unwrap_or(Err(ShardError::Unreachable))?);
                 }
                 None => *self = Self::open(core, self.drive, wanted, self.next_unit()).await?,
             }
         }
-        // A drive of this node is read when its units are needed, so that they are in cache then.
+
         if self.following.is_none() && self.current.units.end < wanted.end_unit && !self.verifies() {
             self.following = self.request_following(core, wanted);
         }
         self.current.units.start += 1;
-        self.source.next().await
+        self.source.as_mut().expect("the current span has a source").next().await
     }
 
     fn request_following(&self, core: &Core, wanted: Wanted) -> Option<Following> {

@@ -35,10 +35,13 @@ use std::{
 
 /// Rows of a run for a slow client: what a drive reads with one call.
 const SLOW_RUN_ROWS: u64 = 4;
+/// The next chunk or part is requested so many rows before the end of the current one: one span.
+const NEXT_CHUNK_ROWS: u32 = 16;
 /// A read forgets after this time which drives were slow. A slow download lasts hours, and would else reconstruct the units
 /// of every drive that was late once.
 const SUSPECTS_AGE_MAX: Duration = Duration::from_secs(10);
 
+const PAST_THE_END: ObjectError = ObjectError::Internal("a read went past its end");
 const INTERRUPTED: ObjectError = ObjectError::Internal("a read was interrupted");
 
 /// Returns once the first bytes are verified.
@@ -126,20 +129,21 @@ fn sections_from(plan: &ReadPlan, offset: u64) -> impl Iterator<Item = Placed<'_
 }
 
 impl Placed<'_> {
-    /// The chunks of the section's blob, from the byte at `offset` of the read on. `start`: of the entry in the blob.
-    fn chunks(
+    /// The wanted rest of the chunk that holds the byte at `offset` of the read. `None` for inline bytes.
+    async fn chunk(
         &self,
-        coding: &Coding,
-        blob: &Blob,
-        start: u64,
+        core: &Core,
         offset: u64,
-    ) -> Result<impl Iterator<Item = ChunkRange> + use<>, ObjectError> {
+    ) -> Result<Option<(Coding, &Blob, ChunkRange)>, ObjectError> {
+        let ExtentSource::Blob { blob, offset: start } = &self.section.entry.source else { return Ok(None) };
+        let coding = Coding::for_reading(core, blob.profile).await?;
         let end = start + self.section.range.end;
         if end > blob.len {
             return Err(ObjectError::Internal("a manifest entry extends past its blob"));
         }
         let range = ByteRange { start: end - (self.end - offset), end };
-        Ok(chunk_ranges(blob.len, coding.profile.chunk_size(), range))
+        let chunk = chunk_ranges(blob.len, coding.profile.chunk_size(), range).next().ok_or(PAST_THE_END)?;
+        Ok(Some((coding, blob, chunk)))
     }
 }
 
@@ -159,6 +163,9 @@ impl Reading {
 
     async fn read(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
         let (core, outbox) = (Arc::clone(&self.core), Arc::clone(&self.outbox));
+        if plan.has_client {
+            self.experience.pace.set_first_min(core.reading.begin_read(core.settings.hedge_most));
+        }
         self.experience.pace.grant(plan.range.len(), core.settings.hedge_most);
         while self.position.offset < plan.range.len() {
             outbox.until_asked().await;
@@ -197,24 +204,36 @@ impl Reading {
     async fn fast_run(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
         // Besides the row that the client is taking.
         let rows_max = self.core.settings.read_ahead_rows + 1;
-        for placed in sections_from(plan, self.position.offset) {
-            let ExtentSource::Blob { blob, offset } = &placed.section.entry.source else {
-                self.outbox.until_rows(rows_max).await;
-                self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted)?;
-                continue;
-            };
-            let coding = Coding::for_reading(&self.core, blob.profile).await?;
-            for chunk in placed.chunks(&coding, blob, *offset, self.position.offset)? {
-                let suspects = &self.experience.suspects;
-                let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
-                for stripe in reader.stripes() {
+        let mut sections = sections_from(plan, self.position.offset).peekable();
+        let mut following = None;
+        while let Some(placed) = sections.next() {
+            while self.position.offset < placed.end {
+                if following.is_none() {
+                    following = self.reader(&placed, self.position.offset).await?;
+                }
+                let Some(mut reader) = following.take() else {
+                    self.outbox.until_rows(rows_max).await;
+                    self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted)?;
+                    continue;
+                };
+                let (stripes, end) = (reader.stripes(), self.position.offset + reader.range.range.len());
+                let next = if end < placed.end { Some(&placed) } else { sections.peek() };
+                for stripe in stripes.clone() {
                     self.outbox.until_rows(rows_max).await;
                     let Some(lead_bytes) = self.outbox.rate().lead_bytes() else { return Ok(()) };
-                    reader.reach = Reach::Rows(lead_bytes / coding.profile.row_len());
-                    let mut memory = row_memory(&self.core, &mut reader).await?;
+                    reader.reach = Reach::Rows(lead_bytes / reader.coding.profile.row_len());
+                    let mut memory = row_memory(&self.core, &mut reader, &mut following).await?;
                     let pieces = self.read_row(plan, &mut reader, stripe).await?;
                     memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
                     self.push(&placed, pieces, Held::Reads { _memory: memory })?;
+                    if stripe == stripes.end.saturating_sub(NEXT_CHUNK_ROWS).max(stripes.start)
+                        && let Some(next) = next
+                        && let Some(mut early) = self.reader(next, end).await?
+                    {
+                        early.reach = reader.reach;
+                        early.request_ahead();
+                        following = Some(early);
+                    }
                 }
                 self.experience.pace.grant(reader.range.range.len(), self.core.settings.hedge_most);
             }
@@ -222,16 +241,18 @@ impl Reading {
         Ok(())
     }
 
+    async fn reader(&self, placed: &Placed<'_>, offset: u64) -> Result<Option<ChunkReader>, ObjectError> {
+        let Some((coding, blob, chunk)) = placed.chunk(&self.core, offset).await? else { return Ok(None) };
+        ChunkReader::new(&self.core, &coding, &placed.plan.subject, blob, chunk, &self.experience.suspects)
+            .map(Some)
+    }
+
     /// Reads a few rows if the memory for slow clients has room for them, else the rest of one unit.
     async fn slow_run(&mut self, plan: &ReadPlan) -> Result<(), ObjectError> {
-        const PAST_THE_END: ObjectError = ObjectError::Internal("a read went past its end");
         let placed = sections_from(plan, self.position.offset).next().ok_or(PAST_THE_END)?;
-        let ExtentSource::Blob { blob, offset } = &placed.section.entry.source else {
+        let Some((coding, blob, mut chunk)) = placed.chunk(&self.core, self.position.offset).await? else {
             return self.push(&placed, vec![inline_piece(plan, &placed.section)?], Held::Uncounted);
         };
-        let coding = Coding::for_reading(&self.core, blob.profile).await?;
-        let mut chunk =
-            placed.chunks(&coding, blob, *offset, self.position.offset)?.next().ok_or(PAST_THE_END)?;
         let row_len = coding.profile.row_len();
         let memory =
             self.core.settings.memory.slow_reads.try_reserve(SLOW_RUN_ROWS * row_len).ok().map(Arc::new);
@@ -304,13 +325,18 @@ impl Drop for Reading {
 }
 
 /// Memory for all units of the next row of a fast run.
-async fn row_memory(core: &Core, reader: &mut ChunkReader) -> Result<Reservation, ObjectError> {
+async fn row_memory(
+    core: &Core,
+    reader: &mut ChunkReader,
+    following: &mut Option<ChunkReader>,
+) -> Result<Reservation, ObjectError> {
     let (budget, row_len) = (&core.settings.memory.reads, reader.coding.coded_len(reader.range.chunk_len));
     if let Ok(memory) = budget.try_reserve(row_len) {
         return Ok(memory);
     }
     // What was requested ahead is given back before the read waits for its turn.
     reader.rest();
+    *following = None;
     core.turn(budget, row_len).await
 }
 

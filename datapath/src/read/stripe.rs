@@ -16,7 +16,7 @@ use ashlar_runtime::ClockExt;
 use ashlar_types::{ByteRange, ObjectError, UnitSum};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// Consecutive object bytes within one unit, verified.
 pub(crate) struct Piece {
@@ -38,6 +38,21 @@ pub(crate) struct Experience {
 }
 
 impl ChunkReader {
+    /// Requests the first units, while the previous chunk is still being read.
+    pub(super) fn request_ahead(&mut self) {
+        let (geometry, chunk_len, stripe) =
+            (self.coding.geometry, self.range.chunk_len, self.stripes().start);
+        let end = self.range.range.end.min((u64::from(stripe) + 1) * geometry.row_len());
+        let needed: SlotSet =
+            geometry.locate(chunk_len, self.range.range.start, end).map(|piece| piece.slot).collect();
+        let empty = Shape::of(&geometry, chunk_len, stripe).empty;
+        if let Next::Ask(slots) =
+            Stripe::new(geometry.k().into(), needed, empty, self.trust()).judge(self.trust())
+        {
+            slots.iter().for_each(|slot| self.request(slot, stripe, !needed.contains(slot)));
+        }
+    }
+
     /// The wanted bytes of a stripe, in order.
     pub(crate) async fn read_stripe(
         &mut self,
@@ -137,19 +152,14 @@ impl ChunkReader {
                     known.answered(slot);
                     if let Some(unit) = self.absorb(fetched, &mut experience.suspects) {
                         experience.pace.record(latency);
-                        self.felt(slot, latency);
+                        self.felt(slot, latency, experience.pace.is_first());
                         gathered.insert(slot, unit);
                     }
                 }
                 Ok(None) => return Err(self.unreadable(stripe)),
                 Err(_) if known.promising().is_empty() => return Err(self.unreadable(stripe)),
                 Err(_) => {
-                    self.core.metrics.hedged_stripes.increment(1);
-                    let waited = self.core.now().saturating_sub(last_asked);
-                    for slot in known.promising().iter() {
-                        self.felt(slot, waited);
-                        self.overdue(slot, &mut experience.suspects);
-                    }
+                    self.hedge(known.promising(), self.core.now().saturating_sub(last_asked), experience);
                     known.overdue = known.flying;
                 }
             }
@@ -161,6 +171,21 @@ impl ChunkReader {
             self.rest_helpers(union(needed.without(known.spared), stand_ins));
         }
         Ok(gathered)
+    }
+
+    /// Records that other slots are asked in place of these.
+    fn hedge(&mut self, late: SlotSet, waited: Duration, experience: &mut Experience) {
+        self.core.metrics.hedged_stripes.increment(1);
+        let is_first = experience.pace.is_first();
+        let is_early = is_first && self.core.reading.count_if_early(waited);
+        for slot in late.iter() {
+            if is_early {
+                self.late(slot, waited);
+            } else {
+                self.felt(slot, waited, is_first);
+                self.overdue(slot, &mut experience.suspects);
+            }
+        }
     }
 
     /// Adds the lacking units; `false` if what there is does not fit together.

@@ -1,6 +1,6 @@
 //! Reads of what is damaged: right bytes or an error, never others.
 
-use crate::world::{Choice, World, collect, ms, profile, world, world_of};
+use crate::world::{Choice, World, collect, ms, profile, settle, world, world_of};
 use ashlar_catalog::command::{Command, PartitionCommand};
 use ashlar_types::{DriveId, ObjectError, RangeRequest, ShardId, service::Selection};
 use proptest::prelude::*;
@@ -234,6 +234,38 @@ async fn a_drive_that_keeps_a_read_waiting_is_stood_in_for() {
     assert_eq!(read.unwrap(), bytes);
     // Asked once, and not again for the stripes that follow.
     assert_eq!(world.drives.gets_of(slow), 1);
+}
+
+#[tokio::test]
+async fn a_short_read_waits_only_as_long_as_healthy_drives_take() {
+    let world = world_of(profile(4, 2, 100, 0));
+    let bytes = world.bytes(20_000);
+    world.put("k", &bytes).await.unwrap();
+    for _ in 0..30 {
+        world.read("k").await.unwrap();
+    }
+    world.drives.fault(shard_of(&world, 1).0, |faults| faults.holds_get = true);
+    let before = world.drives.gets();
+    let wait = async {
+        world.drives.until(|drives| drives.gets() == before + 4).await;
+        settle().await;
+        world.clock.advance(ms(2));
+        world.drives.until(|drives| drives.gets() == before + 5).await;
+    };
+    assert_eq!(tokio::join!(world.read("k"), wait).0.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn the_next_chunk_is_requested_before_the_current_one_ends_and_only_once() {
+    let world = world_of(profile(4, 2, 10, 0));
+    let bytes = world.bytes(3 * 10 * 4096);
+    world.put("k", &bytes).await.unwrap();
+    let read = world.open("k", Selection::Whole).await.unwrap();
+    settle().await;
+    assert_eq!(world.drives.gets(), 2 * 4);
+    assert_eq!(collect(read.body.unwrap()).await.unwrap(), bytes);
+    assert_eq!((world.drives.gets(), world.drives.requested()), (3 * 4, 3 * 4 * 10));
+    world.until_memory_is_free().await;
 }
 
 #[tokio::test]
