@@ -3,7 +3,7 @@
 use crate::{
     RpcIdentity,
     refusals::Refusals,
-    tls::stream::reason,
+    tls::stream::{Established, reason},
     tuning::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT},
 };
 use ashlar_runtime::{ClockExt, Connection, Elapsed, Env};
@@ -18,6 +18,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
+use tokio::io::BufReader;
 use tower_service::Service;
 
 /// The delay past its time-out after which a connection attempt counts as abandoned, not just late on a busy machine.
@@ -95,6 +96,15 @@ impl Connector {
                 Err(ConnectError::Unsecured { address, reason, source })
             }
             Some(Err(Elapsed)) => Err(ConnectError::Timeout(address)),
+        }
+    }
+
+    /// The caller sets the deadline.
+    pub(crate) async fn connect_for_payloads(&self, address: &str) -> Option<Established> {
+        let connection = self.env.net.connect(resolve(address).await.ok()?).await.ok()?;
+        match self.identity.tls() {
+            Some(tls) => tls.connect_for_payloads(connection).await.ok(),
+            None => Some(Established { tcp: BufReader::new(connection), tls: None }),
         }
     }
 

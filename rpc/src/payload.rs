@@ -4,11 +4,11 @@
 //! when it is sent and again when it arrives, which took a fifth of the processor of a large read from other nodes. Here a payload is
 //! a frame of its own, and what arrives stays where HTTP/2 has put it.
 
-use crate::{MAX_MESSAGE_BYTES, PeerService, deadline};
+use crate::{MAX_MESSAGE_BYTES, PayloadConnection, PeerService, deadline};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_core::Stream;
 use http::{HeaderMap, HeaderValue, Method, Version, header};
-use http_body::{Body as _, Frame};
+use http_body::{Body as _, Frame, SizeHint};
 use prost::Message;
 use std::{
     collections::VecDeque,
@@ -18,7 +18,6 @@ use std::{
     time::Duration,
 };
 use tonic::{Status, body::Body};
-use tower_service::Service;
 
 /// Before each message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
@@ -76,6 +75,12 @@ impl<S> Outgoing<S> {
 impl<S: Stream<Item = Result<Parts, Status>> + Unpin> http_body::Body for Outgoing<S> {
     type Data = Bytes;
     type Error = Status;
+
+    /// Shows when only the end is left, so that it can be sent together with the last message.
+    fn size_hint(&self) -> SizeHint {
+        let has_messages = self.messages.as_ref().is_some_and(|messages| messages.size_hint().1 != Some(0));
+        if has_messages || !self.ready.is_empty() { SizeHint::new() } else { SizeHint::with_exact(0) }
+    }
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
@@ -274,7 +279,8 @@ where
 
 /// Calls a method, and gives its answer as soon as that begins. `path` is `/package.Service/Method`.
 pub async fn exchange<M, S>(
-    mut service: PeerService,
+    service: PeerService,
+    connection: Option<PayloadConnection>,
     path: &'static str,
     limit: Duration,
     messages: S,
@@ -292,10 +298,7 @@ where
     *request.headers_mut() = head;
     request.headers_mut().insert(header::TE, HeaderValue::from_static("trailers"));
     request.headers_mut().insert(header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-    std::future::poll_fn(|context| service.poll_ready(context))
-        .await
-        .map_err(|error| Status::from_error(error.into()))?;
-    let response = service.call(request).await.map_err(|error| Status::from_error(error.into()))?;
+    let response = service.send(connection, request).await?;
     // An answer that is only a refusal has its outcome in the head.
     match Status::from_header_map(response.headers()) {
         Some(status) if status.code() != tonic::Code::Ok => Err(status),

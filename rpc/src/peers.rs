@@ -10,6 +10,7 @@ use crate::{
     call::NotBegun,
     connector::Connector,
     epochs::{EPOCH_HEADER, MapEpochs},
+    payload_connection::{PayloadConnection, Pool},
     refusals::Refusals,
     routes::REFUSED_HEADER,
     target::Target,
@@ -68,19 +69,35 @@ pub struct PeerService {
     target: Target,
 }
 
-impl Service<http::Request<Body>> for PeerService {
-    type Response = http::Response<Body>;
-    type Error = tonic::transport::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.channel.poll_ready(context)
+impl PeerService {
+    /// An idle payload connection to the same peer. If there is none, one is opened for later calls.
+    pub fn payload_connection(&self) -> Option<PayloadConnection> {
+        self.stamp.0.payloads.get()?.take(&self.target.address)
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+    /// Makes a call over `connection`, or else over HTTP/2.
+    pub(crate) async fn send(
+        mut self,
+        connection: Option<PayloadConnection>,
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, Status> {
+        if let Some(connection) = connection {
+            return self.stamped(request, |_, request| connection.call(request)).await;
+        }
+        let failed = |error: tonic::transport::Error| Status::from_error(error.into());
+        std::future::poll_fn(|context| self.poll_ready(context)).await.map_err(failed)?;
+        self.call(request).await.map_err(failed)
+    }
+
+    /// Adds the caller and the target to a request, sends it, and logs a refusal.
+    fn stamped<E, F: Future<Output = Result<http::Response<Body>, E>> + Send + 'static>(
+        &mut self,
+        mut request: http::Request<Body>,
+        send: impl FnOnce(&mut Channel, http::Request<Body>) -> F,
+    ) -> Pin<Box<dyn Future<Output = F::Output> + Send>> {
         self.stamp.stamp(request.headers_mut());
         self.target.stamp(request.headers_mut());
-        let call = self.channel.call(request);
+        let call = send(&mut self.channel, request);
         let (refusals, address) = (Arc::clone(&self.stamp.0.refusals), Arc::clone(&self.target.address));
         Box::pin(async move {
             let response = call.await?;
@@ -91,6 +108,20 @@ impl Service<http::Request<Body>> for PeerService {
             }
             Ok(response)
         })
+    }
+}
+
+impl Service<http::Request<Body>> for PeerService {
+    type Response = http::Response<Body>;
+    type Error = tonic::transport::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.channel.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        self.stamped(request, Channel::call)
     }
 }
 
@@ -126,6 +157,7 @@ struct Shared {
     identity: RpcIdentity,
     refusals: Arc<Refusals>,
     epochs: OnceLock<MapEpochs>,
+    payloads: OnceLock<Arc<Pool>>,
     channels: ReadMostly<BTreeMap<(String, Class), Channel>>,
     links: ReadMostly<BTreeMap<(Target, Class), Arc<Link>>>,
     /// Nodes that are somewhere else than they are asked for.
@@ -144,6 +176,7 @@ impl Peers {
             env,
             identity,
             epochs: OnceLock::new(),
+            payloads: OnceLock::new(),
             channels: ReadMostly::default(),
             links: ReadMostly::default(),
             moved: ReadMostly::default(),
@@ -158,6 +191,11 @@ impl Peers {
     /// The number of connections to each peer for bulk bodies, and for fetches.
     pub fn set_bulk_connections(&self, connections: u8) {
         self.0.bulk_connections.store(connections.max(1), Ordering::Relaxed);
+    }
+
+    /// Allows this many payload connections to all peers together. The first limit stays.
+    pub fn set_payload_connections(&self, connections: usize) {
+        self.0.payloads.get_or_init(|| Pool::start(self.connector(), connections));
     }
 
     pub fn env(&self) -> &Env {
@@ -336,11 +374,15 @@ impl Peers {
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .executor(TaskExecutor(self.0.env.tasks.clone()))
-            .connect_with_connector_lazy(Connector {
-                env: self.0.env.clone(),
-                identity: self.0.identity.clone(),
-                refusals: Arc::clone(&self.0.refusals),
-            })
+            .connect_with_connector_lazy(self.connector())
+    }
+
+    fn connector(&self) -> Connector {
+        Connector {
+            env: self.0.env.clone(),
+            identity: self.0.identity.clone(),
+            refusals: Arc::clone(&self.0.refusals),
+        }
     }
 }
 

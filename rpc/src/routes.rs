@@ -7,6 +7,7 @@ use crate::{
     epochs::{EPOCH_HEADER, behind},
     hello::check_hello,
     identity::{Caller, NODE_HEADER, PROTOCOL_HEADER, header},
+    payload_connection::Capacity,
     refusals::Refusals,
     tls::Proven,
     tuning::{EPOCH_WAIT_MAX, FRAME_HEAD_BYTES},
@@ -33,6 +34,7 @@ type Reply = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 pub struct Routes {
     services: Arc<BTreeMap<&'static str, Route>>,
     calls: CallTable,
+    pub(crate) payloads: Option<Capacity>,
 }
 
 /// What a call finds on the node that it reaches.
@@ -119,12 +121,19 @@ impl Routes {
         self
     }
 
+    /// Accepts up to this many payload connections from nodes of this cluster.
+    #[must_use]
+    pub fn payload_connections(self, connections: usize) -> Self {
+        Self { payloads: Some(Capacity::new(connections)), ..self }
+    }
+
     /// The services and small calls of both.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         let services = other.services.iter().map(|(name, route)| (*name, route.clone()));
         Arc::make_mut(&mut self.services).extend(services);
         self.calls.extend(&other.calls);
+        self.payloads = self.payloads.or(other.payloads);
         self
     }
 

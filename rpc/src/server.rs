@@ -3,10 +3,11 @@
 use crate::{
     Routes, RpcIdentity,
     connector::{ConnectError, resolve},
+    payload_connection,
     peers::TaskExecutor,
     refusals::Refusals,
     routes::Host,
-    tls::Proven,
+    tls::{Proven, stream::Accepted},
     tuning::{
         CONCURRENT_STREAMS, DRAIN_LIMIT, FRAME_BYTES, HANDSHAKE_TIMEOUT, KEEP_ALIVE_INTERVAL,
         KEEP_ALIVE_TIMEOUT, MEMBER_WINDOWS, WINDOWS,
@@ -103,7 +104,22 @@ pub async fn serve(
 
 #[ashlar_runtime::boxed]
 async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: SocketAddr, routes: Routes) {
-    let Some((connection, proven)) = secure(&host, connection, peer).await else { return };
+    let (connection, proven) = match (secure(&host, &routes, connection, peer).await, &routes.payloads) {
+        (Some((Accepted::Http2(connection), proven)), _) => (connection, proven),
+        (
+            Some((Accepted::Payloads(secured), proven @ (Proven::Node(..) | Proven::Plain))),
+            Some(capacity),
+        ) => {
+            let answer = |request| routes.answer(&host, peer, proven, request);
+            let serving =
+                payload_connection::serve(&host.env, capacity, *secured, host.closing.clone(), answer);
+            if let Err(error) = serving.await {
+                tracing::trace!(%error, "a payload connection ended");
+            }
+            return;
+        }
+        (Some((Accepted::Payloads(_), _)) | None, _) => return,
+    };
     let tasks = host.env.tasks.clone();
     let mut closed = host.closing.clone();
     let service = service_fn(move |request: http::Request<Incoming>| {
@@ -157,10 +173,18 @@ fn http2_settings(tasks: Tasks, proven: Proven) -> http2::Builder<TaskExecutor> 
 /// The connection, and what its other end has proven.
 async fn secure(
     host: &Host,
+    routes: &Routes,
     connection: Box<dyn Connection>,
     peer: SocketAddr,
-) -> Option<(Box<dyn Connection>, Proven)> {
-    let Some(tls) = host.identity.tls() else { return Some((connection, Proven::Plain)) };
+) -> Option<(Accepted, Proven)> {
+    let Some(tls) = host.identity.tls() else {
+        if routes.payloads.is_none() {
+            return Some((Accepted::Http2(connection), Proven::Plain));
+        }
+        let accepted =
+            host.env.clock.timeout(HANDSHAKE_TIMEOUT, payload_connection::accept_plain(connection));
+        return Some((accepted.await.ok()?.ok()?, Proven::Plain));
+    };
     match host.env.clock.timeout(HANDSHAKE_TIMEOUT, tls.accept(connection)).await {
         Ok(Ok(secured)) => Some(secured),
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {

@@ -32,8 +32,9 @@ use std::{fmt, sync::Arc, time::Duration};
 const SUFFIX: &str = "ashlar.internal";
 /// What a node that joins asks for: it does not know the cluster's name.
 const JOIN_NAME: &str = "join.ashlar.internal";
-/// HTTP/2, and nothing else, is spoken inside.
+/// The protocols inside: HTTP/2, and that of payload connections.
 const ALPN: &[u8] = b"h2";
+const PAYLOAD_ALPN: &[u8] = b"ashlar-payload/1";
 
 /// A name that the certificates of all nodes of a cluster have: what a caller asks for.
 pub fn cluster_name(cluster: ClusterId) -> String {
@@ -168,7 +169,7 @@ impl Tls {
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(Arc::new(verify::Clients::new(cluster, clients)))
             .with_single_cert(chain, key())?;
-        server.alpn_protocols = vec![ALPN.to_vec()];
+        server.alpn_protocols = vec![ALPN.to_vec(), PAYLOAD_ALPN.to_vec()];
         server.send_tls13_tickets = 0;
 
         let name = ServerName::try_from(cluster_name(cluster)).expect("ids are well-formed in names");

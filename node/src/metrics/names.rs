@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 101] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 103] = [
     ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
     ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
     (
@@ -90,6 +90,8 @@ pub(crate) const METRICS: [(&str, Kind, &str); 101] = [
     ("datapath_filled_slots_total", Counter, "Shards skipped by a write and completed afterwards"),
     ("datapath_rebuilt_slots_total", Counter, "Shards rebuilt from the other shards of their chunk"),
     ("datapath_abandoned_writes_total", Counter, "Writes that ended without a commit"),
+    ("rpc_payload_calls_total", Counter, "Shard reads and writes over payload connections"),
+    ("rpc_payload_fallbacks_total", Counter, "Shard reads and writes that found no idle payload connection"),
     ("datapath_hedged_stripes_total", Counter, "Stripes read from extra drives because one drive was slow"),
     ("datapath_degraded_stripes_total", Counter, "Stripes reconstructed from parity for readers"),
     ("datapath_reconstructed_bytes_total", Counter, "Bytes reconstructed from parity for readers"),
@@ -245,7 +247,7 @@ mod tests {
     #[test]
     fn the_table_has_what_the_program_records() {
         let mut files = Vec::new();
-        for name in ["node", "jobs", "gateway", "member", "s3api", "datapath", "storage", "metadata"] {
+        for name in ["node", "jobs", "gateway", "member", "s3api", "datapath", "storage", "metadata", "rpc"] {
             sources(&workspace().join(name).join("src"), &mut files);
         }
         let read = |file: PathBuf| recorded(&fs::read_to_string(file).unwrap());

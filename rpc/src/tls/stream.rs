@@ -1,6 +1,6 @@
 //! Connections with TLS around them, from either end.
 
-use super::{Proven, Tls, batched::Batched, verify};
+use super::{PAYLOAD_ALPN, Proven, Tls, batched::Batched, verify};
 use crate::{
     refusals::Refusals,
     tuning::{TLS_BUFFER_BYTES, TLS_QUEUE_BYTES},
@@ -18,6 +18,19 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 /// rustls takes records of at most 16 KiB out of what one read gave it; larger reads save system calls.
 type Buffered = BufReader<Box<dyn Connection>>;
+
+/// A payload connection after its handshake.
+pub(crate) struct Established {
+    pub(crate) tcp: Buffered,
+    /// `None` for an identity without TLS.
+    pub(crate) tls: Option<rustls::Connection>,
+}
+
+/// An incoming connection, by the protocol that its caller has chosen.
+pub(crate) enum Accepted {
+    Http2(Box<dyn Connection>),
+    Payloads(Box<Established>),
+}
 
 fn buffered(connection: Box<dyn Connection>) -> Buffered {
     BufReader::with_capacity(TLS_BUFFER_BYTES, connection)
@@ -43,10 +56,19 @@ impl Tls {
         Ok(Box::new(Outgoing { stream, address: address.to_owned(), refusals: Arc::clone(refusals) }))
     }
 
-    pub(crate) async fn accept(
+    pub(crate) async fn connect_for_payloads(
         &self,
         connection: Box<dyn Connection>,
-    ) -> io::Result<(Box<dyn Connection>, Proven)> {
+    ) -> io::Result<Established> {
+        let (config, name) = self.configs().client.ok_or_else(not_ready)?;
+        let connector = TlsConnector::from(config);
+        let connecting =
+            connector.with_alpn(vec![PAYLOAD_ALPN.to_vec()]).connect(name, BufReader::new(connection));
+        let (tcp, tls) = connecting.await?.into_inner();
+        Ok(Established { tcp, tls: Some(tls.into()) })
+    }
+
+    pub(crate) async fn accept(&self, connection: Box<dyn Connection>) -> io::Result<(Accepted, Proven)> {
         let config = self.configs().server.ok_or_else(not_ready)?;
         let begun = LazyConfigAcceptor::new(Acceptor::default(), buffered(connection)).await?;
         let asked = begun.client_hello().server_name().map(str::to_owned);
@@ -69,7 +91,11 @@ impl Tls {
                 }
             },
         };
-        Ok((Box::new(Batched::new(stream)), proven))
+        if stream.get_ref().1.alpn_protocol() == Some(PAYLOAD_ALPN) {
+            let (tcp, tls) = stream.into_inner();
+            return Ok((Accepted::Payloads(Box::new(Established { tcp, tls: Some(tls.into()) })), proven));
+        }
+        Ok((Accepted::Http2(Box::new(Batched::new(stream))), proven))
     }
 }
 
