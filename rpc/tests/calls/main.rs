@@ -5,6 +5,7 @@
 mod authority;
 mod log;
 mod loopback;
+mod payloads;
 mod secured;
 mod small;
 mod unary;
