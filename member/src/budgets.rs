@@ -5,6 +5,7 @@
 
 use ashlar_datapath::Memory;
 use ashlar_kv::{FjallMemory, FjallOptions};
+use ashlar_rpc::PAYLOAD_CONNECTION_BYTES;
 use ashlar_runtime::ByteBudget;
 use ashlar_s3api::ConnectionLimits;
 use ashlar_types::limits::MIB;
@@ -49,7 +50,7 @@ impl Budgets {
             },
             documents: ByteBudget::new(payload / 16),
             shard_writes: ByteBudget::new(payload / 12),
-            shard_reads: ByteBudget::new(payload / 24),
+            shard_reads: ByteBudget::new(payload / 48),
             wide_connections: usize::try_from(wide).unwrap_or(usize::MAX),
             tables: FjallMemory::new(Self::tables(memory_limit)),
         }
@@ -63,6 +64,11 @@ impl Budgets {
     /// Two thirds of the memory for connections are for all of them, a third for wide buffers.
     pub fn client_connections(memory_limit: u64) -> u64 {
         connections_bytes(memory_limit) * 2 / 3 / ConnectionLimits::OPEN_BYTES
+    }
+
+    /// Incoming payload connections, and as many outgoing ones.
+    pub fn payload_connections(memory_limit: u64) -> u64 {
+        payload_bytes(memory_limit) / 48 / 2 / PAYLOAD_CONNECTION_BYTES
     }
 
     /// For recent changes and cached pages of the indexes of all drives.
@@ -112,6 +118,7 @@ mod tests {
                 + budgets.shard_writes.limit()
                 + in_transit_bytes(&budgets.shard_writes)
                 + budgets.shard_reads.limit()
+                + 2 * Budgets::payload_connections(limit) * PAYLOAD_CONNECTION_BYTES
                 + connections;
             assert!(sum <= limit, "{sum} of {limit}");
             assert!(Budgets::client_connections(limit) >= 340 && budgets.wide_connections >= 21);

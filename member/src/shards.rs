@@ -7,6 +7,7 @@ pub mod endpoint;
 pub mod fill;
 pub mod health;
 pub(crate) mod probe;
+mod reader;
 pub mod replicas;
 pub mod service;
 pub(crate) mod shares;

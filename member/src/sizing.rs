@@ -85,6 +85,8 @@ pub struct Sizing {
     pub drive_read_threads: usize,
     /// To each other node for writing shards, and as many for reading them.
     pub peer_connections: u8,
+    /// To all other nodes together, and as many from them.
+    pub payload_connections: usize,
     pub client_connections: usize,
     /// Segment files that each drive keeps open.
     pub drive_open_files: usize,
@@ -119,6 +121,10 @@ impl Sizing {
                 processors.clamp(2, 8).max(processors / 4).min(32),
             ),
             peer_connections: u8::try_from(peer_connections).expect("at most 255"),
+            payload_connections: count(
+                None,
+                Budgets::payload_connections(memory_limit).min(machine.open_files / 64),
+            ),
             client_connections: count(tuning.client_connections, clients),
             drive_open_files: count(tuning.drive_open_files, drive_files),
             drive_index_mib: count(tuning.drive_index_mib, index_mib.max(INDEX_MIB_MIN)),

@@ -92,6 +92,7 @@ impl Member {
             open_drives(config, env, &mut identity, newest_map.as_ref()).await?;
         let (node, peers) = (identity.node, Peers::new(env.clone(), rpc_identity.clone()));
         peers.set_bulk_connections(config.sizing.peer_connections);
+        peers.set_payload_connections(config.sizing.payload_connections);
         let metadata = MetadataConfig { newest_map, threads: config.sizing.metadata_threads, ..metadata };
         let metadata_node = age::start(&config.data_dir, paths, metadata, env, &peers, node).await?;
         let (map, health) = (metadata_node.watch_map(), Health::new(node));
@@ -141,6 +142,7 @@ impl Member {
             stop: watch::Sender::new(false),
             tasks: TaskSet::new(),
         });
+        let routes = routes.payload_connections(config.sizing.payload_connections);
         let (routes, served, stopped) =
             (member.routes(budgets, start).merge(routes), env.clone(), member.stop.subscribe());
         member.begin("rpc", async move {

@@ -7,7 +7,8 @@ use crate::shards::{
     drives::{Drives, shard_error},
     endpoint,
     health::Health,
-    service::{READ_BATCH_UNITS, check_open},
+    reader::DriveReader,
+    service::check_open,
     wire::{self as convert, PutFrame},
 };
 use ashlar_datapath::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
@@ -22,17 +23,12 @@ use ashlar_rpc::{
     request as request_within,
 };
 use ashlar_runtime::{ClockExt, Env, TaskHandle};
-use ashlar_storage::{DriveStore, ShardUnit, ShardWriter, UnitRead};
+use ashlar_storage::{DriveStore, ShardUnit, ShardWriter};
 use ashlar_types::{DriveId, Feature, NodeId, ShardId, ShardMeta, ShardStat};
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message as _;
-use std::{
-    collections::{BTreeSet, VecDeque},
-    ops::Range,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -112,8 +108,13 @@ impl ShardClient {
         path: &'static str,
         messages: impl Stream<Item = Result<Parts, Status>> + Unpin + Send + 'static,
     ) -> Result<Messages<M>, ShardError> {
+        let is_allowed = self.map.borrow().has(Feature::PayloadConnections);
+        let connection = is_allowed.then(|| service.payload_connection()).flatten();
+
         let call = async {
-            payload::exchange(service, path, CALL_TIMEOUT, messages).await.map(tonic::Response::new)
+            payload::exchange(service, connection, path, CALL_TIMEOUT, messages)
+                .await
+                .map(tonic::Response::new)
         };
         self.call(node, call).await
     }
@@ -238,16 +239,18 @@ impl ShardIo for ShardClient {
             return self.get_unit(drive, shard, units).await;
         }
         match self.route(drive, Size::Fetch)? {
-            DriveRoute::Local(store) => {
-                let mut source = LocalSource { store, shard, left: units, ready: VecDeque::new() };
-                source.fill().await?;
-                Ok(Box::new(source))
-            }
+            DriveRoute::Local(store) => Ok(Box::new(DriveReader::open(store, shard, units, None).await?)),
             DriveRoute::Remote(node, service) => {
                 let request = stream::iter([Ok(Parts::whole(&get_request(drive, shard, units)))]);
                 let stream = self.exchange(node, service, endpoint::GET, request).await?;
                 Ok(Box::new(RemoteSource { stream, env: self.env.clone() }))
             }
+        }
+    }
+
+    fn read_ahead(&self, drive: DriveId, shard: ShardId, units: Range<u32>) {
+        if let Ok(store) = self.drives.get(drive) {
+            store.read_ahead(shard, units);
         }
     }
 
@@ -347,38 +350,6 @@ impl ShardSink for LocalSink {
 
     async fn commit(self: Box<Self>) -> Result<(), ShardError> {
         self.0.commit().await.map_err(shard_error)
-    }
-}
-
-struct LocalSource {
-    store: DriveStore,
-    shard: ShardId,
-    left: Range<u32>,
-    ready: VecDeque<UnitRead>,
-}
-
-impl LocalSource {
-    async fn fill(&mut self) -> Result<(), ShardError> {
-        let end = self.left.start.saturating_add(READ_BATCH_UNITS).min(self.left.end);
-        let batch = self.store.read(self.shard, self.left.start..end).await.map_err(shard_error)?;
-        self.left.start = end;
-        self.ready.extend(batch);
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl ShardSource for LocalSource {
-    async fn next(&mut self) -> Result<Option<Unit>, ShardError> {
-        if self.ready.is_empty() && !self.left.is_empty() {
-            self.fill().await?;
-        }
-        Ok(self.ready.pop_front().map(|unit| Unit { bytes: unit.bytes, sum: unit.sum }))
-    }
-
-    /// The drive verifies units before it returns them.
-    fn verifies(&self) -> bool {
-        true
     }
 }
 
@@ -530,6 +501,8 @@ impl ShardSink for RemoteSink {
         if self.frames.send(PutFrame::Commit).await.is_err() {
             return Err(self.failure().await);
         }
+        // This ends the request, so that its connection can be reused.
+        drop(self.frames);
         match self.env.clock.timeout(WRITE_TIMEOUT, &mut self.result).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => Err(ShardError::Unreachable),

@@ -1,42 +1,33 @@
 //! The gRPC shard service: serves this node's drives to its peers.
 //!
 //! A put reads the next unit only after the drive's queue has taken the previous one, and confirms what it
-//! has read, so that the caller stays within a send window. A get reads ahead by a few units. Neither holds
+//! has read, so that the caller stays within a send window. A get reads as its connection asks. Neither holds
 //! memory for a stalled caller.
 
 use crate::shards::{
     drives::{Drives, shard_error},
+    reader::{DriveReader, UNIT_BYTES},
     shares::{DriveShare, Memory, OpenPut, SharedBudget, Transit, in_transit_bytes},
     wire as convert,
 };
-use ashlar_datapath::{ShardError, Unit};
+use ashlar_datapath::{ShardError, ShardSource, Unit};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::shard::{
     self as wire, put_frame::Frame, shard_service_server::ShardService as ShardServiceTrait,
 };
 use ashlar_runtime::{ByteBudget, ClockExt, Env};
-use ashlar_storage::{DriveStore, ShardUnit, ShardWriter, UnitRead};
-use ashlar_types::{DriveId, NodeId, ShardId, ShardMeta};
-use futures_util::{Stream, StreamExt};
-use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
-use tokio::sync::{
-    mpsc::{self, error::TrySendError},
-    watch,
-};
+use ashlar_storage::{ShardUnit, ShardWriter};
+use ashlar_types::{DriveId, NodeId, ShardMeta};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Units that a get has ready for the wire: one batch, so that a short get needs no task.
-const READ_AHEAD_UNITS: usize = READ_BATCH_UNITS as usize;
 /// A sender that is silent for longer leaves nothing in memory here.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// A caller that pauses for longer loses the memory that it holds here: a reader always, a sender when others
-/// need it.
+/// A sender that pauses for longer loses the memory that it holds here, when others need it.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Units read from the drive by one call.
-pub(crate) const READ_BATCH_UNITS: u32 = 4;
-/// A stripe unit of the usual length.
-const UNIT_BYTES: u64 = 64 << 10;
 
 pub struct ShardService {
     pub drives: Drives,
@@ -44,7 +35,7 @@ pub struct ShardService {
     pub env: Env,
     /// Units that wait for a drive.
     pub writes: ByteBudget,
-    /// Units that wait for a reader. Apart, so that slow readers hold up no writers.
+    /// Units that are being read from a drive. Apart, so that readers hold up no writers.
     pub reads: ByteBudget,
 }
 
@@ -150,7 +141,10 @@ impl Put {
             let wire::PutFrame { frame, confirm } = self.next_frame(&mut frames).await?.unwrap_or_default();
             let Unit { bytes, sum } = match frame {
                 Some(Frame::Unit(unit)) => convert::unit_from_wire(unit)?,
-                Some(Frame::Commit(wire::Commit {})) => return Ok(()),
+                // A caller that has left since may have deleted the shard already, which would make it an orphan.
+                Some(Frame::Commit(wire::Commit {})) => {
+                    return frames.next().now_or_never().flatten().transpose().map(drop);
+                }
                 // The caller gave up: dropping the writer leaves nothing.
                 None => return Err(Status::cancelled("the stream ended without Commit")),
                 Some(Frame::Open(_)) => return Err(Status::invalid_argument("a put has one Open")),
@@ -198,76 +192,6 @@ impl Put {
         self.writer.rest().await.map_err(|error| refuse(shard_error(error)))?;
         self.gathered = Gathered::default();
         Ok(())
-    }
-}
-
-type UnitSender = mpsc::Sender<Result<Unit, Status>>;
-
-/// Units of a shard on their way to another node.
-struct Get {
-    env: Env,
-    store: DriveStore,
-    share: DriveShare,
-    shard: ShardId,
-    /// Not sent yet.
-    left: Range<u32>,
-    /// The first units of `left`, with their memory. A get that waits for memory holds none.
-    batch: Option<(VecDeque<UnitRead>, Memory)>,
-}
-
-impl Get {
-    async fn read_batch(&mut self) -> Result<(), ShardError> {
-        let end = self.left.start.saturating_add(READ_BATCH_UNITS).min(self.left.end);
-        let memory = self.share.reserve(u64::from(end.saturating_sub(self.left.start)) * UNIT_BYTES).await?;
-        let units = self.store.read(self.shard, self.left.start..end).await.map_err(shard_error)?;
-        self.batch = Some((units.into(), memory));
-        Ok(())
-    }
-
-    /// Sends units of the batch while there is room, and drops the batch after its last. `false`: the get is
-    /// over.
-    fn send_ready(&mut self, units: &UnitSender) -> bool {
-        while let Some((batch, _)) = &mut self.batch
-            && !batch.is_empty()
-        {
-            let room = match units.try_reserve() {
-                Ok(room) => room,
-                Err(TrySendError::Full(())) => return true,
-                Err(TrySendError::Closed(())) => return false,
-            };
-            let UnitRead { bytes, sum } = batch.pop_front().expect("the batch is not empty");
-            room.send(Ok(Unit { bytes, sum }));
-            self.left.start += 1;
-        }
-        self.batch = None;
-        !self.left.is_empty()
-    }
-
-    /// Gateways of this release request only what fits their stream window. One that requests a whole shard
-    /// stops reading when its client is slow; its batch is then dropped, and read again when it resumes.
-    async fn run(mut self, units: UnitSender) {
-        loop {
-            if self.batch.is_none() {
-                let read = tokio::select! {
-                    biased;
-                    read = self.read_batch() => read,
-                    () = units.closed() => return,
-                };
-                if let Err(error) = read {
-                    // The caller may be gone.
-                    let _ = units.send(Err(refuse(error))).await;
-                    return;
-                }
-            } else if self.env.clock.timeout(PAUSE_MAX, units.reserve()).await.is_err() {
-                self.batch = None;
-                if units.reserve().await.is_err() {
-                    return;
-                }
-            }
-            if !self.send_ready(&units) {
-                return;
-            }
-        }
     }
 }
 
@@ -337,26 +261,16 @@ impl Payloads {
     pub(super) async fn read(
         &self,
         request: wire::GetRequest,
-    ) -> Result<ReceiverStream<Result<Unit, Status>>, Status> {
-        let ShardService { drives, env, .. } = &*self.service;
-        let drive = DriveId(request.drive);
-        let mut get = Get {
-            env: env.clone(),
-            shard: convert::shard_id(&request.shard)?,
-            store: drives.get(drive).map_err(refuse)?,
-            share: self.reads.of(drive),
-            left: request.first_unit..request.end_unit,
-            batch: None,
-        };
-        // The first batch is read before the answer begins, so that a missing shard is an error and not a
-        // stream.
-        get.read_batch().await.map_err(refuse)?;
-        let (units, stream) = mpsc::channel(READ_AHEAD_UNITS);
-        if get.send_ready(&units) {
-            // Ends with its call.
-            env.tasks.spawn("shard-get", get.run(units)).detach();
-        }
-        Ok(ReceiverStream::new(stream))
+    ) -> Result<impl Stream<Item = Result<Unit, Status>> + Unpin + use<>, Status> {
+        let (drive, shard) = (DriveId(request.drive), convert::shard_id(&request.shard)?);
+        let store = self.service.drives.get(drive).map_err(refuse)?;
+        let units = request.first_unit..request.end_unit;
+        let reader = DriveReader::open(store, shard, units.clone(), Some(self.reads.of(drive))).await;
+        let stream = stream::try_unfold(reader.map_err(refuse)?, async |mut reader| {
+            Ok(reader.next().await.map_err(refuse)?.map(|unit| (unit, reader)))
+        });
+        // The count lets the connection send the end together with the last unit.
+        Ok(Box::pin(stream).take(units.len()))
     }
 }
 

@@ -15,15 +15,16 @@ use ashlar_member::shards::{
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_proto::{shard as wire, shard::PutStage};
-use ashlar_rpc::{Peers, Routes, RpcIdentity, SEND_WINDOW_BYTES, Target, payload};
+use ashlar_rpc::{PeerService, Peers, Routes, RpcIdentity, SEND_WINDOW_BYTES, Target, payload};
 use ashlar_runtime::{
     ByteBudget, Env, SimDisk, TaskHandle,
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
 };
 use ashlar_storage::{DriveIdentity, DriveOptions, DriveStore, FormatOptions};
 use ashlar_types::{
-    BlobId, BucketId, ChunkId, ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Interval, NodeId,
-    ObjectKey, PgId, Profile, ShardId, ShardMeta, ShardOwner, SlotIndex, UnitSum, VersionUid, WriteEpoch,
+    BlobId, BucketId, ChunkId, ClusterId, DriveId, DriveUuid, FailureDomain, Feature, GroupId, Interval,
+    NodeId, ObjectKey, PgId, Profile, ShardId, ShardMeta, ShardOwner, SlotIndex, UnitSum, VersionUid,
+    WriteEpoch,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::try_join_all, stream};
@@ -95,7 +96,8 @@ async fn store(disk: SimDisk, drive: DriveId) -> DriveStore {
     DriveStore::open(&env, dir, identity, options).await.unwrap()
 }
 
-async fn pair() -> Pair {
+/// The first calls use this many payload connections, and all others HTTP/2.
+async fn pair(connections: usize) -> Pair {
     let (env, gate) = (Env::real(), Arc::new(Gate::default()));
     let passed = Arc::clone(&gate);
     let slow_disk = SimDisk::new().with_delay(move |_| passed.pass());
@@ -114,6 +116,7 @@ async fn pair() -> Pair {
         let uuid = DriveUuid(id.0.into());
         map.drives.insert(id, Drive { uuid, node: SERVER, capacity_bytes: 1 << 30, state: DriveState::In });
     }
+    map.feature_level = Feature::PayloadConnections.level();
     let (map, watched) = watch::channel(Arc::new(map));
 
     let (writes, reads) = (ByteBudget::new(12 << 20), ByteBudget::new(2 << 20));
@@ -124,7 +127,8 @@ async fn pair() -> Pair {
         writes: writes.clone(),
         reads: reads.clone(),
     };
-    let (routes, served) = (Routes::new().add(ShardEndpoint::new(service)), env.clone());
+    let (routes, served) =
+        (Routes::new().add(ShardEndpoint::new(service)).payload_connections(connections), env.clone());
     let server = env.tasks.spawn("server", async move {
         let identity = RpcIdentity::of(CLUSTER, SERVER);
         ashlar_rpc::serve(&served, listener, routes, identity, std::future::pending()).await;
@@ -136,7 +140,28 @@ async fn pair() -> Pair {
         health: Health::new(NodeId(1)),
         env,
     };
+    client.peers.set_payload_connections(connections);
+    in_time(fill_pool(client.peers.bulk(&address), connections)).await;
     Pair { client, address, gate, writes, reads, _map: map, _server: server }
+}
+
+async fn fill_pool(service: PeerService, count: usize) {
+    let mut connections = Vec::new();
+    while connections.len() < count {
+        connections.extend(service.payload_connection());
+        tokio::task::yield_now().await;
+    }
+    // A connection returns to the pool after a call.
+    for connection in connections {
+        let call = payload::exchange::<wire::PutReply, _>(
+            service.clone(),
+            Some(connection),
+            PUT,
+            WATCHDOG,
+            stream::empty(),
+        );
+        assert_eq!(call.await.unwrap_err().message(), "a put begins with Open");
+    }
 }
 
 fn meta(number: u32) -> ShardMeta {
@@ -197,7 +222,7 @@ async fn in_time<T>(work: impl Future<Output = T>) -> T {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_unread_answers_stop_no_other_call() {
-    let pair = pair().await;
+    let pair = pair(4).await;
     pair.write(SOUND, 9, 4).await.unwrap();
     let gets = (0..200).map(|_| pair.client.get(SOUND, meta(9).id, 0..4));
     let unread = in_time(try_join_all(gets)).await.unwrap();
@@ -210,7 +235,7 @@ async fn two_hundred_unread_answers_stop_no_other_call() {
 /// Gateways of earlier releases request whole shards.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_that_stall_within_a_long_shard_lose_their_memory_and_no_unit() {
-    let pair = pair().await;
+    let pair = pair(4).await;
     pair.write(SOUND, 9, 80).await.unwrap();
     // More than the server has batches for.
     let gets = (0..10).map(|_| pair.client.get(SOUND, meta(9).id, 0..80));
@@ -227,7 +252,7 @@ async fn readers_that_stall_within_a_long_shard_lose_their_memory_and_no_unit() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_drive_stops_no_call_to_another_and_holds_a_bounded_part_of_memory() {
-    let pair = pair().await;
+    let pair = pair(4).await;
     pair.gate.close();
     // These fill the drive's share of the server's memory.
     let share = pair.writes.limit() / 2;
@@ -266,7 +291,7 @@ async fn a_stalled_drive_stops_no_call_to_another_and_holds_a_bounded_part_of_me
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_give_up_on_a_stalled_drive_leave_nothing_in_the_connection() {
-    let pair = pair().await;
+    let pair = pair(0).await;
     pair.gate.close();
     let window = pair.client.peers.send_window(SLOW);
     // Each fills the window, and together they would fill the connections.
@@ -285,16 +310,49 @@ async fn writes_that_give_up_on_a_stalled_drive_leave_nothing_in_the_connection(
     in_time(pair.use_the_sound_drive()).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_gives_up_on_a_stalled_drive_frees_the_memory_behind_its_payload_connection() {
+    let pair = pair(1).await;
+    pair.gate.close();
+    let mut sink = pair.client.put(SLOW, meta(0)).await.unwrap();
+    for index in 0..12 {
+        in_time(sink.append(unit(index))).await.unwrap();
+    }
+    in_time(until(|| pair.writes.limit() - pair.writes.available() >= u64::from(8 * UNIT_BYTES))).await;
+    drop(sink);
+    in_time(until(|| pair.writes.available() == pair.writes.limit())).await;
+}
+
+#[tokio::test]
+async fn reads_and_writes_take_a_payload_connection_and_return_it() {
+    let pair = pair(1).await;
+    let idle = || pair.client.peers.bulk(&pair.address).payload_connection();
+    let mut sink = pair.client.put(SOUND, meta(0)).await.unwrap();
+    assert!(idle().is_none());
+    for index in 0..4 {
+        sink.append(unit(index)).await.unwrap();
+    }
+    sink.commit().await.unwrap();
+    let mut source = pair.client.get(SOUND, meta(0).id, 0..4).await.unwrap();
+    assert!(idle().is_none());
+    for index in 0..4 {
+        assert!(source.next().await.unwrap() == Some(unit(index)));
+    }
+    drop(source);
+    assert!(idle().is_some());
+}
+
 /// Gateways of earlier releases take any other reply for a broken node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_that_asks_for_no_confirmation_gets_only_its_two_replies() {
-    let pair = pair().await;
+    let pair = pair(4).await;
     let open = PutFrame::Open(wire::Open { drive: SOUND.0, meta: convert::encode(&meta(0)) });
     let units = (0..80).map(|index| PutFrame::Unit { unit: unit(index), confirm: false });
     let frames = [open].into_iter().chain(units).chain([PutFrame::Commit]).map(convert::put_parts).map(Ok);
     let service = pair.client.peers.bulk(Target::node(SERVER, &pair.address));
-    let replies =
-        payload::exchange::<wire::PutReply, _>(service, PUT, WATCHDOG, stream::iter(frames)).await.unwrap();
+    let replies = payload::exchange::<wire::PutReply, _>(service, None, PUT, WATCHDOG, stream::iter(frames))
+        .await
+        .unwrap();
     let stages: Vec<_> = replies.map(|reply| reply.unwrap().stage()).collect().await;
     assert_eq!(stages, [PutStage::Opened, PutStage::Committed]);
     pair.read(SOUND, 0, 80).await;

@@ -376,12 +376,15 @@ impl Machine {
             outbound: Default::default(),
             memory_limit: MEMORY,
             // So few open files that drives close and reopen segments.
-            sizing: Sizing::new(
-                sizing::Machine { processors: 2, open_files: 256 },
-                MEMORY,
-                0,
-                Tuning::default(),
-            ),
+            sizing: Sizing {
+                payload_connections: self.shared.settings.payload_connections,
+                ..Sizing::new(
+                    sizing::Machine { processors: 2, open_files: 256 },
+                    MEMORY,
+                    0,
+                    Tuning::default(),
+                )
+            },
             segment_bytes_max: 4 << 20,
             region: String::new(),
             s3_certificate: None,

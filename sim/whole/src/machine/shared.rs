@@ -37,6 +37,8 @@ pub struct Settings {
     pub racks: usize,
     /// The key ranges of all buckets keep moving between the groups.
     pub moves_ranges: bool,
+    /// Of each node. With few, shards also travel over HTTP/2.
+    pub payload_connections: usize,
     pub clients_per_machine: usize,
     /// Clients leave every multipart upload open after its parts.
     pub abandons_uploads: bool,
@@ -64,6 +66,7 @@ impl Settings {
             groups: 2,
             racks: 0,
             moves_ranges: false,
+            payload_connections: 4,
             clients_per_machine: 2,
             abandons_uploads: false,
             read_grace: Duration::from_secs(5),

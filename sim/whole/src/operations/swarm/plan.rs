@@ -55,6 +55,7 @@ impl Plan {
             groups: 3,
             racks: if on.contains(&Feature::Racks) { 3 } else { 0 },
             moves_ranges: on.contains(&Feature::Splits) && random.chance(20),
+            payload_connections: [0, 4, 64][random.index(3)],
             swarm: Some(on),
             ..settings(shape, SHORT_GRACE)
         };
