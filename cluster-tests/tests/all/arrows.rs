@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 27] = [
+const ARROWS: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
@@ -103,6 +103,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
     ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime", "outbound", "s3client"]),
+    ("bench/floor", &["types", "erasure", "hashing", "runtime", "proto", "rpc"]),
     ("sim", SIMULATED),
     ("sim/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),
