@@ -189,6 +189,11 @@ impl StateMachine {
         Self { spill: Some(spill), ..self }
     }
 
+    /// See [`Kv::failure`].
+    pub fn failure(&self) -> Option<ashlar_kv::Failure> {
+        self.kv.failure()
+    }
+
     pub fn group(&self) -> GroupId {
         self.group
     }

@@ -1,6 +1,6 @@
 //! The traits that a key-value engine implements. The crate documentation states their contract.
 
-use crate::{Batch, Direction, KeyRange, KvError, Table};
+use crate::{Batch, Direction, Failure, KeyRange, KvError, Table};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -60,6 +60,11 @@ pub trait Kv: KvRead {
     /// files.
     fn stored_bytes(&self) -> u64 {
         0
+    }
+
+    /// The cause, if the store has failed and that has a remedy.
+    fn failure(&self) -> Option<Failure> {
+        None
     }
 
     /// Lets the store keep the values of `Inline` in a format that releases below feature level 6 cannot read. Existing rows

@@ -30,6 +30,15 @@ pub enum KvError {
     NotCached,
 }
 
+/// The cause of a store's failure, if it has a remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// Space or file handles ran out: open the store again when they are back.
+    Starved,
+    /// Stored data failed its checksum or is missing: replace the content.
+    Damaged,
+}
+
 impl KvError {
     /// The disk returned an I/O error, so the stored data may be intact. For other errors it cannot be used.
     pub fn is_of_the_disk(&self) -> bool {

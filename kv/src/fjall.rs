@@ -18,6 +18,7 @@
 //! `values`, which `upkeep` maintains on the thread of `worker`.
 
 mod buffers;
+mod failure;
 mod generation;
 mod inline;
 mod journal;
@@ -30,13 +31,11 @@ mod upkeep;
 mod values;
 mod worker;
 
-use self::{generation::Generation, memory::Shared, pins::Pin, rows::Version, worker::Worker};
-use super::{Batch, Direction, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
-use ashlar_runtime::sync::{
-    self, Arc, Mutex, RwLock,
-    atomic::{AtomicBool, Ordering},
-    lock,
+use self::{
+    failure::FailureState, generation::Generation, memory::Shared, pins::Pin, rows::Version, worker::Worker,
 };
+use super::{Batch, Direction, Failure, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
+use ashlar_runtime::sync::{self, Arc, Mutex, RwLock, lock};
 use bytes::Bytes;
 use fjall::Snapshot;
 use std::{
@@ -126,7 +125,7 @@ pub struct FjallKv {
     generation: Arc<RwLock<Arc<Generation>>>,
     /// Started by [`Kv::separate_values`].
     worker: Mutex<Option<Worker>>,
-    failed: Arc<AtomicBool>,
+    failed: Arc<FailureState>,
 }
 
 impl FjallKv {
@@ -146,7 +145,7 @@ impl FjallKv {
             Err(error) => return Err(io_error("read CURRENT")(error)),
         };
         remove_remains(dir, current)?;
-        let failed = Arc::new(AtomicBool::new(false));
+        let failed = Arc::default();
         let number = current.unwrap_or(0);
         let path = dir.join(number.to_string());
         // The engine would make a missing database; one that CURRENT names must be there.
@@ -178,7 +177,7 @@ impl FjallKv {
     }
 
     fn check(&self) -> Result<(), KvError> {
-        if self.failed.load(Ordering::Acquire) { Err(KvError::Failed) } else { Ok(()) }
+        self.failed.check()
     }
 }
 
@@ -341,6 +340,10 @@ impl Kv for FjallKv {
         self.view(true)
     }
 
+    fn failure(&self) -> Option<Failure> {
+        self.failed.cause()
+    }
+
     fn stored_bytes(&self) -> u64 {
         self.generation().stored_bytes()
     }
@@ -378,10 +381,10 @@ impl KvReplacement for FjallReplacement<'_> {
     fn commit(self: Box<Self>) -> Result<(), KvError> {
         self.store.check()?;
         self.next.persist()?;
-        set_current(&self.store.dir, self.next.number).inspect_err(|_| {
+        set_current(&self.store.dir, self.next.number).inspect_err(|error| {
             // Which generation the next open takes is not known: nothing more may be written to either.
             self.next.set_abandoned(false);
-            self.store.failed.store(true, Ordering::Release);
+            self.store.failed.record(error);
         })?;
         self.next.set_abandoned(false);
         let mut generation = sync::write(&self.store.generation);

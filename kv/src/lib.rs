@@ -30,7 +30,7 @@ pub use self::{
     batch::{Batch, Change},
     cursor::{Cursor, Step},
     engine::{Kv, KvRead, KvReplacement, Visit},
-    error::KvError,
+    error::{Failure, KvError},
     fjall::{FjallKv, FjallMemory, FjallOptions},
     memory::MemKv,
     range::{Direction, KeyRange, after_prefix},

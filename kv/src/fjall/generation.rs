@@ -3,6 +3,7 @@
 use super::{
     super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
     buffers::Buffers,
+    failure::FailureState,
     inline::Inline,
     io_error,
     journal::{self, JournalError, Tail},
@@ -56,10 +57,12 @@ pub(super) struct Generation {
     separates: AtomicBool,
     /// Removals since the last full compaction.
     pub(super) removed_rows: AtomicU64,
+    /// A full compaction is running.
+    pub(super) is_compacting: AtomicBool,
     pub(super) pins: Arc<Pins>,
     pub(super) rows: Rows,
     /// Of the whole store.
-    failed: Arc<AtomicBool>,
+    failed: Arc<FailureState>,
     /// Its files go with it.
     abandoned: AtomicBool,
 }
@@ -69,7 +72,7 @@ impl Generation {
         path: PathBuf,
         number: u64,
         shared: &Arc<Shared>,
-        failed: &Arc<AtomicBool>,
+        failed: &Arc<FailureState>,
     ) -> Result<Arc<Self>, KvError> {
         if path.is_dir() {
             retire_journals(&path, shared)?;
@@ -84,6 +87,7 @@ impl Generation {
             open: Some(inline),
             separates: AtomicBool::new(false),
             removed_rows,
+            is_compacting: AtomicBool::new(false),
             pins: Arc::default(),
             rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
@@ -120,17 +124,17 @@ impl Generation {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+        self.check().is_err()
     }
 
     pub(super) fn check(&self) -> Result<(), KvError> {
-        if self.has_failed() { Err(KvError::Failed) } else { Ok(()) }
+        self.failed.check()
     }
 
     /// Remembers an engine error: see the contract of `kv`.
     pub(super) fn settle<T>(&self, result: Result<T, impl Into<KvError>>) -> Result<T, KvError> {
         result.map_err(Into::into).inspect_err(|error| {
-            if !self.failed.swap(true, Ordering::AcqRel) {
+            if self.failed.record(error) {
                 let cause = std::error::Error::source(error).map(tracing::field::display);
                 tracing::error!(path = %self.path.display(), %error, cause, "key-value engine failed");
             }
@@ -188,6 +192,10 @@ impl Generation {
                 return Ok(());
             }
             self.notice_failure();
+            // The engine's thread may be waiting for the end of that compaction.
+            if self.is_compacting.load(Ordering::Relaxed) && self.is_flushing() {
+                self.persist()?;
+            }
             self.shared.pause();
         }
     }

@@ -22,6 +22,8 @@ pub(super) struct Shared {
     pub(super) rows: Arc<RowCache>,
     /// Held for upkeep that takes disk space, so that the stores do not all count on the same free bytes.
     pub(super) upkeep_turn: std::sync::Mutex<()>,
+    /// The same over many steps: alive while a store empties value files on a disk that is short of space.
+    pub(super) collecting: Mutex<std::sync::Weak<()>>,
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Read-locked while a thread holds the stores of others, which keeps them open.
     borrowed: RwLock<()>,
@@ -36,6 +38,7 @@ impl Shared {
             cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes / 4 * 3)),
             rows: Arc::new(RowCache::new(options.cache_bytes / 4)),
             upkeep_turn: std::sync::Mutex::default(),
+            collecting: Mutex::default(),
             stores: Mutex::default(),
             borrowed: RwLock::new(()),
             pause: Condvar::new(),

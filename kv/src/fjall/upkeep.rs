@@ -8,7 +8,7 @@ use super::{
     inline::Usage,
 };
 use crate::KvError;
-use ashlar_runtime::sync::atomic::Ordering;
+use ashlar_runtime::sync::{Arc, atomic::Ordering, lock};
 use lsm_tree::AbstractTree;
 use std::collections::BTreeSet;
 
@@ -39,6 +39,8 @@ pub(super) struct Conditions {
 pub(super) struct Upkeep {
     /// The file that is being emptied, and the offset of its next record.
     collecting: Option<(u64, u64)>,
+    /// Keeps other stores from emptying files. If all began one, the space might suffice to finish none.
+    turn: Option<Arc<()>>,
     damaged: BTreeSet<u64>,
     /// Files that wait for the snapshots from before a mark of `pins`.
     forgotten: Vec<(u64, u64)>,
@@ -51,16 +53,22 @@ pub(super) struct Upkeep {
 impl Upkeep {
     /// Returns whether there may be more to do.
     pub(super) fn step(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+        let turn = self.turn.take();
         store.check()?;
         for (file, _) in self.forgotten.extract_if(.., |(_, mark)| !store.pins.is_open_before(*mark)) {
             store.inline().buffers.values.delete(file)?;
         }
-        Ok(self.collect(store, conditions)?
+        Ok(self.collect(store, conditions, turn)?
             || self.migrate(store, conditions)?
             || conditions.is_idle && self.compact(store, conditions)?)
     }
 
-    fn collect(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
+    fn collect(
+        &mut self,
+        store: &Generation,
+        conditions: Conditions,
+        turn: Option<Arc<()>>,
+    ) -> Result<bool, KvError> {
         let inline = store.inline();
         let is_eager = conditions.is_idle || conditions.free_bytes < AMPLE_BYTES;
         let percent = if is_eager { IDLE_GARBAGE_PERCENT } else { BUSY_GARBAGE_PERCENT };
@@ -86,6 +94,13 @@ impl Upkeep {
             |file| self.collecting.filter(|(begun, _)| *begun == file).map_or(0, |(_, offset)| offset);
         let best = files.into_iter().max_by_key(|(file, usage)| (offset(*file), garbage_percent(usage)));
         let Some((file, usage)) = best else { return Ok(false) };
+        if conditions.free_bytes < AMPLE_BYTES {
+            let mut holder = lock(&store.shared.collecting);
+            if turn.is_none() && holder.strong_count() > 0 {
+                return Ok(false);
+            }
+            *holder = Arc::downgrade(self.turn.insert(turn.unwrap_or_default()));
+        }
         self.relocate(store, file, offset(file)..usage.len.min(offset(file) + step_bytes(store)))?;
         Ok(true)
     }
@@ -138,7 +153,7 @@ impl Upkeep {
         }
         if let Ok(_turn) = store.shared.upkeep_turn.try_lock() {
             store.make_room()?;
-            inline.migrate(step_bytes(store))?;
+            store.settle(inline.migrate(step_bytes(store)))?;
             self.migration_steps = self.migration_steps.map(|steps| steps + 1);
         }
         Ok(true)
@@ -155,7 +170,9 @@ impl Upkeep {
             && let Ok(_turn) = store.shared.upkeep_turn.try_lock()
         {
             store.settle(inline.checkpoint())?;
+            store.is_compacting.store(true, Ordering::Relaxed);
             store.settle(inline.buffers.compact(TABLE_BYTES))?;
+            store.is_compacting.store(false, Ordering::Relaxed);
             store.removed_rows.fetch_sub(removed, Ordering::Relaxed);
             self.has_obsolete_rows = false;
             return Ok(true);

@@ -170,7 +170,10 @@ impl ValueFiles {
     }
 
     pub(super) fn delete(&self, file: u64) -> Result<(), KvError> {
-        fs::remove_file(self.path(file)).map_err(io_error("delete a value file"))
+        match fs::remove_file(self.path(file)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(io_error("delete a value file")),
+        }
     }
 
     /// Writes the pending records, without a flush.

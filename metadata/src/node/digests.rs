@@ -356,6 +356,10 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
                 replica.suspect();
                 return;
             }
+            Ok(Err(error)) if crate::space::lacks_resources(&error) => {
+                tracing::warn!(group = %replica.group, %error, "the scrub of a metadata replica is postponed");
+                return;
+            }
             Ok(Err(error)) => {
                 tracing::error!(
                     group = %replica.group,

@@ -186,6 +186,19 @@ impl MetadataNode {
         }
     }
 
+    /// Closes a replica whose tables failed a read, so that they are replaced by those of another voter. No mark is
+    /// written: if no voter can send its tables, a restart opens these again.
+    pub(super) async fn close_damaged(&self, replica: &Replica) {
+        let (group, id) = (replica.group, replica.id);
+        let _changing = self.changing.lock().await;
+        if self.replica(group).is_some_and(|open| open.has_damaged_tables()) {
+            tracing::error!(%group, "the tables of a metadata replica are damaged, and will be replaced; check the disk");
+            lock(&self.closed).insert(group, Closed::new(id, Condition::Reinstalling));
+            self.replicas.write().remove(&group);
+            replica.shut_down().await;
+        }
+    }
+
     /// Answers nothing from a replica any more, now and after a restart. `false`: it is not here.
     pub(super) async fn freeze(&self, group: GroupId, id: ReplicaId) -> bool {
         let Some(replica) = self.replica(group).filter(|replica| replica.id == id) else { return false };
@@ -273,7 +286,9 @@ fn condition_after(error: &ReplicaError) -> Condition {
         ReplicaError::Kv(error) => tables_after(error),
         ReplicaError::State(StateError::Kv(error)) => tables_after(error),
         // Log and vote are sound: what the tables should hold, others have.
-        ReplicaError::State(_) | ReplicaError::TablesBehind => Condition::Reinstalling,
+        ReplicaError::State(_) | ReplicaError::TablesBehind | ReplicaError::TablesDamaged(_) => {
+            Condition::Reinstalling
+        }
         ReplicaError::Settings | ReplicaError::Raft(_) | ReplicaError::NotSure => Condition::Failed,
     }
 }

@@ -106,8 +106,12 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
                 tracing::error!(group = %id, error = %chain(&error), "cannot create a metadata replica");
             }
         }
-        if let Some(replica) = node.replica(*id) {
-            led.push((replica, group));
+        match node.replica(*id) {
+            Some(replica) if replica.has_damaged_tables() && group.voters != [mine] => {
+                node.close_damaged(&replica).await
+            }
+            Some(replica) => led.push((replica, group)),
+            None => {}
         }
     }
     led.extend(unlisted_leaders(node, map, me));

@@ -35,6 +35,7 @@ use ashlar_catalog::{
     encoding::{decode, encode},
     state::{StateError, StateMachine},
 };
+use ashlar_kv::Failure;
 use ashlar_kv::{Kv, KvError};
 use ashlar_rpc::{Method, Peers};
 use ashlar_runtime::{
@@ -109,6 +110,8 @@ pub enum ReplicaError {
     /// What lies between cannot be applied any more: the tables have to come from another replica.
     #[error("the tables are older than the first entry of the Raft log")]
     TablesBehind,
+    #[error("the tables are damaged: {0}")]
+    TablesDamaged(String),
     /// Too few of the group's other replicas answer.
     #[error("too few other replicas respond to determine whether this replica existed before")]
     NotSure,
@@ -190,7 +193,12 @@ impl Replica {
     pub(crate) fn is_starved(&self) -> bool {
         let (room, now) = (&self.shared.room, self.shared.env.clock.monotonic());
         let lately = || room.was_short(now) || room.was_out_of_files(now);
-        self.status().role == Role::Stopped && (self.starved.load(Ordering::Relaxed) || lately())
+        self.state.failure() == Some(Failure::Starved)
+            || self.status().role == Role::Stopped && (self.starved.load(Ordering::Relaxed) || lately())
+    }
+
+    pub(crate) fn has_damaged_tables(&self) -> bool {
+        self.state.failure() == Some(Failure::Damaged)
     }
 
     pub(super) fn ahead(&self) {

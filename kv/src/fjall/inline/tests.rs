@@ -230,6 +230,19 @@ fn damage_fails_a_read_of_its_value_but_not_the_upkeep() {
     let error = store.kv.get(Table::Inline, &[0, 64]).unwrap_err();
     assert!(matches!(error, KvError::DamagedValues { .. }) && !error.is_of_the_disk(), "{error:?}");
     assert!(matches!(store.kv.persist(), Err(KvError::Failed)));
+    assert_eq!(store.kv.failure(), Some(crate::Failure::Damaged));
+}
+
+#[test]
+fn files_are_emptied_one_at_a_time_while_space_is_short() {
+    let (mut store, mut other) = (Store::separated(), Upkeep::default());
+    let short = Conditions { free_bytes: 100 * MIB, ..BUSY };
+    while other.step(&store.kv.generation(), short).unwrap() {}
+    store.write((0..256).step_by(2), None);
+    assert!(other.step(&store.kv.generation(), short).unwrap());
+    assert!(!store.step(short));
+    drop(other);
+    assert!(store.step(short));
 }
 
 #[test]

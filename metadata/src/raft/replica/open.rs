@@ -17,6 +17,7 @@ use crate::{
     },
 };
 use ashlar_catalog::state::StateMachine;
+use ashlar_kv::Failure;
 use ashlar_runtime::{Opaque, RngExt, sync::Mutex};
 use ashlar_types::{GroupId, ReplicaId};
 use futures_util::future::BoxFuture;
@@ -82,7 +83,10 @@ impl Replica {
         let starting = Raft::new(id.raft_id(), config, network, log.clone(), machine);
         let raft = Runtime::scope_with(shared.ticks, shared.env.rng.u64(), Box::pin(starting))
             .await
-            .map_err(|error| ReplicaError::Raft(error.to_string()))?;
+            .map_err(|error| match state.failure() {
+                Some(Failure::Damaged) => ReplicaError::TablesDamaged(error.to_string()),
+                Some(Failure::Starved) | None => ReplicaError::Raft(error.to_string()),
+            })?;
         let (clock, admission, contact) = (Mutex::default(), Admission::new(), Mutex::default());
         let quiet_until = read::quiet(&shared, &raft);
         let seat = Seat {
