@@ -98,7 +98,7 @@ impl Speeds {
         }
     }
 
-    /// The same for the first unit of a read, in addition.
+    /// Records the latency of the first unit of a read, for the percentile of its drive.
     pub(crate) fn felt_first(&self, drive: DriveId, latency: Duration) {
         let known = &mut *self.known();
         let tail = known.tails.entry(drive).or_insert(known.usual_tail).take(latency, &OF_TAIL);
@@ -106,7 +106,7 @@ impl Speeds {
         known.first_answers = known.first_answers.saturating_add(1);
     }
 
-    /// How long a new read waits for its first units: as long as healthy drives rarely take.
+    /// Counts a new read, and returns its wait for the first units: a time that healthy drives rarely exceed.
     pub(crate) fn begin_read(&self, most: Duration) -> Duration {
         let mut known = self.known();
         known.hedge_debt = known.hedge_debt.saturating_sub(1);

@@ -85,7 +85,7 @@ pub struct Sizing {
     pub drive_read_threads: usize,
     /// To each other node for writing shards, and as many for reading them.
     pub peer_connections: u8,
-    /// To all other nodes together, and as many from them.
+    /// Payload connections to all other nodes together, and as many from them.
     pub payload_connections: usize,
     pub client_connections: usize,
     /// Segment files that each drive keeps open.

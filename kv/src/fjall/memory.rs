@@ -22,7 +22,7 @@ pub(super) struct Shared {
     pub(super) rows: Arc<RowCache>,
     /// Held for upkeep that takes disk space, so that the stores do not all count on the same free bytes.
     pub(super) upkeep_turn: std::sync::Mutex<()>,
-    /// The same over many steps: alive while a store empties value files on a disk that is short of space.
+    /// The turn of the one store that may empty value files on a disk that is short of space.
     pub(super) collecting: Mutex<std::sync::Weak<()>>,
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Read-locked while a thread holds the stores of others, which keeps them open.

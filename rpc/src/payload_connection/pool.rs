@@ -27,7 +27,7 @@ use tonic::{Status, body::Body};
 
 /// The time between two new connections to a peer, which bounds the cost of handshakes when many calls are cancelled.
 const OPEN_PAUSE: Duration = Duration::from_millis(20);
-/// The same after the peer was full or unreachable.
+/// The time before another attempt after the peer was full or unreachable.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Pool {
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// With the time at which their last call began. The server's idle time cannot have begun earlier.
+    /// Idle connections, each with the start of its last call. The server's idle time cannot have begun earlier.
     idle: Vec<(Duration, Arc<Socket>)>,
     /// The earliest time for another connection. Only one is opened at a time.
     next_open: Duration,

@@ -37,7 +37,7 @@ pub struct Settings {
     pub racks: usize,
     /// The key ranges of all buckets keep moving between the groups.
     pub moves_ranges: bool,
-    /// Of each node. With few, shards also travel over HTTP/2.
+    /// The limit of payload connections of each node. With few, shards also travel over HTTP/2.
     pub payload_connections: usize,
     pub clients_per_machine: usize,
     /// Clients leave every multipart upload open after its parts.
