@@ -85,12 +85,18 @@ impl Spans {
     ) -> Result<Self, ShardError> {
         let current = Span::reserve(core, wanted, first_unit);
         let source = core.shards.get(drive, wanted.shard, current.units.clone()).await?;
-        let Range { start, end } = current.units;
-        // A drive of this node fills the page cache. Units are copied when they are needed, and are in the CPU cache then.
-        if source.verifies() && end - start > 1 && matches!(wanted.reach, Reach::Rows(_)) {
-            core.shards.read_ahead(drive, wanted.shard, end..(end + (end - start)).min(wanted.end_unit));
+        let spans = Self { drive, source: Some(source), current, following: None };
+        spans.hint_following(core, wanted);
+        Ok(spans)
+    }
+
+    /// Lets a drive of this node load the next span into the page cache. Units are copied when they are needed, and are
+    /// in the CPU cache then.
+    fn hint_following(&self, core: &Core, wanted: Wanted) {
+        let Range { start, end } = self.current.units;
+        if self.verifies() && end - start > 1 && matches!(wanted.reach, Reach::Rows(_)) {
+            core.shards.read_ahead(self.drive, wanted.shard, end..(end + (end - start)).min(wanted.end_unit));
         }
-        Ok(Self { drive, source: Some(source), current, following: None })
     }
 
     /// Requests the first span without waiting for it, if there is memory.
@@ -116,6 +122,7 @@ impl Spans {
                 Some(following) => {
                     self.current = following.span;
                     self.source = Some(following.source.await.unwrap_or(Err(ShardError::Unreachable))?);
+                    self.hint_following(core, wanted);
                 }
                 None => *self = Self::open(core, self.drive, wanted, self.next_unit()).await?,
             }

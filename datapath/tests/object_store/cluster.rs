@@ -83,6 +83,7 @@ struct Drive {
     commits: usize,
     gets: usize,
     requested: usize,
+    hinted: usize,
     handed_out: usize,
 }
 
@@ -194,6 +195,11 @@ impl Drives {
         self.lock().values().map(|drive| drive.requested).sum()
     }
 
+    /// Units in the read-ahead hints to all drives.
+    pub fn hinted(&self) -> usize {
+        self.lock().values().map(|drive| drive.hinted).sum()
+    }
+
     /// Units given to readers so far.
     pub fn handed_out(&self, drive: DriveId) -> usize {
         self.lock()[&drive].handed_out
@@ -271,6 +277,10 @@ impl ShardIo for Drives {
         let stored = self.shard(drive, shard).ok_or(ShardError::NotFound)?;
         let units = stored.units.into_iter().zip(0..).filter(|(_, index)| units.contains(index)).collect();
         Ok(Box::new(Source { drives: self.clone(), drive, units }))
+    }
+
+    fn read_ahead(&self, drive: DriveId, _: ShardId, units: Range<u32>) {
+        self.change(drive, |drive| drive.hinted += units.len());
     }
 
     async fn delete(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<(), ShardError> {
@@ -420,6 +430,11 @@ struct Source {
 
 #[async_trait]
 impl ShardSource for Source {
+    fn verifies(&self) -> bool {
+        let faults = self.drives.faults(self.drive);
+        faults.local && !faults.unverified
+    }
+
     async fn next(&mut self) -> Result<Option<Unit>, ShardError> {
         self.drives.until_faults(self.drive, |faults| !faults.holds_get).await;
         let faults = self.drives.faults(self.drive);

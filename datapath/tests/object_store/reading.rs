@@ -269,6 +269,17 @@ async fn the_next_chunk_is_requested_before_the_current_one_ends_and_only_once()
 }
 
 #[tokio::test]
+async fn a_local_drive_gets_a_hint_for_the_second_span_of_every_chunk() {
+    // A span has 1,024 of these units.
+    let world = world_of(profile(2, 1, 1030, 0));
+    let bytes = world.bytes(2 * 1030 * 2048);
+    world.put("k", &bytes).await.unwrap();
+    (1..=3).for_each(|drive| world.drives.fault(DriveId(drive), |faults| faults.local = true));
+    assert!(world.read("k").await.unwrap() == bytes);
+    assert_eq!(world.drives.hinted(), 2 * 2 * 6);
+}
+
+#[tokio::test]
 async fn a_read_that_nobody_answers_ends() {
     let world = world_of(profile(2, 1, 100, 0));
     world.put("k", &world.bytes(20_000)).await.unwrap();
