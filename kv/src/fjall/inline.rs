@@ -167,7 +167,8 @@ impl Inline {
             let (key, value) = row.into_inner()?;
             files.extend([Usage::decode(&key, &value).ok_or_else(|| buffers.values.malformed())?]);
         }
-        let lens = files.iter().map(|(file, usage)| (*file, usage.len)).collect();
+        let in_use = files.iter().filter(|(_, usage)| usage.live_bytes > 0);
+        let lens = in_use.map(|(file, usage)| (*file, usage.len)).collect();
         buffers.values.recover(buffers.keyspace.path(), &lens)?;
         let boundary = Boundary::read(&buffers, &view)?;
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });

@@ -112,17 +112,18 @@ impl Upkeep {
         range: std::ops::Range<u64>,
     ) -> Result<(), KvError> {
         let inline = store.inline();
-        let records = match inline.buffers.values.records(file, range) {
-            // The damage may be in garbage. Otherwise a read or the scrub finds it.
-            Err(KvError::DamagedValues { .. }) => Vec::new(),
-            read => read?,
-        };
-        let Some(end) = records.last().map(|last| last.pointer.end()) else {
+        // A live record was unreadable. A read or the scrub finds it.
+        if range.is_empty() {
             let error = inline.buffers.values.damaged(file);
             tracing::error!(%error, "cannot reclaim the space of a value file; check the metadata disk");
             self.damaged.insert(file);
             return Ok(());
+        }
+        let records = match inline.buffers.values.records(file, range.clone()) {
+            Err(KvError::DamagedValues { .. }) => Vec::new(),
+            read => read?,
         };
+        let end = records.last().map_or(range.end, |last| last.pointer.end().max(range.end));
         let live = inline.live_records(records)?;
         store.make_room()?;
         store.settle(inline.relocate(live))?;

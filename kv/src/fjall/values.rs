@@ -20,6 +20,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const CHECKSUM_LEN: usize = 8;
 /// The checksum, the length of the record and the length of the key.
 const HEADER_LEN: usize = CHECKSUM_LEN + 4 + 2;
+/// The longest record that is searched for after damage, where any four bytes look like a length.
+const SEARCHED_LEN_MAX: u64 = 64 << 10;
 
 /// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,23 +237,31 @@ impl ValueFiles {
         }
     }
 
-    /// Reads the records that start in `range`. The first is at its start.
+    /// Reads the intact records that start in `range`. After damage, it tries every offset.
     pub(super) fn records(&self, file: u64, range: std::ops::Range<u64>) -> Result<Vec<Record>, KvError> {
         let failed = |error| self.read_error(file, error);
         let mut reader = BufReader::with_capacity(64 << 10, File::open(self.path(file)).map_err(failed)?);
-        let (mut records, mut offset) =
-            (Vec::new(), reader.seek(SeekFrom::Start(range.start)).map_err(failed)?);
-        while offset < range.end {
+        let file_len = reader.get_ref().metadata().map_err(failed)?.len();
+        let mut offset = reader.seek(SeekFrom::Start(range.start)).map_err(failed)?;
+        let (mut records, mut end_max) = (Vec::new(), file_len);
+        while offset < range.end && offset + HEADER_LEN as u64 <= file_len {
             let mut header = [0; HEADER_LEN];
             reader.read_exact(&mut header).map_err(failed)?;
             let [.., a, b, c, d, _, _] = header;
             let pointer = Pointer { file, offset, len: u32::from_le_bytes([a, b, c, d]) };
-            // The length is not verified yet, so it must not size an allocation.
-            let (mut bytes, rest) =
-                (header.to_vec(), u64::from(pointer.len).saturating_sub(HEADER_LEN as u64));
-            reader.by_ref().take(rest).read_to_end(&mut bytes).map_err(failed)?;
-            records.push(Record::decode(pointer, bytes).ok_or_else(|| self.damaged(file))?);
-            offset = pointer.end();
+            let mut bytes = header.to_vec();
+            if pointer.end() <= end_max {
+                bytes.resize(HEADER_LEN.max(pointer.len as usize), 0);
+                reader.read_exact(&mut bytes[HEADER_LEN..]).map_err(failed)?;
+            }
+            let read = i64::try_from(bytes.len()).expect("a length has 32 bits");
+            if let Some(record) = Record::decode(pointer, bytes).filter(|_| read == i64::from(pointer.len)) {
+                records.push(record);
+                (offset, end_max) = (pointer.end(), file_len);
+            } else {
+                reader.seek_relative(1 - read).map_err(failed)?;
+                (offset, end_max) = (offset + 1, file_len.min(offset + SEARCHED_LEN_MAX));
+            }
         }
         Ok(records)
     }

@@ -223,14 +223,33 @@ fn space_returns_after_removals_without_further_writes() {
 #[test]
 fn damage_fails_a_read_of_its_value_but_not_the_upkeep() {
     let mut store = Store::separated();
-    store.write(0..40, None);
-    store.flip("values/0", 100);
-    store.settle(IDLE);
+    store.write(65..105, None);
     store.flip("values/1", 100);
+    assert!((0..10_000).any(|_| !store.step(IDLE)) && store.path("values/1").exists());
     let error = store.kv.get(Table::Inline, &[0, 64]).unwrap_err();
     assert!(matches!(error, KvError::DamagedValues { .. }) && !error.is_of_the_disk(), "{error:?}");
     assert!(matches!(store.kv.persist(), Err(KvError::Failed)));
     assert_eq!(store.kv.failure(), Some(crate::Failure::Damaged));
+}
+
+#[test]
+fn damaged_garbage_is_collected() {
+    // The checksum, the length and the value of the first record, and the last byte of the file.
+    for at in [0, 8, 9, 10, 11, 100, 64 * (4096 + 16) - 1] {
+        let mut store = Store::separated();
+        store.write([0].into_iter().chain(25..64), None);
+        store.flip("values/0", at);
+        store.settle(IDLE);
+        assert_eq!(store.bytes("values"), 216 * (4096 + 16), "byte {at}");
+    }
+}
+
+#[test]
+fn a_file_of_garbage_may_be_missing() {
+    let mut store = Store::separated();
+    store.write(0..64, None);
+    fs::remove_file(store.path("values/0")).unwrap();
+    store.reopen().settle(IDLE);
 }
 
 #[test]
