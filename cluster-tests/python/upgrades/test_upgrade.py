@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from features.receiver import receiver
+from harness.metrics import metric
 from harness.processes import run
 from harness.releases import ALL_RELEASES, FIRST_RELEASE, LAST_RELEASE, released_build
 
@@ -31,6 +32,10 @@ RELEASES = [
 
 def version(program):
     return json.loads(run(program, "version", "--json").stdout)
+
+
+def payload_calls(cluster):
+    return [metric(cluster.metrics_url(node), "ashlar_rpc_payload_calls_total") for node in cluster.running()]
 
 
 def expect_next(ashlar, cluster, node, command="next"):
@@ -98,6 +103,7 @@ def test_a_rolling_upgrade_under_load_loses_nothing(ashlar, folder, resources, r
         go_on()
         expect_next(ashlar, cluster, None)
         assert cluster.level() == level
+        assert any(payload_calls(cluster)) == (level >= 6)
         cluster.cli("upgrade", "finalize")
         assert cluster.level() == version(ashlar)["feature_level"]
         cluster.wait_for_verdict()
@@ -108,6 +114,7 @@ def test_a_rolling_upgrade_under_load_loses_nothing(ashlar, folder, resources, r
         feature.check_all()
     for node in cluster.running():
         load.check(node)
+    assert all(payload_calls(cluster))
     if os.environ.get("ASHLAR_MARKS"):
         wait_for_marks(cluster)
     cluster.check_sound()
