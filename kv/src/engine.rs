@@ -7,6 +7,14 @@ use std::ops::ControlFlow;
 /// Visits the rows of a scan in order, until it breaks.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// The digest of a row. Replicas compare the sums of these.
+pub fn row_digest(table: Table, key: &[u8], value: &[u8]) -> [u8; 32] {
+    let len = u32::try_from(key.len()).expect("keys are far below 4 GiB");
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&[table.number()]).update(&len.to_le_bytes()).update(key).update(value);
+    hasher.finalize().into()
+}
+
 /// A view of the tables.
 pub trait KvRead: Send + Sync {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError>;
@@ -54,6 +62,11 @@ pub trait Kv: KvRead {
     /// A snapshot that keeps the rows it gets for [`Self::cached`].
     fn caching_snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
         self.snapshot()
+    }
+
+    /// The [`row_digest`] of a row of `Inline`, if the store knows it without reading the value.
+    fn inline_digest(&self, _key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
+        Ok(None)
     }
 
     /// The size of the files and of the rows that wait to be written to them. The default suits an engine without

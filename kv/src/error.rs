@@ -37,6 +37,8 @@ pub enum Failure {
     Starved,
     /// Stored data failed its checksum or is missing: replace the content.
     Damaged,
+    /// A value of `Inline` cannot be read. Everything else works, including the removal of that row.
+    DamagedValue,
 }
 
 impl KvError {

@@ -12,7 +12,7 @@
 //! A replacement is a new generation, loaded beside the one in use. Readers of the old one keep it until they are
 //! done; then its files go. Generations that `CURRENT` does not name are remains of a crash and go at open.
 //!
-//! The first error poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
+//! Any error but a damaged value poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
 //! `journal` handles the journals of earlier releases, `removed` makes removed rows visible to scans that count them,
 //! `rows` caches lookups, `memory` is what the stores of a node share. `inline` keeps small objects in the files of
 //! `values`, which `upkeep` maintains on the thread of `worker`.
@@ -341,7 +341,13 @@ impl Kv for FjallKv {
     }
 
     fn failure(&self) -> Option<Failure> {
-        self.failed.cause()
+        self.failed.cause().or_else(|| self.generation().has_damaged_value().then_some(Failure::DamagedValue))
+    }
+
+    fn inline_digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
+        let generation = self.generation();
+        generation.check()?;
+        generation.settle_read(generation.inline().digest(key))
     }
 
     fn stored_bytes(&self) -> u64 {

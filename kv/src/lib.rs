@@ -12,7 +12,7 @@
 //!  - no key is longer than [`KEY_LEN_MAX`]: reads with longer keys find nothing, and a batch with one is an error;
 //!  - a replacement is seen and survives as a whole or not at all;
 //!  - after an error (see [`KvError`]) every later call fails: what the engine holds is then unknown, and only a restart, which
-//!    reads what is durable, may trust it again.
+//!    reads what is durable, may trust it again. The exception is [`Failure::DamagedValue`].
 
 mod batch;
 mod cursor;
@@ -29,7 +29,7 @@ mod contract;
 pub use self::{
     batch::{Batch, Change},
     cursor::{Cursor, Step},
-    engine::{Kv, KvRead, KvReplacement, Visit},
+    engine::{Kv, KvRead, KvReplacement, Visit, row_digest},
     error::{Failure, KvError},
     fjall::{FjallKv, FjallMemory, FjallOptions},
     memory::MemKv,

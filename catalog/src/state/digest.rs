@@ -61,10 +61,7 @@ impl Row for Marked {}
 
 impl TableDigest {
     fn of_row(table: Table, key: &[u8], value: &[u8]) -> Self {
-        let len = u32::try_from(key.len()).expect("keys are far below 4 GiB");
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&[table.number()]).update(&len.to_le_bytes()).update(key).update(value);
-        Self::from(*hasher.finalize().as_bytes())
+        Self::from(ashlar_kv::row_digest(table, key, value))
     }
 
     fn plus(self, other: Self) -> Self {
@@ -108,6 +105,10 @@ impl Digests {
         if counts(table, key) {
             self.change(table, TableDigest::of_row(table, key, value).negated());
         }
+    }
+
+    pub(super) fn subtract_digest(&mut self, table: Table, digest: [u8; 32]) {
+        self.change(table, TableDigest::from(digest).negated());
     }
 
     pub(super) fn replace(&mut self, table: Table, key: &[u8], old: Option<&Bytes>, new: &Option<Bytes>) {

@@ -60,7 +60,7 @@ impl<'a> Overlay<'a> {
     pub(super) fn digests(&self, below: &Digests) -> Result<Digests, KvError> {
         let mut digests = below.clone();
         for (table, key, new) in self.changed() {
-            digests.replace(table, key, self.get_below(table, key)?.as_ref(), new);
+            self.count(&mut digests, table, key, new)?;
         }
         Ok(digests)
     }
@@ -70,13 +70,35 @@ impl<'a> Overlay<'a> {
     pub(super) fn into_batch(self, below: &Digests) -> Result<(Batch, Digests), KvError> {
         let (mut batch, mut digests) = (Batch::default(), below.clone());
         for (table, key, new) in self.changed() {
-            let old = self.get_below(table, key)?;
-            if old != *new {
-                digests.replace(table, key, old.as_ref(), new);
+            if self.count(&mut digests, table, key, new)? {
                 batch.changes.push(Change { table, key: key.clone(), value: new.clone() });
             }
         }
         Ok((batch, digests))
+    }
+
+    /// Updates the digests for one row, and returns whether it differs from the row below.
+    fn count(
+        &self,
+        digests: &mut Digests,
+        table: Table,
+        key: &[u8],
+        new: &Option<Bytes>,
+    ) -> Result<bool, KvError> {
+        // This saves a read from the disk, and lets a damaged object be deleted.
+        if table == Table::Inline
+            && new.is_none()
+            && let Some(digest) = self.below.inline_digest(key)?
+        {
+            digests.subtract_digest(table, digest);
+            return Ok(true);
+        }
+        let old = self.get_below(table, key)?;
+        let differs = old != *new;
+        if differs {
+            digests.replace(table, key, old.as_ref(), new);
+        }
+        Ok(differs)
     }
 
     fn changed(&self) -> impl Iterator<Item = (Table, &Bytes, &Option<Bytes>)> {

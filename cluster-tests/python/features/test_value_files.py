@@ -1,30 +1,80 @@
-"""Small objects whose value files are damaged on one node."""
+"""Small objects whose value files are damaged."""
 
 import random
 
+import pytest
+from botocore.config import Config
+from botocore.exceptions import ClientError
 from harness.cluster import Cluster
 from harness.wait import until
 
 REPLACED = "replaced the tables of a metadata replica"
+BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
 
 
-def test_a_replica_with_a_damaged_value_gets_the_tables_of_another(ashlar):
+def fill(cluster):
+    s3 = cluster.s3()
+    s3.create_bucket(Bucket="small")
+    for number, body in enumerate(BODIES):
+        s3.put_object(Bucket="small", Key=f"key-{number}", Body=body)
+    return s3
+
+
+def damage(node, number):
+    def holders():
+        files = node.folder.glob("data/metadata/*/kv/*/values/*")
+        return [file for file in files if BODIES[number] in file.read_bytes()]
+
+    with until("the value on the node", holders)[0].open("r+b") as file:
+        file.seek(file.read().index(BODIES[number]))
+        file.write(b"damage")
+
+
+def check(s3, numbers):
+    for number in numbers:
+        assert s3.get_object(Bucket="small", Key=f"key-{number}")["Body"].read() == BODIES[number]
+
+
+def delete(s3, numbers):
+    for number in numbers:
+        s3.delete_object(Bucket="small", Key=f"key-{number}")
+
+
+def wait_for_log(node, text):
+    until(text, (node.folder / "log").read_text, accept=lambda log: text in log)
+
+
+def test_a_replica_whose_garbage_collection_finds_damage_gets_the_tables_of_another(ashlar):
     with Cluster(ashlar) as cluster:
-        bodies = {str(number): random.Random(number).randbytes(4096) for number in range(10)}
-        cluster.s3().create_bucket(Bucket="small")
-        for key, body in bodies.items():
-            cluster.s3().put_object(Bucket="small", Key=key, Body=body)
-        folder, body = cluster.nodes[2].folder, bodies.pop("9")
+        s3 = fill(cluster)
+        damage(cluster.nodes[2], 0)
+        delete(s3, range(15, 30))
+        wait_for_log(cluster.nodes[2], REPLACED)
+        check(cluster.s3(node=2), range(15))
 
-        def holders():
-            return [file for file in folder.glob("data/metadata/*/kv/*/values/*") if body in file.read_bytes()]
 
-        with until("the value on the third node", holders)[0].open("r+b") as file:
-            file.seek(file.read().index(body))
-            file.write(b"damage")
-        # A delete reads the old value, so this replica can never apply it.
-        cluster.s3().delete_object(Bucket="small", Key="9")
-        until("new tables", (folder / "log").read_text, accept=lambda log: REPLACED in log)
-        assert cluster.s3(node=2).list_objects_v2(Bucket="small")["KeyCount"] == len(bodies)
-        for key, expected in bodies.items():
-            assert cluster.s3(node=2).get_object(Bucket="small", Key=key)["Body"].read() == expected
+def test_a_group_keeps_its_quorum_when_every_replica_has_a_damaged_value(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = fill(cluster)
+        for number, node in enumerate(cluster.nodes):
+            damage(node, number)
+        check(s3, [0])
+        for node in cluster.nodes:
+            wait_for_log(node, "cannot read a small object")
+        check(s3, range(3, 30))
+        delete(s3, [1, 2])
+        wait_for_log(cluster.nodes[0], REPLACED)
+        check(s3, [0, *range(3, 30)])
+
+
+def test_a_single_node_loses_only_the_damaged_object(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3 = fill(cluster)
+        damage(cluster.nodes[0], 0)
+        with pytest.raises(ClientError):
+            check(cluster.s3(config=Config(retries={"total_max_attempts": 1})), [0])
+        wait_for_log(cluster.nodes[0], "key-0")
+        check(s3, range(1, 30))
+        s3.put_object(Bucket="small", Key="key-0", Body=BODIES[0])
+        check(s3, range(30))
+        cluster.cli("backup", "metadata", cluster.folder / "backup")

@@ -20,7 +20,7 @@ use super::{
     keys::{self, BOUNDARY, PLAIN, SEPARATED, USAGE},
     values::{Pointer, Tail},
 };
-use crate::{Batch, Change, Direction, KeyRange, KvError, Table, Visit};
+use crate::{Batch, Change, Direction, KeyRange, KvError, Table, Visit, row_digest};
 use ashlar_runtime::sync::{
     Mutex,
     atomic::{AtomicU64, Ordering},
@@ -142,7 +142,7 @@ impl Writer {
             let usage = self.files.entry(pointer.file).or_default();
             *usage = Usage { len: pointer.end(), live_bytes: usage.live_bytes + u64::from(pointer.len) };
             staged.changed_files.insert(pointer.file);
-            keys::prefixed(POINTER, &pointer.encode())
+            [&[POINTER][..], &pointer.encode(), &row_digest(Table::Inline, key, value)].concat().into()
         });
         staged.rows.push((keys::prefixed(SEPARATED, key), stored));
     }
@@ -236,6 +236,12 @@ impl Inline {
         Ok(self.buffers.keyspace.get(keys::prefixed(SEPARATED, key))?.as_ref().and_then(pointer_in))
     }
 
+    /// The current digest of a row whose value is in a file.
+    pub(super) fn digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
+        let stored = self.buffers.keyspace.get(keys::prefixed(SEPARATED, key))?;
+        Ok(stored.and_then(|stored| stored.strip_prefix(&[POINTER])?.last_chunk().copied()))
+    }
+
     fn boundary(&self, view: &Snapshot) -> Result<Boundary, KvError> {
         if view.seqno() >= self.migrated_at.load(Ordering::Acquire) {
             return Ok(Boundary::End);
@@ -247,7 +253,11 @@ impl Inline {
         let values = &self.buffers.values;
         match (prefix, &**stored) {
             (PLAIN, value) | (_, [VALUE, value @ ..]) => Ok(Bytes::copy_from_slice(value)),
-            _ => values.read(pointer_in(stored).ok_or_else(|| values.malformed())?, key),
+            _ => {
+                values.read(pointer_in(stored).ok_or_else(|| values.malformed())?, key).inspect_err(|error| {
+                    tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
+                })
+            }
         }
     }
 
@@ -287,5 +297,6 @@ impl Inline {
 }
 
 fn pointer_in(stored: &UserValue) -> Option<Pointer> {
-    Pointer::decode(stored.strip_prefix(&[POINTER])?)
+    let (pointer, _digest) = stored.strip_prefix(&[POINTER])?.split_last_chunk::<32>()?;
+    Pointer::decode(pointer)
 }

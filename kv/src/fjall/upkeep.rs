@@ -112,11 +112,12 @@ impl Upkeep {
         range: std::ops::Range<u64>,
     ) -> Result<(), KvError> {
         let inline = store.inline();
-        // A live record was unreadable. A read or the scrub finds it.
+        // The whole file was read, so a live record is damaged.
         if range.is_empty() {
             let error = inline.buffers.values.damaged(file);
             tracing::error!(%error, "cannot reclaim the space of a value file; check the metadata disk");
             self.damaged.insert(file);
+            store.record_damaged_value();
             return Ok(());
         }
         let records = match inline.buffers.values.records(file, range.clone()) {

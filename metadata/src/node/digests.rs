@@ -367,7 +367,10 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
                     "scrub cannot read the rows of a metadata replica"
                 );
                 replica.metrics().digest_mismatches.increment(1);
-                replica.suspect();
+                // `reconcile` replaces damaged tables. A checksum keeps them from answering wrongly until then.
+                if !replica.has_damaged_tables() {
+                    replica.suspect();
+                }
                 return;
             }
         }

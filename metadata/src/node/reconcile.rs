@@ -107,7 +107,9 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
             }
         }
         match node.replica(*id) {
-            Some(replica) if replica.has_damaged_tables() && group.voters != [mine] => {
+            Some(replica)
+                if replica.has_damaged_tables() && reinstall::may_close(node, map, group, &replica).await =>
+            {
                 node.close_damaged(&replica).await
             }
             Some(replica) => led.push((replica, group)),

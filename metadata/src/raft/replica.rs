@@ -198,7 +198,7 @@ impl Replica {
     }
 
     pub(crate) fn has_damaged_tables(&self) -> bool {
-        self.state.failure() == Some(Failure::Damaged)
+        matches!(self.state.failure(), Some(Failure::Damaged | Failure::DamagedValue))
     }
 
     pub(super) fn ahead(&self) {
@@ -371,6 +371,8 @@ impl Replica {
         };
         let condition = match role {
             Role::Stopped => Condition::Failed,
+            // Raft stops only at the next write.
+            _ if self.state.failure() == Some(Failure::Damaged) => Condition::Failed,
             Role::Learner | Role::Follower | Role::Candidate | Role::Leader if self.is_frozen() => {
                 Condition::Frozen
             }

@@ -221,15 +221,19 @@ fn space_returns_after_removals_without_further_writes() {
 }
 
 #[test]
-fn damage_fails_a_read_of_its_value_but_not_the_upkeep() {
+fn a_damaged_value_is_reported_and_fails_only_its_reads() {
     let mut store = Store::separated();
     store.write(65..105, None);
     store.flip("values/1", 100);
     assert!((0..10_000).any(|_| !store.step(IDLE)) && store.path("values/1").exists());
+    assert_eq!(store.kv.failure(), Some(crate::Failure::DamagedValue));
     let error = store.kv.get(Table::Inline, &[0, 64]).unwrap_err();
     assert!(matches!(error, KvError::DamagedValues { .. }) && !error.is_of_the_disk(), "{error:?}");
-    assert!(matches!(store.kv.persist(), Err(KvError::Failed)));
-    assert_eq!(store.kv.failure(), Some(crate::Failure::Damaged));
+    let digest = crate::row_digest(Table::Inline, &[0, 64], &store.model[&vec![0, 64]]);
+    assert_eq!(store.kv.inline_digest(&[0, 64]).unwrap(), Some(digest));
+    store.write([64], None);
+    store.settle(IDLE);
+    assert!(!store.path("values/1").exists());
 }
 
 #[test]

@@ -84,7 +84,9 @@ impl Replica {
         let raft = Runtime::scope_with(shared.ticks, shared.env.rng.u64(), Box::pin(starting))
             .await
             .map_err(|error| match state.failure() {
-                Some(Failure::Damaged) => ReplicaError::TablesDamaged(error.to_string()),
+                Some(Failure::Damaged | Failure::DamagedValue) => {
+                    ReplicaError::TablesDamaged(error.to_string())
+                }
                 Some(Failure::Starved) | None => ReplicaError::Raft(error.to_string()),
             })?;
         let (clock, admission, contact) = (Mutex::default(), Admission::new(), Mutex::default());
