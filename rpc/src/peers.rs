@@ -75,6 +75,11 @@ impl PeerService {
         self.stamp.0.payloads.get()?.take(&self.target.address)
     }
 
+    /// A [`Self::payload_connection`] for writing a shard, unless writes hold their whole share.
+    pub fn write_connection(&self) -> Option<PayloadConnection> {
+        self.stamp.0.payloads.get()?.take_for_write(&self.target.address)
+    }
+
     /// Makes a call over `connection`, or else over HTTP/2.
     pub(crate) async fn send(
         mut self,

@@ -109,7 +109,12 @@ impl ShardClient {
         messages: impl Stream<Item = Result<Parts, Status>> + Unpin + Send + 'static,
     ) -> Result<Messages<M>, ShardError> {
         let is_allowed = self.map.borrow().has(Feature::PayloadConnections);
-        let connection = is_allowed.then(|| service.payload_connection()).flatten();
+        let take = if path == endpoint::PUT {
+            PeerService::write_connection
+        } else {
+            PeerService::payload_connection
+        };
+        let connection = is_allowed.then(|| take(&service)).flatten();
 
         let call = async {
             payload::exchange(service, connection, path, CALL_TIMEOUT, messages)

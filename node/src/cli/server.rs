@@ -107,6 +107,7 @@ fn sizes(config: &Config) -> String {
     let machine = [
         ("memory_limit".to_owned(), size(config.memory_limit)),
         ("open file limit".to_owned(), config.sizing.machine.open_files.to_string()),
+        ("payload connections".to_owned(), config.sizing.payload_connections.to_string()),
     ];
     let tuning = config.sizing.values().map(|(key, value)| (format!("tuning.{key}"), value.to_string()));
     machine.into_iter().chain(tuning).map(|(key, value)| format!("  {key:<27}{value}\n")).collect()

@@ -22,7 +22,7 @@ use std::{
     task::Poll,
     time::Duration,
 };
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Status, body::Body};
 
 /// The time between two new connections to a peer, which bounds the cost of handshakes when many calls are cancelled.
@@ -34,6 +34,8 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) struct Pool {
     connector: Connector,
     capacity: Capacity,
+    /// A write lasts as long as its client wants, so a third of the connections is kept for reads.
+    writes: Arc<Semaphore>,
     peers: Mutex<BTreeMap<Arc<str>, Peer>>,
     metrics: PayloadMetrics,
     tasks: TaskSet,
@@ -51,8 +53,15 @@ impl Pool {
     pub(crate) fn start(connector: Connector, connections: usize) -> Arc<Self> {
         let (env, capacity) = (connector.env.clone(), Capacity::new(connections));
         let metrics = PayloadMetrics::new(connector.identity.node());
-        let pool =
-            Arc::new(Self { connector, capacity, peers: Mutex::default(), metrics, tasks: TaskSet::new() });
+        let writes = Arc::new(Semaphore::new(connections - connections / 3));
+        let pool = Arc::new(Self {
+            connector,
+            capacity,
+            writes,
+            peers: Mutex::default(),
+            metrics,
+            tasks: TaskSet::new(),
+        });
         let weak = Arc::downgrade(&pool);
         pool.tasks.push(env.tasks.spawn("rpc-payload-idle", async move {
             while weak.upgrade().map(|pool| pool.close_idle()).is_some() {
@@ -78,6 +87,16 @@ impl Pool {
         change(lock(&self.peers).entry(Arc::clone(address)).or_default())
     }
 
+    pub(crate) fn take_for_write(self: &Arc<Self>, address: &Arc<str>) -> Option<PayloadConnection> {
+        let Ok(place) = Arc::clone(&self.writes).try_acquire_owned() else {
+            self.metrics.fallbacks.increment(1);
+            return None;
+        };
+        let mut connection = self.take(address)?;
+        connection._write_place = Some(place);
+        Some(connection)
+    }
+
     pub(crate) fn take(self: &Arc<Self>, address: &Arc<str>) -> Option<PayloadConnection> {
         let (now, pool, address) = (self.now(), Arc::downgrade(self), Arc::clone(address));
         while let Some((used, socket)) = self.with_peer(&address, |peer| peer.idle.pop()) {
@@ -89,6 +108,7 @@ impl Pool {
                     socket,
                     began: now,
                     _sending: None,
+                    _write_place: None,
                 });
             }
         }
@@ -129,6 +149,7 @@ pub struct PayloadConnection {
     socket: Arc<Socket>,
     began: Duration,
     _sending: Option<TaskHandle>,
+    _write_place: Option<OwnedSemaphorePermit>,
 }
 
 impl PayloadConnection {

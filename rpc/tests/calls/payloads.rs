@@ -164,6 +164,26 @@ async fn only_members_get_a_connection_and_only_while_the_server_has_room() {
 }
 
 #[tokio::test]
+async fn writes_leave_a_connection_for_reads() {
+    let (mut pair, _) = pair().await;
+    let server = start(&pair.env, routes().payload_connections(4), pair.authority.node(&pair.env, 1)).await;
+    pair.address = server.address.clone();
+    let mut all = Vec::new();
+    for _ in 0..4 {
+        all.push(pair.connect(LIMIT).await.unwrap());
+    }
+    for connection in all {
+        pair.echo(connection, &[1]).await;
+    }
+    let service = pair.peers.fetch(&pair.address);
+    let mut writes: Vec<_> = std::iter::from_fn(|| service.write_connection()).collect();
+    assert_eq!(writes.len(), 3);
+    pair.echo(pair.idle().unwrap(), &[1]).await;
+    writes.pop();
+    assert!(service.write_connection().is_some());
+}
+
+#[tokio::test]
 async fn a_cancelled_call_frees_its_place_and_its_replies_reach_no_other_call() {
     let (pair, _server) = pair().await;
     drop(pair.unfinished().await);
