@@ -64,6 +64,8 @@ class Store:
         url, _, process = place.partition("@")
         if not name or not url.startswith("http"):
             raise argparse.ArgumentTypeError(f"{text} is not like ashlar=http://127.0.0.1:9000")
+        if process and not process.isdecimal():
+            raise argparse.ArgumentTypeError(f"{text}: a process id must follow the @")
         return cls(name, url, int(process) if process else None)
 
     def processor_seconds(self) -> float:
