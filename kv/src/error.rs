@@ -4,7 +4,7 @@ use crate::{KEY_LEN_MAX, Table};
 use ashlar_runtime::disk::is_out_of_files;
 
 /// An error is final for the store that returned it: restart from what is durable. The exceptions are `NotCached`, and
-/// a read that could not open a file because of the open file limit.
+/// a read that met a damaged value or could not open a file because of the open file limit.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     #[error("the key-value engine failed")]

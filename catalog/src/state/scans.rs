@@ -41,11 +41,9 @@ impl StateMachine {
         let mut scans = lock(&self.scans);
         scans.retain(|scan| scan.strong_count() > 0);
         let live = || scans.iter().filter_map(Weak::upgrade);
-        let written = live()
-            .try_for_each(|scan| scan.before(&*self.kv, &batch))
-            .map_err(StateError::Kv)
-            .and_then(|()| self.owners.write(&*self.kv, batch));
-        written.inspect_err(|_| live().for_each(|scan| scan.invalidate()))
+        // A scan that cannot read an old value fails alone: the batch may be the one that deletes a damaged object.
+        live().filter(|scan| scan.before(&*self.kv, &batch).is_err()).for_each(|scan| scan.invalidate());
+        self.owners.write(&*self.kv, batch).inspect_err(|_| live().for_each(|scan| scan.invalidate()))
     }
 
     pub(super) fn replace_tables(

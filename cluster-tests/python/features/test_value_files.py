@@ -3,9 +3,9 @@
 import random
 
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 from harness.cluster import Cluster
+from harness.metrics import metric
 from harness.wait import until
 
 REPLACED = "replaced the tables of a metadata replica"
@@ -72,8 +72,9 @@ def test_a_single_node_loses_only_the_damaged_object(ashlar):
         s3 = fill(cluster)
         damage(cluster.nodes[0], 0)
         with pytest.raises(ClientError):
-            check(cluster.s3(config=Config(retries={"total_max_attempts": 1})), [0])
+            check(s3, [0])
         wait_for_log(cluster.nodes[0], "key-0")
+        until("the alert", lambda: metric(cluster.metrics_url(), "ashlar_metadata_digest_mismatches_total"))
         check(s3, range(1, 30))
         s3.put_object(Bucket="small", Key="key-0", Body=BODIES[0])
         check(s3, range(30))

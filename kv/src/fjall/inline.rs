@@ -112,6 +112,8 @@ pub(super) struct Inline {
     writer: Mutex<Writer>,
     /// Snapshots from this sequence number on have no plain rows, and need not read the boundary.
     migrated_at: AtomicU64,
+    /// Keeps the retries of a read out of the log.
+    last_unreadable: Mutex<Option<Pointer>>,
 }
 
 struct Writer {
@@ -174,7 +176,7 @@ impl Inline {
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });
         let tail = Tail::new(files.keys().next_back().map_or(0, |last| last + 1));
         let writer = Mutex::new(Writer { boundary, tail, files, overwritten: None, failed: false });
-        Ok(Self { buffers, file_bytes, writer, migrated_at })
+        Ok(Self { buffers, file_bytes, writer, migrated_at, last_unreadable: Mutex::default() })
     }
 
     /// The length of all value files.
@@ -254,8 +256,11 @@ impl Inline {
         match (prefix, &**stored) {
             (PLAIN, value) | (_, [VALUE, value @ ..]) => Ok(Bytes::copy_from_slice(value)),
             _ => {
-                values.read(pointer_in(stored).ok_or_else(|| values.malformed())?, key).inspect_err(|error| {
-                    tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
+                let pointer = pointer_in(stored).ok_or_else(|| values.malformed())?;
+                values.read(pointer, key).inspect_err(|error| {
+                    if lock(&self.last_unreadable).replace(pointer) != Some(pointer) {
+                        tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
+                    }
                 })
             }
         }

@@ -53,8 +53,8 @@ pub(super) enum ReinstallError {
     Replica(#[from] ReplicaError),
 }
 
-/// Whether a replica with damaged tables should close to get new ones. One that still works waits for a healthy source and
-/// for its turn: the others may be damaged too, and the group needs a quorum.
+/// Whether a replica with damaged tables should close to get new ones. One that still works waits until the others
+/// have a quorum without it: they may be damaged too, and then no copy succeeds.
 pub(super) async fn may_close(
     node: &Arc<MetadataNode>,
     map: &ClusterMap,
@@ -68,11 +68,10 @@ pub(super) async fn may_close(
     let looks: Vec<_> =
         others.iter().map(|voter| controller::look(node, map, voter.node, LOOK_LIMIT)).collect();
     let reports = join_all(looks).await;
-    let any_is = |condition| {
-        let mut statuses = reports.iter().flatten().flat_map(|report| &report.groups);
-        statuses.any(|status| status.group == replica.group && status.condition == condition)
-    };
-    any_is(Condition::Sound) && !any_is(Condition::Reinstalling)
+    let statuses = reports.iter().flatten().flat_map(|report| &report.groups);
+    let sound =
+        statuses.filter(|status| status.group == replica.group && status.condition == Condition::Sound);
+    sound.count() > group.voters.len() / 2
 }
 
 /// Begins, unless it goes on already. `false`: not now, or not this replica.

@@ -151,6 +151,7 @@ pub(crate) struct Replica {
     frozen: AtomicBool,
     /// The rows are known not to be what was applied.
     suspect: AtomicBool,
+    has_counted_damage: AtomicBool,
     /// It has committed what its group never has: nothing is answered from it, and it is given up.
     ahead: AtomicBool,
     /// Its tables stopped because the device was full.
@@ -219,6 +220,10 @@ impl Replica {
 
     /// From time to time: looks after members that are being brought up, and shows how the replica is.
     pub(crate) fn tend(&self) {
+        // Raises the alert of the scrub for damage that a read has found and that cannot be repaired yet.
+        if self.has_damaged_tables() && !self.has_counted_damage.swap(true, Ordering::Relaxed) {
+            self.metrics.digest_mismatches.increment(1);
+        }
         let now = self.shared.env.clock.monotonic();
         let first = self.log.first_indexed();
         let progress = {

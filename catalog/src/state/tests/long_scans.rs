@@ -116,6 +116,22 @@ fn writes_beside_a_snapshot_and_a_scrub_are_not_kept_in_memory() {
 }
 
 #[test]
+fn a_damaged_value_is_removed_beside_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let kv = FjallMemory::new(FjallOptions::default()).open(dir.path()).unwrap();
+    let mut separated = kv.replace().unwrap();
+    separated.separate_values().unwrap();
+    separated.commit().unwrap();
+    let state = StateMachine::open(GROUP, Arc::new(kv)).unwrap();
+    fill(&state, 9);
+    ashlar_runtime::RealDisk.unlink(&dir.path().join("1/values/0")).unwrap();
+    let (snapshot, mut batch) = (state.snapshot().unwrap(), Batch::default());
+    (0..40).for_each(|key| batch.remove(Table::Inline, vec![key]));
+    state.write(batch).unwrap();
+    assert!(read(snapshot, || ()).is_err());
+}
+
+#[test]
 fn a_snapshot_fails_alone_if_its_temporary_file_does() {
     let failure = |snapshot| read(snapshot, || ()).map(drop).unwrap_err().to_string();
     let failure_with = |mode, free_bytes| {

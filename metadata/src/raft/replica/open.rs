@@ -118,6 +118,7 @@ impl Replica {
             quiet_until,
             frozen: AtomicBool::new(false),
             suspect: AtomicBool::new(false),
+            has_counted_damage: AtomicBool::new(false),
             ahead: AtomicBool::new(false),
             starved,
             applied_at_start,
