@@ -78,7 +78,8 @@ impl ServerCertificate {
                 let mismatch = Error::from(InconsistentKeys::KeyMismatch);
                 if error == mismatch { CertificateError::Mismatch } else { CertificateError::Unusable(error) }
             })?;
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        // HTTP/1.1 is preferred, because large bodies cost both ends much more CPU over HTTP/2.
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
         Ok(Self { config: Arc::new(config), expires })
     }
 

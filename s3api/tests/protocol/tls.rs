@@ -71,7 +71,9 @@ async fn clients_choose_the_versions_of_tls_and_http() {
             let (status, _, got) = response(&mut stream).await;
             assert!(status == 200 && got == body);
         }
-        let stream = connect(&server, &trusted, version, &["h2", "http/1.1"]).await.unwrap();
+        let either = connect(&server, &trusted, version, &["h2", "http/1.1"]).await.unwrap();
+        assert_eq!(either.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+        let stream = connect(&server, &trusted, version, &["h2"]).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
         let mut sender = http2::speak(stream).await;
         let get = http2::request(server.client.get("/bucket/key"));
