@@ -94,6 +94,6 @@ def measure(cluster):
     print(f"p99 of the PUTs themselves at half load: {runs[-1]['latency_ms']['p99']:.0f} ms")
     return [
         Figure("put_rate_with_webhook", ratio, ">=", 0.85, bound=0.71),
-        Figure("event_p99_ms_at_half_load", half[98], "<", 100, bound=384),
+        Figure("event_p99_ms_at_half_load", half[98], "<", 100, bound=252),
         Figure("event_p99_ms_at_full_load", full[98], "<", 1000),
     ]
