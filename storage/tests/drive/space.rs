@@ -99,6 +99,8 @@ async fn a_full_drive_takes_deletes_and_then_shards_again_round_after_round() {
             delete(&store, vec![shard_id(*number)]).await;
             model.remove(number);
         }
+        // Merges the runs of the index, which this drive does only on request. They would take half of its capacity.
+        store.checkpoint().await.unwrap();
         for _ in 0..6 {
             store.reclaim().await.unwrap();
             check_allocated(&drive);
@@ -111,7 +113,6 @@ async fn a_full_drive_takes_deletes_and_then_shards_again_round_after_round() {
         }
     }
     delete(&store, (0..=255).map(shard_id).collect()).await;
-    // Merges the runs of the index, which this drive does only on request.
     store.checkpoint().await.unwrap();
     for _ in 0..4 {
         store.reclaim().await.unwrap();
