@@ -139,7 +139,8 @@ impl ValueFiles {
     }
 
     fn read_error(&self, file: u64, error: io::Error) -> KvError {
-        if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) {
+        let is_bad_sector = rustix::io::Errno::from_io_error(&error) == Some(rustix::io::Errno::IO);
+        if is_bad_sector || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) {
             return self.damaged(file);
         }
         io_error("read a value file")(error)
@@ -274,6 +275,13 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unreadable_sector_is_damage_and_a_lack_of_file_handles_is_not() {
+        let of = |errno: rustix::io::Errno| ValueFiles::new(Path::new("")).read_error(1, errno.into());
+        assert!(matches!(of(rustix::io::Errno::IO), KvError::DamagedValues { .. }));
+        assert!(!matches!(of(rustix::io::Errno::MFILE), KvError::DamagedValues { .. }));
+    }
 
     #[test]
     fn a_record_has_fixed_bytes_and_is_valid_only_unchanged_and_at_its_location() {
