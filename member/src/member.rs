@@ -130,6 +130,7 @@ impl Member {
         self.drives.report(&self.health);
         let status = self.metadata_node.status();
         self.health.set_short(self.identity.node, self.metadata_node.is_short_of_space());
+        self.health.set_damaged_groups(self.identity.node, self.metadata_node.damaged_groups());
         self.health.set_share(self.identity.node, self.store.background_share());
         self.store.set_background(self.upkeep.pace().background(), self.health.others_share());
         let map = Arc::clone(&self.map.borrow());

@@ -355,6 +355,16 @@ impl MetadataNode {
         self.shared.room.is_short()
     }
 
+    /// The groups whose replica has found damage in its tables, and has not been closed for repair.
+    pub fn damaged_groups(&self) -> Vec<GroupId> {
+        let replicas = self.replicas.read();
+        replicas
+            .values()
+            .filter(|replica| replica.has_damaged_tables())
+            .map(|replica| replica.group)
+            .collect()
+    }
+
     pub fn status(&self) -> Vec<GroupStatus> {
         let mut status: Vec<GroupStatus> =
             self.replicas.read().values().map(|replica| replica.status()).collect();

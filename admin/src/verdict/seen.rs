@@ -259,8 +259,17 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
     let backup = BackupGrace::of(&running.upkeep)
         .filter(|_| !map.classes.profiles.is_empty() || map.closed_profiles().next().is_some());
     let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| id);
-    members
-        .filter_map(overdue)
+    let damaged = members.clone().flat_map(|node| {
+        running.health.damaged_groups(*node).into_iter().map(move |group| Warning {
+            code: "metadata-damaged",
+            fields: [("node", node.to_string()), ("group", group.to_string())].into(),
+            what: format!("node {node} has found damaged data in metadata group {group}"),
+            to_do: "check its log and metadata disk. Repair is automatic once two other voters are up; without them, \
+                delete the objects that the log names and restart the node".into(),
+        })
+    });
+    damaged
+        .chain(members.filter_map(overdue))
         .chain(running.clock_warnings())
         .chain(running.range_warnings())
         .chain(of_drives)

@@ -85,6 +85,7 @@ impl NodeServiceTrait for NodeService {
             build: self.build.into(),
             metadata_is_short: self.metadata.is_short_of_space(),
             metadata_is_filling: self.health.filling().contains(&self.node),
+            damaged_groups: self.metadata.damaged_groups().iter().map(|group| group.0).collect(),
             start: self.start.number(),
             background_share: self.health.share(self.node),
             slow_drives: self.health.slow().iter().map(|drive| drive.0).collect(),

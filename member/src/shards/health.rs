@@ -66,6 +66,7 @@ struct State {
     /// Nodes whose metadata has no room for new objects.
     short: BTreeSet<NodeId>,
     filling: BTreeSet<NodeId>,
+    damaged_groups: BTreeMap<NodeId, Vec<GroupId>>,
     keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
     /// Names of background jobs that are stuck or overdue.
@@ -224,6 +225,7 @@ impl Health {
         });
         self.set_short(node, reply.metadata_is_short);
         self.set_filling(node, reply.metadata_is_filling);
+        self.set_damaged_groups(node, reply.damaged_groups.iter().copied().map(GroupId).collect());
         self.set_share(node, reply.background_share);
         self.set_up(node, true);
     }
@@ -268,6 +270,15 @@ impl Health {
     /// Nodes whose metadata has no room for new objects.
     pub fn short(&self) -> BTreeSet<NodeId> {
         self.read(|state| state.short.clone())
+    }
+
+    pub fn set_damaged_groups(&self, node: NodeId, groups: Vec<GroupId>) {
+        self.write(|state| state.damaged_groups.insert(node, groups));
+    }
+
+    /// The groups whose replica on this node runs with damaged tables.
+    pub fn damaged_groups(&self, node: NodeId) -> Vec<GroupId> {
+        self.read(|state| state.damaged_groups.get(&node).cloned().unwrap_or_default())
     }
 
     pub fn set_filling(&self, node: NodeId, is_filling: bool) {
