@@ -29,6 +29,11 @@ pub trait Listener: Debug + Send + Sync {
 
     /// The address really bound, with the port the system chose for port 0; `0.0.0.0:0` for a unix socket.
     fn local_addr(&self) -> io::Result<SocketAddr>;
+
+    /// Bounds the unsent bytes that the kernel buffers for each new connection. Bytes in flight are not affected.
+    fn limit_unsent(&self, _bytes: u32) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// TCP of this machine, without Nagle's delay.
@@ -95,5 +100,10 @@ impl Listener for RealListener {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
+        socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(bytes)
     }
 }

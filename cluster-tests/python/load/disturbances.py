@@ -65,12 +65,11 @@ def download_until_stopped(url, rates, parent):
 def wait_for_full_buffers(metrics_url, rate):
     """Until the node has sent what the buffers hold, and then sends little more than `rate` bytes a second."""
     began = time.monotonic()
-    first = sent = metric(metrics_url, "ashlar_datapath_get_bytes_total")
-    buffers = DOWNLOADS * int(Path("/proc/sys/net/ipv4/tcp_wmem").read_text().split()[2])
+    sent = metric(metrics_url, "ashlar_datapath_get_bytes_total")
     while time.monotonic() - began < FILL_SECONDS_MAX:
         time.sleep(2)
         before, sent = sent, metric(metrics_url, "ashlar_datapath_get_bytes_total")
-        if sent - first - rate * (time.monotonic() - began) > buffers / 2 and sent - before < 3 * rate:
+        if sent - before < 3 * rate:
             return
 
 
