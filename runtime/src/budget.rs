@@ -1,7 +1,11 @@
 //! Budgets of memory in bytes. Each consumer (gateway, shard server, repair, Raft) has its own, so that a shard
 //! server never waits for a gateway.
 
-use std::sync::Arc;
+use crate::{
+    request::{self, Wait},
+    share::{Holding, Pool, Share},
+};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Bytes of one permit: budgets up to 4 TiB fit the semaphore's count.
@@ -12,6 +16,7 @@ const GRAIN: u64 = 1024;
 pub struct ByteBudget {
     grains: Arc<Semaphore>,
     limit: u64,
+    pool: Option<Pool>,
 }
 
 /// Bytes taken from a budget; given back when dropped.
@@ -20,6 +25,35 @@ pub struct ByteBudget {
 pub struct Reservation {
     permit: OwnedSemaphorePermit,
     bytes: u64,
+    holder: Option<Holder>,
+}
+
+/// The tenant that a reservation of a divided budget is charged to.
+#[derive(Debug)]
+struct Holder {
+    share: Arc<Share>,
+    pool: Pool,
+    bytes: u64,
+}
+
+impl Holder {
+    fn holding(&self) -> &Holding {
+        self.share.holding(self.pool)
+    }
+
+    fn set(&mut self, bytes: u64) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        self.holding().bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        if bytes < before {
+            self.holding().line.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for Holder {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 /// More was asked for than can be had: now (`try_reserve`) or ever (`reserve`).
@@ -33,7 +67,17 @@ pub struct OverBudget {
 impl ByteBudget {
     pub fn new(limit: u64) -> Self {
         let grains = usize::try_from(limit / GRAIN).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
-        Self { grains: Arc::new(Semaphore::new(grains)), limit }
+        Self { grains: Arc::new(Semaphore::new(grains)), limit, pool: None }
+    }
+
+    /// Divides the budget among the tenants whose requests reserve from it: see [`crate::share`].
+    #[must_use]
+    pub fn divided(self, pool: Pool) -> Self {
+        Self { pool: Some(pool), ..self }
+    }
+
+    fn holder(&self) -> Option<Holder> {
+        Some(Holder { pool: self.pool?, share: request::share()?, bytes: 0 })
     }
 
     pub fn limit(&self) -> u64 {
@@ -48,8 +92,16 @@ impl ByteBudget {
     pub fn try_reserve(&self, bytes: u64) -> Result<Reservation, OverBudget> {
         let refused = OverBudget { asked: bytes, limit: self.limit };
         let grains = u32::try_from(bytes.div_ceil(GRAIN)).map_err(|_| refused)?;
+        let holder = self.holder();
+        if holder
+            .as_ref()
+            .map(Holder::holding)
+            .is_some_and(|own| own.waiting.load(Relaxed) > 0 || !own.allows(bytes, self.available()))
+        {
+            return Err(refused);
+        }
         let permit = Arc::clone(&self.grains).try_acquire_many_owned(grains).map_err(|_| refused)?;
-        Ok(Reservation { permit, bytes })
+        Ok(Reservation::new(permit, bytes, holder))
     }
 
     /// Waits in line; fails only for what never fits. Cancel-safe.
@@ -59,12 +111,23 @@ impl ByteBudget {
             return Err(refused);
         }
         let grains = u32::try_from(bytes.div_ceil(GRAIN)).map_err(|_| refused)?;
+        let (holder, _timer) = (self.holder(), request::timer(Wait::Queue));
+        // Each tenant has one request in the budget's queue, so tenants take turns.
+        let _head = match &holder {
+            Some(holder) => Some(Box::pin(holder.holding().until_allowed(bytes, || self.available())).await),
+            None => None,
+        };
         let permit = Arc::clone(&self.grains).acquire_many_owned(grains).await.map_err(|_| refused)?;
-        Ok(Reservation { permit, bytes })
+        Ok(Reservation::new(permit, bytes, self.holder()))
     }
 }
 
 impl Reservation {
+    fn new(permit: OwnedSemaphorePermit, bytes: u64, mut holder: Option<Holder>) -> Self {
+        holder.iter_mut().for_each(|holder| holder.set(bytes));
+        Self { permit, bytes, holder }
+    }
+
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -74,6 +137,7 @@ impl Reservation {
         let grains = usize::try_from(bytes.div_ceil(GRAIN)).unwrap_or(usize::MAX);
         drop(self.permit.split(self.permit.num_permits().saturating_sub(grains)));
         self.bytes = self.bytes.min(bytes);
+        self.holder.iter_mut().for_each(|holder| holder.set(self.bytes));
     }
 
     /// Adds bytes of the same budget.
@@ -83,6 +147,7 @@ impl Reservation {
     pub fn join(&mut self, other: Self) {
         self.bytes += other.bytes;
         self.permit.merge(other.permit);
+        self.holder.iter_mut().for_each(|holder| holder.set(self.bytes));
     }
 }
 

@@ -12,7 +12,9 @@ pub mod env;
 pub mod net;
 pub mod notify;
 pub mod opaque;
+pub mod request;
 pub mod rng;
+pub mod share;
 pub mod sync;
 pub mod task;
 
