@@ -90,6 +90,8 @@ questions! {
     AllBucketsPage { prefix: String, after: String, limit: u32 } => Buckets(Vec<query::BucketRow>);
     Site { query: crate::site::SiteQuery } => Site(crate::site::SiteAnswer);
     Rights { query: crate::rights::RightsQuery } => Rights(crate::rights::RightsAnswer);
+    Limits { user: String } => Limits(ashlar_types::tenant::Limits);
+    Usage { query: crate::tenants::UsageQuery } => Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>);
     Users => Users(Vec<query::UserRow>);
     Policies => Policies(Vec<service::PolicyDocument>);
 }

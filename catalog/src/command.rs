@@ -314,6 +314,7 @@ pub enum SystemCommand {
         pass: crate::site::Pass,
         command: Box<Self>,
     },
+    AddUsage(Timestamp, Vec<(crate::tenants::UsedBy, crate::tenants::Used)>),
 }
 
 impl SystemCommand {

@@ -20,6 +20,7 @@ pub mod rights;
 pub mod site;
 pub mod state;
 pub mod tables;
+pub mod tenants;
 mod values;
 
 pub use api::{Ask, MetadataApi};

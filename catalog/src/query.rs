@@ -290,6 +290,14 @@ pub enum Query {
     Site {
         query: crate::site::SiteQuery,
     },
+    /// Group 0: the limits of a user.
+    Limits {
+        user: String,
+    },
+    /// Group 0.
+    Usage {
+        query: crate::tenants::UsageQuery,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -354,6 +362,7 @@ impl Query {
             | Self::GarbageSize
             | Self::Queues
             | Self::NotificationDocument { .. }
+            | Self::Limits { .. }
             | Self::GroupState => false,
             Self::Site { query } => *query != crate::site::SiteQuery::Record,
             Self::Rights { query } => !query.names_one(),
@@ -362,6 +371,7 @@ impl Query {
             Self::Buckets { .. }
             | Self::AllBucketsPage { .. }
             | Self::Targets
+            | Self::Usage { .. }
             | Self::Remotes
             | Self::Replication { .. }
             | Self::Queued { .. }

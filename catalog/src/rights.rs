@@ -229,6 +229,11 @@ pub enum RightsChange {
         expected: Option<Binding>,
         binding: Option<Binding>,
     },
+    /// Sets or removes single limits of a user, or of [`NEW_USERS`](crate::tenants::NEW_USERS).
+    SetLimits {
+        user: String,
+        changes: Vec<(ashlar_types::tenant::Limit, Option<u64>)>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

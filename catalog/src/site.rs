@@ -84,6 +84,7 @@ pub enum Kind {
     DeletedUser,
     External,
     Key,
+    Limits,
 }
 
 /// The subject of a [`Revocation`].
@@ -119,6 +120,8 @@ impl fmt::Display for Name {
             Kind::Mapping => write!(f, "mapping of group {rest:.200} of provider {name}"),
             Kind::User | Kind::External => write!(f, "user {name:.200}"),
             Kind::DeletedUser => write!(f, "deleted user {name:.200}"),
+            Kind::Limits if name.is_empty() => f.write_str("limits of new users"),
+            Kind::Limits => write!(f, "limits of user {name:.200}"),
             Kind::Key => write!(f, "access key {name:.200}"),
         }
     }
@@ -142,6 +145,7 @@ pub enum Item {
         user: String,
         state: Box<KeyState>,
     },
+    Limits(ashlar_types::tenant::Limits),
 }
 
 /// When a user or key was last disabled, deleted or enabled again, on either site. The greater one wins.

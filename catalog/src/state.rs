@@ -61,6 +61,7 @@ mod scans;
 mod site;
 mod snapshot;
 mod system;
+mod tenants;
 mod transfers;
 mod undo;
 mod upkeep;

@@ -415,6 +415,10 @@ pub const REVOKED_USERS: &[u8] = &[14, 3];
 pub const REVOKED_KEYS: &[u8] = &[14, 4];
 pub const REVOKED_SESSIONS: &[u8] = &[14, 5];
 pub const REVOCATIONS: &[u8] = &[14, 6];
+pub const LIMITS: &[u8] = &[15];
+/// This and the next are followed by the name of a period, a user, a zero byte and a bucket.
+pub const DAILY_USAGE: &[u8] = &[16];
+pub const MONTHLY_USAGE: &[u8] = &[17];
 /// Begins the rows of `Outbox` that belong to event notifications.
 pub const NOTIFICATIONS: u8 = u8::MAX;
 const EVENT_QUEUE: u8 = 0;

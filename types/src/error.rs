@@ -24,6 +24,8 @@ pub enum ObjectError {
     TooManyBuckets,
     #[error("the bucket's quota would be exceeded")]
     QuotaExceeded,
+    #[error("the bucket's owner would exceed their {} of {}", .0.name(), .1)]
+    UserQuotaExceeded(crate::tenant::Limit, u64),
     #[error("no such key")]
     NoSuchKey {
         /// The latest version is this delete marker.

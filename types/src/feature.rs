@@ -157,6 +157,7 @@ features! {
     /// Metadata tables keep long values in files that compaction does not rewrite.
     SeparateValues = 6, "storing small objects outside the metadata tables";
     PayloadConnections = 6, "separate connections for shard payloads";
+    Tenants = 6, "usage reports, user quotas and rate limits";
 }
 
 impl Feature {

@@ -27,6 +27,7 @@ pub mod replication;
 pub mod seal;
 pub mod service;
 mod shard;
+pub mod tenant;
 pub mod time;
 pub mod upload;
 pub mod version;

@@ -18,6 +18,7 @@ use crate::{
     object::{ObjectMetadata, VersionInfo},
     range::{ByteRange, RangeRequest},
     seal::{CustomerKey, OpenWith, Seal, SealWith, Sealer},
+    tenant::{Limit, Limits},
     time::Timestamp,
     upload::{CompletedPart, PartInfo, UploadId, UploadInfo},
     version::VersionId,
@@ -339,6 +340,13 @@ pub struct Quota {
     pub bytes: Option<u64>,
     /// Versions that hold bytes; delete markers do not count.
     pub objects: Option<u64>,
+}
+
+impl Quota {
+    /// The part of a user's limits that covers stored data.
+    pub fn of(limits: &Limits) -> Self {
+        Self { bytes: limits.get(Limit::Bytes), objects: limits.get(Limit::Objects) }
+    }
 }
 
 /// A bucket's state besides its directory row.

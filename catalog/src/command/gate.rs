@@ -84,6 +84,7 @@ fn of_system(command: &SystemCommand) -> Gate {
         | SystemCommand::ChangeRemote { .. } => Gate::Group(Feature::Remotes),
         SystemCommand::ReplaceRemote { .. } => Gate::Group(Feature::VerifiedReplication),
         SystemCommand::Site(_) | SystemCommand::Following { .. } => Gate::Group(Feature::Sites),
+        SystemCommand::AddUsage(..) => Gate::Group(Feature::Tenants),
         SystemCommand::ChangeMap(..) => Gate::Map(Feature::MapDifferences),
     }
 }
@@ -184,6 +185,7 @@ fn of_rights(change: &RightsChange) -> Gate {
         | RightsChange::ImportGroup { .. }
         | RightsChange::ImportUser { .. }
         | RightsChange::ImportServiceAccount { .. } => Gate::Group(Feature::Rights),
+        RightsChange::SetLimits { .. } => Gate::Group(Feature::Tenants),
         RightsChange::RecordLogin { .. } | RightsChange::BindUser { .. } => {
             Gate::Group(Feature::ExternalUsers)
         }

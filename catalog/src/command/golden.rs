@@ -484,7 +484,7 @@ fn every_command_has_its_bytes() {
         assert!(tags.insert((1, Some(retired))), "the number {retired} is reserved");
     }
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 36), (1, 43)] {
+    for (kind, last) in [(0, 37), (1, 43)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

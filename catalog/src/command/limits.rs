@@ -55,6 +55,7 @@ impl SystemCommand {
             | Self::DeleteRemote { .. }
             | Self::ChangeRemote { .. }
             | Self::ReplaceRemote { .. }
+            | Self::AddUsage(..)
             | Self::Site(_) => Ok(()),
             Self::Following { command, .. } => command.check_lengths(),
             Self::JoinNode(join) => check_node(&join.rpc, &join.s3, &join.labels),

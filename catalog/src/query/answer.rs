@@ -86,6 +86,8 @@ pub enum Answer {
     /// `None`: nothing in this group references the chunk any more.
     Holders(Vec<Option<Holder>>),
     Site(crate::site::SiteAnswer),
+    Limits(ashlar_types::tenant::Limits),
+    Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>),
 }
 
 /// The version, upload or old copy that holds a chunk.

@@ -56,6 +56,7 @@ impl Query {
                 Some(Feature::Events)
             }
             Self::Site { .. } => Some(Feature::Sites),
+            Self::Limits { .. } | Self::Usage { .. } => Some(Feature::Tenants),
             Self::Remotes => Some(Feature::Remotes),
             Self::Replication { query } => Some(of_replication(query)),
             Self::PgSizes { .. } => Some(Feature::PgSizes),

@@ -145,6 +145,18 @@ fn questions() -> Vec<(Query, &'static str)> {
         (Query::AreOldCopies { rows: vec![] }, "033c 00"),
         (Query::Holders { rows: vec![] }, "033d 00"),
         (Query::Site { query: crate::site::SiteQuery::Changes { after: 5 } }, "033e 01 05"),
+        (Query::Limits { user: "u".into() }, "033f 0175"),
+        (
+            Query::Usage {
+                query: crate::tenants::UsageQuery {
+                    period: crate::tenants::Period::Month,
+                    name: "n".into(),
+                    user: Some("u".into()),
+                    after: None,
+                },
+            },
+            "0340 01 016e 010175 00",
+        ),
     ]
 }
 
@@ -303,8 +315,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=62).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 63]);
+    assert_eq!(tags, (0..=64).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 65]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

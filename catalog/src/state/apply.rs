@@ -221,6 +221,7 @@ impl<'a> Apply<'a> {
         match command {
             SystemCommand::Site(command) => self.site_command(command),
             SystemCommand::Following { .. } => Err(Refusal::NotUnderstood.into()),
+            SystemCommand::AddUsage(time, rows) => self.add_usage(*time, rows),
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
             SystemCommand::ChangeMap(difference) => self.change_map(difference),

@@ -45,7 +45,10 @@ impl Apply<'_> {
         let record = match known {
             Some(known) => UserRecord { user: user.clone(), ..known },
             None if self.was_deleted(&user.id)? => return Err(Refusal::UserWasDeleted.into()),
-            None => UserRecord { user: user.clone(), policies: Vec::new(), kept: Extensions::default() },
+            None => {
+                self.give_default_limits(&user.id)?;
+                UserRecord { user: user.clone(), policies: Vec::new(), kept: Extensions::default() }
+            }
         };
         self.put(Table::Identities, row, &record);
         Ok(Done::Nothing)
@@ -81,6 +84,7 @@ impl Apply<'_> {
             }
         }
         self.remove(Table::Identities, row_key(tables::USERS, id)?);
+        self.put_limits(id, &Default::default())?;
         if is_external && self.group.has(Feature::ExternalUsers) {
             self.change_external(id, |external| {
                 (external.login, external.is_blocked) = (None, state.disabled);

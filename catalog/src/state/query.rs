@@ -74,6 +74,8 @@ impl<'a> Reader<'a> {
                 ),
                 None => Answer::NoSuchBucket,
             },
+            Query::Limits { user } => Answer::Limits(self.limits(user)?),
+            Query::Usage { query } => Answer::Usage(self.usage(query)?),
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),
             Query::BucketState { bucket } => Answer::BucketState(self.bucket_state(*bucket)?),

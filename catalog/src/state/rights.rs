@@ -103,6 +103,7 @@ impl Apply<'_> {
                 _ if *allowed && !state.groups.is_empty() => Err(RightsRefusal::InGroup.into()),
                 _ => set(&mut state.restricted, !allowed),
             }),
+            RightsChange::SetLimits { user, changes } => self.set_limits(user, changes),
             RightsChange::RevokeSessions { user } => self.revoke_sessions(user),
             RightsChange::SetKeyDisabled { id, disabled } => self.set_key_disabled(id, *disabled),
             RightsChange::SetMfaDevice { user, device } => self.change_user(user, |state| {

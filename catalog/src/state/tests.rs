@@ -34,6 +34,7 @@ mod rights;
 mod seen;
 mod steps;
 mod system;
+mod tenants;
 mod transfers;
 mod upkeep;
 mod uploads;

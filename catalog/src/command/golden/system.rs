@@ -144,5 +144,9 @@ pub(super) fn commands() -> Vec<(SystemCommand, &'static str)> {
             },
             "030024 0207 23 03 00",
         ),
+        (
+            SystemCommand::AddUsage(ashlar_types::Timestamp(9), vec![Default::default()]),
+            "030025 09 01 0000 0000000000",
+        ),
     ]
 }

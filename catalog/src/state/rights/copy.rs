@@ -30,7 +30,7 @@ use std::ops::ControlFlow;
 
 const PAGE_BYTES: usize = 512 << 10;
 /// In the order of [`Kind`].
-const PREFIXES: [(Kind, &[u8]); 7] = [
+const PREFIXES: [(Kind, &[u8]); 8] = [
     (Kind::Policy, tables::POLICIES),
     (Kind::Group, tables::USER_GROUPS),
     (Kind::Mapping, tables::PROVIDER_GROUPS),
@@ -38,6 +38,7 @@ const PREFIXES: [(Kind, &[u8]); 7] = [
     (Kind::DeletedUser, tables::DELETED_USERS),
     (Kind::External, tables::EXTERNAL_USERS),
     (Kind::Key, tables::ACCESS_KEYS),
+    (Kind::Limits, tables::LIMITS),
 ];
 
 impl Reader<'_> {
@@ -78,6 +79,7 @@ fn item(Name(kind, name): &Name, value: &[u8], providers: &[Revision]) -> Result
             Some(Item::User(Box::new((record.user, record.policies, state))))
         }
         Kind::DeletedUser => Some(Item::DeletedUser),
+        Kind::Limits => Some(Item::Limits(decode(Identities, value)?)),
         Kind::External => {
             let ExternalUser { binding, is_blocked, .. } = decode(Identities, value)?;
             (binding.is_some() || is_blocked).then_some(Item::External { binding, is_blocked })
@@ -117,7 +119,11 @@ impl Apply<'_> {
                 self.put(Identities, row, &PolicyNames(names.clone()));
             }
             (Kind::Group, None) => return self.delete_group(name),
-            (Kind::Mapping | Kind::DeletedUser, None) => self.remove(Identities, row),
+            (Kind::Mapping | Kind::DeletedUser | Kind::Limits, None) => self.remove(Identities, row),
+            (Kind::Limits, Some(Item::Limits(limits))) => {
+                self.check_limited(name)?;
+                return self.put_limits(name, limits);
+            }
             (Kind::User, Some(Item::User(user))) if user.0.id == *name => self.copy_user(row, user)?,
             (Kind::User, None) => {
                 self.note_discarded(name)?;

@@ -114,6 +114,7 @@ impl Apply<'_> {
             | C::UpdateMap { .. }
             | C::ChangeMap(_)
             | C::JoinNode(_)
+            | C::AddUsage(..)
             | C::PutJoinToken { .. }
             | C::AbandonBucket { .. }
             | C::PutSetting { .. }
@@ -133,6 +134,7 @@ impl Apply<'_> {
         Ok(match change {
             R::SetUserDisabled { user, disabled } => switched(*disabled, named(Kind::User, user)),
             R::SetKeyDisabled { id, disabled } => switched(*disabled, self.stored_key(id)?),
+            R::SetLimits { user, .. } => named(Kind::Limits, user),
             R::RevokeSessions { user } => sessions(user),
             R::SetSessionSecret { replace: true, .. } => sessions(""),
             R::RegisterUser { user, .. } => local(true, named(Kind::User, &user.id)),
