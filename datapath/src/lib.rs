@@ -3,12 +3,14 @@
 //! Reaches drives only through [`ShardIo`] and metadata only through `MetadataApi`; knows neither the S3 protocol nor
 //! where a drive is.
 
+mod accounts;
 mod coding;
 mod copy;
 pub mod explain;
 mod metrics;
 mod objects;
 pub mod planted;
+mod quota;
 mod read;
 mod refusal;
 mod replica;

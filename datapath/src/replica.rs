@@ -4,6 +4,7 @@
 //! Bytes with a customer's key are read and written as they are stored.
 
 use crate::{
+    quota::WriteKind,
     read::{ReadPlan, body, data_key, entry_bytes, open_stream},
     seal::DataKey,
     store::{Core, ObjectStore, WRONG_OUTCOME},
@@ -197,6 +198,10 @@ impl ObjectStore {
         let origin = origin.ok_or(ObjectError::Internal("a replica has no origin"))?;
         let uid = VersionUid(core.env.rng.u128());
         let target = Target {
+            quota: core
+                .owner_quota(bucket, WriteKind::Version(key.clone()))
+                .await
+                .filter(|_| !crate::quota::is_of_pair(&metadata)),
             inline_max: core.inline_max(bucket, key),
             bucket: bucket.id,
             group: bucket.group,

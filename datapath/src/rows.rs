@@ -7,7 +7,7 @@
 use crate::shard_io::Unit;
 use ashlar_erasure::{Codec, CodecError, Geometry};
 use ashlar_hashing::{combine_crc64nvme, crc64nvme};
-use ashlar_runtime::{BufPool, ByteBudget, PooledBuf, Reservation};
+use ashlar_runtime::{BufPool, ByteBudget, PooledBuf, Reservation, share::Turn};
 use ashlar_types::UnitSum;
 use bytes::Bytes;
 use metrics::Gauge;
@@ -63,6 +63,7 @@ struct Counted {
     buf: PooledBuf,
     live: Arc<LiveBytes>,
     _reservation: Reservation,
+    turn: Option<Turn>,
 }
 
 impl Counted {
@@ -70,7 +71,7 @@ impl Counted {
         let live = Arc::clone(&memory.live);
         live.bytes.fetch_add(len as u64, Ordering::Relaxed);
         live.gauge.increment(gauge_value(len));
-        Self { buf: memory.pool.take(len), live, _reservation: reservation }
+        Self { buf: memory.pool.take(len), live, _reservation: reservation, turn: None }
     }
 }
 
@@ -112,6 +113,11 @@ impl Row {
     /// Room for `capacity` bytes, at most a full stripe of `geometry`.
     fn new(geometry: &Geometry, capacity: usize, memory: &RowMemory, reservation: Reservation) -> Self {
         Self { buf: Counted::new(coded_len(geometry, capacity), memory, reservation), capacity, len: 0 }
+    }
+
+    /// Holds the turn until the row is hashed and all its units are sent.
+    pub(crate) fn hold(&mut self, turn: Option<Turn>) {
+        self.buf.turn = turn;
     }
 
     pub(crate) fn room(&mut self) -> &mut [u8] {

@@ -29,6 +29,7 @@ use ashlar_placement::{ClusterMap, PgSizes, Space};
 use ashlar_runtime::{
     BufPool, ByteBudget, ClockExt, Env, Pool, Reservation,
     cause::current_cause,
+    request::metadata_turn,
     sync::{ReadMostly, lock},
 };
 use ashlar_types::{
@@ -87,6 +88,7 @@ pub(crate) struct Core {
     /// See [`ObjectStore::set_pg_sizes`].
     pub(crate) pg_sizes: ReadMostly<Arc<PgSizes>>,
     pub(crate) outlook: Outlook,
+    pub(crate) accounts: crate::accounts::Accounts,
     pub(crate) way: GiveWay,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
@@ -131,6 +133,7 @@ impl ObjectStore {
             inline_max: ReadMostly::default(),
             pg_sizes: ReadMostly::default(),
             outlook: Outlook::default(),
+            accounts: Default::default(),
             way: GiveWay::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
@@ -261,6 +264,7 @@ impl Core {
     }
 
     pub(crate) async fn begin(&self, group: GroupId) -> Result<RequestId, ObjectError> {
+        let _timer = ashlar_runtime::request::timer(ashlar_runtime::request::Wait::Metadata);
         self.metadata.begin(group).await.map_err(refusal::query_error)
     }
 
@@ -287,6 +291,7 @@ impl Core {
         group: GroupId,
         question: Q,
     ) -> Result<Q::Answer, ObjectError> {
+        let _turn = metadata_turn().await;
         self.metadata.ask(group, question, self.settings.request_deadline).await.map_err(refusal::query_error)
     }
 
@@ -305,7 +310,7 @@ impl Core {
         request: Option<RequestId>,
         command: PartitionCommand,
     ) -> Result<Done, ObjectError> {
-        let command = self.with_cause(command);
+        let (command, _turn) = (self.with_cause(command), metadata_turn().await);
         let outcome = self.metadata.propose(group, request, command, self.settings.request_deadline).await;
         outcome.map_err(refusal::propose_error)?.map_err(refusal::object_error)
     }

@@ -3,6 +3,7 @@
 
 use crate::{
     copy::open_source,
+    quota::{WriteKind, is_of_pair},
     seal::DataKey,
     store::{Core, ObjectStore, WRONG_OUTCOME},
     write::{Body, Expected, Intake, Target, Writer, check_kept, commit, written, written_version},
@@ -129,6 +130,15 @@ impl ObjectStore {
     #[ashlar_runtime::boxed]
     pub async fn complete_upload(&self, complete: CompleteUpload) -> Result<Written, ObjectError> {
         let (core, bucket) = (&self.0, complete.bucket);
+        let mut _charge = None;
+        if let Some(quota) = core.owner_quota(&bucket, WriteKind::Version(complete.key.clone())).await {
+            match find_upload(core, &bucket, &complete.key, complete.upload).await {
+                Ok(upload) if !is_of_pair(&upload.metadata) => _charge = Some(quota.charge(core, 0).await?),
+                // The retry of a completion adds nothing.
+                Ok(_) | Err(ObjectError::NoSuchUpload) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let request = core.begin(bucket.group).await?;
         let command = PartitionCommand::CompleteUpload(Box::new(command::CompleteUpload {
             bucket: bucket.id,
@@ -233,6 +243,10 @@ pub(crate) async fn part_target(
 ) -> Result<PartTarget, ObjectError> {
     let (key, upload) = (info.key.clone(), info.upload);
     let target = Target {
+        quota: core
+            .owner_quota(bucket, WriteKind::Part(key.clone(), upload, part_number))
+            .await
+            .filter(|_| !is_of_pair(&info.metadata)),
         inline_max: core.inline_max(bucket, &key),
         bucket: bucket.id,
         group: bucket.group,

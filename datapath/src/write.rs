@@ -38,7 +38,7 @@ pub(crate) use sealing::add_salt;
 pub(crate) use target::{Target, Writer};
 
 use crate::{coding::Coding, rows::CodedRow, store::Core};
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, request};
 use ashlar_types::{Content, ExtentSource, Manifest, ManifestEntry, ObjectError};
 use blob::BlobWriter;
 use bytes::Bytes;
@@ -79,6 +79,7 @@ pub(crate) async fn write(
     let digests = rows(core, &coding, &mut intake, &mut writer, expected).await?;
     // Before the drives flush: a body that is refused need not be durable first.
     expected.verify(&digests, intake.trailers())?;
+    let _turn = request::turn().await;
     writer.finish().await?;
     let source = ExtentSource::Blob { blob: writer.blob(digests.crc64), offset: 0 };
     let entry = ManifestEntry { part_number, len: digests.len, crc64: digests.crc64, source };
@@ -127,9 +128,14 @@ async fn rows(
     while row.len() > 0 {
         let row_len = row.len() as u64;
         len += row_len;
+        let mut turn = request::turn().await;
+        // Most of a row's work comes after its units are queued, and a tenant that waits for turns must pay for that too.
+        let is_queueing = turn.is_some() && request::share().is_some_and(|share| share.is_queueing());
+        row.hold(turn.take_if(|_| is_queueing));
         let CodedRow { units, bytes, crc64 } = digester.code(core, coding, row).await?;
         let room = room(writer, len);
-        row = match core.rows.try_row(geometry, room) {
+        let ahead = if is_queueing { None } else { core.rows.try_row(geometry, room) };
+        row = match ahead {
             Some(empty) => {
                 let arrived = Notify::new();
                 let read = async {
@@ -139,6 +145,7 @@ async fn rows(
                 };
                 let send = async {
                     tokio::try_join!(writer.append(units, row_len), digester.add(bytes, crc64))?;
+                    drop(turn);
                     let silence_max = core.settings.silence_max;
                     if core.env.clock.timeout(silence_max, arrived.notified()).await.is_err() {
                         // The client is silent: nothing is held on drives for it.
@@ -151,6 +158,7 @@ async fn rows(
             None => {
                 tokio::try_join!(writer.append(units, row_len), digester.add(bytes, crc64))?;
                 writer.rest().await?;
+                drop(turn);
                 let empty = core.row(geometry, room).await?;
                 fill(core, geometry, intake, empty).await?
             }

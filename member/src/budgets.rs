@@ -6,7 +6,7 @@
 use ashlar_datapath::Memory;
 use ashlar_kv::{FjallMemory, FjallOptions};
 use ashlar_rpc::PAYLOAD_CONNECTION_BYTES;
-use ashlar_runtime::ByteBudget;
+use ashlar_runtime::{ByteBudget, share::Pool};
 use ashlar_s3api::ConnectionLimits;
 use ashlar_types::limits::MIB;
 
@@ -42,11 +42,11 @@ impl Budgets {
         let wide = connections_bytes(memory_limit) / 3 / ConnectionLimits::WIDE_BYTES;
         Self {
             requests: Memory {
-                writes: ByteBudget::new(payload / 8),
+                writes: ByteBudget::new(payload / 8).divided(Pool::Writes),
                 gathering: ByteBudget::new(payload / 10),
-                reads: ByteBudget::new(payload / 12),
+                reads: ByteBudget::new(payload / 12).divided(Pool::Reads),
                 slow_reads: ByteBudget::new(payload / 24),
-                slow_fetches: ByteBudget::new(payload / 60),
+                slow_fetches: ByteBudget::new(payload / 60).divided(Pool::SlowFetches),
             },
             documents: ByteBudget::new(payload / 16),
             shard_writes: ByteBudget::new(payload / 12),

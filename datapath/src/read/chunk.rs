@@ -287,6 +287,10 @@ impl ChunkReader {
         }
     }
 
+    pub(super) fn drive_of(&self, slot: u8) -> Option<ashlar_types::DriveId> {
+        self.slots[usize::from(slot)].drives.first().copied()
+    }
+
     /// A slot's first unit is slightly late. Only this chunk avoids the slot.
     pub(super) fn late(&mut self, slot: u8, waited: Duration) {
         self.distrust(SlotIndex(slot));

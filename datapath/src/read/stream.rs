@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{coding::Coding, store::Core, upkeep::give_way::Felt};
 use ashlar_hashing::combine_crc64nvme;
-use ashlar_runtime::{Reservation, TaskHandle};
+use ashlar_runtime::{Reservation, TaskHandle, request};
 use ashlar_types::{Blob, ByteRange, ExtentSource, ObjectError, ReadStream};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -57,7 +57,7 @@ pub(crate) async fn open_stream(core: &Arc<Core>, plan: ReadPlan) -> Result<Read
         experience: Experience::new(core),
         suspects_since: core.now(),
     };
-    let task = core.env.tasks.spawn("object-read", reading.produce(plan));
+    let task = core.env.tasks.spawn("object-read", request::scope(request::current(), reading.produce(plan)));
     poll_fn(|context| outbox.poll_ready(context)).await?;
     Ok(Box::pin(ObjectStream { core: Arc::clone(core), outbox, left, _task: task }))
 }
@@ -172,7 +172,7 @@ impl Reading {
             if core.now().saturating_sub(self.suspects_since) > SUSPECTS_AGE_MAX {
                 (self.experience.suspects, self.suspects_since) = (Suspects::default(), core.now());
             }
-            if outbox.rate().lead_bytes().is_none() {
+            if self.lead_bytes().is_none() {
                 // A slow client does not notice a late drive, and asking others adds load where drives are late from load.
                 self.experience.pace.set_min(core.settings.hedge_most);
                 self.slow_run(plan).await?;
@@ -191,6 +191,11 @@ impl Reading {
             }
         }
         Ok(())
+    }
+
+    /// How far to read ahead. `None` for a slow client, and for a tenant that waits for its turns.
+    fn lead_bytes(&self) -> Option<u64> {
+        self.outbox.rate().lead_bytes().filter(|_| !request::share().is_some_and(|share| share.is_queueing()))
     }
 
     fn set_aside(&mut self) {
@@ -220,9 +225,10 @@ impl Reading {
                 let next = if end < placed.end { Some(&placed) } else { sections.peek() };
                 for stripe in stripes.clone() {
                     self.outbox.until_rows(rows_max).await;
-                    let Some(lead_bytes) = self.outbox.rate().lead_bytes() else { return Ok(()) };
+                    let Some(lead_bytes) = self.lead_bytes() else { return Ok(()) };
                     reader.reach = Reach::Rows(lead_bytes / reader.coding.profile.row_len());
                     let mut memory = row_memory(&self.core, &mut reader, &mut following).await?;
+                    let _turn = request::turn().await;
                     let pieces = self.read_row(plan, &mut reader, stripe).await?;
                     memory.shrink(pieces.iter().map(|piece| piece.bytes.len() as u64).sum());
                     self.push(&placed, pieces, Held::Reads { _memory: memory })?;
@@ -269,7 +275,9 @@ impl Reading {
         reader.serve_slow_client();
         // One turn serves all rows: they are requested together.
         let core = Arc::clone(&self.core);
-        let _turn = core.turn(&core.settings.memory.slow_fetches, coding.coded_len(chunk.chunk_len)).await?;
+        let _memory =
+            core.turn(&core.settings.memory.slow_fetches, coding.coded_len(chunk.chunk_len)).await?;
+        let _turn = request::turn().await;
         for stripe in reader.stripes() {
             let pieces = self.read_row(plan, &mut reader, stripe).await?;
             self.push(&placed, pieces, memory.clone().map_or(Held::Uncounted, Held::SlowReads))?;

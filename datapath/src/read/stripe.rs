@@ -146,7 +146,11 @@ impl ChunkReader {
             } else {
                 experience.pace.limit().saturating_sub(self.core.now().saturating_sub(last_asked))
             };
-            match self.core.env.clock.timeout(limit, in_flight.next()).await {
+            let (began, next) = (self.core.now(), self.core.env.clock.timeout(limit, in_flight.next()).await);
+            let answered = next.as_ref().ok().and_then(|fetched| Some(fetched.as_ref()?.slot));
+            let awaited = answered.or_else(|| known.flying.iter().next());
+            ashlar_runtime::request::waited_for(awaited.and_then(|slot| self.drive_of(slot)), began);
+            match next {
                 Ok(Some(fetched)) => {
                     let (slot, latency) = (fetched.slot, fetched.latency);
                     known.answered(slot);

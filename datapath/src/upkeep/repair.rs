@@ -232,6 +232,7 @@ async fn repair(
     // The new shard carries this write epoch, so that the orphan sweep does not delete it.
     let request = core.begin(home).await?;
     let target = Target {
+        quota: None,
         bucket: *bucket,
         group: home,
         key: key.clone(),

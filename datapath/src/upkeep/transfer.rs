@@ -70,7 +70,8 @@ impl ObjectStore {
             }
             let (from, began, group) = (from.id, core.now(), core.home(group, transfer.bucket).await?);
             let (bucket, key, request) = (transfer.bucket, transfer.key.clone(), core.begin(group).await?);
-            let target = Target { bucket, group, key, owner, profile, writer, inline_max: 0, request };
+            let target =
+                Target { bucket, group, key, owner, profile, writer, inline_max: 0, quota: None, request };
             let Body { content, digests, blob } = rewrite(core, &target, entry).await?;
             // A client waits for a restore, so only transitions are throttled. The pause precedes the commit,
             // which fails for a deleted version: the next read would report its collected shards as lost.

@@ -9,6 +9,7 @@ use super::{
     write,
 };
 use crate::{
+    quota::WriteKind,
     seal::DataKey,
     store::{Core, WRONG_OUTCOME},
     version::{FoundVersion, find_version},
@@ -65,6 +66,7 @@ pub(super) async fn append(core: &Arc<Core>, put: PutObject, offset: u64) -> Res
     }
     let inline = content.map_or(0, |content| content.inline.len() as u64);
     let target = Target {
+        quota: core.owner_quota(&put.bucket, WriteKind::Append).await,
         inline_max: core.inline_max(&put.bucket, &put.key).saturating_sub(inline),
         bucket: put.bucket.id,
         group: put.bucket.group,

@@ -27,12 +27,17 @@ pub(crate) async fn commit(
     command: PartitionCommand,
     blob: Option<BlobWriter>,
 ) -> Result<Done, ObjectError> {
+    let charge = match target.quota.as_ref().zip(size(&command)) {
+        Some((quota, size)) => Some(quota.charge(core, size).await?),
+        None => None,
+    };
     let began = core.now();
     let Some(mut blob) = blob else {
         let done = core.propose(target.group, Some(target.request), command).await;
         core.felt(Felt::Commit, began);
         return done;
     };
+    let _turn = ashlar_runtime::request::metadata_turn().await;
     let map = core.map();
     // Nodes of an older release could not read it.
     let command = if map.has(Feature::Repair) { command.with_crowded(blob.crowded(&map)) } else { command };
@@ -43,6 +48,7 @@ pub(crate) async fn commit(
     let task = async move {
         let deadline = worker.settings.request_deadline;
         let proposed = worker.metadata.propose(group, Some(request), command, deadline).await;
+        drop(charge);
         // The client may have gone; the blob is settled all the same.
         let _ = done.send(settle(proposed, blob));
     };
@@ -53,6 +59,16 @@ pub(crate) async fn commit(
         core.felt(Felt::Commit, began);
     }
     result.unwrap_or(Err(ObjectError::Ambiguous("the commit was interrupted")))
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "no other command adds bytes to a bucket")]
+fn size(command: &PartitionCommand) -> Option<u64> {
+    match command {
+        PartitionCommand::PutVersion(version) => Some(version.size),
+        PartitionCommand::PutPart(part) => Some(part.size),
+        PartitionCommand::AppendVersion(append) => Some(append.size),
+        _ => None,
+    }
 }
 
 fn settle(proposed: Result<Outcome, MetadataError>, blob: BlobWriter) -> Result<Done, ObjectError> {

@@ -23,7 +23,7 @@ use crate::{
     store::Core,
     upkeep::give_way::Felt,
 };
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, request};
 use ashlar_types::{Chunk, ChunkId, DriveId, ObjectError, ProfileId, ShardId, ShardMeta, SlotIndex};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{sync::Arc, time::Duration};
@@ -104,6 +104,7 @@ impl FanOut {
                     if core.now().saturating_sub(started) >= core.settings.turn_deadline {
                         return Err(ObjectError::SlowDown("timed out waiting for a busy drive"));
                     }
+                    let _timer = request::timer(request::Wait::Queue);
                     core.env.clock.sleep(busy_pause).await;
                     busy_pause = (busy_pause * 2).min(BUSY_PAUSE_MAX);
                 }
@@ -173,7 +174,8 @@ impl FanOut {
                 opening.push(self.open_slot(slot, drive));
             }
         }
-        while let Some((slot, drive, result)) = opening.next().await {
+        while let (began, Some((slot, drive, result))) = (self.core.now(), opening.next().await) {
+            request::waited_for(Some(drive), began);
             let own = self.placement.drives[slot] == Some(drive);
             match result {
                 Ok(sink) => self.started(slot, drive, sink),

@@ -10,6 +10,7 @@ use super::{
     write,
 };
 use crate::{
+    quota::WriteKind,
     seal::DataKey,
     store::{Core, ObjectStore, WRONG_OUTCOME},
 };
@@ -51,6 +52,9 @@ pub(crate) async fn written(
     expected: &Expected,
     key: Option<&DataKey>,
 ) -> Result<Body, ObjectError> {
+    if let Some(quota) = &target.quota {
+        quota.check(core, intake.len().unwrap_or(0)).await?;
+    }
     match key {
         None => write(core, target, part_number, intake, expected).await,
         // Larger, and not for everybody: other writes need not carry it.
@@ -88,6 +92,7 @@ pub(crate) async fn put_version(
     metadata.archived = core.archived(metadata.class());
     let uid = VersionUid(core.env.rng.u128());
     let target = Target {
+        quota: core.owner_quota(bucket, WriteKind::Version(key.clone())).await,
         inline_max: core.inline_max(bucket, &key),
         bucket: bucket.id,
         group: bucket.group,

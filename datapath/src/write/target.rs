@@ -23,6 +23,8 @@ pub(crate) struct Target {
     pub(crate) owner: ShardOwner,
     pub(crate) profile: ProfileId,
     pub(crate) writer: Writer,
+    /// The quota of the bucket's owner, if the write counts against one.
+    pub(crate) quota: Option<std::sync::Arc<crate::quota::OwnerQuota>>,
     /// Bytes that may go into the commit, at most.
     pub(crate) inline_max: u64,
     /// Begun before the first byte was read: its write epoch is that of the blobs.

@@ -166,6 +166,9 @@ impl MetadataApi for Metadata {
         if (group, &query) == (GroupId::SYSTEM, &Query::BucketRows) {
             return Ok(Answer::Buckets(Vec::new()));
         }
+        if group == GroupId::SYSTEM && matches!(query, Query::Limits { .. }) {
+            return Ok(Answer::Limits(ashlar_types::tenant::Limits::default()));
+        }
         assert_eq!(group, self.state.group());
         if *self.trouble.borrow() == Trouble::Silent {
             return Err(MetadataError::Unavailable { group, reason: "planned" });

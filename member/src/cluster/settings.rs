@@ -28,6 +28,7 @@ use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
 
 pub const FAILURE_DOMAIN: &str = "failure-domain";
+pub const LOG_LEVEL: &str = "log-level";
 
 /// With less, deleting or replacing an object would break downloads in progress.
 const READ_GRACE_MIN: Duration = Duration::from_secs(1);
@@ -156,6 +157,19 @@ const SETTINGS: &[Spec] = &[
         meaning: "size of the event notifications that may wait in each metadata group; beyond it the oldest are lost",
         default: || exact_size(QUEUE_BYTES_DEFAULT),
         storage: Storage::AsText { check: check_event_queue },
+    },
+    Spec {
+        key: LOG_LEVEL,
+        meaning: "log level of all nodes: error, warn, info or debug; default follows ASHLAR_LOG",
+        default: || "default".to_owned(),
+        storage: Storage::AsText {
+            check: |value, _| match value.trim().to_ascii_lowercase().as_str() {
+                known @ ("error" | "warn" | "info" | "debug" | "default") => Ok(known.to_owned()),
+                _ => Err(SettingError::Refused(format!(
+                    "invalid value `{value}`: use error, warn, info, debug or default"
+                ))),
+            },
+        },
     },
     Spec {
         key: FAILURE_DOMAIN,

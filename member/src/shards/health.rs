@@ -153,6 +153,13 @@ impl Health {
         self.read(|state| state.slowness.reported.get(&self.this).cloned()).unwrap_or_default()
     }
 
+    /// The drives that any node avoids because they are slow.
+    pub fn avoided(&self) -> BTreeSet<DriveId> {
+        self.read(|state| {
+            state.slowness.reported.values().flatten().chain(&state.confirmed_slow).copied().collect()
+        })
+    }
+
     pub(crate) fn set_slow(&self, drives: BTreeSet<DriveId>) {
         self.write(|state| state.slowness.reported.insert(self.this, drives));
     }

@@ -38,6 +38,7 @@ fn names_one(query: &Query) -> bool {
         Query::Bucket { .. }
             | Query::AccessKey { .. }
             | Query::User { .. }
+            | Query::Limits { .. }
             | Query::BucketSettings { .. }
             | Query::Site { query: ashlar_catalog::site::SiteQuery::Record }
     )
@@ -56,5 +57,6 @@ fn is_there(answer: &Answer) -> bool {
             | Answer::User(Some(_))
             | Answer::BucketSettings(Some(_))
             | Answer::Site(_)
+            | Answer::Limits(_)
     )
 }

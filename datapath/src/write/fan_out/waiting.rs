@@ -9,7 +9,7 @@ use crate::{
         slot_stream::SlotEnd,
     },
 };
-use ashlar_runtime::ClockExt;
+use ashlar_runtime::{ClockExt, request::waited_for};
 use ashlar_types::{DriveId, ObjectError};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::time::Duration;
@@ -76,7 +76,11 @@ impl FanOut {
                 if deadline.is_zero() {
                     return Err(ObjectError::Unavailable("the drives are not accepting data"));
                 }
-                match self.core.env.clock.timeout(limit, stepping.next()).await {
+                let next = self.core.env.clock.timeout(limit, stepping.next()).await;
+                let stream =
+                    awaited(&next, &progress).and_then(|position| self.slots[position].stream.as_ref());
+                waited_for(stream.map(|stream| stream.drive), started + elapsed);
+                match next {
                     Ok(Some((position, true))) => {
                         let blocked = self.slots[position].blocked + self.core.now().saturating_sub(started);
                         progress[position] = SlotProgress::Done(blocked);
@@ -150,7 +154,9 @@ impl FanOut {
             if limit.is_zero() {
                 return Err(ObjectError::Unavailable("the drives did not flush in time"));
             }
-            match self.core.env.clock.timeout(limit, ending.next()).await {
+            let next = self.core.env.clock.timeout(limit, ending.next()).await;
+            waited_for(awaited(&next, progress).and_then(|position| drives[position]), started + elapsed);
+            match next {
                 Ok(Some((position, SlotEnd::Committed))) => {
                     progress[position] = SlotProgress::Done(self.core.now().saturating_sub(started));
                 }
@@ -161,6 +167,14 @@ impl FanOut {
                 Err(_) => {}
             }
         }
+    }
+}
+
+/// The slot that a wait is attributed to: the one that ended it, or else one that is still awaited.
+fn awaited<T, E>(next: &Result<Option<(usize, T)>, E>, progress: &[SlotProgress]) -> Option<usize> {
+    match next {
+        Ok(Some((position, _))) => Some(*position),
+        Ok(None) | Err(_) => progress.iter().position(|slot| matches!(slot, SlotProgress::Waiting(_))),
     }
 }
 
