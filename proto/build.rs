@@ -47,6 +47,7 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         lists.flat_map(|list| ["after", "limit", "next"].map(|field| format!("{}.{field}", list.name())));
     let others = [
         "Changed.warnings",
+        "Bucket.stats",
         "OidcProvider.authorized_parties",
         "OidcProvider.discovery_url",
         "OidcProvider.keys_url",

@@ -32,7 +32,7 @@ pub enum Caller {
     /// A user who is allowed `admin:AddAccessKey`.
     KeyIssuer,
     User,
-    /// No policy allows the method, so it may act only on the caller's own service accounts.
+    /// No policy allows the method, so it may concern only the caller.
     SelfService,
 }
 
