@@ -37,10 +37,8 @@ impl Counters {
     }
 
     pub(crate) fn count(&self, status: u16, received: u64, sent: u64, duration: Duration) {
-        let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX).max(2);
-        let class = 2 * micros.ilog2() + (micros >> (micros.ilog2() - 1) & 1);
         for (counter, amount) in [
-            (&self.by_duration[class as usize], 1),
+            (&self.by_duration[usize::from(class(duration))], 1),
             (&self.errors, u64::from(status >= 500)),
             (&self.received, received),
             (&self.sent, sent),
@@ -66,7 +64,17 @@ impl Counters {
     }
 }
 
+fn class(duration: Duration) -> u8 {
+    let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX).max(2);
+    u8::try_from(2 * micros.ilog2() + (micros >> (micros.ilog2() - 1) & 1)).expect("it is below 64")
+}
+
 impl Traffic {
+    pub(crate) fn count(&mut self, status: u16, duration: Duration) {
+        *self.by_duration.entry(class(duration)).or_default() += 1;
+        self.errors += u64::from(status >= 500);
+    }
+
     pub fn add(&mut self, other: &Self) {
         self.errors += other.errors;
         self.received_bytes += other.received_bytes;
