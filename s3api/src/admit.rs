@@ -5,6 +5,7 @@
 
 mod inherited;
 mod initiator;
+mod limits;
 mod source;
 
 use crate::{
@@ -79,7 +80,11 @@ impl Call<'_> {
 }
 
 impl Shared {
+    /// Authorises a request, and holds it to the limits of its tenant and its bucket.
     pub(crate) async fn let_in<'a>(&'a self, asked: Asked<'a>) -> S3Result<Call<'a>> {
+        if let Some((ticket, key)) = asked.body.ticket().zip(asked.resource.key()) {
+            ticket.key.get_or_init(|| key.to_string());
+        }
         let mut bucket = None;
         if let Some(name) = asked.resource.bucket().filter(|_| asked.operation != Operation::CreateBucket) {
             let found = self.place(name).await?;
@@ -170,7 +175,7 @@ impl Shared {
             source.customer_key = self.only_in_private(encryption::of_source(&headers)?, connection)?;
         }
         let customer_key = self.only_in_private(encryption::of_object(&headers)?, connection)?.map(Box::new);
-        Ok(Call {
+        let call = Call {
             shared: self,
             operation,
             identity,
@@ -189,7 +194,12 @@ impl Shared {
             document_memory: None,
             logged,
             request_id,
-        })
+        };
+        // DeleteObjects is authorised only with its first permitted key.
+        if operation != Operation::DeleteObjects {
+            call.enter().await?;
+        }
+        Ok(call)
     }
 
     /// A key over a connection that anybody can read is refused, unless the operator allows it.
@@ -208,6 +218,7 @@ impl Shared {
 
     /// A bucket and its settings, or that there is none.
     pub(crate) async fn place(&self, name: &BucketName) -> S3Result<Bucket> {
+        let _timer = ashlar_runtime::request::timer(ashlar_runtime::request::Wait::Metadata);
         let named = |error| S3Error::from(error).element("BucketName", name.as_str());
         let info = self.backend.bucket(name).await.map_err(named)?;
         let settings = self.settings.get(&*self.backend, &info).await.map_err(named)?;
@@ -310,7 +321,11 @@ impl Shared {
             Some(known) => known,
             None => *versioning.insert(self.backend.versioning(&bucket.info).await?),
         };
-        if versioning == Versioning::Unversioned { Err(denied()) } else { Ok(()) }
+        if versioning == Versioning::Unversioned {
+            Err(request.refusal(other, &request.resource(), None))
+        } else {
+            Ok(())
+        }
     }
 
     /// The version that a decision hangs on.
@@ -393,7 +408,7 @@ impl Shared {
 /// Whether a key is there is told only to those who may list.
 fn hide(request: &Request<'_>, wanted: &Wanted<'_>, error: ObjectError) -> S3Error {
     if tells_of_keys(&error) && !request.may_list() {
-        return denied();
+        return crate::error::hidden();
     }
     S3Error::from(error).element("Key", wanted.key.as_str())
 }

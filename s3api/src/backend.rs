@@ -63,6 +63,11 @@ pub trait Identities: Send + Sync + 'static {
 
     async fn user(&self, id: &str) -> Result<Option<User>, ObjectError>;
 
+    /// The limits of a user, which may be a second old.
+    async fn limits(&self, _user: &str) -> std::sync::Arc<ashlar_types::tenant::Limits> {
+        Default::default()
+    }
+
     /// Compared without case. Nothing keeps two users from having the same.
     async fn users_by_email(&self, email: &str) -> Result<Vec<User>, ObjectError>;
 }

@@ -246,7 +246,7 @@ impl Call<'_> {
     /// A refusal that concerns the resource's key. Who may not list the bucket is not told whether a key is there.
     pub(crate) fn about_key(&self, error: ObjectError) -> S3Error {
         if tells_of_keys(&error) && !self.request(RequestTags::InHeaders).may_list() {
-            return denied();
+            return crate::error::hidden();
         }
         let names_key = matches!(error, ObjectError::NoSuchKey { .. } | ObjectError::NoSuchVersion);
         let error = S3Error::from(error);

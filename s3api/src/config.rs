@@ -31,6 +31,7 @@ pub struct S3Config {
     /// again.
     pub request_time_max: Duration,
     pub connections: ConnectionLimits,
+    pub tenants: Arc<crate::tenants::Tenants>,
     /// Threads for the digests of signed bodies.
     pub hashing_threads: usize,
     /// For long documents of requests, as lists of keys to delete are. Beyond it the answer is 503 `SlowDown`.
@@ -119,6 +120,7 @@ impl Default for S3Config {
             body_idle_max: Duration::from_secs(30),
             request_time_max: Duration::from_mins(15),
             connections: ConnectionLimits::default(),
+            tenants: Arc::default(),
             hashing_threads: 1,
             documents: ByteBudget::new(64 << 20),
             ownership: Ownership::default(),

@@ -55,6 +55,7 @@ mod shared;
 pub mod sts;
 pub mod table;
 pub mod target;
+pub mod tenants;
 pub mod traffic;
 mod website;
 pub mod xml;

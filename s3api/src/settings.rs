@@ -39,6 +39,7 @@ use crate::{
 use ashlar_types::{
     Acl, BucketId, ObjectError, SealWith,
     service::{BucketInfo, BucketSettings},
+    tenant::Limits,
 };
 use std::{
     collections::BTreeMap,
@@ -144,6 +145,10 @@ impl Settings {
     /// As it was put.
     pub(crate) fn document(&self, name: &str) -> Option<&str> {
         self.kept.documents.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        Limits::of_bucket(&self.kept.documents)
     }
 
     pub(crate) fn has_foreign_ids(&self) -> bool {

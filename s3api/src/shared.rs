@@ -10,9 +10,10 @@ use crate::{
     quota::Unlimited,
     replication::ReplicationService,
     settings::SettingsCache,
+    tenants::places::Places,
 };
 use ashlar_hashing::Lanes;
-use ashlar_runtime::{ByteBudget, Env};
+use ashlar_runtime::{ByteBudget, Env, share::Pool};
 use ashlar_types::{Feature, MissingFeature, Revision, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) free_names: Mutex<BTreeSet<&'static str>>,
     pub(crate) unlimited: Unlimited,
     pub(crate) listeners: Seats,
+    /// One place for each connection with an authorised request in flight, so that no tenant occupies all connections.
+    pub(crate) places: Places,
     /// For the events that listeners have not read yet.
     pub(crate) listener_memory: ByteBudget,
     /// The server accepts no more connections.
@@ -52,7 +55,9 @@ impl Shared {
         let config = config.with_profile();
         let lanes = Lanes::new(&env.tasks, config.hashing_threads);
         let settings = SettingsCache::new(config.ownership);
+        let pool = if config.serves_websites { Pool::WebsiteConnections } else { Pool::Connections };
         Arc::new_cyclic(|this| Self {
+            places: Places::new(config.connections.open_max.max(1), pool),
             documents: DocumentMemory::new(config.documents.clone(), Arc::clone(&env.clock)),
             lists: DocumentMemory::new(ByteBudget::new(config.documents.limit() / 2), Arc::clone(&env.clock)),
             listener_memory: ByteBudget::new(config.documents.limit() / 2),

@@ -1,7 +1,7 @@
 //! More clients than there are places, and slow ones: new clients are answered, and nobody who asked is cut off.
 
 use crate::{
-    client::Ask,
+    client::{Ask, Signer},
     serving::{Server, bytes, ended, is_silent, response, serve},
 };
 use ashlar_s3api::ConnectionLimits;
@@ -169,5 +169,30 @@ async fn an_upload_over_a_slow_line_may_take_longer_than_any_other_request() {
     assert_eq!(response(&mut long).await.0, 200);
     assert_eq!(response(&mut stuck).await.0, 400);
     drop((long, stuck));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn stalled_uploads_of_one_user_leave_connections_for_another() {
+    let server = crowded(20).await;
+    let (head, _) = bytes(server.client.put("/bucket/key").body("hello"), "").await;
+    let mut stalled = Vec::new();
+    // Sixteen get a place. After one has waited in vain, only two may wait.
+    for number in 0..30 {
+        let mut stream = server.connect().await;
+        stream.write_all(&head).await.unwrap();
+        server.client.clock.advance(Duration::ZERO).await;
+        assert_eq!(is_silent(&mut stream).await, number < 19, "upload {number}");
+        if number == 16 {
+            pass(&server, 6).await;
+            assert_eq!(response(&mut stream).await.0, 503);
+        } else if number < 19 {
+            stalled.push(stream);
+        }
+    }
+    let mut new = server.connect().await;
+    send(&server, &mut new, server.client.get("/").signed_by(Signer::Other)).await;
+    assert_eq!(response(&mut new).await.0, 200);
+    drop(stalled);
     server.stop().await;
 }
