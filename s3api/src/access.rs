@@ -111,7 +111,9 @@ pub(crate) enum Decision {
 /// Checks `x-amz-expected-bucket-owner` and its counterpart for copy sources.
 pub(crate) fn check_expected_owner(expected: Option<&str>, bucket: &BucketInfo) -> S3Result<()> {
     match expected {
-        Some(expected) if expected != bucket.owner => Err(denied()),
+        Some(expected) if expected != bucket.owner => {
+            Err(denied().because("the request expects another owner of the bucket"))
+        }
         _ => Ok(()),
     }
 }
@@ -125,7 +127,11 @@ pub(crate) fn check_payer(bucket: &Bucket, identity: &Identity, headers: &Header
     }
     let agrees =
         text(headers, "x-amz-request-payer")?.is_some_and(|payer| payer.eq_ignore_ascii_case("requester"));
-    if agrees && !identity.is_anonymous() { Ok(()) } else { Err(denied()) }
+    if agrees && !identity.is_anonymous() {
+        Ok(())
+    } else {
+        Err(denied().because("the bucket needs a signed request with x-amz-request-payer"))
+    }
 }
 
 impl Request<'_> {
@@ -239,11 +245,12 @@ impl Request<'_> {
     /// For a bucket of a name that may still be free; the directory refuses names that are taken.
     pub(crate) fn permit_to_create(&self, name: &BucketName) -> S3Result<Permit> {
         let resource = format!("arn:aws:s3:::{name}");
-        let mut decisions = self.rights().map(|right| self.decide_about(right, &resource, None, None));
-        if decisions.all(|decision| decision == Decision::Allowed) {
-            Ok(Permit { judged_by: None })
-        } else {
-            Err(denied())
+        match self
+            .rights()
+            .find(|right| self.decide_about(*right, &resource, None, None) != Decision::Allowed)
+        {
+            Some(right) => Err(self.refusal(right.action, &resource, None)),
+            None => Ok(Permit { judged_by: None }),
         }
     }
 
@@ -447,7 +454,7 @@ impl Request<'_> {
         for right in rights {
             match self.decide(*right, object) {
                 Decision::Allowed => {}
-                Decision::Denied => return Err(denied()),
+                Decision::Denied => return Err(self.refusal(right.action, &self.resource(), object)),
                 Decision::Depends => permit = None,
             }
         }

@@ -1,8 +1,7 @@
 //! One log line and one set of metrics for each request, written when its response ends. The line of a successful
 //! request has level debug.
 //!
-//! Queries and headers are never logged: they carry signatures. Keys are not in the log of the process either, only in
-//! the access log, which operators turn on to see who asked for what.
+//! Queries and headers are never logged: they carry signatures. Only a listing's prefix and a valid `traceparent` are.
 
 mod line;
 mod lines;
@@ -13,20 +12,20 @@ pub use lines::{AccessLines, AccessLog};
 use crate::{
     auth::Identity,
     bucket_log::{BucketLog, Ended, Logged},
-    connection::{ClientAddress, ResponseError},
+    connection::ResponseError,
     incoming::Incoming,
     metrics,
     metrics::RequestMetrics,
-    table::Operation,
+    tenants::{
+        journal::{Notable, SLOW},
+        ticket::{Ticket, micros},
+    },
 };
-use ashlar_runtime::Clock;
-use ashlar_types::{BucketName, Timestamp};
+use ashlar_proto::admin::TracedRequest;
+use ashlar_types::Timestamp;
 use http::{Method, StatusCode, Uri, Version, request::Parts};
 use line::{Asked, Line};
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tracing::{Level, event, warn};
 
 /// How a response ended.
@@ -41,30 +40,27 @@ enum End {
 
 /// Stands for the status of a request whose client went away before there was one.
 const ABANDONED: u16 = 499;
-
-/// The access key that a request was signed with, once that is proven; in its extensions.
-#[derive(Clone, Debug, Default)]
-struct Signer(Arc<OnceLock<String>>);
+/// The error of a response that began and did not end.
+const INCOMPLETE: &str = "IncompleteResponse";
 
 /// The sender of a request was verified.
 pub(crate) fn signed_by(parts: &Parts, identity: &Identity) {
-    if let Some(Signer(signer)) = parts.extensions.get()
-        && !identity.is_anonymous()
-    {
-        signer.get_or_init(|| identity.access_key_id.clone());
-    }
+    parts.extensions.get::<Arc<Ticket>>().inspect(|ticket| ticket.signed_by(identity));
+}
+
+/// Records why a request is refused.
+pub(crate) fn refused(parts: &Parts, error: &crate::error::S3Error) {
+    parts.extensions.get::<Arc<Ticket>>().inspect(|ticket| ticket.refused(error));
 }
 
 /// Follows a request from its head to the end of its response; writes itself when dropped, whatever happened.
 pub(crate) struct AccessRecord {
-    clock: Arc<dyn Clock>,
+    pub(crate) ticket: Arc<Ticket>,
     metrics: Arc<RequestMetrics>,
     request_id: String,
     method: Method,
     /// Of the monotonic clock.
     started: Duration,
-    /// `None`: refused before it was known.
-    pub(crate) operation: Option<Operation>,
     status: u16,
     /// The request's, until the response begins: a client that goes away before is told of with what it sent.
     body: Option<Incoming>,
@@ -72,7 +68,7 @@ pub(crate) struct AccessRecord {
     sent_bytes: u64,
     end: End,
     /// What the access log says besides; `None`: there is none.
-    asked: Option<Box<(AccessLog, Signer, Asked)>>,
+    asked: Option<Box<(AccessLog, Asked)>>,
     for_owner: Option<Box<ForOwner>>,
 }
 
@@ -88,20 +84,20 @@ struct ForOwner {
 
 impl AccessRecord {
     pub(crate) fn new(
-        clock: Arc<dyn Clock>,
+        ticket: Arc<Ticket>,
         metrics: Arc<RequestMetrics>,
         request_id: String,
-        method: Method,
+        parts: &mut Parts,
         body: Incoming,
     ) -> Self {
-        let started = clock.monotonic();
+        parts.extensions.insert(Arc::clone(&ticket));
+        body.attach(Arc::clone(&ticket));
         Self {
-            clock,
+            started: ticket.request.clock.monotonic(),
+            ticket,
             metrics,
             request_id,
-            method,
-            started,
-            operation: None,
+            method: parts.method.clone(),
             status: ABANDONED,
             body: Some(body),
             received_bytes: 0,
@@ -113,23 +109,16 @@ impl AccessRecord {
     }
 
     /// Has the access log told of the request as well, if there is one.
-    pub(crate) fn write_to(
-        &mut self,
-        log: Option<&AccessLog>,
-        parts: &mut Parts,
-        bucket: Option<&BucketName>,
-    ) {
+    pub(crate) fn write_to(&mut self, log: Option<&AccessLog>, parts: &Parts) {
         let Some(log) = log else { return };
-        let signer = Signer::default();
-        parts.extensions.insert(signer.clone());
         let asked = Asked {
-            at: self.clock.wall(),
-            client: parts.extensions.get().map(|ClientAddress(address)| address.ip()),
+            at: self.ticket.request.clock.wall(),
+            client: self.ticket.client,
             path: parts.uri.path().to_owned(),
             version: parts.version,
-            bucket: bucket.cloned(),
+            bucket: self.ticket.bucket.clone(),
         };
-        self.asked = Some(Box::new((log.clone(), signer, asked)));
+        self.asked = Some(Box::new((log.clone(), asked)));
     }
 
     /// Has the log of the bucket told of the request, once it has ended.
@@ -159,6 +148,7 @@ impl AccessRecord {
     fn end_of_body(&mut self) {
         if let Some(body) = self.body.take() {
             self.received_bytes = body.read_bytes();
+            body.detach();
         }
     }
 
@@ -172,15 +162,43 @@ impl AccessRecord {
 
     pub(crate) fn fail(&mut self, error: &ResponseError) {
         self.end = End::Failed;
+        let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
+        self.ticket.error.get_or_init(|| (INCOMPLETE, format!("{error}{cause}")));
         warn!(request_id = %self.request_id, ?error, "cannot complete a response; aborting the connection");
+    }
+
+    fn notable(&self, duration: Duration) -> Option<Notable> {
+        match self.ticket.error.get().map(|(code, _)| *code) {
+            Some("SlowDown") => Some(Notable::Throttled),
+            _ if self.status >= 500 || self.end == End::Failed => Some(Notable::Failed),
+            _ if self.status == 403 => Some(Notable::Denied),
+            _ if duration >= SLOW => Some(Notable::Slow),
+            error => (error.is_some() || self.status >= 400).then_some(Notable::Refused),
+        }
     }
 }
 
 impl Drop for AccessRecord {
     fn drop(&mut self) {
         self.end_of_body();
-        let duration = self.clock.monotonic().saturating_sub(self.started);
-        let operation = metrics::name_of(self.operation);
+        let (ticket, clock) = (&self.ticket, &self.ticket.request.clock);
+        let duration = clock.monotonic().saturating_sub(self.started);
+        let operation = metrics::name_of(ticket.operation);
+        if self.end == End::Cut {
+            ticket
+                .error
+                .get_or_init(|| (INCOMPLETE, "the connection ended before the response did".to_owned()));
+        }
+        let (error, reason) = ticket.error.get().map(|(code, reason)| (*code, reason.as_str())).unzip();
+        ticket.ended(self.status, duration);
+        ticket.tenants.journal.add(self.notable(duration), || TracedRequest {
+            id: self.request_id.clone(),
+            status: self.status.into(),
+            received_bytes: self.received_bytes,
+            sent_bytes: self.sent_bytes,
+            duration_us: micros(duration),
+            ..ticket.describe()
+        });
         macro_rules! log_at {
             ($level:expr) => {
                 event!(
@@ -194,6 +212,12 @@ impl Drop for AccessRecord {
                     sent_bytes = self.sent_bytes,
                     end = ?self.end,
                     duration_us = duration.as_micros(),
+                    user = ticket.signer.get().map(|(user, _)| user.as_str()),
+                    client = ticket.client.map(tracing::field::display),
+                    bucket = ticket.bucket.as_ref().map(|bucket| bucket.as_str()),
+                    key = ticket.shown_key(),
+                    error,
+                    reason,
                 )
             };
         }
@@ -204,11 +228,11 @@ impl Drop for AccessRecord {
             log_at!(Level::INFO);
         }
         let bytes = metrics::Bytes { received: self.received_bytes, sent: self.sent_bytes };
-        self.metrics.record(self.operation, self.status, bytes, duration);
+        self.metrics.record(ticket.operation, self.status, bytes, duration);
         if let Some(owner) = self.for_owner.take() {
             let took = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
             let records = owner.logged.records(&Ended {
-                at: Timestamp(self.clock.wall().0.saturating_sub(took)),
+                at: Timestamp(clock.wall().0.saturating_sub(took)),
                 request_id: &self.request_id,
                 host_id: &owner.host_id,
                 method: &self.method,
@@ -221,10 +245,13 @@ impl Drop for AccessRecord {
             });
             records.into_iter().for_each(|record| owner.log.write(record));
         }
-        if let Some((log, signer, asked)) = self.asked.as_deref() {
+        if let Some((log, asked)) = self.asked.as_deref() {
             log.write(&Line {
                 asked,
-                access_key: signer.0.get().map(String::as_str),
+                access_key: ticket.signer.get().map(|(_, key)| key.as_str()),
+                error,
+                received_bytes: self.received_bytes,
+                traceparent: ticket.traceparent.as_deref(),
                 method: self.method.as_str(),
                 status: self.status,
                 sent_bytes: self.sent_bytes,

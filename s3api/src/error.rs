@@ -25,6 +25,8 @@ pub struct S3Error {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// The connection cannot be used for another request: the end of this one's body is unknown or unwanted.
     pub close: bool,
+    /// The cause, for operators. It is never sent to the client.
+    pub reason: Option<Box<str>>,
 }
 
 pub type S3Result<T> = Result<T, S3Error>;
@@ -38,6 +40,7 @@ impl S3Error {
             elements: Vec::new(),
             headers: Vec::new(),
             close: false,
+            reason: None,
         };
         if error.status() == StatusCode::SERVICE_UNAVAILABLE {
             error.headers.push((header::RETRY_AFTER, HeaderValue::from_static("1")));
@@ -52,6 +55,13 @@ impl S3Error {
     #[must_use]
     pub fn message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
+        self
+    }
+
+    /// Records the cause for operators.
+    #[must_use]
+    pub fn because(mut self, reason: impl Into<Box<str>>) -> Self {
+        self.reason = Some(reason.into());
         self
     }
 
@@ -96,6 +106,11 @@ impl S3Error {
 /// The refusal of whatever is not allowed.
 pub(crate) fn denied() -> S3Error {
     S3Error::new(ErrorCode::AccessDenied)
+}
+
+/// The refusal that hides from a sender whether a key exists.
+pub(crate) fn hidden() -> S3Error {
+    denied().because("the key or version does not exist, and only a sender with s3:ListBucket gets 404")
 }
 
 /// Errors that only arise where a key is there, or is not.

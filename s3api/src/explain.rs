@@ -8,6 +8,7 @@ use crate::{
     admin_action, administration,
     auth::{AuthMode, Identity},
     connection::Security,
+    error::{S3Error, denied},
     policy::{Context, Known, Matched, Policy, PolicyOf, Principal, Question},
     replication::admission,
     settings::{Ownership, SettingsCache},
@@ -16,7 +17,7 @@ use crate::{
 };
 use ashlar_proto::admin;
 use ashlar_types::{
-    BucketName, ObjectKey, Timestamp,
+    BucketName, ObjectKey, Timestamp, VersionInfo,
     identity::Credentials,
     service::{BucketInfo, BucketSettings},
 };
@@ -62,22 +63,6 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
     let policies = identity.parsed_policies(|policy| parse(&policy.text))?;
     let limits = identity.scope.limits.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     let security = if is_tls { Security::Tls13 } else { Security::None };
-    let matching = |action: &str, resource: &str, context: &dyn Context, of_bucket: Option<&Policy>| {
-        let question = Question { principal: Principal::User(&identity.user.id), action, resource, context };
-        let names = identity
-            .policies
-            .iter()
-            .chain(&identity.scope.denies)
-            .map(|policy| format!("policy {}", policy.name));
-        let all = names
-            .zip(policies.iter().map(|policy| &**policy))
-            .chain(of_bucket.map(|policy| (OF_BUCKET.to_owned(), policy)))
-            .chain(limits.iter().map(|policy| (OF_LIMIT.to_owned(), &**policy)));
-        all.flat_map(|(name, policy)| {
-            policy.matching(&question).into_iter().map(move |found| (name.clone(), found))
-        })
-        .collect::<Vec<_>>()
-    };
     let has_limits = !limits.is_empty();
 
     if admin_action::is_one(&action) {
@@ -93,7 +78,13 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
         };
         let mut statements = Vec::new();
         for other in [rule.covered_by, rule.denied_with, Some(method)].into_iter().flatten() {
-            let found = matching(&admin_action::named(other), admin_action::RESOURCE, &sender, None);
+            let found = matching(
+                &identity,
+                (&policies, None, &limits),
+                &admin_action::named(other),
+                admin_action::RESOURCE,
+                &sender,
+            );
             let counts = |found: &Matched| found.denies || rule.denied_with != Some(other);
             statements.extend(found.into_iter().filter(|(_, found)| counts(found)));
         }
@@ -172,36 +163,98 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
         Decision::Denied => Known::No,
         Decision::Depends => Known::Unknown,
     };
-    let of_bucket = bucket.as_ref().and_then(|bucket| bucket.settings.policy()?.ok());
-    let statements = matching(name, &resource, &request.context(action, None), of_bucket);
-    let (granted, refused) = match (request.has_default_rights(), &bucket) {
-        (true, None) => {
-            ("a user without policies may create buckets and list their own", "no statement allows it")
-        }
-        (true, Some(bucket)) if bucket.info.owner == identity.user.id => {
-            ("the user has no policies and owns the bucket", "no statement allows it")
-        }
-        (true, Some(_)) => {
-            ("an ACL grants it", "no statement allows it, and the user does not own the bucket")
-        }
-        (false, _) => {
-            ("a public ACL grants it", "no statement allows it, and this user gets nothing from ownership")
-        }
-    };
+    let explanation = request.explain(allowed, action, &resource, None);
     if matches!(action, Action::ReplicateObject | Action::ReplicateDelete) {
         match (admission::check_store(&request, action == Action::ReplicateDelete), allowed) {
             (Err(why), Known::Yes) => {
-                return Ok(Explanation { allowed: Known::No, reason: why.message, statements });
+                return Ok(Explanation { allowed: Known::No, reason: why.message, ..explanation });
             }
             (Ok(()), Known::No) => {
                 let reason =
                     "a policy allows s3:ReplicateObject by name, and nothing denies delete markers".into();
-                return Ok(Explanation { allowed: Known::Yes, reason, statements });
+                return Ok(Explanation { allowed: Known::Yes, reason, ..explanation });
             }
             _ => {}
         }
     }
-    Ok(conclude(allowed, statements, has_limits, granted, refused))
+    Ok(explanation)
+}
+
+impl Request<'_> {
+    /// The error for a denied action, with the deciding statement as its reason.
+    pub(crate) fn refusal(&self, action: Action, resource: &str, object: Option<&VersionInfo>) -> S3Error {
+        denied().because(format!(
+            "{}: {}",
+            action.name(),
+            self.explain(Known::No, action, resource, object).reason
+        ))
+    }
+
+    fn explain(
+        &self,
+        allowed: Known,
+        action: Action,
+        resource: &str,
+        object: Option<&VersionInfo>,
+    ) -> Explanation {
+        let policies =
+            (self.policies, self.bucket.and_then(|bucket| bucket.settings.policy()?.ok()), self.limits);
+        let statements =
+            matching(self.identity, policies, action.name(), resource, &self.context(action, object));
+        if self.is_shut_out() {
+            return Explanation {
+                allowed,
+                reason: "the bucket was deleted on the primary site".to_owned(),
+                statements,
+            };
+        }
+        let (granted, refused) = match (self.has_default_rights(), self.bucket) {
+            (true, None) => {
+                ("a user without policies may create buckets and list their own", "no statement allows it")
+            }
+            (true, Some(_)) if self.owns_bucket() => {
+                ("the user has no policies and owns the bucket", "no statement allows it")
+            }
+            (true, Some(_)) => {
+                ("an ACL grants it", "no statement allows it, and the user does not own the bucket")
+            }
+            _ if self.identity.is_anonymous() => (
+                "a public ACL grants it",
+                "the request is not signed, and no statement allows it to everybody",
+            ),
+            (false, _) => (
+                "a public ACL grants it",
+                "no statement allows it, and this user gets nothing from ownership",
+            ),
+        };
+        conclude(allowed, statements, !self.limits.is_empty(), granted, refused)
+    }
+}
+
+/// The matching statements of the user's policies, the bucket policy and the limiting policies.
+fn matching(
+    identity: &Identity,
+    (policies, of_bucket, limits): (&[Arc<Policy>], Option<&Policy>, &[Arc<Policy>]),
+    action: &str,
+    resource: &str,
+    context: &dyn Context,
+) -> Vec<(String, Matched)> {
+    let principal =
+        if identity.is_anonymous() { Principal::Anonymous } else { Principal::User(&identity.user.id) };
+    let question = Question { principal, action, resource, context };
+    let names = identity
+        .policies
+        .iter()
+        .chain(&identity.scope.denies)
+        .map(|policy| format!("policy {}", policy.name));
+    let all = names
+        .zip(policies.iter().map(|policy| &**policy))
+        .chain(of_bucket.map(|policy| (OF_BUCKET.to_owned(), policy)))
+        .chain(limits.iter().map(|policy| (OF_LIMIT.to_owned(), &**policy)));
+    all.flat_map(|(name, policy)| {
+        policy.matching(&question).into_iter().map(move |found| (name.clone(), found))
+    })
+    .collect()
 }
 
 /// `granted` and `refused` are the reasons where no statement decides.

@@ -2,6 +2,10 @@
 //!
 //! Reading the first byte is what makes the server send `100 Continue`, so nothing here reads before it is asked to.
 
+use crate::tenants::{
+    pacer::Pacer,
+    ticket::{Direction, Ticket},
+};
 use ashlar_runtime::{Clock, ClockExt, sync::lock};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -29,6 +33,8 @@ struct State {
     polled: bool,
     failed: bool,
     read_bytes: u64,
+    /// `None` for health checks, admin calls and the console's pages.
+    pacer: Option<Pacer>,
 }
 
 /// What became of the rest of a body.
@@ -47,7 +53,20 @@ impl Incoming {
         B::Error: Into<BoxError>,
     {
         let body = body.map_err(Into::into).boxed_unsync();
-        Self(Arc::new(Mutex::new(State { body, polled: false, failed: false, read_bytes: 0 })))
+        Self(Arc::new(Mutex::new(State { body, polled: false, failed: false, read_bytes: 0, pacer: None })))
+    }
+
+    pub(crate) fn attach(&self, ticket: Arc<Ticket>) {
+        self.state().pacer = Some(Pacer::new(ticket, Direction::Received));
+    }
+
+    /// Ends the pacing, and any wait for the client.
+    pub(crate) fn detach(&self) {
+        self.state().pacer = None;
+    }
+
+    pub(crate) fn ticket(&self) -> Option<Arc<Ticket>> {
+        self.state().pacer.as_ref().map(|pacer| Arc::clone(&pacer.ticket))
     }
 
     /// No panic can happen while the lock is held that leaves the state half-changed.
@@ -100,7 +119,11 @@ impl Body for Incoming {
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let mut state = self.state();
         state.polled = true;
-        let frame = std::task::ready!(Pin::new(&mut state.body).poll_frame(cx));
+        let State { body, pacer, .. } = &mut *state;
+        let frame = std::task::ready!(match pacer {
+            Some(pacer) => pacer.poll(cx, |cx| Pin::new(body).poll_frame(cx)),
+            None => Pin::new(body).poll_frame(cx),
+        });
         match &frame {
             Some(Ok(frame)) => state.read_bytes += frame.data_ref().map_or(0, |data| data.len() as u64),
             Some(Err(_)) => state.failed = true,
@@ -110,11 +133,13 @@ impl Body for Incoming {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.state().body.is_end_stream()
+        let state = self.state();
+        state.body.is_end_stream() && state.pacer.as_ref().is_none_or(Pacer::is_empty)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.state().body.size_hint()
+        let state = self.state();
+        state.pacer.iter().fold(state.body.size_hint(), |hint, pacer| pacer.size_hint(hint))
     }
 }
 

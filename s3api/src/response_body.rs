@@ -5,7 +5,11 @@
 //! when it is dropped, finished or not.
 
 use crate::{
-    access_log::AccessRecord, answer::AnswerBody, connection::ResponseError, late_document::LateDocument,
+    access_log::AccessRecord,
+    answer::AnswerBody,
+    connection::ResponseError,
+    late_document::LateDocument,
+    tenants::{pacer::Pacer, ticket::Direction},
 };
 use ashlar_types::ReadStream;
 use bytes::Bytes;
@@ -17,6 +21,12 @@ use std::{
 
 /// A response body for hyper.
 pub struct ResponseBody {
+    /// Dropped first, so that the record has its last wait.
+    pacer: Option<Pacer>,
+    source: Source,
+}
+
+struct Source {
     content: Content,
     /// `None`: the request is not told of.
     record: Option<AccessRecord>,
@@ -48,22 +58,53 @@ impl ResponseBody {
             AnswerBody::Late(_) => unreachable!("the service makes a late document of it"),
             AnswerBody::Stream { stream, len } => Content::Stream { stream, remaining: len },
         };
-        let mut body = Self { content, record: Some(record) };
-        if matches!(body.content, Content::Done) {
-            body.finish();
-        }
-        body
+        Self::recorded(content, record)
     }
 
     pub(crate) fn late(document: LateDocument, record: AccessRecord) -> Self {
-        Self { content: Content::Late(document), record: Some(record) }
+        Self::recorded(Content::Late(document), record)
+    }
+
+    fn recorded(content: Content, mut record: AccessRecord) -> Self {
+        if matches!(content, Content::Done) {
+            record.finish();
+        }
+        let pacer = Some(Pacer::new(record.ticket.clone(), Direction::Sent));
+        Self { pacer, source: Source { content, record: Some(record) } }
     }
 
     /// Of a request that is in no log.
     pub fn unrecorded(bytes: Bytes) -> Self {
-        Self { content: if bytes.is_empty() { Content::Done } else { Content::Bytes(bytes) }, record: None }
+        let content = if bytes.is_empty() { Content::Done } else { Content::Bytes(bytes) };
+        Self { pacer: None, source: Source { content, record: None } }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = ResponseError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseError>>> {
+        let Self { pacer, source } = self.get_mut();
+        match pacer {
+            Some(pacer) => pacer.poll(cx, |cx| Pin::new(source).poll_frame(cx)),
+            None => Pin::new(source).poll_frame(cx),
+        }
     }
 
+    fn is_end_stream(&self) -> bool {
+        self.source.is_end_stream() && self.pacer.as_ref().is_none_or(Pacer::is_empty)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.pacer.iter().fold(self.source.size_hint(), |hint, pacer| pacer.size_hint(hint))
+    }
+}
+
+impl Source {
     fn sent(&mut self, len: usize) {
         if let Some(record) = &mut self.record {
             record.sent(len);
@@ -85,7 +126,7 @@ impl ResponseBody {
     }
 }
 
-impl Body for ResponseBody {
+impl Body for Source {
     type Data = Bytes;
     type Error = ResponseError;
 
@@ -177,14 +218,16 @@ mod tests {
     use crate::{incoming::Incoming, metrics::RequestMetrics};
     use ashlar_runtime::RealClock;
     use ashlar_types::ObjectError;
-    use http::Method;
     use http_body_util::BodyExt;
     use std::sync::Arc;
 
     fn body(pieces: Vec<Result<&'static str, ObjectError>>, len: u64) -> ResponseBody {
         let body = Incoming::new(http_body_util::Empty::new());
         let metrics = Arc::new(RequestMetrics::new(Arc::from("")));
-        let record = AccessRecord::new(Arc::new(RealClock::new()), metrics, String::new(), Method::GET, body);
+        let (mut parts, ()) = http::Request::new(()).into_parts();
+        let request = ashlar_runtime::request::Request::new(Arc::new(RealClock::new()));
+        let ticket = crate::tenants::ticket::Ticket::new(Arc::default(), request, &parts, None);
+        let record = AccessRecord::new(ticket, metrics, String::new(), &mut parts, body);
         let pieces = pieces.into_iter().map(|piece| piece.map(|text| Bytes::from_static(text.as_bytes())));
         let stream: ReadStream = Box::pin(futures_util::stream::iter(pieces));
         ResponseBody::new(AnswerBody::Stream { stream, len }, record)

@@ -41,6 +41,8 @@ use tracing::{debug, error, info, warn};
 
 /// A request's line and headers; S3 itself allows 8 KiB, and signed URLs with long keys have been seen beyond that.
 const HEAD_LEN_MAX: usize = 64 << 10;
+/// The unsent bytes that the kernel buffers for a client. By default a stalled download would hold about 4 MiB.
+const UNSENT_MAX: u32 = 256 << 10;
 /// How long to wait when the system has no file descriptors left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// A client that has just connected when the server stops has so long to bring the request that it connected for.
@@ -100,6 +102,9 @@ impl S3Service {
             Arc::clone(&self.shared.config.node),
             Arc::clone(&self.shared.env.clock),
         );
+        if let Err(error) = listener.limit_unsent(UNSENT_MAX) {
+            warn!(%error, "cannot limit the kernel's send buffers; stalled downloads will use more memory");
+        }
         let connections = TaskSet::new();
         let (stop, stopping) = watch::channel(false);
         let what = if self.shared.config.pages.is_some() {

@@ -30,10 +30,11 @@ use crate::{
     sts,
     table::Operation,
     target::{Target, bucket_of_host, plus},
+    tenants::ticket::Ticket,
     website::{self, Visit},
     xml::XmlWriter,
 };
-use ashlar_runtime::{ClockExt, Env, RngExt};
+use ashlar_runtime::{ClockExt, Env, RngExt, request};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body::Body;
@@ -108,20 +109,25 @@ impl S3Service {
         if !serves_websites && let Some(response) = self.own_page(&parts, &body).await {
             return response;
         }
-        let mut record = AccessRecord::new(
-            Arc::clone(&self.shared.env.clock),
-            Arc::clone(&self.metrics),
-            format!("{:016x}", self.next_request_id.fetch_add(REQUEST_ID_STEP, Ordering::Relaxed)),
-            parts.method.clone(),
-            body.clone(),
-        );
         let domains = &self.shared.config.auth.domains;
         let routed =
             if serves_websites { Routed::of_website(&parts, domains) } else { Routed::of(&parts, domains) };
-        record.operation = routed.as_ref().ok().map(|routed| routed.operation);
+        let context = request::Request::new(Arc::clone(&self.shared.env.clock));
+        let mut record = AccessRecord::new(
+            Ticket::new(
+                Arc::clone(&self.shared.config.tenants),
+                Arc::clone(&context),
+                &parts,
+                routed.as_ref().ok().map(|routed| (routed.operation, &routed.target)),
+            ),
+            Arc::clone(&self.metrics),
+            format!("{:016x}", self.next_request_id.fetch_add(REQUEST_ID_STEP, Ordering::Relaxed)),
+            &mut parts,
+            body.clone(),
+        );
         let bucket = routed.as_ref().ok().and_then(|routed| routed.target.resource.bucket());
         let cross_origin = CrossOrigin::of(&parts, bucket);
-        record.write_to(self.shared.config.access_log.as_ref(), &mut parts, bucket);
+        record.write_to(self.shared.config.access_log.as_ref(), &parts);
 
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let logged = OnceLock::new();
@@ -129,8 +135,15 @@ impl S3Service {
         let began = self.shared.env.clock.monotonic();
         let mut received_bytes = 0;
         let outcome = loop {
-            if let Ok(outcome) =
-                self.shared.env.clock.timeout(self.shared.config.request_time_max, &mut work).await
+            if let Ok(outcome) = self
+                .shared
+                .env
+                .clock
+                .timeout(
+                    self.shared.config.request_time_max,
+                    request::scope(Some(Arc::clone(&context)), &mut work),
+                )
+                .await
             {
                 break outcome;
             }
@@ -148,7 +161,7 @@ impl S3Service {
             record.log_for_owner(log, logged, &parts, error, &self.shared.config.host_id);
         }
         let mut answer = outcome.unwrap_or_else(|error| {
-            tracing::debug!(request_id = record.request_id(), code = error.code.name(), "refused");
+            record.ticket.refused(&error);
             self.refusal(&error, &parts, record.request_id())
         });
         if let Some(cross_origin) = cross_origin {
@@ -287,6 +300,7 @@ impl S3Service {
         routed: S3Result<Routed>,
     ) -> S3Result<Verified<S3Result<Routed>>> {
         let Shared { backend, env, config, .. } = &*self.shared;
+        let _timer = request::timer(request::Wait::Metadata);
         let verified = auth::verify(parts, routed, &**backend, &*env.clock, &config.auth).await;
         let Some(with_spaces) = plus::as_spaces(&parts.uri) else { return verified };
         match verified {
@@ -345,9 +359,12 @@ impl S3Service {
             AnswerBody::Late(work) => {
                 let clock = Arc::clone(&self.shared.env.clock);
                 let (path, id) = (parts.uri.path().to_owned(), record.request_id().to_owned());
-                let host_id = self.shared.config.host_id.clone();
+                let (host_id, ticket) = (self.shared.config.host_id.clone(), Arc::clone(&record.ticket));
                 let document = async move {
-                    work.await.map_or_else(|error| error.to_xml(&path, &id, &host_id), XmlWriter::finish)
+                    let outcome = request::scope(Some(Arc::clone(&ticket.request)), work).await;
+                    outcome
+                        .inspect_err(|error| ticket.refused(error))
+                        .map_or_else(|error| error.to_xml(&path, &id, &host_id), XmlWriter::finish)
                 };
                 ResponseBody::late(LateDocument::new(Box::pin(document), clock), record)
             }

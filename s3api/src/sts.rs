@@ -59,6 +59,7 @@ impl Shared {
                 Answer::xml(xml)
             }
             Err(error) => {
+                access_log::refused(parts, &error);
                 let mut xml = XmlWriter::in_namespace("ErrorResponse", NAMESPACE);
                 xml.open("Error")
                     .element("Type", if error.status().is_server_error() { "Receiver" } else { "Sender" })

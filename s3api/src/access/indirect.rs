@@ -42,7 +42,7 @@ impl Request<'_> {
 
     /// Whether the bucket is another user's, and was deleted on the primary site. Its own policy may be outdated, and those
     /// of users may mean a new bucket of its name.
-    pub(super) fn is_shut_out(&self) -> bool {
+    pub(crate) fn is_shut_out(&self) -> bool {
         self.bucket.is_some_and(|bucket| bucket.settings.document(LEFT_OVER).is_some())
             && !self.owns_bucket()
             && self.identity.user.id != ROOT_USER

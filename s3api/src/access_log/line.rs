@@ -12,8 +12,8 @@ use std::{fmt::Write, net::IpAddr, time::Duration};
 pub enum AccessLogFormat {
     /// One object a line.
     Json,
-    /// As web servers write them: client, `-`, access key, time, request, status, bytes; then request id, operation and
-    /// microseconds.
+    /// As web servers write them: client, `-`, access key, time, request, status, bytes; then request id, operation,
+    /// microseconds, error code, received bytes and `traceparent`.
     Common,
 }
 
@@ -41,6 +41,9 @@ pub(super) struct Line<'a> {
     pub(super) request_id: &'a str,
     pub(super) operation: &'static str,
     pub(super) duration: Duration,
+    pub(super) error: Option<&'static str>,
+    pub(super) received_bytes: u64,
+    pub(super) traceparent: Option<&'a str>,
 }
 
 impl Line<'_> {
@@ -57,7 +60,7 @@ impl Line<'_> {
         let client = client.map_or_else(|| "-".to_owned(), |client| client.to_string());
         let time = crate::http_date::format_log(*at);
         format!(
-            "{client} - {} [{time}] \"{} {} {version:?}\" {} {} {} {} {}\n",
+            "{client} - {} [{time}] \"{} {} {version:?}\" {} {} {} {} {} {} {} {}\n",
             self.access_key.map_or_else(|| "-".to_owned(), |key| escaped(key).replace(' ', "\\x20")),
             escaped(self.method),
             escaped(path),
@@ -66,6 +69,9 @@ impl Line<'_> {
             self.request_id,
             self.operation,
             self.duration.as_micros(),
+            self.error.unwrap_or("-"),
+            self.received_bytes,
+            self.traceparent.unwrap_or("-"),
         )
     }
 
@@ -74,7 +80,8 @@ impl Line<'_> {
         let text = |text: Option<String>| text.map_or_else(|| "null".to_owned(), |text| json_text(&text));
         format!(
             "{{\"time\":\"{}\",\"client\":{},\"access_key\":{},\"method\":{},\"path\":{},\"protocol\":\"{version:?}\",\
-             \"status\":{},\"sent_bytes\":{},\"request_id\":{},\"operation\":\"{}\",\"bucket\":{},\"duration_us\":{}}}\n",
+             \"status\":{},\"sent_bytes\":{},\"request_id\":{},\"operation\":\"{}\",\"bucket\":{},\"duration_us\":{},\
+             \"error\":{},\"received_bytes\":{},\"traceparent\":{}}}\n",
             crate::http_date::format_iso(*at),
             text(client.map(|client| client.to_string())),
             text(self.access_key.map(str::to_owned)),
@@ -86,6 +93,9 @@ impl Line<'_> {
             self.operation,
             text(bucket.as_ref().map(|bucket| bucket.as_str().to_owned())),
             self.duration.as_micros(),
+            text(self.error.map(str::to_owned)),
+            self.received_bytes,
+            text(self.traceparent.map(str::to_owned)),
         )
     }
 }
@@ -152,6 +162,9 @@ mod tests {
             request_id: "00000000000000ab",
             operation: "GetObject",
             duration: Duration::from_micros(1234),
+            error: None,
+            received_bytes: 7,
+            traceparent: None,
         }
     }
 
@@ -162,7 +175,7 @@ mod tests {
         assert_eq!(
             line.text(AccessLogFormat::Common),
             "10.0.0.1 - AKMAIN [21/Sep/2026:14:13:20 +0000] \"GET /bucket/a%20b HTTP/1.1\" 200 5 00000000000000ab \
-             GetObject 1234\n"
+             GetObject 1234 - 7 -\n"
         );
         let json: serde_json::Value = serde_json::from_str(&line.text(AccessLogFormat::Json)).unwrap();
         assert_eq!(
@@ -171,6 +184,7 @@ mod tests {
                 "time": "2026-09-21T14:13:20.123Z", "client": "10.0.0.1", "access_key": "AKMAIN", "method": "GET",
                 "path": "/bucket/a%20b", "protocol": "HTTP/1.1", "status": 200, "sent_bytes": 5,
                 "request_id": "00000000000000ab", "operation": "GetObject", "bucket": "bucket", "duration_us": 1234,
+                "error": null, "received_bytes": 7, "traceparent": null,
             })
         );
     }
@@ -204,14 +218,14 @@ mod tests {
             let read: serde_json::Value = serde_json::from_str(&json).unwrap();
             prop_assert_eq!(read["path"].as_str(), Some(path.as_str()));
             prop_assert_eq!(read["access_key"].as_str(), Some(key.as_str()));
-            prop_assert_eq!(read.as_object().unwrap().len(), 12);
+            prop_assert_eq!(read.as_object().unwrap().len(), 15);
 
             let common = line.text(AccessLogFormat::Common);
             prop_assert_eq!(common.matches(|c: char| c.is_control() || !c.is_ascii()).count(), 1);
             // Quotes that no backslash escapes: those around the request.
             let unescaped = common.replace("\\\\", "").replace("\\\"", "");
             prop_assert_eq!(unescaped.matches('"').count(), 2);
-            prop_assert!(common.ends_with("HTTP/1.1\" 200 5 00000000000000ab GetObject 1234\n"));
+            prop_assert!(common.ends_with("HTTP/1.1\" 200 5 00000000000000ab GetObject 1234 - 7 -\n"));
         }
     }
 }

@@ -20,6 +20,9 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoSuchUser => Self::new(ErrorCode::InvalidAccessKeyId),
             ObjectError::TooManyBuckets => Self::new(ErrorCode::TooManyBuckets),
             ObjectError::QuotaExceeded => Self::new(ErrorCode::QuotaExceeded),
+            ObjectError::UserQuotaExceeded(..) => Self::new(ErrorCode::QuotaExceeded)
+                .message("The quota of the bucket's owner does not allow the write.")
+                .because(error.to_string()),
             ObjectError::NoSuchKey { delete_marker: None } => Self::new(ErrorCode::NoSuchKey),
             ObjectError::NoSuchKey { delete_marker: Some(version_id) } => {
                 with_delete_marker(Self::new(ErrorCode::NoSuchKey), version_id)
@@ -95,19 +98,19 @@ impl From<ObjectError> for S3Error {
             ObjectError::InvalidPartNumber { part_number } => Self::new(ErrorCode::InvalidPartNumber)
                 .element("PartNumberRequested", part_number.to_string()),
             ObjectError::Body(error) => error.into(),
-            ObjectError::SlowDown(_) => Self::new(ErrorCode::SlowDown),
+            ObjectError::SlowDown(why) => Self::new(ErrorCode::SlowDown).because(why),
             ObjectError::StoreFull => Self::new(ErrorCode::StorageFull),
             ObjectError::TooFewDrives => Self::new(ErrorCode::ServiceUnavailable)
                 .message("Too few drives are available to store the object safely. Please try again later."),
             // The reason stays inside: it is about the cluster, not about the request.
-            ObjectError::Unavailable(_) => Self::new(ErrorCode::ServiceUnavailable),
+            ObjectError::Unavailable(why) => Self::new(ErrorCode::ServiceUnavailable).because(why),
             // Every SDK retries 500 and 503 alike. 500 is the honest one: 503 says that nothing was done, and here
             // the write may have been.
-            ObjectError::Ambiguous(_) => Self::new(ErrorCode::InternalError).message(
+            ObjectError::Ambiguous(why) => Self::new(ErrorCode::InternalError).because(why).message(
                 "The outcome of the request is not known. Read the resource to learn it, or try again.",
             ),
-            ObjectError::Unreadable => Self::new(ErrorCode::ServiceUnavailable),
-            ObjectError::Internal(_) => Self::new(ErrorCode::InternalError),
+            ObjectError::Unreadable => Self::new(ErrorCode::ServiceUnavailable).because(error.to_string()),
+            ObjectError::Internal(why) => Self::new(ErrorCode::InternalError).because(why),
         }
     }
 }

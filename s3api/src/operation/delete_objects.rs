@@ -43,7 +43,10 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         if let Ok(delete) = &asked.delete
             && let Err(refusal) = check(&call, delete, &mut versioning).await
         {
+            call.body.ticket().inspect(|ticket| ticket.refused(&refusal));
             asked.delete = Err(refusal);
+        } else if asked.delete.is_ok() {
+            call.enter().await?;
         }
     }
     let keys: Vec<DeleteKey> = asked.iter().filter_map(|asked| asked.delete.clone().ok()).collect();

@@ -177,6 +177,7 @@ async fn put_of(
 }
 
 async fn write(archive: &Call<'_>, common: &HeaderMap, key: &ObjectKey, entry: &Entry) -> S3Result<()> {
+    archive.pace_entry().await;
     let written = archive.shared.backend.put_object(put_of(archive, common, key, entry).await?).await;
     let written = written.map_err(|error| S3Error::from(error).element("Key", key.as_str()))?;
     archive.log_entry(key, &written);

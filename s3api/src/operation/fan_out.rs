@@ -95,6 +95,7 @@ pub(super) async fn handle(
     let mut lines = vec![outcome(&first, Ok(&written))];
     for (key, metadata) in targets {
         let copy = copy(&call, &first, &written, key.clone(), metadata, seal.clone());
+        call.pace_entry().await;
         let copied = call.shared.backend.copy_object(copy).await;
         lines.push(match copied.inspect(|copied| call.log_entry(&key, &copied.written)) {
             Ok(copied) => outcome(&key, Ok(&copied.written)),

@@ -89,7 +89,9 @@ pub(super) async fn serve(
     let (share, _wide) = wide(best).or_else(|| wide(fair)).unwrap_or((least, None));
     place.grow(share.further);
     let streams = Streams::new(Arc::clone(clock));
+    let shared_place = crate::tenants::ticket::SharedPlace::default();
     let requests = service_fn(|mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(shared_place.clone());
         let (service, stream) = (Arc::clone(&service), streams.begin());
         async move {
             client.mark(&mut request);

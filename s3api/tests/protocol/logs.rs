@@ -59,21 +59,16 @@ fn captured() -> String {
 async fn the_log_names_the_request_and_none_of_its_secrets() {
     capture();
     let client = Client::with_bucket().await;
-    let put = client
-        .put("/bucket/canary-key")
-        .header("x-amz-meta-a", "canary-value")
-        .body("canary-body")
-        .ok()
-        .await;
-    let got = client.get("/bucket/canary-key?response-content-type=canary-query").ok().await;
-    let (_, mut forged) = client.get("/bucket/canary-key").request();
+    let put = client.put("/bucket/key").header("x-amz-meta-a", "canary-value").body("canary-body").ok().await;
+    let got = client.get("/bucket/key?response-content-type=canary-query").ok().await;
+    let (_, mut forged) = client.get("/bucket/key").request();
     let authorization = forged.headers()["authorization"].to_str().unwrap().to_owned();
     let signature = authorization.rsplit('=').next().unwrap().to_owned();
     *forged.uri_mut() = "/bucket/other".parse().unwrap();
     assert_eq!(client.send(forged).await.status, 403);
 
     let mut presigned = Request::new(Full::new(Bytes::new()));
-    *presigned.uri_mut() = "/bucket/canary-key".parse().unwrap();
+    *presigned.uri_mut() = "/bucket/key".parse().unwrap();
     presigned.headers_mut().insert("host", HeaderValue::from_static("s3.test"));
     signer(Signer::Main).unwrap().presign(&mut presigned, START, Duration::from_secs(60)).unwrap();
     let in_query = presigned.uri().query().unwrap().rsplit('=').next().unwrap().to_owned();
@@ -92,6 +87,7 @@ async fn the_log_names_the_request_and_none_of_its_secrets() {
     }
     assert!(text.contains("received_bytes=11") && text.contains("sent_bytes=11"), "{text}");
     assert!(text.lines().any(|line| line.contains("INFO") && line.contains("status=403")), "{text}");
+    assert!(text.contains(r#"bucket="bucket" key="other" error="SignatureDoesNotMatch" reason="#), "{text}");
     for secret in ["canary", USERS[0].1, &signature, &in_query, "AWS4-HMAC"] {
         assert!(!text.contains(secret), "{secret} is in {text}");
     }
