@@ -70,6 +70,13 @@ impl backend::Identities for NodeBackend {
         self.gateway()?.member.metadata.ask_local(question, KEY_DEADLINE).await.map_err(query_error)
     }
 
+    async fn limits(&self, user: &str) -> Arc<ashlar_types::tenant::Limits> {
+        match self.gateway() {
+            Ok(gateway) => gateway.member.store.user_limits(user).await,
+            Err(_) => Arc::default(),
+        }
+    }
+
     async fn users_by_email(&self, email: &str) -> Result<Vec<User>, ObjectError> {
         let rows = self.gateway()?.member.metadata.ask(GroupId::SYSTEM, ask::Users, KEY_DEADLINE).await;
         let users = rows.map_err(query_error)?.into_iter().map(|row| row.user);
@@ -122,7 +129,7 @@ impl backend::Buckets for NodeBackend {
     }
 
     async fn create_bucket(&self, create: CreateBucket) -> Result<BucketInfo, ObjectError> {
-        self.buckets()?.create(create).await
+        Arc::clone(self.gateway()?).create_within_quota(create).await
     }
 
     fn encrypts_by_default(&self) -> bool {

@@ -19,6 +19,7 @@ use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_member::shards::health::Health;
 use ashlar_runtime::{
     Env,
+    request::metadata_turn,
     sync::{Mutex, lock},
 };
 use ashlar_s3api::{backend::BucketPage, expiry::ExpiryRules};
@@ -313,10 +314,12 @@ impl Buckets {
     }
 
     async fn query<Q: ask::Question>(&self, group: GroupId, question: Q) -> Result<Q::Answer, ObjectError> {
+        let _turn = metadata_turn().await;
         self.metadata.ask(group, question, STEP_DEADLINE).await.map_err(query_error)
     }
 
     async fn propose(&self, group: GroupId, command: Command) -> Result<Done, ObjectError> {
+        let _turn = metadata_turn().await;
         let request = self.metadata.begin(group).await.map_err(query_error)?;
         let outcome = self.metadata.propose(group, Some(request), command, STEP_DEADLINE).await;
         outcome.map_err(propose_error)?.map_err(object_error)

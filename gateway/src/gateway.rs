@@ -25,6 +25,8 @@ pub struct Gateway {
     pub audit: Arc<AuditLog>,
     /// Writes the logs of buckets. Not set on a node without an S3 port, as in the simulation.
     pub s3: OnceLock<Weak<S3Service>>,
+    /// The clients of the S3 port. Like `s3`, it is not set on a node without one.
+    pub tenants: OnceLock<Arc<ashlar_s3api::tenants::Tenants>>,
     /// Held while users are read and written back, which takes two steps below feature level 5.
     pub(crate) changing_users: Mutex<()>,
 }
@@ -43,6 +45,7 @@ impl Gateway {
             remotes,
             audit,
             s3: OnceLock::new(),
+            tenants: OnceLock::new(),
             changing_users: Mutex::new(()),
         }
     }

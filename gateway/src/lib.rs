@@ -10,6 +10,7 @@ pub mod events;
 pub mod gateway;
 pub mod identities;
 pub mod import;
+mod limits;
 mod mfa_delete;
 pub mod policy_check;
 pub mod position;

@@ -54,6 +54,8 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         policies::spec(),
         ldap_binding::spec(),
         keys::spec(vault),
+        crate::tenants::rates::spec(),
+        crate::tenants::usage::spec(),
         sizes::count_spec(),
         sizes::spec(),
         work::spec(),

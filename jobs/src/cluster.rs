@@ -11,8 +11,8 @@ use ashlar_placement::NodeState;
 use ashlar_proto::{
     admin as wire,
     node::{
-        HistoryReply, HistoryRequest, JobReport, JobReportRequest, SizesReply, SizesRequest, WorkReply,
-        WorkRequest,
+        HistoryReply, HistoryRequest, JobReport, JobReportRequest, SizesReply, SizesRequest, TenantsRequest,
+        WorkReply, WorkRequest,
         job_service_client::JobServiceClient,
         job_service_server::{JobService as JobServiceTrait, JobServiceServer},
     },
@@ -63,6 +63,10 @@ impl JobServiceTrait for JobService {
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
         crate::history::serve(self.runner()?.host(), request.into_inner()).map(Response::new)
+    }
+
+    async fn tenants(&self, request: Request<TenantsRequest>) -> Result<Response<HistoryReply>, Status> {
+        crate::tenants::serve(self.runner()?.host(), request.into_inner()).await.map(Response::new)
     }
 
     async fn sizes(&self, _: Request<SizesRequest>) -> Result<Response<SizesReply>, Status> {

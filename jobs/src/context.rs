@@ -27,6 +27,7 @@ pub struct Context {
     pub(crate) conditions: Mutex<Conditions>,
     pub(crate) samples: Mutex<Samples>,
     pub(crate) scrub_file: ScrubFile,
+    pub tenants: crate::tenant_state::State,
     pub(crate) sizes: Mutex<Option<Arc<Sizes>>>,
     /// Shared by the transitions of all groups that run on this node.
     pub(crate) transitions: Semaphore,
@@ -57,6 +58,7 @@ impl Context {
             progress: Progress::default(),
             conditions: Mutex::default(),
             samples: Mutex::default(),
+            tenants: Default::default(),
             sizes: Mutex::default(),
             transitions: Semaphore::new(TRANSFER_PERMITS),
         }

@@ -9,13 +9,13 @@ use ashlar_member::member::Member;
 use ashlar_placement::{DriveState, NodeState};
 use ashlar_proto::{
     admin as wire,
-    node::{HistoryReply, HistoryRequest, job_service_client::JobServiceClient},
+    node::{HistoryReply, HistoryRequest, TenantsRequest, job_service_client::JobServiceClient},
 };
 use ashlar_rpc::{Class, Target};
 use ashlar_runtime::{ClockExt, sync::lock};
 use ashlar_s3api::traffic::Traffic;
 use ashlar_types::NodeId;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -63,23 +63,40 @@ pub(crate) fn serve(context: &Context, request: HistoryRequest) -> Result<Histor
     Ok(HistoryReply { history: history.into() })
 }
 
+/// A request that every node can answer about itself.
+pub(crate) enum Question {
+    History(HistoryRequest),
+    /// The second field answers it on this node.
+    Tenants(TenantsRequest, fn(&Context, TenantsRequest) -> BoxFuture<'_, Result<HistoryReply, Status>>),
+}
+
 async fn ask(
     context: &Context,
     node: NodeId,
     address: &str,
-    request: HistoryRequest,
+    question: Question,
 ) -> Result<HistoryReply, String> {
     let member = &context.member;
     let reply = if node == member.identity.node {
-        serve(context, request)
+        match question {
+            Question::History(request) => serve(context, request),
+            Question::Tenants(request, serve) => serve(context, request).await,
+        }
     } else if member.health.is_up(node) {
         let mut client =
             JobServiceClient::new(member.peers.service(Target::node(node, address), Class::Small));
-        let call = member
-            .env
-            .clock
-            .timeout(ANSWER_LIMIT, client.history(ashlar_rpc::request(request, ANSWER_LIMIT)));
-        call.await.map_err(|_| format!("node {node} does not respond"))?.map(tonic::Response::into_inner)
+        let call = async {
+            match question {
+                Question::History(request) => {
+                    client.history(ashlar_rpc::request(request, ANSWER_LIMIT)).await
+                }
+                Question::Tenants(request, _) => {
+                    client.tenants(ashlar_rpc::request(request, ANSWER_LIMIT)).await
+                }
+            }
+        };
+        let reply = member.env.clock.timeout(ANSWER_LIMIT, call).await;
+        reply.map_err(|_| format!("node {node} does not respond"))?.map(tonic::Response::into_inner)
     } else {
         return Err(format!("node {node} is down"));
     };
@@ -93,9 +110,9 @@ async fn ask(
 }
 
 /// The answers, and why each other node has given none.
-async fn ask_all<T: DeserializeOwned>(
+pub(crate) async fn ask_all<T: DeserializeOwned>(
     context: &Context,
-    request: impl Fn(NodeId) -> HistoryRequest,
+    request: impl Fn(NodeId) -> Question,
 ) -> (Vec<T>, Vec<String>) {
     let map = context.member.map.borrow().clone();
     let asking: Vec<_> = map
@@ -116,8 +133,10 @@ async fn ask_all<T: DeserializeOwned>(
 
 #[ashlar_runtime::boxed]
 pub async fn traffic(context: &Context) -> wire::TrafficReply {
-    let (nodes, missing_nodes) =
-        ask_all::<(BTreeMap<u64, Traffic>, Option<(u64, i64)>)>(context, |_| HistoryRequest::default()).await;
+    let (nodes, missing_nodes) = ask_all::<(BTreeMap<u64, Traffic>, Option<(u64, i64)>)>(context, |_| {
+        Question::History(HistoryRequest::default())
+    })
+    .await;
     let now = context.member.env.clock.wall().0 / INTERVAL_MS;
     let first = nodes.iter().filter_map(|(traffic, _)| traffic.keys().next().copied()).min().unwrap_or(now);
     let sample = |interval| {
@@ -162,8 +181,10 @@ pub async fn audit(context: &Context, after: &str) -> Result<wire::AuditEntriesR
     let offsets: Option<BTreeMap<u32, u64>> = after.split_terminator('.').map(offset).collect();
     let mut offsets =
         offsets.ok_or_else(|| Status::invalid_argument("`after` is not the `next` of a reply"))?;
-    let request = |node: NodeId| HistoryRequest {
-        audit_before: Some(offsets.get(&node.0).copied().unwrap_or(u64::MAX)),
+    let request = |node: NodeId| {
+        Question::History(HistoryRequest {
+            audit_before: Some(offsets.get(&node.0).copied().unwrap_or(u64::MAX)),
+        })
     };
     let ((mut logs, missing_nodes), mut entries) =
         (ask_all::<VecDeque<(u64, wire::AuditEntry)>>(context, request).await, Vec::new());

@@ -51,6 +51,8 @@ mod scrub_file;
 mod sharing;
 mod site;
 pub mod sizes;
+pub mod tenant_state;
+pub mod tenants;
 pub mod totals;
 mod transfer_work;
 mod transfers;

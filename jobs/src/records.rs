@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, io, path::Path, time::Duration};
 
 const DIR: &str = "jobs";
-const FILE_MAX: u64 = 16 << 20;
+const FILE_MAX: u64 = 128 << 20;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// One that cannot be read counts as absent: the pass is then repeated.

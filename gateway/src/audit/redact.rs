@@ -126,6 +126,7 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
         SystemCommand::ActivateBucket { .. }
             | SystemCommand::AbandonBucket { .. }
             | SystemCommand::Form { .. }
+            | SystemCommand::AddUsage(..)
             | SystemCommand::Rights(RightsChange::RecordLogin { .. })
     );
     if !is_audited {

@@ -17,6 +17,7 @@ pub(super) type Items = BTreeMap<Name, Item>;
 
 /// The changes that make the standby equal, each after those that it depends on. Keys and mappings go first.
 pub(super) fn differences(primary: &Items, standby: &Items) -> Vec<(Name, Option<Item>)> {
+    let is_only_on_standby = |name: &Name| standby.contains_key(name) && !primary.contains_key(name);
     let gone =
         standby.iter().rev().filter(|(name, _)| !primary.contains_key(name)).filter_map(|(name, item)| {
             let item = match item {
@@ -35,7 +36,10 @@ pub(super) fn differences(primary: &Items, standby: &Items) -> Vec<(Name, Option
                 }
                 // Its objects and grants may remain here.
                 Item::DeletedUser if !primary.contains_key(&Name(Kind::User, name.1.clone())) => return None,
-                Item::Policy(_)
+                // A user who exists only here keeps the limits, or loses them with the user's row.
+                Item::Limits(_) if is_only_on_standby(&Name(Kind::User, name.1.clone())) => return None,
+                Item::Limits(_)
+                | Item::Policy(_)
                 | Item::Policies(_)
                 | Item::User(_)
                 | Item::DeletedUser
