@@ -6,7 +6,11 @@
 mod access;
 mod document;
 
-use crate::{Admin, bucket, buckets, running::Running};
+use crate::{
+    Admin, bucket, buckets,
+    running::Running,
+    tenants::{self, Subject},
+};
 use ashlar_member::cluster::{credentials::ROOT_USER, settings::preview};
 use ashlar_placement::Phase;
 use ashlar_proto::admin::{self as wire};
@@ -22,6 +26,8 @@ use tonic::Status;
 /// and a user is enabled only with their final rights.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
+    /// The limits of new users, which the file's own new users get too.
+    Defaults,
     Add,
     Remove,
     Enable,
@@ -49,6 +55,7 @@ pub(crate) async fn apply(admin: &Admin, request: wire::ApplyRequest) -> Result<
     let groups = plan.groups(document.groups, &policies).await?;
     let users = plan.users(document.users, &policies, &groups).await?;
     plan.buckets(document.buckets, &users).await?;
+    plan.limits(document.limits).await?;
 
     let mut reply =
         wire::ApplyReply { dry_run: request.dry_run, warnings: plan.warnings, ..Default::default() };
@@ -113,6 +120,40 @@ impl<'a> Plan<'a> {
             if now.value != value {
                 let description = format!("{entry}: change from {} to {value}", now.value);
                 self.step(description, self.admin.call(wire::SetSettingRequest { key, value, force: false }));
+            }
+        }
+        Ok(())
+    }
+
+    async fn limits(&mut self, wanted: Vec<wire::SetLimitsRequest>) -> Result<(), Status> {
+        for request in wanted {
+            self.admin.check_rule(&<wire::SetLimitsRequest as wire::Call>::RULE)?;
+            let (entry, subject, exists) = if request.new_users {
+                ("new_users".to_owned(), Subject::User(ashlar_catalog::tenants::NEW_USERS.to_owned()), true)
+            } else if request.bucket.is_empty() {
+                let known =
+                    self.running.system_query(ashlar_catalog::ask::User { id: request.user.clone() }).await?;
+                (format!("user {}", request.user), Subject::User(request.user.clone()), known.is_some())
+            } else {
+                let name = bucket(&request.bucket)?;
+                let exists = self.running.gateway.buckets.get(&name).await.is_ok();
+                (format!("bucket {name}"), Subject::Bucket(name), exists)
+            };
+            let mut changes = tenants::changes(&request).map_err(|problem| invalid(&entry, problem))?;
+            if exists {
+                let now = self.admin.stored_limits(&subject).await?;
+                changes.retain(|(limit, value)| now.get(*limit) != *value);
+            }
+            let shown = changes.iter().map(|(limit, value)| {
+                format!("{} to {}", limit.name(), value.map_or("none".into(), |value| value.to_string()))
+            });
+            let description = format!("{entry}: set {}", Vec::from_iter(shown).join(", "));
+            if !changes.is_empty() {
+                self.step_at(
+                    if request.new_users { Turn::Defaults } else { Turn::Add },
+                    description,
+                    self.admin.call(request),
+                );
             }
         }
         Ok(())

@@ -111,6 +111,7 @@ fn to_wire(info: &BucketInfo) -> wire::Bucket {
         name: info.name.to_string(),
         owner: info.owner.clone(),
         created_ms: info.created.0,
+        stats: None,
         group: info.group.0,
     }
 }
@@ -171,7 +172,7 @@ pub(crate) async fn change_quota(
     running.gateway.buckets.settle(&info, result).await
 }
 
-async fn read_stats(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {
+pub(crate) async fn read_stats(running: &Running, info: &BucketInfo) -> Result<BucketStats, ObjectError> {
     let question = ask::BucketStats { bucket: info.id };
     running.metadata.ask(info.group, question, STEP_DEADLINE).await.map_err(query_error)
 }
@@ -209,6 +210,20 @@ impl Admin {
             buckets.extend(more.iter().map(to_wire));
         }
         Ok(wire::ListBucketsReply { buckets, next: String::new() })
+    }
+
+    pub(crate) async fn list_bucket_stats(
+        &self,
+        page: wire::ListBucketStatsRequest,
+    ) -> Result<wire::ListBucketsReply, Status> {
+        let (running, limit) = (self.running()?, crate::pages::bounded(page.limit, 1000)?);
+        let after = &page.after()[..page.after().floor_char_boundary(1024)];
+        let listed = running.gateway.buckets.list_all("", after, limit).await.map_err(ChangeError::from)?;
+        let buckets = listed.iter().zip(running.store.bucket_stats(&listed).await).map(|(info, stats)| {
+            wire::Bucket { stats: stats.map(|stats| stats_to_wire(info, stats)), ..to_wire(info) }
+        });
+        let next = listed.get(limit - 1).map(|last| last.name.to_string()).unwrap_or_default();
+        Ok(wire::ListBucketsReply { buckets: buckets.collect(), next })
     }
 
     pub(crate) async fn delete_bucket(

@@ -10,6 +10,14 @@ pub(crate) trait Paged {
     fn page(&self, whole: Self::Reply) -> Result<Self::Reply, Status>;
 }
 
+/// The length of a page of a list that is never sent whole.
+pub(crate) fn bounded(limit: Option<u32>, max: usize) -> Result<usize, Status> {
+    match limit {
+        Some(0) => Err(Status::invalid_argument("`limit` must be at least 1")),
+        limit => Ok(limit.map_or(max, |limit| max.min(limit as usize))),
+    }
+}
+
 /// Returns `next`.
 fn cut<T>(
     list: &mut Vec<T>,

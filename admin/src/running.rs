@@ -26,6 +26,7 @@ impl Running {
     /// Stops the jobs, then the member.
     pub async fn shutdown(&self) {
         self.runner.stop();
+        ashlar_jobs::tenants::usage::save(&self.jobs).await;
         self.member.shutdown().await;
     }
 }

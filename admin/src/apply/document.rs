@@ -2,7 +2,8 @@
 
 use super::invalid;
 use ashlar_member::size::parse_size;
-use ashlar_proto::admin::QuotaLimit;
+use ashlar_proto::admin::{QuotaLimit, SetLimitsRequest};
+use ashlar_types::tenant::Limit;
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, Error as _},
@@ -21,6 +22,8 @@ pub(super) struct Document {
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) users: BTreeMap<String, User>,
     pub(super) buckets: BTreeMap<String, Bucket>,
+    /// The limits of new users first, then those of users and buckets.
+    pub(super) limits: Vec<SetLimitsRequest>,
 }
 
 #[derive(Default, Deserialize)]
@@ -31,6 +34,7 @@ struct Sections {
     groups: BTreeMap<String, Value>,
     users: BTreeMap<String, Value>,
     buckets: BTreeMap<String, Value>,
+    new_users: Value,
 }
 
 #[derive(Deserialize)]
@@ -63,9 +67,30 @@ pub(super) struct Bucket {
 impl Document {
     pub(super) fn parse(json: &str) -> Result<Self, Status> {
         let value = serde_json::from_str(json).map_err(|error| invalid("the file", error))?;
-        let Sections { settings, policies, groups, users, buckets } = table("the file", value)?;
+        let Sections { settings, policies, groups, mut users, mut buckets, mut new_users } =
+            table("the file", value)?;
+        let mut limits = Vec::from_iter(
+            take_limits(&mut new_users, &Limit::ALL).map(|set| SetLimitsRequest { new_users: true, ..set }),
+        );
+        if let Some((key, _)) = table::<BTreeMap<String, Value>>("new_users", new_users)?.pop_first() {
+            return Err(invalid(
+                "new_users",
+                format!("unknown field `{key}`, expected one of {}", Limit::ALL.map(Limit::name).join(", ")),
+            ));
+        }
+        for (id, user) in &mut users {
+            limits.extend(
+                take_limits(user, &Limit::ALL).map(|set| SetLimitsRequest { user: id.clone(), ..set }),
+            );
+        }
+        for (name, bucket) in &mut buckets {
+            limits.extend(
+                take_limits(bucket, &Limit::RATES)
+                    .map(|set| SetLimitsRequest { bucket: name.clone(), ..set }),
+            );
+        }
         let count = settings.len() + policies.len() + groups.len() + users.len() + buckets.len();
-        if count == 0 {
+        if count == 0 && limits.is_empty() {
             return Err(Status::invalid_argument(
                 "the file has no settings, policies, groups, users or buckets",
             ));
@@ -79,20 +104,39 @@ impl Document {
         Ok(Self {
             settings: settings.into_iter().flat_map(|(key, value)| dotted(key, &value)).collect(),
             policies: policies.into_iter().map(|(name, policy)| (name, text(&policy))).collect(),
-            groups: entries("group", groups)?,
-            users: entries("user", users)?,
-            buckets: entries("bucket", buckets)?,
+            groups: entries("group", groups, &[])?,
+            users: entries("user", users, &Limit::ALL)?,
+            buckets: entries("bucket", buckets, &Limit::RATES)?,
+            limits,
         })
     }
+}
+
+/// Moves these limits out of an entry. `None`: it has none of them.
+fn take_limits(entry: &mut Value, limits: &[Limit]) -> Option<SetLimitsRequest> {
+    let entry = entry.as_object_mut()?;
+    // An empty text would mean that the limit stays.
+    let shown = |value: Value| if value == "" { value.to_string() } else { text(&value) };
+    let taken: Value =
+        limits.iter().filter_map(|limit| Some((limit.name(), shown(entry.remove(limit.name())?)))).collect();
+    serde_json::from_value(taken).ok().filter(|request| *request != SetLimitsRequest::default())
 }
 
 fn entries<T: DeserializeOwned>(
     kind: &str,
     section: BTreeMap<String, Value>,
+    limits: &[Limit],
 ) -> Result<BTreeMap<String, T>, Status> {
+    // The limits are no fields of `T`, so its list of expected fields lacks them.
+    let names: String = limits.iter().flat_map(|limit| ["`", limit.name(), "`, "]).collect();
+    let complete = |error: Status| {
+        Status::invalid_argument(
+            error.message().replace("expected one of ", &format!("expected one of {names}")),
+        )
+    };
     section
         .into_iter()
-        .map(|(name, value)| Ok((name.clone(), table(&format!("{kind} {name}"), value)?)))
+        .map(|(name, value)| Ok((name.clone(), table(&format!("{kind} {name}"), value).map_err(complete)?)))
         .collect()
 }
 
