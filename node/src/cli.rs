@@ -46,6 +46,7 @@ mod inventory;
 mod jobs;
 mod key;
 mod lifecycle;
+mod limits;
 mod logging;
 mod maintenance;
 mod node_label;
@@ -68,9 +69,13 @@ mod service_manager;
 mod shell;
 mod site;
 mod status;
+mod table;
 mod target;
+mod top;
+mod trace;
 mod traffic;
 mod upgrade;
+mod usage;
 mod user;
 mod version;
 
@@ -125,7 +130,19 @@ enum Command {
     Status(status::Status),
     /// Show the requests, errors, throughput and latency of the last hour, and when the drives will be full.
     Traffic(Admin),
-    /// Show where an object's shards are and how many failures it survives.
+    /// Show the busiest users, buckets, client addresses and operations, live.
+    Top(top::Top),
+    /// Print the requests of all nodes as they end.
+    Trace(trace::Trace),
+    /// Report stored bytes, requests and traffic by user and bucket, for a day or a month.
+    Usage(usage::Usage),
+    /// Show or set the quotas of a user, and the rate limits of a user or bucket.
+    ///
+    /// A limit that is not given stays as it is, and `none` removes one. Rates hold for the whole cluster.
+    Limits(limits::Limits),
+    /// Show where an object's shards are, or why a request was denied, failed or was slow.
+    ///
+    /// For an object: `ashlar explain BUCKET KEY`. For a request: `ashlar explain request ID`, with its x-amz-request-id.
     Explain(object::Explain),
     /// List objects that are unreadable or lack shards.
     Objects(objects::Objects),
@@ -270,6 +287,10 @@ fn run(command: Command) -> Running {
         Command::Remote(remote) => succeeding(remote.run()),
         Command::Import(import) => succeeding(import.run()),
         Command::Traffic(admin) => succeeding(traffic::run(admin)),
+        Command::Top(top) => succeeding(top.run()),
+        Command::Trace(trace) => succeeding(trace.run()),
+        Command::Usage(usage) => succeeding(usage.run()),
+        Command::Limits(limits) => succeeding(limits.run()),
         Command::Idp(idp) => succeeding(idp.run()),
         Command::Policy(policy) => succeeding(policy.run()),
         Command::Version(version) => succeeding(ready(version.run())),

@@ -2,7 +2,7 @@
 
 use super::{
     Admin,
-    connection::{is_denied, is_older},
+    connection::{is_denied, is_older, is_refusal},
     lifecycle::Lifecycle,
     print_json, print_removed, print_updated, ranges, replication, s3_uri, service_account,
     status::size,
@@ -15,7 +15,7 @@ use serde::Serialize;
 
 #[derive(Subcommand)]
 pub(super) enum Bucket {
-    /// List all buckets and their owners.
+    /// List all buckets with their owners, sizes and quotas.
     #[command(visible_alias = "ls")]
     List(List),
     /// Create a bucket for a user.
@@ -219,14 +219,48 @@ impl Bucket {
 
 impl List {
     async fn run(self) -> anyhow::Result<()> {
-        let reply = self.admin.ask(wire::ListBucketsRequest::default()).await?;
+        let reply = match self.with_stats().await {
+            // The node is older, or the user may only list.
+            Err(error) if is_refusal(&error) => self.admin.ask(wire::ListBucketsRequest::default()).await?,
+            Ok(reply) if reply.buckets.iter().any(|bucket| bucket.stats.is_none()) => {
+                eprintln!(
+                    "warning: the size of some buckets is unknown; `ashlar status` shows whether a metadata group is down"
+                );
+                reply
+            }
+            reply => reply?,
+        };
         if self.admin.json {
             return print_json(&reply);
         }
-        for bucket in &reply.buckets {
-            println!("{}  {}", bucket.name, bucket.owner);
+        // No heading: scripts read one bucket from each line.
+        let rows = reply.buckets.into_iter().map(|bucket| {
+            let mut row = vec![bucket.name, bucket.owner];
+            if let Some(stats) = bucket.stats {
+                let quotas =
+                    [stats.quota_bytes.map(size), stats.quota_objects.map(|max| format!("{max} objects"))];
+                row.extend([
+                    format!("{} objects", stats.objects + stats.noncurrent_versions),
+                    size(stats.bytes + stats.upload_bytes),
+                    format!("quota: {}", super::joined(&Vec::from_iter(quotas.into_iter().flatten()))),
+                ]);
+            }
+            row
+        });
+        super::print_text(&super::table::text(&Vec::from_iter(rows), usize::MAX))
+    }
+
+    async fn with_stats(&self) -> anyhow::Result<wire::ListBucketsReply> {
+        let (mut client, mut all) = (self.admin.open().await?, wire::ListBucketsReply::default());
+        loop {
+            let page =
+                client.call(wire::ListBucketStatsRequest { after: Some(all.next), limit: None }).await?;
+            all.buckets.extend(page.buckets);
+            all.next = page.next;
+            if all.next.is_empty() {
+                return Ok(all);
+            }
         }
-        Ok(())
     }
 }
 

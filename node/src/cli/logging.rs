@@ -36,7 +36,8 @@ pub(super) fn log(default: Level) {
     // These log every attempt to reach a target, and the first also its credentials. The job reports their errors.
     let levels = levels.with_target("async_nats", LevelFilter::OFF).with_target("rskafka", LevelFilter::OFF);
     // If the process already has a subscriber, that one stays.
-    let _ = tracing_subscriber::registry().with(lines.with_filter(levels)).try_init();
+    let _ =
+        tracing_subscriber::registry().with(lines.with_filter(crate::log_level::filter(levels))).try_init();
     if is_wrong {
         tracing::warn!(
             wanted,

@@ -7,9 +7,9 @@ use clap::{Args, error::ErrorKind};
 
 #[derive(Args)]
 pub(super) struct Explain {
-    /// Bucket name, or the whole object as s3://BUCKET/KEY.
+    /// Bucket name, or the whole object as s3://BUCKET/KEY, or the word `request`.
     bucket: String,
-    /// Object key, unless the first argument includes it.
+    /// Object key, unless the first argument includes it; or the request id.
     key: Option<String>,
     /// Explain this version. Default: the latest.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
@@ -20,11 +20,20 @@ pub(super) struct Explain {
 
 impl Explain {
     pub(super) async fn run(self) -> anyhow::Result<()> {
+        let mut no_request = None;
+        if let Some(id) = self.key.clone().filter(|_| self.bucket == "request") {
+            match self.admin.ask(wire::RequestDetailsRequest { id }).await {
+                Ok(found) if self.admin.json => return print_json(&found),
+                Ok(found) => return super::print_text(&super::trace::details(&found)),
+                // A bucket can have this name too.
+                Err(error) => no_request = Some(error),
+            }
+        }
         let (bucket, key) = s3_uri::object(&self.bucket, self.key.as_deref()).unwrap_or_else(|problem| {
             clap::Error::raw(ErrorKind::InvalidValue, format!("{problem}\n")).exit()
         });
         let request = wire::ExplainRequest { bucket, key, version: self.version_id };
-        let reply = self.admin.ask(request).await?;
+        let reply = self.admin.ask(request).await.map_err(|error| no_request.unwrap_or(error))?;
         if self.admin.json {
             return print_json(&reply);
         }

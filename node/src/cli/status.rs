@@ -19,7 +19,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// How often `--check` asks again, one interval apart, before it reports danger.
 const DANGER_RECHECKS: u32 = 4;
 /// Clears the screen and goes to its top.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+pub(super) const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[derive(Args)]
 pub(super) struct Status {
@@ -105,7 +105,7 @@ impl Status {
 
 /// The reader of standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reader {
+pub(super) enum Reader {
     There,
     Gone,
 }
@@ -116,7 +116,7 @@ fn escaped(text: &[u8]) -> Vec<u8> {
 }
 
 /// Prints with one write, so that the screen does not flicker.
-fn say(text: &[u8]) -> io::Result<Reader> {
+pub(super) fn say(text: &[u8]) -> io::Result<Reader> {
     let mut out = io::stdout();
     match out.write_all(text).and_then(|()| out.flush()) {
         Ok(()) => Ok(Reader::There),

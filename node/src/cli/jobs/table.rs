@@ -15,14 +15,7 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
     let ago = |ms: u64| time(reply.now_ms.saturating_sub(ms) / 1000);
     let mut rows = vec![HEADINGS.map(str::to_owned)];
     rows.extend(reply.jobs.iter().map(|job| row(job, ago)));
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..HEADINGS.len()).map(width).collect();
-    let mut lines: Vec<String> = Vec::new();
-    for row in &rows {
-        let cells: Vec<String> =
-            row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        lines.push(cells.join("  ").trim_end().to_owned());
-    }
+    let mut lines = crate::cli::table::lines(&rows, HEADINGS.len());
     let pauses = reply.jobs.iter().filter(|job| job.paused).map(|job| match job.paused_until_ms {
         Some(until) => format!("{} is paused until {}", job.name, Outlook::minute(until)),
         None if !job.can_pause => format!("{} is held until `ashlar restore confirm`", job.name),
