@@ -182,3 +182,12 @@ groups:
           summary: Event notifications for target {{ $labels.target }} were lost
           description: Run `ashlar target list` and `ashlar jobs`.
           runbook_url: docs/operations/alerts.md#ashlareventslost
+
+      - alert: AshlarQuotaNearlyFull
+        expr: max without (instance, node) (ashlar_usage_quota_ratio) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.name }} has used over 90 % of a quota
+          description: Run `ashlar limits` with `--{{ $labels.kind }}`.
+          runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull

@@ -325,3 +325,18 @@ tests:
               description: Run `ashlar target list` and `ashlar jobs`.
               runbook_url: docs/operations/alerts.md#ashlareventslost
       - { alertname: AshlarEventsLost, eval_time: 18m }
+
+  - name: a quota fills
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_usage_quota_ratio{node="1",kind="user",name="ann"}', values: 0.95x10 }
+      - { series: 'ashlar_usage_quota_ratio{node="1",kind="bucket",name="logs"}', values: 0.89x10 }
+    alert_rule_test:
+      - alertname: AshlarQuotaNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: user, name: ann }
+            exp_annotations:
+              summary: The user ann has used over 90 % of a quota
+              description: Run `ashlar limits` with `--user`.
+              runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull

@@ -5,6 +5,7 @@ pub mod compose;
 pub mod core_dumps;
 mod huge_pages;
 pub mod inspect;
+mod log_level;
 pub(crate) mod metrics;
 pub mod metrics_server;
 pub mod ready;

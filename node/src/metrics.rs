@@ -4,6 +4,7 @@ mod doubled;
 pub(crate) mod job;
 mod names;
 pub(crate) mod process;
+pub(crate) mod tenants;
 
 use self::{
     doubled::{Doubled, PREFIX},
@@ -37,13 +38,17 @@ pub(crate) fn keep() -> Option<PrometheusHandle> {
     let recorder = builder.build_recorder();
     let handle = recorder.handle();
     let recorder = Doubled(recorder);
+    describe(&recorder, "");
+    metrics::set_global_recorder(recorder).is_ok().then_some(handle)
+}
+
+fn describe(recorder: &dyn Recorder, prefix: &str) {
     for (name, kind, text) in METRICS {
-        let text = SharedString::const_str(text);
+        let (name, text) = (format!("{prefix}{name}").into(), SharedString::const_str(text));
         match kind {
-            Kind::Counter => recorder.describe_counter(name.into(), None, text),
-            Kind::Gauge => recorder.describe_gauge(name.into(), None, text),
-            Kind::Histogram => recorder.describe_histogram(name.into(), None, text),
+            Kind::Counter => recorder.describe_counter(name, None, text),
+            Kind::Gauge => recorder.describe_gauge(name, None, text),
+            Kind::Histogram => recorder.describe_histogram(name, None, text),
         }
     }
-    metrics::set_global_recorder(recorder).is_ok().then_some(handle)
 }

@@ -3,6 +3,7 @@
 //! The recorder is the only process-wide state. S3 clients do not use this port, so it still answers when
 //! they have exhausted the S3 port.
 
+use ashlar_admin::running::Running;
 use ashlar_runtime::{Env, Listener, TaskSet};
 use ashlar_s3api::{backend::Health, health::Question};
 use bytes::Bytes;
@@ -58,6 +59,7 @@ pub async fn serve(
     env: Env,
     listener: Box<dyn Listener>,
     health: Arc<dyn Health>,
+    running: Arc<OnceLock<Arc<Running>>>,
     stopped: impl Future<Output = ()> + Send,
 ) {
     let connections = TaskSet::new();
@@ -68,10 +70,11 @@ pub async fn serve(
             accepted = listener.accept() => accepted,
         };
         let Ok((connection, _)) = accepted else { continue };
-        let health = Arc::clone(&health);
+        let (health, running) = (Arc::clone(&health), Arc::clone(&running));
         connections.push(env.tasks.spawn("metrics-connection", async move {
-            let answers =
-                service_fn(|request| std::future::ready(Ok::<_, Infallible>(answer(&request, &*health))));
+            let answers = service_fn(|request| {
+                std::future::ready(Ok::<_, Infallible>(answer(&request, &*health, running.get())))
+            });
             let serving = http1::Builder::new().serve_connection(TokioIo::new(connection), answers);
             // A client that disconnects during the response is not worth logging.
             let _ = serving.await;
@@ -79,7 +82,11 @@ pub async fn serve(
     }
 }
 
-fn answer(request: &Request<Incoming>, health: &dyn Health) -> Response<Full<Bytes>> {
+fn answer(
+    request: &Request<Incoming>,
+    health: &dyn Health,
+    running: Option<&Arc<Running>>,
+) -> Response<Full<Bytes>> {
     let (path, query) = (request.uri().path(), request.uri().query());
     if let Some(question) = path.strip_prefix("/health/").and_then(|name| Question::parse(name, query)) {
         let check = question.ask(health);
@@ -96,6 +103,7 @@ fn answer(request: &Request<Incoming>, health: &dyn Health) -> Response<Full<Byt
         Some(recorder) if known => {
             crate::metrics::process::record();
             recorder.render()
+                + &running.map(|running| crate::metrics::tenants::render(running)).unwrap_or_default()
         }
         _ => String::new(),
     };

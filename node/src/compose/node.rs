@@ -93,6 +93,7 @@ impl Node {
             running: Arc::default(),
             gateway: Arc::default(),
             s3: OnceLock::new(),
+            tenants: Arc::default(),
             addresses,
             rpc: Mutex::new(Some(rpc)),
             superseded: watch::channel(None).0,
@@ -111,6 +112,7 @@ impl Node {
         };
         let backend = node.backend(identity.as_ref());
         node.serve_metrics(metrics, &backend);
+        node.tend_tenants();
         let tls = certificate.map(|certificate| certificate.tls());
         let s3_config = S3Config { tls, ..node.s3_config(s3_label, access_log, bucket_log) };
         if let Some(website) = website {
@@ -148,9 +150,25 @@ impl Node {
         self.last_tasks.push(env.tasks.spawn("metrics-upkeep", upkeep));
         if let Some(listener) = listener {
             let ended = until(self.end.subscribe());
-            let serving = metrics_server::serve(env.clone(), listener, Arc::clone(backend) as _, ended);
+            let serving = metrics_server::serve(
+                env.clone(),
+                listener,
+                Arc::clone(backend) as _,
+                Arc::clone(&self.shared.running),
+                ended,
+            );
             self.last_tasks.push(env.tasks.spawn("metrics", serving));
         }
+    }
+
+    fn tend_tenants(&self) {
+        let (shared, ended) = (Arc::clone(&self.shared), until(self.end.subscribe()));
+        self.last_tasks.push(self.shared.env.tasks.spawn("tenants", async move {
+            tokio::select! {
+                () = shared.tenants.run(&*shared.env.clock, shared.config.sizing.machine.processors) => {}
+                () = ended => {}
+            }
+        }));
     }
 
     fn s3_config(
@@ -161,8 +179,9 @@ impl Node {
     ) -> S3Config {
         let shared = &self.shared;
         S3Config {
+            host_id: format!("ashlar-{s3_label}"),
             node: s3_label,
-            host_id: format!("ashlar-{}", shared.addresses.s3),
+            tenants: Arc::clone(&shared.tenants),
             region: shared.config.region.clone(),
             conformance: shared.config.conformance,
             calendar: shared.config.times.calendar(),
@@ -357,7 +376,7 @@ impl SidePort {
         let Some((address, certificate)) = wanted else { return Ok(None) };
         let listener = listen(env, address, role, key).await?;
         let address = listener.local_addr().map_err(unusable(config))?;
-        let load = |files| ServedCertificate::load(env, address.to_string().into(), files).map(Arc::new);
+        let load = |files| ServedCertificate::load(env, label(config, address), files).map(Arc::new);
         Ok(Some(Self { listener, address, certificate: certificate.map(load).transpose()? }))
     }
 
@@ -395,7 +414,7 @@ impl Ports {
             Some(address) => Some(listen(env, address, "metrics", "metrics_listen").await?),
             None => None,
         };
-        let s3_label: Arc<str> = s3.local_addr().map_err(unusable(config))?.to_string().into();
+        let s3_label = label(config, s3.local_addr().map_err(unusable(config))?);
         let certificate = match &config.s3_certificate {
             Some(files) => {
                 let label = Arc::clone(&s3_label);
@@ -424,6 +443,17 @@ impl Ports {
             website: self.website.as_ref().map(SidePort::with_scheme),
             console: self.console.as_ref().map(SidePort::with_scheme),
         })
+    }
+}
+
+/// The name of a port in metrics and responses. A wildcard address gives way to the host by which peers reach the node.
+fn label(config: &Config, address: SocketAddr) -> Arc<str> {
+    let rpc = config.rpc_advertise.clone().unwrap_or_else(|| config.rpc_listen.to_string());
+    match rpc.rsplit_once(':') {
+        Some((host, _)) if address.ip().is_unspecified() => {
+            format!("{}:{}", host.escape_default(), address.port()).into()
+        }
+        Some(_) | None => address.to_string().into(),
     }
 }
 

@@ -45,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) gateway: Arc<OnceLock<Arc<Gateway>>>,
     /// The S3 port, through which jobs store logs.
     pub(crate) s3: OnceLock<Weak<S3Service>>,
+    pub(crate) tenants: Arc<ashlar_s3api::tenants::Tenants>,
     pub(crate) addresses: Addresses,
     /// The RPC listener. The task that forms the node takes it and holds the lock, so that only one task does.
     pub(crate) rpc: Mutex<Option<Box<dyn Listener>>>,
@@ -149,6 +150,7 @@ impl Shared {
         if let Some(service) = self.s3.get() {
             running.gateway.s3.get_or_init(|| Weak::clone(service));
         }
+        running.gateway.tenants.get_or_init(|| Arc::clone(&self.tenants));
         self.gateway.get_or_init(|| Arc::clone(&running.gateway));
         Ok(Arc::clone(self.running.get_or_init(|| running)))
     }

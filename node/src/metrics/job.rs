@@ -31,6 +31,7 @@ impl Job<Context> for Sampler {
             return Ok(Step::Idle { again: Duration::from_millis(100) });
         };
         condition(&running);
+        crate::log_level::set(running.upkeep.get(ashlar_member::cluster::settings::LOG_LEVEL).as_deref());
         let usage = running.env.disk.usage(&running.data_dir)?;
         gauge!("node_metadata_free_bytes", "node" => running.identity.node.to_string())
             .set(usage.available_bytes as f64);
