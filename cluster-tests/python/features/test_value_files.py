@@ -75,6 +75,7 @@ def test_a_single_node_loses_only_the_damaged_object(ashlar):
             check(s3, [0])
         wait_for_log(cluster.nodes[0], "key-0")
         until("the alert", lambda: metric(cluster.metrics_url(), "ashlar_metadata_digest_mismatches_total"))
+        until("the warning", lambda: "damaged data in metadata group" in cluster.run("status").stdout)
         check(s3, range(1, 30))
         s3.put_object(Bucket="small", Key="key-0", Body=BODIES[0])
         check(s3, range(30))

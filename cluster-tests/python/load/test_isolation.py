@@ -26,7 +26,7 @@ ROUNDS = 5
 SECONDS = 2
 MEMORY_MIB = 512
 KEPT_GOAL = 0.8
-BOUNDS = {"slow_downloads": 0.59, "slow_drive": 0.69}
+BOUNDS = {"slow_downloads": 0.65, "slow_drive": 0.75}
 PROBES = {
     "get_16_mib": Probe("GET", 16 * MIB, 1),
     "get_256_kib": Probe("GET", 256 << 10, 4),

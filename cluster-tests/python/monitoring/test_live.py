@@ -54,8 +54,10 @@ def use(clients):
 
 
 def replicate_and_notify(store, s3, webhook_port):
-    """Replication and events have no metrics until a bucket uses them."""
+    """Replication, events and quotas have no metrics until a bucket uses them."""
     s3.create_bucket(Bucket="copied")
+    store.cli("bucket", "quota", "copied", "--objects", "100")
+    store.cli("jobs", "run", "usage")
     store.cli("bucket", "replicate", "copied", "--to", "copy")
     store.cli("target", "add", "hook", "--webhook", f"http://127.0.0.1:{webhook_port}/")
     rule = {"QueueArn": "arn:minio:sqs::hook:webhook", "Events": ["s3:ObjectCreated:*"]}

@@ -114,6 +114,15 @@ def quota(cell):
     cell.site.admin("SetBucketQuota", bucket=cell.bucket, bytes=1)
 
 
+@rule(only=PUT)
+def quota_of_owner(cell):
+    yield
+    for_all = [("Allow", "s3:*", of, {"Principal": "*"}) for of in (cell.bucket, f"{cell.bucket}/*")]
+    cell.site.root.put_bucket_policy(Bucket=cell.bucket, Policy=policy(*for_all))
+    cell.site.admin("SetBucketOwner", bucket=cell.bucket, owner=cell.user)
+    cell.site.admin("SetLimits", user=cell.user, quota_bytes="1")
+
+
 @rule("limits", only=PUT)
 def long_metadata(cell):
     cell.metadata = {"note": "x" * 3000}

@@ -29,7 +29,8 @@ WITHOUT_ROW = {
     r"|reconcile|drive-(watch|reconcile|upgrade)|garbage-collection|transitions|restores|releases|restripe|rewrap"
     r"|profile-retirement|bucket-(split|cleanup)|range-upkeep|metadata-(groups|copy)|restore-(search|check)",
     "only root pairs sites, and no policy may keep a version from the standby": r"site",
-    "it touches no version": r"upgrade|policy-count|ldap-binding|size-count|sizes|keys|counts|monitor|metrics",
+    "it touches no version": r"upgrade|policy-count|ldap-binding|size-count|sizes|keys|counts|monitor|metrics"
+    r"|usage|rate-limits",
 }
 
 

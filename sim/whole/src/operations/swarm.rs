@@ -102,7 +102,11 @@ impl World {
     fn raise_quota(&mut self) -> Result<(), Failed> {
         let quota =
             json!({ "bucket": BUCKET, "bytes": 1_u64 << 34, "objects": 100_000 + self.objects.written });
-        if self.has(Feature::Quota) { self.answer("SetBucketQuota", quota).map(drop) } else { Ok(()) }
+        if self.has(Feature::Quota) {
+            self.answer("SetBucketQuota", quota)?;
+            self.answer("SetLimits", json!({ "user": crate::buckets::OWNER, "quota_bytes": "1 TiB" }))?;
+        }
+        Ok(())
     }
 
     /// One range is a merge.

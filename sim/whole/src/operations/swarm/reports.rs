@@ -215,6 +215,15 @@ impl World {
         {
             return Ok(Some(format!("progress: no event of {key} arrives")));
         }
+        if self.has(Feature::Quota) {
+            let limits = self.answer("Limits", json!({ "user": crate::buckets::OWNER }))?;
+            if limits["limits"][1]["used"] != listed.len() {
+                return Ok(Some(format!(
+                    "reports: the owner has {} versions, and `limits` has {limits}",
+                    listed.len()
+                )));
+            }
+        }
         let current = own.iter().filter(|version| version.info.is_latest).count();
         let is_exact = stats["objects"] == current && stats["noncurrent_versions"] == own.len() - current;
         Ok((!is_exact).then(|| {
