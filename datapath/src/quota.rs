@@ -88,7 +88,8 @@ impl Core {
         }
         let mut limits = known.map(|(limits, _)| limits).unwrap_or_default();
         if self.map().has(Feature::Tenants) {
-            let read = self.metadata.ask_local(ask::Limits { user: user.to_owned() }, DEADLINE).await;
+            let read =
+                Box::pin(self.metadata.ask_local(ask::Limits { user: user.to_owned() }, DEADLINE)).await;
             limits = read.map_or(limits, Arc::new);
         }
         lock(&account.state).limits = Some((Arc::clone(&limits), self.now() + FRESH));

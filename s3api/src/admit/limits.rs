@@ -55,7 +55,9 @@ impl Call<'_> {
                 let Some(value) = rate.limit() else { continue };
                 let _timer = request::timer(Wait::RateLimit);
                 // No transfer begins while those in flight wait too long for their bytes.
-                if !rate.take(&*shared.env.clock, (limit == Limit::RequestRate).into(), WAIT_MAX).await {
+                if !Box::pin(rate.take(&*shared.env.clock, (limit == Limit::RequestRate).into(), WAIT_MAX))
+                    .await
+                {
                     return Err(exceeded(account, limit, value));
                 }
             }
