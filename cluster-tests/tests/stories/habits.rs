@@ -38,7 +38,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         ("AWS_SECRET_ACCESS_KEY", secret_key),
     ];
     let listed = cli::run_with(&variables, ["bucket", "ls"]).await?;
-    ensure!(listed.stdout == b"logs  root\n", "{listed:?}");
+    ensure!(listed.stdout == b"logs  root  1 object  10 B  quota: none\n", "{listed:?}");
     operator.refused(&["bucket", "delete", "photos"], "bucket photos").await?;
     operator.text(&["bucket", "delete", "photos", "--if-exists"]).await?;
 

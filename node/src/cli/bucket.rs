@@ -8,6 +8,7 @@ use super::{
     status::size,
 };
 use anyhow::anyhow;
+use ashlar_member::text::counted;
 use ashlar_member::{size::parse_size, tls::Outlook};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
@@ -233,14 +234,15 @@ impl List {
         if self.admin.json {
             return print_json(&reply);
         }
+        let objects =
+            |count: u64| format!("{count} {}", counted(count.try_into().unwrap_or(usize::MAX), "object"));
         // No heading: scripts read one bucket from each line.
         let rows = reply.buckets.into_iter().map(|bucket| {
             let mut row = vec![bucket.name, bucket.owner];
             if let Some(stats) = bucket.stats {
-                let quotas =
-                    [stats.quota_bytes.map(size), stats.quota_objects.map(|max| format!("{max} objects"))];
+                let quotas = [stats.quota_bytes.map(size), stats.quota_objects.map(objects)];
                 row.extend([
-                    format!("{} objects", stats.objects + stats.noncurrent_versions),
+                    objects(stats.objects + stats.noncurrent_versions),
                     size(stats.bytes + stats.upload_bytes),
                     format!("quota: {}", super::joined(&Vec::from_iter(quotas.into_iter().flatten()))),
                 ]);
