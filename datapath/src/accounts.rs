@@ -1,4 +1,4 @@
-//! What a gateway knows of the limits and the stored data of its users. `quota` keeps it current.
+//! A gateway's cache of each user's limits and stored data. `quota` keeps it current.
 
 use ashlar_catalog::ranges::Usage;
 use ashlar_runtime::sync::ReadMostly;

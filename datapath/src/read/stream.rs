@@ -193,7 +193,7 @@ impl Reading {
         Ok(())
     }
 
-    /// How far to read ahead. `None` for a slow client, and for a tenant that waits for its turns.
+    /// The read-ahead in bytes. `None` for a slow client, and for a tenant that waits for its turns.
     fn lead_bytes(&self) -> Option<u64> {
         self.outbox.rate().lead_bytes().filter(|_| !request::share().is_some_and(|share| share.is_queueing()))
     }

@@ -96,7 +96,7 @@ fn or_dash(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
 }
 
-/// Where the time went, the longest first.
+/// The waits of a request, the longest first.
 fn waits(request: &TracedRequest) -> Vec<(u64, String)> {
     let mut waits = vec![
         (request.rate_limit_us, "rate limit"),

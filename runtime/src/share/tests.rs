@@ -12,7 +12,7 @@ fn as_tenant<F: Future>(share: &Arc<Share>, work: F) -> impl Future<Output = F::
     request::scope(Some(request), work)
 }
 
-/// The steps a second that each tenant reaches on so many servers, which take 10 ms for a step.
+/// The steps a second that each tenant reaches on so many servers, which take 10 ms of paused time for a step.
 async fn rates<const N: usize>(servers: usize, connections: [usize; N]) -> [u64; N] {
     let (clock, servers, tasks) = (RealClock::new(), Arc::new(Semaphore::new(servers)), TaskSet::new());
     let (shares, done) =

@@ -35,7 +35,7 @@ impl Steps {
     }
 }
 
-/// What a tenant and the lighter ones have done in some time.
+/// The steps of a tenant and of the lighter ones during one measurement.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Measured {
     pub(super) own: Steps,
