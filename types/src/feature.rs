@@ -158,6 +158,7 @@ features! {
     SeparateValues = 6, "storing small objects outside the metadata tables";
     PayloadConnections = 6, "separate connections for shard payloads";
     Tenants = 6, "usage reports, user quotas and rate limits";
+    ClientSettings = 6, "the settings `cors-origins`, `new-bucket-acls` and `account-id`";
 }
 
 impl Feature {
