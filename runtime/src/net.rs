@@ -43,7 +43,10 @@ pub struct RealNet;
 #[async_trait]
 impl Net for RealNet {
     async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(RealListener(tokio::net::TcpListener::bind(address).await?)))
+        let listener = tokio::net::TcpListener::bind(address).await?;
+        // Raises the backlog from 128 to `net.core.somaxconn`. A client that finds it full waits a second or longer.
+        socket2::SockRef::from(&listener).listen(i32::MAX)?;
+        Ok(Box::new(RealListener(listener)))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Connection>> {
