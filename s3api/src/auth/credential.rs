@@ -2,13 +2,22 @@
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
-use std::fmt;
+use std::{cell::RefCell, collections::BTreeMap, fmt};
+use subtle::ConstantTimeEq;
 
 pub(super) const SERVICE: &str = "s3";
 pub(super) const TERMINAL: &str = "aws4_request";
+const CACHED_KEYS_MAX: usize = 256;
+/// The client chooses the region.
+const CACHED_SCOPE_LEN_MAX: usize = 128;
+
+thread_local! {
+    /// Recent signing keys with their secrets. Deriving one is more than half of the hashing of a small request.
+    static CACHED_KEYS: RefCell<BTreeMap<Credential, (String, SigningKey)>> = RefCell::default();
+}
 
 /// `KEY-ID/YYYYMMDD/REGION/SERVICE/aws4_request`, taken apart but not checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Credential {
     pub(super) access_key_id: String,
     pub(super) date: String,
@@ -33,7 +42,21 @@ impl Credential {
     }
 
     pub(super) fn signing_key(&self, secret: &str) -> SigningKey {
-        SigningKey::derive(secret, &self.date, &self.region, &self.service)
+        CACHED_KEYS.with_borrow_mut(|keys| {
+            if let Some((known, key)) = keys.get(self)
+                && known.as_bytes().ct_eq(secret.as_bytes()).into()
+            {
+                return key.clone();
+            }
+            let key = SigningKey::derive(secret, &self.date, &self.region, &self.service);
+            if keys.len() >= CACHED_KEYS_MAX {
+                keys.clear();
+            }
+            if self.scope().len() <= CACHED_SCOPE_LEN_MAX {
+                keys.insert(self.clone(), (secret.to_owned(), key.clone()));
+            }
+            key
+        })
     }
 }
 
@@ -78,6 +101,16 @@ mod tests {
         assert_eq!(credential.scope(), "20130524//s3/aws4_request");
         for text in ["", "a", "20130524/r/s3/aws4_request", "/20130524/r/s3/aws4_request"] {
             assert_eq!(Credential::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_cached_key_follows_the_secret_and_the_scope() {
+        for (secret, date) in
+            [("old", "20130524"), ("old", "20130524"), ("new", "20130524"), ("new", "20130525")]
+        {
+            let credential = Credential::parse(&format!("a/{date}/r/s3/aws4_request")).unwrap();
+            assert_eq!(credential.signing_key(secret).0, SigningKey::derive(secret, date, "r", "s3").0);
         }
     }
 
