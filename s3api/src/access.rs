@@ -49,6 +49,8 @@ use std::{net::IpAddr, sync::Arc};
 pub(crate) struct Permit {
     /// The version that it was judged by. Another one needs another look.
     pub(crate) judged_by: Option<VersionUid>,
+    /// Whether the handler decides again when it has read the body. Until then, the request is not charged.
+    pub(crate) is_provisional: bool,
 }
 
 /// A bucket with what was set for it.
@@ -250,7 +252,7 @@ impl Request<'_> {
             .find(|right| self.decide_about(*right, &resource, None, None) != Decision::Allowed)
         {
             Some(right) => Err(self.refusal(right.action, &resource, None)),
-            None => Ok(Permit { judged_by: None }),
+            None => Ok(Permit { judged_by: None, is_provisional: false }),
         }
     }
 
@@ -450,7 +452,7 @@ impl Request<'_> {
 
     /// The permit for all of some rights, where `object` is all that there is to know. `None`: that is not enough.
     pub(crate) fn permit(&self, rights: &[Right], object: Option<&VersionInfo>) -> S3Result<Option<Permit>> {
-        let mut permit = Some(Permit { judged_by: object.map(|object| object.uid) });
+        let mut permit = Some(Permit { judged_by: object.map(|object| object.uid), is_provisional: false });
         for right in rights {
             match self.decide(*right, object) {
                 Decision::Allowed => {}
@@ -465,11 +467,11 @@ impl Request<'_> {
 impl Permit {
     /// For an action whose last word is spoken by its handler, when the body was read.
     pub(crate) fn provisional(object: &VersionInfo) -> Self {
-        Self { judged_by: Some(object.uid) }
+        Self { judged_by: Some(object.uid), is_provisional: true }
     }
 
     /// For requests that need none: each outcome is decided on its own, or nothing is told.
     pub(crate) fn of_nothing() -> Self {
-        Self { judged_by: None }
+        Self { judged_by: None, is_provisional: true }
     }
 }

@@ -175,7 +175,10 @@ impl Shared {
             source.customer_key = self.only_in_private(encryption::of_source(&headers)?, connection)?;
         }
         let customer_key = self.only_in_private(encryption::of_object(&headers)?, connection)?.map(Box::new);
-        let call = Call {
+        if !permit.is_provisional {
+            self.enter(&body, bucket.as_ref(), &identity).await?;
+        }
+        Ok(Call {
             shared: self,
             operation,
             identity,
@@ -194,12 +197,7 @@ impl Shared {
             document_memory: None,
             logged,
             request_id,
-        };
-        // DeleteObjects is authorised only with its first permitted key.
-        if operation != Operation::DeleteObjects {
-            call.enter().await?;
-        }
-        Ok(call)
+        })
     }
 
     /// A key over a connection that anybody can read is refused, unless the operator allows it.
@@ -236,6 +234,9 @@ impl Shared {
             return request.permit_to_create(name);
         }
         match (operation, request.bucket, request.key) {
+            (Operation::GetObjectLambda, ..) if request.identity.is_anonymous() => {
+                Err(denied().message("Object Lambda needs a signed request."))
+            }
             // Each key is decided on by itself.
             (Operation::DeleteObjects, ..) if request.may_delete_something() => Ok(Permit::of_nothing()),
             (_, Some(bucket), Some(key)) => {

@@ -210,7 +210,7 @@ impl Call<'_> {
         let request = self.request(tags);
         let rights: Vec<Right> = request.rights().collect();
         if request.permit(&rights, None)?.is_some() {
-            return Ok(());
+            return self.enter().await;
         }
         let head = GetObject {
             bucket: self.bucket().clone(),
@@ -222,7 +222,8 @@ impl Call<'_> {
             key_of_bytes: Default::default(),
         };
         let found = self.shared.backend.get_object(head).await.map_err(|error| self.about_key(error))?;
-        request.permit(&rights, Some(&found.info))?.map(drop).ok_or_else(denied)
+        request.permit(&rights, Some(&found.info))?.ok_or_else(denied)?;
+        self.enter().await
     }
 
     /// Sets or removes a document of the bucket.

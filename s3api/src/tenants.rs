@@ -62,6 +62,8 @@ pub struct Account {
     pub(crate) requests: Rate,
     bytes: Rate,
     idle_seconds: AtomicU64,
+    /// The time of the monotonic clock, in microseconds, until which a user's limits are not looked up again.
+    pub(crate) limits_until_us: AtomicU64,
 }
 
 impl Account {
@@ -83,9 +85,9 @@ impl Tenants {
             }
             return Arc::clone(account);
         }
-        let (share, (requests, bytes, idle_seconds)) =
+        let (share, (requests, bytes, idle_seconds, limits_until_us)) =
             ((kind != Kind::Bucket).then(Arc::default), Default::default());
-        let new = Account { kind, name: name.into(), share, requests, bytes, idle_seconds };
+        let new = Account { kind, name: name.into(), share, requests, bytes, idle_seconds, limits_until_us };
         Arc::clone(accounts.write().entry(Arc::clone(&new.name)).or_insert(Arc::new(new)))
     }
 

@@ -1,40 +1,56 @@
 //! Charges an authorised request to its tenant and its bucket, and holds it to their limits.
 
 use crate::{
+    access::Bucket,
+    auth::Identity,
     call::Call,
     error::{ErrorCode, S3Error, S3Result},
-    tenants::{Account, Kind},
+    incoming::Incoming,
+    shared::Shared,
+    tenants::{Account, Kind, ticket::micros},
 };
 use ashlar_runtime::{
     request::{self, Wait},
     sync::lock,
 };
 use ashlar_types::tenant::Limit;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 /// The longest wait for a limit. SDKs try three to five times, so clients with few connections must never be refused.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The lookup of a user's limits takes a lock, so the requests of this interval share one.
+const LOOKUP_INTERVAL_US: u64 = 10_000;
 
-impl Call<'_> {
+impl Shared {
     /// Charges the request and waits for its limits. A second call for the same request has the same result.
-    pub(crate) async fn enter(&self) -> S3Result<()> {
-        let Some(ticket) = self.body.ticket() else { return Ok(()) };
+    pub(crate) async fn enter(
+        &self,
+        body: &Incoming,
+        bucket: Option<&Bucket>,
+        identity: &Identity,
+    ) -> S3Result<()> {
+        let Some(ticket) = body.ticket() else { return Ok(()) };
         if ticket.charged.get().is_some() {
             return ticket.place.get().map(drop).ok_or_else(|| ErrorCode::SlowDown.into());
         }
-        let (tenants, shared) = (&ticket.tenants, self.shared);
-        let bucket = self.bucket.as_ref().map(|bucket| {
+        let (tenants, clock) = (&ticket.tenants, &*self.env.clock);
+        let bucket = bucket.map(|bucket| {
             let account = tenants.account(Kind::Bucket, bucket.info.name.as_str());
             account.set_limits(&bucket.settings.limits());
             account
         });
-        let tenant = match self.signer() {
-            Some(user) => {
-                let account = tenants.account(Kind::User, user);
-                account.set_limits(&*shared.backend.limits(user).await);
-                account
+        let tenant = if identity.is_anonymous() {
+            tenants.account(Kind::Anonymous, bucket.as_ref().map_or("", |bucket| &bucket.name))
+        } else {
+            let (account, now) = (tenants.account(Kind::User, &identity.user.id), micros(clock.monotonic()));
+            if now >= account.limits_until_us.load(Relaxed) {
+                account.set_limits(&*self.backend.limits(&identity.user.id).await);
+                account.limits_until_us.store(now + LOOKUP_INTERVAL_US, Relaxed);
             }
-            None => tenants.account(Kind::Anonymous, bucket.as_ref().map_or("", |bucket| &bucket.name)),
+            account
         };
         if let Some(share) = &tenant.share {
             ticket.request.join(share);
@@ -45,9 +61,7 @@ impl Call<'_> {
         let held = ticket.connection.as_ref().and_then(|connection| lock(&connection.0).upgrade());
         let place = match held {
             Some(held) => held,
-            None => Arc::new(
-                shared.places.take(&*shared.env.clock, is_alone, WAIT_MAX).await.ok_or_else(no_place)?,
-            ),
+            None => Arc::new(self.places.take(clock, is_alone, WAIT_MAX).await.ok_or_else(no_place)?),
         };
         ticket.connection.iter().for_each(|connection| *lock(&connection.0) = Arc::downgrade(&place));
         for account in ticket.accounts() {
@@ -55,15 +69,20 @@ impl Call<'_> {
                 let Some(value) = rate.limit() else { continue };
                 let _timer = request::timer(Wait::RateLimit);
                 // No transfer begins while those in flight wait too long for their bytes.
-                if !Box::pin(rate.take(&*shared.env.clock, (limit == Limit::RequestRate).into(), WAIT_MAX))
-                    .await
-                {
+                if !Box::pin(rate.take(clock, (limit == Limit::RequestRate).into(), WAIT_MAX)).await {
                     return Err(exceeded(account, limit, value));
                 }
             }
         }
         ticket.place.get_or_init(|| place);
         Ok(())
+    }
+}
+
+impl Call<'_> {
+    /// Charges a request whose permit was provisional, once it is authorised.
+    pub(crate) async fn enter(&self) -> S3Result<()> {
+        self.shared.enter(&self.body, self.bucket.as_ref(), &self.identity).await
     }
 
     /// Waits for the request limits before one of the many writes of an archive or a fan-out.

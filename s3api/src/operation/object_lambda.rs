@@ -34,9 +34,6 @@ const FORWARDED: [HeaderName; 10] = [
 ];
 
 pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
-    if call.identity.is_anonymous() {
-        return Err(denied().message("Object Lambda needs a signed request."));
-    }
     let (events, arn) = (call.shared.events()?, call.query.get("lambdaArn").unwrap_or_default());
     let targets = events.targets().await?;
     let target = targets.iter().find(|target| target.url.is_some() && target.has_arn(arn));
