@@ -30,6 +30,9 @@ impl Explain {
             }
         }
         let (bucket, key) = s3_uri::object(&self.bucket, self.key.as_deref()).unwrap_or_else(|problem| {
+            let no_id =
+                "the request id is missing: it is in the header x-amz-request-id, and in `ashlar trace`";
+            let problem = if self.bucket == "request" { no_id } else { problem };
             clap::Error::raw(ErrorKind::InvalidValue, format!("{problem}\n")).exit()
         });
         let request = wire::ExplainRequest { bucket, key, version: self.version_id };
