@@ -195,6 +195,21 @@ impl StateMachine {
         self.kv.failure()
     }
 
+    /// See [`Kv::damaged_values`].
+    pub fn damaged_values(&self, limit: usize) -> Vec<bytes::Bytes> {
+        self.kv.damaged_values(limit)
+    }
+
+    /// The bytes of a small object, for a replica whose own are damaged. `None`: they are absent or unreadable.
+    pub fn value_for_repair(&self, key: &[u8]) -> Option<bytes::Bytes> {
+        self.kv.get(ashlar_kv::Table::Inline, key).ok().flatten()
+    }
+
+    /// See [`Kv::repair_value`].
+    pub fn repair_value(&self, key: &[u8], value: &[u8]) -> Result<bool, StateError> {
+        Ok(self.kv.repair_value(key, value)?)
+    }
+
     pub fn group(&self) -> GroupId {
         self.group
     }

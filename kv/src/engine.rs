@@ -80,6 +80,16 @@ pub trait Kv: KvRead {
         None
     }
 
+    /// Keys of `Inline` whose values were found to be unreadable.
+    fn damaged_values(&self, _limit: usize) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    /// Replaces such a value by a copy. Returns `false`, and changes nothing, if the copy differs from the original.
+    fn repair_value(&self, _key: &[u8], _value: &[u8]) -> Result<bool, KvError> {
+        Ok(false)
+    }
+
     /// Lets the store keep the values of `Inline` in a format that releases below feature level 6 cannot read. Existing rows
     /// move in the background, until the store is closed or replaced. The default suits an engine without files.
     fn separate_values(&self) -> Result<(), KvError> {

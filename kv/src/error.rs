@@ -20,6 +20,8 @@ pub enum KvError {
     Damaged { journal: std::path::PathBuf },
     #[error("the small objects in {path} are damaged or missing")]
     DamagedValues { path: std::path::PathBuf },
+    #[error("the rows that describe {path} are invalid")]
+    Malformed { path: std::path::PathBuf },
     /// A bug of the caller. Nothing of the batch was written.
     #[error("a key in table {table:?} has {len} bytes; the limit is {KEY_LEN_MAX}")]
     KeyTooLong { table: Table, len: usize },
@@ -37,7 +39,8 @@ pub enum Failure {
     Starved,
     /// Stored data failed its checksum or is missing: replace the content.
     Damaged,
-    /// A value of `Inline` cannot be read. Everything else works, including the removal of that row.
+    /// A value of `Inline` cannot be read. Everything else works. Removing that row ends it, as does
+    /// [`Kv::repair_value`](crate::Kv::repair_value).
     DamagedValue,
 }
 
@@ -52,6 +55,7 @@ impl KvError {
             Self::Engine(_)
             | Self::Damaged { .. }
             | Self::DamagedValues { .. }
+            | Self::Malformed { .. }
             | Self::KeyTooLong { .. }
             | Self::NotCached => false,
             Self::Io { source, .. } => source.kind() != std::io::ErrorKind::NotFound,

@@ -341,7 +341,17 @@ impl Kv for FjallKv {
     }
 
     fn failure(&self) -> Option<Failure> {
-        self.failed.cause().or_else(|| self.generation().has_damaged_value().then_some(Failure::DamagedValue))
+        self.failed.cause().or_else(|| self.damaged_values(1).first().map(|_| Failure::DamagedValue))
+    }
+
+    fn damaged_values(&self, limit: usize) -> Vec<Bytes> {
+        self.generation().inline().damaged_keys(limit)
+    }
+
+    fn repair_value(&self, key: &[u8], value: &[u8]) -> Result<bool, KvError> {
+        let generation = self.generation();
+        generation.make_room()?;
+        generation.settle(generation.inline().repair(key, value))
     }
 
     fn inline_digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {

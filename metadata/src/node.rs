@@ -30,6 +30,7 @@ mod reconcile;
 mod reinstall;
 mod room;
 mod service;
+mod values;
 
 use self::{peer::Asked, service::Service};
 use crate::{

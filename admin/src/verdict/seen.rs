@@ -264,8 +264,8 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
             code: "metadata-damaged",
             fields: [("node", node.to_string()), ("group", group.to_string())].into(),
             what: format!("node {node} has found damaged data in metadata group {group}"),
-            to_do: "check its log and metadata disk. Repair is automatic once two other voters are up; without them, \
-                delete the objects that the log names and restart the node".into(),
+            to_do: "check its log and metadata disk. Repair is automatic once another replica is up; if there is \
+                none, delete the objects that the log names".into(),
         })
     });
     damaged

@@ -8,7 +8,7 @@ from harness.cluster import Cluster
 from harness.metrics import metric
 from harness.wait import until
 
-REPLACED = "replaced the tables of a metadata replica"
+REPAIRED = "repaired damaged small objects"
 BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
 
 
@@ -44,27 +44,25 @@ def wait_for_log(node, text):
     until(text, (node.folder / "log").read_text, accept=lambda log: text in log)
 
 
-def test_a_replica_whose_garbage_collection_finds_damage_gets_the_tables_of_another(ashlar):
+def test_damage_that_garbage_collection_finds_is_repaired_without_a_quorum_of_others(ashlar):
     with Cluster(ashlar) as cluster:
         s3 = fill(cluster)
         damage(cluster.nodes[2], 0)
+        cluster.nodes[1].process.kill()
         delete(s3, range(15, 30))
-        wait_for_log(cluster.nodes[2], REPLACED)
+        wait_for_log(cluster.nodes[2], REPAIRED)
         check(cluster.s3(node=2), range(15))
 
 
-def test_a_group_keeps_its_quorum_when_every_replica_has_a_damaged_value(ashlar):
+def test_replicas_with_different_damage_repair_each_other(ashlar):
     with Cluster(ashlar) as cluster:
-        s3 = fill(cluster)
+        fill(cluster)
         for number, node in enumerate(cluster.nodes):
             damage(node, number)
-        check(s3, [0])
-        for node in cluster.nodes:
-            wait_for_log(node, "cannot read a small object")
-        check(s3, range(3, 30))
-        delete(s3, [1, 2])
-        wait_for_log(cluster.nodes[0], REPLACED)
-        check(s3, [0, *range(3, 30)])
+        for number, node in enumerate(cluster.nodes):
+            check(cluster.s3(node=number), range(30))
+            wait_for_log(node, REPAIRED)
+        cluster.cli("backup", "metadata", cluster.folder / "backup")
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):
@@ -79,4 +77,5 @@ def test_a_single_node_loses_only_the_damaged_object(ashlar):
         check(s3, range(1, 30))
         s3.put_object(Bucket="small", Key="key-0", Body=BODIES[0])
         check(s3, range(30))
+        until("the end of the warning", lambda: "damaged data" not in cluster.run("status").stdout)
         cluster.cli("backup", "metadata", cluster.folder / "backup")

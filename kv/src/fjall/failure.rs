@@ -37,8 +37,10 @@ fn cause_of(error: &KvError) -> Option<Failure> {
     if is_full || is_out_of_files(error) {
         return Some(Failure::Starved);
     }
-    let is_of_the_data =
-        matches!(error, KvError::DamagedValues { .. } | KvError::Engine(fjall::Error::Storage(_)));
+    let is_of_the_data = matches!(
+        error,
+        KvError::DamagedValues { .. } | KvError::Malformed { .. } | KvError::Engine(fjall::Error::Storage(_))
+    );
     (is_of_the_data && io_causes(error).next().is_none()).then_some(Failure::Damaged)
 }
 

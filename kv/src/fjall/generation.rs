@@ -63,7 +63,6 @@ pub(super) struct Generation {
     pub(super) rows: Rows,
     /// Of the whole store.
     failed: Arc<FailureState>,
-    has_damaged_value: AtomicBool,
     /// Its files go with it.
     abandoned: AtomicBool,
 }
@@ -92,7 +91,6 @@ impl Generation {
             pins: Arc::default(),
             rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
-            has_damaged_value: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
         });
         shared.admit(&generation);
@@ -143,22 +141,11 @@ impl Generation {
         })
     }
 
-    pub(super) fn has_damaged_value(&self) -> bool {
-        self.has_damaged_value.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn record_damaged_value(&self) {
-        self.has_damaged_value.store(true, Ordering::Relaxed);
-    }
-
     /// A read that had no file handle, or met a damaged value, says nothing about other rows.
     pub(super) fn settle_read<T>(&self, result: Result<T, impl Into<KvError>>) -> Result<T, KvError> {
         match result.map_err(Into::into) {
             Err(error) if is_out_of_files(&error) => Err(error),
-            Err(error @ KvError::DamagedValues { .. }) => {
-                self.record_damaged_value();
-                Err(error)
-            }
+            Err(error @ KvError::DamagedValues { .. }) => Err(error),
             result => self.settle(result),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A row is *plain*, like those of other tables, or *separated*: under another first byte, with a pointer in place of a long
 //! value. The keys before the *boundary* are separated; `migrate` moves it from the start of the table to the end. `collect`
-//! reclaims the space of removed values. `docs/formats/values.md` has the bytes.
+//! reclaims the space of removed values, and `damage` repairs unreadable ones. `docs/formats/values.md` has the bytes.
 //!
 //! Invariants:
 //!  - a plain row before the boundary is never read;
@@ -10,6 +10,7 @@
 //!  - a record is durable before a pointer to it is (see `buffers`).
 
 mod collect;
+mod damage;
 mod migrate;
 
 #[cfg(test)]
@@ -112,8 +113,8 @@ pub(super) struct Inline {
     writer: Mutex<Writer>,
     /// Snapshots from this sequence number on have no plain rows, and need not read the boundary.
     migrated_at: AtomicU64,
-    /// Keeps the retries of a read out of the log.
-    last_unreadable: Mutex<Option<Pointer>>,
+    /// Locked after `writer`.
+    damage: Mutex<damage::Damage>,
 }
 
 struct Writer {
@@ -149,14 +150,6 @@ impl Writer {
         staged.rows.push((keys::prefixed(SEPARATED, key), stored));
     }
 
-    /// Counts a record as garbage. `None`: it was not counted as live.
-    fn release(&mut self, staged: &mut Staged, pointer: Pointer) -> Option<()> {
-        let usage = self.files.get_mut(&pointer.file)?;
-        usage.live_bytes = usage.live_bytes.checked_sub(pointer.len.into())?;
-        staged.changed_files.insert(pointer.file);
-        Some(())
-    }
-
     fn end_file(&mut self) {
         self.tail = Tail::new(self.tail.number + 1);
     }
@@ -176,7 +169,7 @@ impl Inline {
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });
         let tail = Tail::new(files.keys().next_back().map_or(0, |last| last + 1));
         let writer = Mutex::new(Writer { boundary, tail, files, overwritten: None, failed: false });
-        Ok(Self { buffers, file_bytes, writer, migrated_at, last_unreadable: Mutex::default() })
+        Ok(Self { buffers, file_bytes, writer, migrated_at, damage: Mutex::default() })
     }
 
     /// The length of all value files.
@@ -190,7 +183,7 @@ impl Inline {
                 let Change { table, key, value } = change;
                 if *table == Table::Inline && writer.boundary.separates(key) {
                     if let Some(old) = self.pointer(key)? {
-                        writer.release(staged, old).ok_or_else(|| self.buffers.values.malformed())?;
+                        self.release(writer, staged, old)?;
                     }
                     writer.put(staged, key, value.as_deref());
                     continue;
@@ -202,6 +195,16 @@ impl Inline {
             }
             Ok(())
         })
+    }
+
+    /// Counts a live record as garbage.
+    fn release(&self, writer: &mut Writer, staged: &mut Staged, pointer: Pointer) -> Result<(), KvError> {
+        let malformed = || self.buffers.values.malformed();
+        let usage = writer.files.get_mut(&pointer.file).ok_or_else(malformed)?;
+        usage.live_bytes = usage.live_bytes.checked_sub(pointer.len.into()).ok_or_else(malformed)?;
+        staged.changed_files.insert(pointer.file);
+        lock(&self.damage).rows.remove(&pointer);
+        Ok(())
     }
 
     /// Writes one batch, which `stage` assembles while no other is written.
@@ -252,17 +255,9 @@ impl Inline {
     }
 
     fn value(&self, prefix: u8, key: &[u8], stored: &UserValue) -> Result<Bytes, KvError> {
-        let values = &self.buffers.values;
         match (prefix, &**stored) {
             (PLAIN, value) | (_, [VALUE, value @ ..]) => Ok(Bytes::copy_from_slice(value)),
-            _ => {
-                let pointer = pointer_in(stored).ok_or_else(|| values.malformed())?;
-                values.read(pointer, key).inspect_err(|error| {
-                    if lock(&self.last_unreadable).replace(pointer) != Some(pointer) {
-                        tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
-                    }
-                })
-            }
+            _ => self.read(pointer_in(stored).ok_or_else(|| self.buffers.values.malformed())?, key),
         }
     }
 

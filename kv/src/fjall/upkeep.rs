@@ -1,6 +1,6 @@
 //! The background work of a store with value files, one step at a time: `worker` calls it.
 //!
-//! In order of urgency: delete empty value files, empty those with much garbage, migrate plain rows, and compact the tables
+//! In order of urgency: delete empty value files, empty those with damage or much garbage, migrate plain rows, and compact the tables
 //! of an idle store. Work that needs more space than the disk has waits.
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
 use crate::KvError;
 use ashlar_runtime::sync::{Arc, atomic::Ordering, lock};
 use lsm_tree::AbstractTree;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// A step copies this fraction of a value file: 1 MiB of 64.
 const STEPS_PER_FILE: u64 = 64;
@@ -41,7 +41,8 @@ pub(super) struct Upkeep {
     collecting: Option<(u64, u64)>,
     /// Keeps other stores from emptying files. If all began one, the space might suffice to finish none.
     turn: Option<Arc<()>>,
-    damaged: BTreeSet<u64>,
+    /// Files that could not be emptied, with the key at which the search for their rows continues, if it has not ended.
+    damaged: BTreeMap<u64, Option<Vec<u8>>>,
     /// Files that wait for the snapshots from before a mark of `pins`.
     forgotten: Vec<(u64, u64)>,
     /// Steps of the migration since obsolete rows were last dropped; `None` before the first time.
@@ -59,6 +60,7 @@ impl Upkeep {
             store.inline().buffers.values.delete(file)?;
         }
         Ok(self.collect(store, conditions, turn)?
+            || self.search(store)?
             || self.migrate(store, conditions)?
             || conditions.is_idle && self.compact(store, conditions)?)
     }
@@ -81,14 +83,15 @@ impl Upkeep {
         if !empty.is_empty() {
             store.make_room()?;
             store.settle(inline.forget(&empty))?;
+            self.damaged.retain(|file, _| !empty.contains(file));
             let mark = store.pins.mark();
             self.forgotten.extend(empty.into_iter().map(|file| (file, mark)));
             return Ok(true);
         }
         files.retain(|(file, usage)| {
-            garbage_percent(usage) >= percent
+            (garbage_percent(usage) >= percent || inline.is_damaged(*file))
                 && usage.live_bytes + RESERVE_BYTES <= conditions.free_bytes
-                && !self.damaged.contains(file)
+                && !self.damaged.contains_key(file)
         });
         let offset =
             |file| self.collecting.filter(|(begun, _)| *begun == file).map_or(0, |(_, offset)| offset);
@@ -114,10 +117,7 @@ impl Upkeep {
         let inline = store.inline();
         // The whole file was read, so a live record is damaged.
         if range.is_empty() {
-            let error = inline.buffers.values.damaged(file);
-            tracing::error!(%error, "cannot reclaim the space of a value file; check the metadata disk");
-            self.damaged.insert(file);
-            store.record_damaged_value();
+            self.damaged.insert(file, Some(Vec::new()));
             return Ok(());
         }
         let records = match inline.buffers.values.records(file, range.clone()) {
@@ -130,6 +130,18 @@ impl Upkeep {
         store.settle(inline.relocate(live))?;
         self.collecting = Some((file, end));
         Ok(())
+    }
+
+    /// Finds the rows of damaged records, whose own keys cannot be trusted.
+    fn search(&mut self, store: &Generation) -> Result<bool, KvError> {
+        let inline = store.inline();
+        let next = self.damaged.iter().find_map(|(file, from)| Some((*file, from.clone()?)));
+        let Some((file, from)) = next.filter(|_| inline.can_record_damage()) else { return Ok(false) };
+        let (readable, from) = inline.search(file, from)?;
+        store.make_room()?;
+        store.settle(inline.relocate(readable))?;
+        self.damaged.insert(file, from);
+        Ok(true)
     }
 
     fn migrate(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {

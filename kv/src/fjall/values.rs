@@ -24,7 +24,7 @@ const HEADER_LEN: usize = CHECKSUM_LEN + 4 + 2;
 const SEARCHED_LEN_MAX: u64 = 64 << 10;
 
 /// The location of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pointer {
     pub(super) file: u64,
     pub(super) offset: u64,
@@ -129,13 +129,13 @@ impl ValueFiles {
         self.dir.join(file.to_string())
     }
 
-    pub(super) fn damaged(&self, file: u64) -> KvError {
+    fn damaged(&self, file: u64) -> KvError {
         KvError::DamagedValues { path: self.path(file) }
     }
 
     /// The error for a row that should describe the files, and does not.
     pub(super) fn malformed(&self) -> KvError {
-        KvError::DamagedValues { path: self.dir.clone() }
+        KvError::Malformed { path: self.dir.clone() }
     }
 
     fn read_error(&self, file: u64, error: io::Error) -> KvError {

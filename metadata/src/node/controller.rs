@@ -161,6 +161,7 @@ pub(super) async fn look(
         | Answer::Done(_)
         | Answer::Mark(_)
         | Answer::LastEntry(_)
+        | Answer::Values(_)
         | Answer::Reinstalling
         | Answer::NotHere => None,
     }

@@ -228,6 +228,7 @@ async fn hear(
                     | Answer::Member(_)
                     | Answer::Done(_)
                     | Answer::LastEntry(_)
+                    | Answer::Values(_)
                     | Answer::NotHere,
                 )
                 | None => {}
@@ -367,7 +368,7 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
                     "scrub cannot read the rows of a metadata replica"
                 );
                 replica.metrics().digest_mismatches.increment(1);
-                // `reconcile` replaces damaged tables. A checksum keeps them from answering wrongly until then.
+                // `reconcile` repairs damaged tables. A checksum keeps them from answering wrongly until then.
                 if !replica.has_damaged_tables() {
                     replica.suspect();
                 }

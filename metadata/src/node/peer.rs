@@ -3,7 +3,7 @@
 //! They travel in our own encoding: both sides are nodes of one cluster. A question that is not understood is
 //! answered like one to a replica that is not here.
 
-use super::{MetadataNode, controller::views::NodeReport, reinstall};
+use super::{MetadataNode, controller::views::NodeReport, reinstall, values};
 use crate::raft::{
     replica::Membership,
     status::{Condition, LastEntry},
@@ -49,6 +49,8 @@ pub(crate) enum Question {
     Freeze { group: GroupId, replica: ReplicaId },
     /// The last entry in the log of a replica.
     LastEntry { group: GroupId },
+    /// Rows of `Inline`, for a replica whose own are damaged.
+    Values { group: GroupId, keys: Vec<Bytes> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +66,8 @@ pub(crate) enum Answer {
     /// No such replica here, or not one that can tell.
     NotHere,
     LastEntry(LastEntry),
+    /// Keys with their values.
+    Values(Vec<(Bytes, Bytes)>),
 }
 
 /// What a replica has at the last mark.
@@ -191,5 +195,6 @@ async fn answer_to(node: &Arc<MetadataNode>, question: Question) -> Answer {
             Some(replica) => replica.last_entry().await.map_or(Answer::NotHere, Answer::LastEntry),
             None => Answer::NotHere,
         },
+        Question::Values { group, keys } => values::read(node, group, keys).await,
     }
 }

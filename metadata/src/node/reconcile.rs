@@ -11,7 +11,7 @@
 use super::{
     MetadataNode, chain, controller, files,
     peer::{Answer, Question, ask, ask_other},
-    reinstall,
+    reinstall, values,
 };
 use crate::{
     calls::{self, Address},
@@ -106,15 +106,16 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
                 tracing::error!(group = %id, error = %chain(&error), "cannot create a metadata replica");
             }
         }
-        match node.replica(*id) {
-            Some(replica)
-                if replica.has_damaged_tables() && reinstall::may_close(node, map, group, &replica).await =>
-            {
-                node.close_damaged(&replica).await
+        let Some(replica) = node.replica(*id) else { continue };
+        if replica.has_damaged_tables() {
+            if replica.status().condition != Condition::Failed {
+                values::repair(node, map, group, &replica).await;
+            } else if group.voters.iter().any(|voter| *voter != replica.id) {
+                node.close_damaged(&replica).await;
+                continue;
             }
-            Some(replica) => led.push((replica, group)),
-            None => {}
         }
+        led.push((replica, group));
     }
     led.extend(unlisted_leaders(node, map, me));
     let now = node.shared.env.clock.monotonic();

@@ -6,19 +6,17 @@
 //! The mark is durable before the tables are touched and goes after the new ones are durable: a crash in between begins
 //! anew. While it lasts the replica neither votes nor answers, as one that is down.
 
-use super::{Closed, MetadataNode, chain, controller, files};
+use super::{Closed, MetadataNode, chain, files};
 use crate::raft::{
-    replica::{Replica, ReplicaError},
+    replica::ReplicaError,
     spool::{Spool, Way},
     status::Condition,
 };
 use ashlar_catalog::state::{InstallError, StateError, StateMachine};
-use ashlar_placement::{ClusterMap, Group};
 use ashlar_proto::metadata::{FetchRequest, SnapshotPiece, metadata_service_client::MetadataServiceClient};
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Target, call_timeout, request};
 use ashlar_runtime::{ClockExt, Pool, RngExt, sync::lock};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
-use futures_util::future::join_all;
 use std::{io, sync::Arc, time::Duration};
 use tonic::Status;
 
@@ -26,7 +24,6 @@ use tonic::Status;
 const STALL: Duration = Duration::from_secs(30);
 /// Before the next source is asked.
 const PAUSE: Duration = Duration::from_secs(1);
-const LOOK_LIMIT: Duration = Duration::from_secs(1);
 /// The source's own limit for the whole transfer.
 const FETCH_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
@@ -51,27 +48,6 @@ pub(super) enum ReinstallError {
     Install(#[source] InstallError<io::Error>),
     #[error(transparent)]
     Replica(#[from] ReplicaError),
-}
-
-/// Whether a replica with damaged tables should close to get new ones. One that still works waits until the others
-/// have a quorum without it: they may be damaged too, and then no copy succeeds.
-pub(super) async fn may_close(
-    node: &Arc<MetadataNode>,
-    map: &ClusterMap,
-    group: &Group,
-    replica: &Replica,
-) -> bool {
-    let others: Vec<_> = group.voters.iter().filter(|voter| **voter != replica.id).collect();
-    if replica.status().condition == Condition::Failed {
-        return !others.is_empty();
-    }
-    let looks: Vec<_> =
-        others.iter().map(|voter| controller::look(node, map, voter.node, LOOK_LIMIT)).collect();
-    let reports = join_all(looks).await;
-    let statuses = reports.iter().flatten().flat_map(|report| &report.groups);
-    let sound =
-        statuses.filter(|status| status.group == replica.group && status.condition == Condition::Sound);
-    sound.count() > group.voters.len() / 2
 }
 
 /// Begins, unless it goes on already. `false`: not now, or not this replica.

@@ -221,7 +221,8 @@ impl Replica {
     /// From time to time: looks after members that are being brought up, and shows how the replica is.
     pub(crate) fn tend(&self) {
         // Raises the alert of the scrub for damage that a read has found and that cannot be repaired yet.
-        if self.has_damaged_tables() && !self.has_counted_damage.swap(true, Ordering::Relaxed) {
+        let is_damaged = self.has_damaged_tables();
+        if !self.has_counted_damage.swap(is_damaged, Ordering::Relaxed) && is_damaged {
             self.metrics.digest_mismatches.increment(1);
         }
         let now = self.shared.env.clock.monotonic();

@@ -34,7 +34,7 @@ impl Inline {
     pub(in crate::fjall) fn relocate(&self, records: Vec<Record>) -> Result<(), KvError> {
         self.commit(|writer, staged| {
             for Record { pointer, key, value } in self.live_records(records)? {
-                writer.release(staged, pointer).ok_or_else(|| self.buffers.values.malformed())?;
+                self.release(writer, staged, pointer)?;
                 writer.put(staged, &key, Some(&value));
             }
             Ok(())
@@ -47,6 +47,7 @@ impl Inline {
             for file in files {
                 assert_eq!(writer.files.remove(file).map(|usage| usage.live_bytes), Some(0));
                 staged.changed_files.insert(*file);
+                lock(&self.damage).files.remove(file);
             }
             Ok(())
         })?;

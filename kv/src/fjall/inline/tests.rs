@@ -232,8 +232,27 @@ fn a_damaged_value_is_reported_and_fails_only_its_reads() {
     let digest = crate::row_digest(Table::Inline, &[0, 64], &store.model[&vec![0, 64]]);
     assert_eq!(store.kv.inline_digest(&[0, 64]).unwrap(), Some(digest));
     store.write([64], None);
+    assert_eq!(store.kv.failure(), None);
     store.settle(IDLE);
     assert!(!store.path("values/1").exists());
+}
+
+#[test]
+fn one_read_finds_all_damage_of_a_file_and_only_the_right_bytes_repair_it() {
+    let mut store = Store::separated();
+    [0, 7, 63].into_iter().for_each(|record| store.flip("values/1", record * (4096 + 16) + 100));
+    store.kv.get(Table::Inline, &[0, 71]).unwrap_err();
+    assert!((0..10_000).any(|_| !store.step(BUSY)));
+    let keys = store.kv.damaged_values(10);
+    assert_eq!(keys, [&[0, 64][..], &[0, 71], &[0, 127]]);
+    for key in keys {
+        assert!(!store.kv.repair_value(&key, &store.model[&vec![0, 0]]).unwrap());
+        assert!(store.kv.repair_value(&key, &store.model[&*key]).unwrap());
+    }
+    assert_eq!(store.kv.failure(), None);
+    store.settle(BUSY);
+    assert!(!store.path("values/1").exists());
+    store.reopen().settle(BUSY);
 }
 
 #[test]

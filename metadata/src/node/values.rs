@@ -1,0 +1,51 @@
+//! Repairs the damaged small objects of a replica with copies from other replicas, while it keeps serving.
+//!
+//! The store verifies each copy by its digest. So the other replica may lag or be a learner, and no quorum is needed.
+
+use super::{
+    MetadataNode,
+    peer::{Answer, Question, ask_other},
+};
+use crate::raft::replica::Replica;
+use ashlar_placement::{ClusterMap, Group};
+use ashlar_types::GroupId;
+use bytes::Bytes;
+use std::time::Duration;
+
+/// Their values have at most 4 MiB.
+const KEYS_MAX: usize = 256;
+const ASK_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group, replica: &Replica) {
+    for other in group.voters.iter().chain(&group.learners).filter(|other| other.node != replica.id.node) {
+        let keys = replica.state().damaged_values(KEYS_MAX);
+        if keys.is_empty() {
+            return;
+        }
+        let question = Question::Values { group: replica.group, keys };
+        let Some(Answer::Values(rows)) = ask_other(node, map, other.node, &question, ASK_LIMIT).await else {
+            continue;
+        };
+        let state = replica.state_shared();
+        // A store that fails logs that itself.
+        let repairing = node.shared.query_pool.run(move || {
+            rows.iter().filter(|(key, value)| matches!(state.repair_value(key, value), Ok(true))).count()
+        });
+        if let Ok(objects @ 1..) = repairing.await {
+            let (group, from) = (replica.group, other.node);
+            tracing::warn!(%group, %from, objects, "repaired damaged small objects; check the metadata disk");
+        }
+    }
+}
+
+/// The rows among `keys` that this node can read.
+pub(super) async fn read(node: &MetadataNode, group: GroupId, keys: Vec<Bytes>) -> Answer {
+    let Some(state) = node.replica(group).map(|replica| replica.state_shared()) else {
+        return Answer::NotHere;
+    };
+    let reading = node.shared.query_pool.run(move || {
+        let keys = keys.into_iter().take(KEYS_MAX);
+        keys.filter_map(|key| state.value_for_repair(&key).map(|value| (key, value))).collect()
+    });
+    reading.await.map_or(Answer::NotHere, Answer::Values)
+}
