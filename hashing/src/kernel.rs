@@ -18,6 +18,8 @@ mod md5_lanes;
 mod messages;
 mod sha256;
 #[cfg(target_arch = "x86_64")]
+mod sha256_lanes;
+#[cfg(target_arch = "x86_64")]
 mod sha_ni;
 #[cfg(target_arch = "x86_64")]
 mod transpose;

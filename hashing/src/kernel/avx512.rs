@@ -4,13 +4,15 @@ use super::{avx2::Avx2, messages::LANES_MAX, transpose::Vector};
 use crate::framing::Block;
 use std::arch::x86_64::*;
 
-/// Proof that the processor has AVX-512 F and AVX2.
+/// Proof that the processor has AVX-512 F and VL, and AVX2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Avx512(Avx2);
 
 impl Avx512 {
     pub(crate) fn detect() -> Option<Self> {
-        Avx2::detect().filter(|_| is_x86_feature_detected!("avx512f")).map(Self)
+        Avx2::detect()
+            .filter(|_| is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512vl"))
+            .map(Self)
     }
 
     pub(super) fn avx2(self) -> Avx2 {

@@ -1,13 +1,22 @@
 //! SHA-256 (FIPS 180-4): the choice of a kernel.
 
 #[cfg(target_arch = "x86_64")]
-use super::sha_ni::{ShaNi, ShaNiWide};
+use super::{
+    avx2::Avx2,
+    avx512::Avx512,
+    sha_ni::{ShaNi, ShaNiWide},
+    sha256_lanes,
+};
 use crate::{block_hash::BlockHash, framing::Block};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sha256Kernel {
     /// One message after the other, with the processor's own instructions for SHA-256 where it has them.
     Single,
+    #[cfg(target_arch = "x86_64")]
+    Avx2(Avx2),
+    #[cfg(target_arch = "x86_64")]
+    Avx512(Avx512),
     #[cfg(target_arch = "x86_64")]
     ShaNi(ShaNi),
     #[cfg(target_arch = "x86_64")]
@@ -23,7 +32,12 @@ impl Sha256Kernel {
     /// Those that this processor can run, from the plainest to the fastest.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         #[cfg(target_arch = "x86_64")]
-        let few = [ShaNi::detect().map(Self::ShaNi), ShaNiWide::detect().map(Self::ShaNiWide)];
+        let few = [
+            Avx2::detect().map(Self::Avx2),
+            Avx512::detect().map(Self::Avx512),
+            ShaNi::detect().map(Self::ShaNi),
+            ShaNiWide::detect().map(Self::ShaNiWide),
+        ];
         #[cfg(not(target_arch = "x86_64"))]
         let few = [];
         std::iter::once(Self::Single).chain(few.into_iter().flatten())
@@ -49,6 +63,8 @@ impl BlockHash for Sha256Kernel {
         match self {
             Self::Single => 1,
             #[cfg(target_arch = "x86_64")]
+            Self::Avx2(_) | Self::Avx512(_) => sha256_lanes::LANES,
+            #[cfg(target_arch = "x86_64")]
             Self::ShaNi(_) => ShaNi::LANES,
             #[cfg(target_arch = "x86_64")]
             Self::ShaNiWide(_) => ShaNiWide::LANES,
@@ -56,15 +72,17 @@ impl BlockHash for Sha256Kernel {
     }
 
     fn compress(self, chaining: &mut [[u32; 8]], messages: &[&[Block]]) {
-        if let ([chaining], [message]) = (&mut *chaining, messages) {
-            return sha2::block_api::compress256(chaining, message);
-        }
         match self {
+            _ if messages.len() == 1 => sha2::block_api::compress256(&mut chaining[0], messages[0]),
             Self::Single => {
                 for (chaining, message) in chaining.iter_mut().zip(messages) {
                     sha2::block_api::compress256(chaining, message);
                 }
             }
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx2(proof) => sha256_lanes::with_avx2(proof, chaining, messages),
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx512(proof) => sha256_lanes::with_avx512(proof, chaining, messages),
             #[cfg(target_arch = "x86_64")]
             Self::ShaNi(proof) => proof.compress(chaining, messages),
             #[cfg(target_arch = "x86_64")]
