@@ -164,6 +164,21 @@ def test_default_clients_slow_down_and_finish(store):
     assert time.monotonic() - began > 2
 
 
+def test_copies_wait_for_the_byte_limit(store):
+    name, keys = tenant(store, "--bytes-per-second", "1 MiB")
+    s3, source = store.s3(keys), {"Bucket": name, "CopySource": f"{name}/key"}
+    s3.put_object(Bucket=name, Key="key", Body=bytes(2 * MIB))
+    upload = s3.create_multipart_upload(Bucket=name, Key="parts")["UploadId"]
+    copies = {
+        "object": lambda: s3.copy_object(Key="copy", **source),
+        "part": lambda: s3.upload_part_copy(Key="parts", UploadId=upload, PartNumber=1, **source),
+    }
+    for kind, copy in copies.items():
+        began = time.monotonic()
+        copy()
+        assert time.monotonic() - began > 1, kind
+
+
 def test_excess_requests_get_slow_down_and_admin_calls_do_not(store):
     name, keys = tenant(store, "--requests-per-second", "1")
     with ThreadPoolExecutor(20) as pool:

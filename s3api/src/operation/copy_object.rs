@@ -64,6 +64,12 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     // With `If-Match` either key can be the missing one.
     let expects_target = copy.condition.if_match.is_some() && exists(&call, &copy.source).await;
+    // Such a copy shares the bytes of its source.
+    let changes_only_metadata = is_onto_itself(&call, &copy.source)
+        && !has(&call.headers, encryption::METHOD)
+        && !has(&call.headers, "x-amz-storage-class")
+        && call.customer_key.is_none();
+    let len = if changes_only_metadata { 0 } else { long_copy::charged_len(&call, &copy.source, None).await };
     let (backend, named_version) = (Arc::clone(&call.shared.backend), copy.source.version);
     let copying = async move {
         let (source_key, target_key) = (copy.source.key.clone(), copy.key.clone());
@@ -75,7 +81,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         };
         backend.copy_object(copy).await.map_err(refuse)
     };
-    let copied = match long_copy::wait(&call, copying, document).await? {
+    let copied = match long_copy::wait(&call, len, copying, document).await? {
         Progress::Done(copied) => copied,
         Progress::GoesOn(mut answer) => {
             encryption::show_written(&seal, &mut answer.headers);
@@ -95,6 +101,10 @@ pub(super) fn show_source_version(version: Option<VersionId>, out: &mut HeaderMa
     if let Some(id) = version {
         out.insert(SOURCE_VERSION_ID, plain(id.to_string()));
     }
+}
+
+fn is_onto_itself(call: &Call<'_>, source: &CopySource) -> bool {
+    source.bucket.id == call.bucket().id && source.key == *call.key()
 }
 
 async fn exists(call: &Call<'_>, source: &CopySource) -> bool {
@@ -123,8 +133,7 @@ async fn new_metadata(
     let changes_class = has(&call.headers, "x-amz-storage-class");
     let redirects = given.headers.website_redirect.is_some();
     if (directive, tagging, changes_class || redirects) == (Directive::Copy, Directive::Copy, false) {
-        let onto_itself =
-            source.version.is_none() && source.bucket.id == call.bucket().id && source.key == *call.key();
+        let onto_itself = source.version.is_none() && is_onto_itself(call, source);
         return if onto_itself && !call.chooses_encryption() {
             Err(S3Error::new(ErrorCode::InvalidRequest).message(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \

@@ -2,15 +2,18 @@
 //! from S3: clients take a longer silence for a broken connection and copy again.
 
 use crate::{
+    admit::Wanted,
     answer::{Answer, AnswerBody},
     call::Call,
     error::{ErrorCode, S3Result},
+    tenants::pacer,
     xml::XmlWriter,
 };
 use ashlar_runtime::{
     ClockExt,
     cause::{current_cause, with_cause},
 };
+use ashlar_types::{ByteRange, RangeRequest, service::CopySource};
 use http::{HeaderValue, StatusCode, header};
 use std::{sync::Arc, time::Duration};
 
@@ -24,15 +27,34 @@ pub(super) enum Progress<T> {
     GoesOn(Answer),
 }
 
-/// `document` writes the answer of a copy that is done.
+/// The bytes that a copy is charged. They are looked up only if a limit applies, and the copy reports any error.
+pub(super) async fn charged_len(call: &Call<'_>, source: &CopySource, range: Option<RangeRequest>) -> u64 {
+    if call.body.ticket().and_then(|ticket| pacer::piece_len(&ticket)).is_none() {
+        return 0;
+    }
+    let CopySource { bucket, key, version, .. } = source;
+    let found = call.shared.look_up(&Wanted { rights: &[], bucket, key, version: *version }).await;
+    let size = found.map_or(0, |found| found.size);
+    range.map_or(size, |range| range.resolve(size).map_or(0, ByteRange::len))
+}
+
+/// Runs a copy once the limits allow its `charged_len`. `document` writes the answer of a copy that is done.
 pub(super) async fn wait<T>(
     call: &Call<'_>,
+    charged_len: u64,
     copying: impl Future<Output = S3Result<T>> + Send + 'static,
     document: impl FnOnce(&T) -> XmlWriter + Send + 'static,
 ) -> S3Result<Progress<T>>
 where
     T: Send + 'static,
 {
+    let ticket = call.body.ticket();
+    let copying = async move {
+        if let Some(ticket) = ticket {
+            pacer::wait_as_for_body(ticket, charged_len).await;
+        }
+        copying.await
+    };
     let mut copying = Box::pin(with_cause(current_cause(), copying));
     if let Ok(done) = call.shared.env.clock.timeout(SILENCE_MAX, &mut copying).await {
         return done.map(Progress::Done);

@@ -36,6 +36,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let upload = call.shared.begun(&copy.bucket, &copy.key, copy.upload).await?;
     let no_such_upload = call.about_upload(ObjectError::NoSuchUpload);
     let keeps_code = call.shared.config.has(Difference::CopyRangeCode);
+    let len = long_copy::charged_len(&call, &copy.source, copy.range).await;
     let backend = Arc::clone(&call.shared.backend);
     let copying = async move {
         backend.upload_part_copy(copy).await.map_err(|error| {
@@ -49,7 +50,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
             }
         })
     };
-    let mut answer = match long_copy::wait(&call, copying, document).await? {
+    let mut answer = match long_copy::wait(&call, len, copying, document).await? {
         Progress::Done(part) => Answer::xml(document(&part)),
         Progress::GoesOn(answer) => answer,
     };

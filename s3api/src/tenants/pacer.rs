@@ -60,9 +60,8 @@ impl Pacer {
             }
         }
         if self.waiting.is_none()
-            && let Some(limit) = self.ticket.byte_rates().filter_map(Rate::limit).min()
+            && let Some(len) = piece_len(&self.ticket)
         {
-            let len = usize::try_from(PIECE_MIN.max(limit / PIECES_PER_SECOND)).unwrap_or(usize::MAX);
             self.waiting = Some(Box::pin(pay(Arc::clone(&self.ticket), len.min(self.rest.len()))));
         }
         let len = match &mut self.waiting {
@@ -77,6 +76,20 @@ impl Pacer {
         let piece =
             if len == self.rest.len() { std::mem::take(&mut self.rest) } else { self.rest.split_to(len) };
         Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+}
+
+/// `None`: no limit applies to the request's bytes.
+pub(crate) fn piece_len(ticket: &Ticket) -> Option<usize> {
+    let limit = ticket.byte_rates().filter_map(Rate::limit).min()?;
+    Some(usize::try_from(PIECE_MIN.max(limit / PIECES_PER_SECOND)).unwrap_or(usize::MAX))
+}
+
+/// Waits for as long as a body of this length would take.
+pub(crate) async fn wait_as_for_body(ticket: Arc<Ticket>, len: u64) {
+    let mut rest = usize::try_from(len).unwrap_or(usize::MAX);
+    while let Some(piece) = piece_len(&ticket).filter(|_| rest > 0) {
+        rest -= pay(Arc::clone(&ticket), piece.min(rest)).await;
     }
 }
 
