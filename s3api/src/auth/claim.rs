@@ -94,6 +94,10 @@ pub(super) struct Claim {
     pub(super) payload: ContentSha256,
 }
 
+/// The holder of a presigned URL brings the key. These have no effect without the algorithm, which must be signed.
+const CUSTOMER_KEY: [&str; 2] =
+    ["x-amz-server-side-encryption-customer-key", "x-amz-server-side-encryption-customer-key-md5"];
+
 impl Claim {
     pub(super) fn access_key_id(&self) -> &str {
         &self.credential.access_key_id
@@ -102,7 +106,11 @@ impl Claim {
     /// A header that means something to S3 and is not signed could have been added by anyone who saw the request.
     fn check_coverage(&self, parts: &Parts) -> S3Result<()> {
         // CloudFront adds its request id on the way.
-        let is_exempt = |name: &HeaderName| *name == AMZ_CONTENT_SHA256 || name == "x-amz-cf-id";
+        let is_exempt = |name: &HeaderName| {
+            *name == AMZ_CONTENT_SHA256
+                || name == "x-amz-cf-id"
+                || self.expires.is_some() && CUSTOMER_KEY.contains(&name.as_str())
+        };
         let must_be_signed = |name: &HeaderName| name.as_str().starts_with("x-amz-") && !is_exempt(name);
         let mut missing: Vec<&str> = parts
             .headers

@@ -1,10 +1,13 @@
 //! Encryption with keys that clients bring.
 
 use crate::{
-    client::{Ask, Client, Reply},
+    client::{Ask, Client, Reply, Signer, signer},
+    memory::START,
     multipart::{PART_LEN, document},
 };
 use ashlar_s3api::S3Config;
+use http::HeaderName;
+use std::time::Duration;
 
 /// Two keys and their MD5, as the suite of Ceph has them.
 const ONE: [&str; 2] = ["pO3upElrwuEXSoFwCfnZPdSsmt/xWeFa0N9KgDijwVs=", "DWygnHRtgiJ77HCm+1rvHw=="];
@@ -109,4 +112,27 @@ async fn a_key_does_not_go_over_a_connection_that_others_read() {
     assert_eq!((refused.status.as_u16(), refused.code()), (400, "InvalidRequest".into()));
     assert!(refused.text().contains("secure connection"));
     assert_eq!(client.get("/bucket/key").refused().await.0, 404);
+}
+
+#[tokio::test]
+async fn a_presigned_url_signs_the_algorithm_and_its_holder_brings_the_key() {
+    let client = client().await;
+    with(client.put("/bucket/key"), OF_OBJECT, ONE).body("x").ok().await;
+    let all = [("algorithm", "AES256"), ("key", ONE[0]), ("key-md5", ONE[1])];
+    for (signed, is_presigned, status) in [(1, true, 200), (0, true, 403), (1, false, 403)] {
+        let ask =
+            client.get("/bucket/key").signed_by(if is_presigned { Signer::Nobody } else { Signer::Main });
+        let ask = all[..signed]
+            .iter()
+            .fold(ask, |ask, (name, value)| ask.header(&format!("{OF_OBJECT}-{name}"), value));
+        let (_, mut request) = ask.request();
+        if is_presigned {
+            signer(Signer::Main).unwrap().presign(&mut request, START, Duration::from_secs(60)).unwrap();
+        }
+        for (name, value) in &all[signed..] {
+            let name = HeaderName::try_from(format!("{OF_OBJECT}-{name}")).unwrap();
+            request.headers_mut().insert(name, value.parse().unwrap());
+        }
+        assert_eq!(client.send(request).await.status, status, "{signed} {is_presigned}");
+    }
 }
