@@ -30,7 +30,7 @@ use ashlar_types::{
     VersionInfo, Versioning,
     service::{BucketInfo, GetObject, ListParts, PolicyDocument, Selection},
 };
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use std::sync::{Arc, OnceLock};
 
 /// Policies of users that are kept in memory at a time.
@@ -174,7 +174,12 @@ impl Shared {
         if let Some(Source { source, .. }) = &mut source {
             source.customer_key = self.only_in_private(encryption::of_source(&headers)?, connection)?;
         }
-        let customer_key = self.only_in_private(encryption::of_object(&headers)?, connection)?.map(Box::new);
+        let customer_key = if matches!(operation.row().method, Method::GET | Method::HEAD) {
+            encryption::of_reader(&headers)?
+        } else {
+            encryption::of_object(&headers)?
+        };
+        let customer_key = self.only_in_private(customer_key, connection)?.map(Box::new);
         if !permit.is_provisional {
             self.enter(&body, bucket.as_ref(), &identity).await?;
         }

@@ -39,16 +39,28 @@ const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 /// As the longest that a key management service takes.
 const CONTEXT_MAX_LEN: usize = 8192;
 
+/// Whether a key must come with its MD5. A damaged key makes a write unreadable, but only fails a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Md5 {
+    Required,
+    Optional,
+}
+
 pub(crate) fn of_object(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
-    read(headers, &OF_OBJECT)
+    read(headers, &OF_OBJECT, Md5::Required)
+}
+
+/// The same for a request that writes nothing.
+pub(crate) fn of_reader(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
+    read(headers, &OF_OBJECT, Md5::Optional)
 }
 
 /// Of what is copied.
 pub(crate) fn of_source(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
-    read(headers, &OF_SOURCE)
+    read(headers, &OF_SOURCE, Md5::Optional)
 }
 
-fn read(headers: &HeaderMap, names: &Names) -> S3Result<Option<CustomerKey>> {
+fn read(headers: &HeaderMap, names: &Names, need: Md5) -> S3Result<Option<CustomerKey>> {
     let Names { algorithm, key, md5 } = *names;
     if ![algorithm, key, md5].into_iter().any(|name| has(headers, name)) {
         return Ok(None);
@@ -79,15 +91,16 @@ fn read(headers: &HeaderMap, names: &Names) -> S3Result<Option<CustomerKey>> {
         .ok()
         .and_then(|key| key.try_into().ok())
         .ok_or_else(|| refuse("The secret key was invalid for the specified algorithm."))?;
-    let md5_sent = text(headers, md5)?.ok_or_else(|| {
-        refuse(
+    let md5_sent = text(headers, md5)?;
+    if md5_sent.is_none() && need == Md5::Required {
+        return Err(refuse(
             "Requests specifying Server Side Encryption with Customer provided keys must provide the client calculated MD5 of the secret key.",
-        )
-    })?;
+        ));
+    }
     let mut hasher = EtagHasher::new();
     hasher.update(&key);
     let md5 = hasher.finish();
-    if STANDARD.decode(md5_sent).ok().as_deref() != Some(&md5) {
+    if md5_sent.is_some_and(|sent| !STANDARD.decode(sent).is_ok_and(|sent| sent == md5)) {
         return Err(refuse("The calculated MD5 hash of the key did not match the hash that was provided."));
     }
     Ok(Some(CustomerKey { key, md5 }))

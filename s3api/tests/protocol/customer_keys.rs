@@ -136,3 +136,18 @@ async fn a_presigned_url_signs_the_algorithm_and_its_holder_brings_the_key() {
         assert_eq!(client.send(request).await.status, status, "{signed} {is_presigned}");
     }
 }
+
+#[tokio::test]
+async fn a_read_needs_no_md5_of_its_key() {
+    let client = client().await;
+    with(client.put("/bucket/key"), OF_OBJECT, ONE).body("x").ok().await;
+    let get = |key: &str| {
+        let ask = client.get("/bucket/key").header(&format!("{OF_OBJECT}-algorithm"), "AES256");
+        ask.header(&format!("{OF_OBJECT}-key"), key)
+    };
+    let got = get(ONE[0]).ok().await;
+    assert_eq!((got.text(), shows(&got, ONE)), ("x", true));
+    assert_eq!(get(TWO[0]).refused().await, (403, "AccessDenied".into()));
+    let wrong_md5 = with(client.get("/bucket/key"), OF_OBJECT, [ONE[0], TWO[1]]);
+    assert_eq!(wrong_md5.refused().await, (400, "InvalidArgument".into()));
+}
