@@ -212,9 +212,9 @@ impl Shared {
         connection: Connection,
     ) -> S3Result<Option<CustomerKey>> {
         if key.is_some() && !connection.security.is_tls() && !self.config.customer_keys_over_http {
-            return Err(S3Error::new(ErrorCode::InvalidRequest).message(
-                "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure connection.",
-            ));
+            let why = "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure connection.";
+            let error = S3Error::new(ErrorCode::InvalidArgument).message(why);
+            return Err(error.element("ArgumentName", encryption::METHOD));
         }
         Ok(key)
     }

@@ -36,6 +36,9 @@ pub(crate) const NAMED: &str = "aws:kms";
 pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
+/// The refusal of a part, completion or copy with another key than its upload or source has.
+pub(crate) const MISMATCH: &str =
+    "The provided encryption parameters did not match the ones used originally.";
 /// As the longest that a key management service takes.
 const CONTEXT_MAX_LEN: usize = 8192;
 
@@ -177,8 +180,7 @@ pub(crate) fn check_repeated(headers: &HeaderMap, upload: Option<&Sealer>) -> S3
     if of_store && of_customer {
         return Ok(());
     }
-    Err(S3Error::new(ErrorCode::InvalidRequest)
-        .message("The provided encryption parameters did not match the ones used originally."))
+    Err(S3Error::new(ErrorCode::InvalidRequest).message(MISMATCH))
 }
 
 /// The id of the named key that a new object would be encrypted with, be it the request's, the bucket's or the default one.

@@ -199,6 +199,8 @@ pub(super) fn source_refusal(error: ObjectError, is_hidden: bool) -> S3Error {
         "The source of a copy request may not specifically refer to a delete marker by version id."
     } else if error == ObjectError::EntityTooLarge {
         "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120"
+    } else if error == ObjectError::OtherKey {
+        encryption::MISMATCH
     } else {
         return error.into();
     };

@@ -43,7 +43,7 @@ fn encrypted(error: ObjectError) -> Result<S3Error, ObjectError> {
         "The multipart upload initiate requested encryption. Subsequent part requests must include the appropriate \
          encryption parameters."
     } else if matches!(error, ObjectError::OtherKey) {
-        "The provided encryption parameters did not match the ones used originally."
+        encryption::MISMATCH
     } else {
         return Err(error);
     };

@@ -54,6 +54,7 @@ async fn an_object_is_read_with_the_key_that_it_was_written_with() {
 
     let copy = |to| client.put(to).header("x-amz-copy-source", "/bucket/key");
     assert_eq!(copy("/bucket/copy").refused().await, (400, "InvalidRequest".into()));
+    assert_eq!(with(copy("/bucket/copy"), OF_SOURCE, TWO).refused().await, (400, "InvalidRequest".into()));
     let copied = with(with(copy("/bucket/copy"), OF_SOURCE, ONE), OF_OBJECT, TWO).ok().await;
     assert!(shows(&copied, TWO));
     assert_eq!(with(client.get("/bucket/copy"), OF_OBJECT, TWO).ok().await.text(), "x");
@@ -109,7 +110,7 @@ async fn an_object_is_encrypted_by_one_alone() {
 async fn a_key_does_not_go_over_a_connection_that_others_read() {
     let client = Client::with_bucket().await;
     let refused = with(client.put("/bucket/key"), OF_OBJECT, ONE).body("x").send().await;
-    assert_eq!((refused.status.as_u16(), refused.code()), (400, "InvalidRequest".into()));
+    assert_eq!((refused.status.as_u16(), refused.code()), (400, "InvalidArgument".into()));
     assert!(refused.text().contains("secure connection"));
     assert_eq!(client.get("/bucket/key").refused().await.0, 404);
 }
