@@ -224,6 +224,14 @@ fn context(sent: &str) -> S3Result<String> {
     })
 }
 
+/// Whether a request may see checksums of the plain text. With SSE-C they would let anybody confirm a guess of it.
+pub(crate) fn shows_checksums(metadata: &ObjectMetadata, given: Option<&CustomerKey>) -> bool {
+    match metadata.seal.as_ref().map(|seal| &seal.by) {
+        Some(Sealer::Customer { md5 }) => given.is_some_and(|key| key.md5 == *md5),
+        Some(Sealer::Store { .. } | Sealer::Named { .. }) | None => true,
+    }
+}
+
 /// Of an object that is there.
 pub(crate) fn show(metadata: &ObjectMetadata, out: &mut HeaderMap) {
     show_sealer(metadata.seal.as_ref().map(|seal| &seal.by), out);

@@ -63,9 +63,13 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         object_lock::complete_years(&call, period, &done).await?;
     }
 
-    // An object without a chosen checksum has one all the same, as in S3.
+    // If the version has been replaced already, its encryption is unknown, and no checksum is shown.
     let stored = written::stored(&call, &done).await;
-    let checksum = done.checksum.clone().or_else(|| stored.as_ref().and_then(checksum::full_crc64));
+    let checksum = stored
+        .as_ref()
+        .filter(|stored| encryption::shows_checksums(&stored.metadata, call.customer_key.as_deref()))
+        // An object without a chosen checksum has one all the same, as in S3.
+        .and_then(|stored| done.checksum.clone().or_else(|| checksum::full_crc64(stored)));
 
     let mut xml = XmlWriter::new("CompleteMultipartUploadResult");
     xml.element("Location", written::location(&call))

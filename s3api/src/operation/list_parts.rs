@@ -8,7 +8,7 @@ use crate::{
     answer::Answer,
     call::Call,
     error::S3Result,
-    headers::{metadata, number},
+    headers::{encryption, metadata, number},
     http_date,
     xml::XmlWriter,
 };
@@ -55,14 +55,16 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     if let Some((algorithm, kind)) = page.upload.checksum {
         xml.element("ChecksumAlgorithm", algorithm.name()).element("ChecksumType", kind.name());
     }
+    // SDKs send one with each part, whether or not the upload was begun with an algorithm.
+    let shows_checksums = page.upload.checksum.is_some()
+        && encryption::shows_checksums(&page.upload.metadata, call.customer_key.as_deref());
     for part in &page.parts {
         xml.open("Part")
             .element("PartNumber", part.part_number)
             .element("LastModified", http_date::format_iso_seconds(part.last_modified));
         etag(&mut xml, &part.etag);
         xml.element("Size", part.size);
-        // SDKs send one with each part, whether or not the upload was begun with an algorithm.
-        if let Some(checksum) = part.checksum.as_ref().filter(|_| page.upload.checksum.is_some()) {
+        if let Some(checksum) = part.checksum.as_ref().filter(|_| shows_checksums) {
             xml.element(checksum.algorithm().element(), checksum.to_base64());
         }
         xml.close();

@@ -152,3 +152,19 @@ async fn a_read_needs_no_md5_of_its_key() {
     let wrong_md5 = with(client.get("/bucket/key"), OF_OBJECT, [ONE[0], TWO[1]]);
     assert_eq!(wrong_md5.refused().await, (400, "InvalidArgument".into()));
 }
+
+#[tokio::test]
+async fn checksums_of_an_upload_are_shown_only_with_its_key() {
+    let client = client().await;
+    let create = with(client.post("/bucket/key?uploads"), OF_OBJECT, ONE);
+    let begun = create.header("x-amz-checksum-algorithm", "CRC64NVME").ok().await.xml();
+    let upload = format!("/bucket/key?uploadId={}", begun.child_text("UploadId").unwrap());
+    let part = with(client.put(format!("{upload}&partNumber=1")), OF_OBJECT, ONE).body("x").ok().await;
+    let has_checksum = |reply: Reply| reply.text().contains("<ChecksumCRC64NVME>");
+    assert!(!has_checksum(client.get(&upload).ok().await));
+    assert!(!has_checksum(with(client.get(&upload), OF_OBJECT, TWO).ok().await));
+    assert!(has_checksum(with(client.get(&upload), OF_OBJECT, ONE).ok().await));
+    let complete = || client.post(&upload).body(document(&[(1, part.header("etag"))]));
+    assert!(!has_checksum(complete().ok().await));
+    assert!(has_checksum(with(complete(), OF_OBJECT, ONE).ok().await));
+}
