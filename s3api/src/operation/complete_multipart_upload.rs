@@ -10,11 +10,13 @@ use crate::{
     settings::lifecycle::Expiring,
     xml::{Element, XmlWriter},
 };
+use ashlar_hashing::{combine_checksum, composite_checksum};
 use ashlar_types::{
-    Checksum, ChecksumAlgorithm, CompletedPart, ETag, ObjectError, Sealer, UploadId, UploadInfo,
+    Checksum, ChecksumAlgorithm, CompletedPart, ETag, ObjectError, PartInfo, Sealer, UploadId, UploadInfo,
     limits::{PAGE_MAX, PART_NUMBER_MAX},
     service::{CompleteUpload, ListParts},
 };
+use std::collections::BTreeMap;
 
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let upload = call.upload()?;
@@ -31,24 +33,32 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         add_checksums(&call, upload, &mut parts).await;
     }
     let summed = parts.iter().find(|part| part.checksum.is_some()).map(|part| part.part_number);
-    let begun = checked_upload(&call, upload, summed.is_some()).await?;
-    if let Some(part_number) = summed.filter(|_| begun.as_ref().is_some_and(|begun| begun.checksum.is_none()))
-    {
+    let mut declared = checksum::of_object(&call.headers, parts.len()).map_err(|error| {
+        if call.shared.config.has(Difference::MalformedChecksumCode) {
+            ErrorCode::BadDigest.into()
+        } else {
+            error
+        }
+    })?;
+    let is_crc32 = declared
+        .as_ref()
+        .is_some_and(|sum| matches!(sum.algorithm(), ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c));
+    let begun = checked_upload(&call, upload, summed.is_some() || is_crc32).await?;
+    let lacks_algorithm = begun.as_ref().is_some_and(|begun| begun.checksum.is_none());
+    if let Some(part_number) = summed.filter(|_| lacks_algorithm) {
         let error = refusal(&call, upload, &parts, ObjectError::InvalidPart { part_number }).await;
         return Err(error.message("The upload was created without a checksum algorithm, so its parts cannot be completed with checksums."));
+    }
+    // S3 accepts it, and the object gets the CRC-64/NVME that every object has.
+    if let Some(declared) = declared.take_if(|_| is_crc32 && lacks_algorithm) {
+        check_crc32(&declared, &parts, &stored_parts(&call, upload).await?)?;
     }
     let complete = CompleteUpload {
         bucket: call.bucket().clone(),
         key: call.key().clone(),
         upload,
         condition: condition::of_write(&call.headers)?,
-        checksum: checksum::of_object(&call.headers, parts.len()).map_err(|error| {
-            if call.shared.config.has(Difference::MalformedChecksumCode) {
-                ErrorCode::BadDigest.into()
-            } else {
-                error
-            }
-        })?,
+        checksum: declared,
         checksum_kind: checksum::kind(&call.headers)?,
         size: text(&call.headers, "x-amz-mp-object-size")?
             .map(|size| number("x-amz-mp-object-size", size))
@@ -132,6 +142,48 @@ async fn checked_upload(
         return Err(ErrorCode::InvalidRequest.into());
     }
     Ok(Some(begun))
+}
+
+/// All parts by number. Empty if the upload is gone: the backend knows whether this is a repeated completion.
+async fn stored_parts(call: &Call<'_>, upload: UploadId) -> S3Result<BTreeMap<u16, PartInfo>> {
+    let mut parts: BTreeMap<u16, PartInfo> = BTreeMap::new();
+    loop {
+        let (bucket, key) = (call.bucket().clone(), call.key().clone());
+        let part_number_after = parts.last_key_value().map_or(0, |(number, _)| *number);
+        let list = ListParts { bucket, key, upload, part_number_after, max_parts: PAGE_MAX };
+        let page = match call.shared.backend.list_parts(list).await {
+            Err(ObjectError::NoSuchUpload) => return Ok(BTreeMap::new()),
+            page => page?,
+        };
+        let is_last = !page.truncated || page.parts.is_empty();
+        parts.extend(page.parts.into_iter().map(|part| (part.part_number, part)));
+        if is_last {
+            return Ok(parts);
+        }
+    }
+}
+
+/// Compares the checksum of an upload without an algorithm with those that its parts came with. It may be of either
+/// type. If a part has no such checksum, there is nothing to compare.
+fn check_crc32(
+    declared: &Checksum,
+    named: &[CompletedPart],
+    stored: &BTreeMap<u16, PartInfo>,
+) -> S3Result<()> {
+    let of_part = |named: &CompletedPart| {
+        let part = stored.get(&named.part_number).filter(|part| part.etag == named.etag)?;
+        let sum = part.checksum.clone().filter(|sum| sum.algorithm() == declared.algorithm())?;
+        Some((sum, part.size))
+    };
+    let Some(parts) = named.iter().map(of_part).collect::<Option<Vec<_>>>() else { return Ok(()) };
+    let of_nothing = ashlar_hashing::checksum(declared.algorithm(), b"");
+    let whole = parts.iter().try_fold(of_nothing, |whole, (sum, size)| combine_checksum(&whole, sum, *size));
+    let sums: Vec<Checksum> = parts.into_iter().map(|(sum, _)| sum).collect();
+    if whole.as_ref() == Some(declared) || composite_checksum(&sums).as_ref() == Some(declared) {
+        Ok(())
+    } else {
+        Err(ObjectError::BadChecksum(declared.algorithm()).into())
+    }
 }
 
 /// Fills in the checksums of parts that the request leaves out.

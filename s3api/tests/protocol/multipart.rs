@@ -310,3 +310,29 @@ async fn who_began_an_upload_lists_its_parts_and_aborts_it_unless_a_policy_denie
         abort(Main, upload).ok().await;
     }
 }
+
+#[tokio::test]
+async fn a_crc32_completes_an_upload_without_an_algorithm() {
+    const HEADER: &str = "x-amz-checksum-crc32";
+    let client = Client::with_bucket().await;
+    let crc =
+        |bytes: &[u8]| ashlar_hashing::checksum(ashlar_types::ChecksumAlgorithm::Crc32, bytes).to_base64();
+    let (first, last) = (vec![b'a'; PART_LEN], b"last".to_vec());
+    let whole = crc(&[first.as_slice(), last.as_slice()].concat());
+    for parts_have_sums in [true, false] {
+        let target = format!("/bucket/key?uploadId={}", create(&client, "key").await);
+        let mut etags = Vec::new();
+        for (number, bytes) in [(1, &first), (2, &last)] {
+            let put = client.put(format!("{target}&partNumber={number}")).body(bytes.clone());
+            let put = if parts_have_sums { put.header(HEADER, crc(bytes)) } else { put };
+            etags.push(put.ok().await.header("etag").to_owned());
+        }
+        let parts = document(&[(1, etags[0].as_str()), (2, etags[1].as_str())]);
+        let finish = |sum: &str| client.post(&target).header(HEADER, sum).body(parts.clone());
+        if parts_have_sums {
+            assert_eq!(finish(&crc(b"other")).refused().await, (400, "BadDigest".into()));
+        }
+        let done = finish(&whole).ok().await.xml();
+        assert!(done.child("ChecksumCRC64NVME").is_some() && done.child("ChecksumCRC32").is_none());
+    }
+}
