@@ -76,7 +76,7 @@ differences! {
         "400 `InvalidPart`";
     CopyRangeCode:
         "UploadPartCopy of a range beyond its source",
-        "400 `InvalidRequest`",
+        "400 `InvalidArgument`, or `InvalidRequest` if it also begins there",
         "416 `InvalidRange`";
     PlainMetadata:
         "user metadata beyond ASCII in a response",

@@ -15,13 +15,16 @@ use crate::{
     xml::XmlWriter,
 };
 use ashlar_types::{
-    ObjectError,
-    service::{UploadPartCopy, WrittenPart},
+    ObjectError, RangeRequest, ReadCondition, VersionId,
+    service::{CopySource, GetObject, Selection, UploadPartCopy, WrittenPart},
 };
 use std::sync::Arc;
 
 pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
-    let Source { source, is_hidden, .. } = call.take_source();
+    let Source { mut source, is_hidden, .. } = call.take_source();
+    // A long copy sends its headers before it has a result, so the version is chosen here.
+    let (shown_version, source_len) = find(&call, &source).await.unzip();
+    source.version = source.version.or(shown_version.flatten());
     let (source_key, source_version) = (source.key.clone(), source.version);
     let copy = UploadPartCopy {
         bucket: call.bucket().clone(),
@@ -32,10 +35,21 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         source,
         customer_key: call.customer_key(),
     };
-    // A long copy sends its headers before it has a result.
     let upload = call.shared.begun(&copy.bucket, &copy.key, copy.upload).await?;
     let no_such_upload = call.about_upload(ObjectError::NoSuchUpload);
     let keeps_code = call.shared.config.has(Difference::CopyRangeCode);
+    if let (Some(RangeRequest::Between { first, last }), Some(len)) = (copy.range, source_len)
+        && first < len
+        && last >= len
+        && !keeps_code
+    {
+        let why = format!("Range specified is not valid for source object of size: {len}");
+        return Err(S3Error::invalid_argument(
+            "x-amz-copy-source-range",
+            format!("bytes={first}-{last}"),
+            why,
+        ));
+    }
     let len = long_copy::charged_len(&call, &copy.source, copy.range).await;
     let backend = Arc::clone(&call.shared.backend);
     let copying = async move {
@@ -58,6 +72,21 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     encryption::show_sealer(seal.map(|seal| &seal.by), &mut answer.headers);
     show_source_version(source_version, &mut answer.headers);
     Ok(answer)
+}
+
+/// The source's version id, if its bucket shows ids, and its size. The copy reports any error.
+async fn find(call: &Call<'_>, source: &CopySource) -> Option<(Option<VersionId>, u64)> {
+    let head = GetObject {
+        bucket: source.bucket.clone(),
+        key: source.key.clone(),
+        version: source.version,
+        selection: Selection::Whole,
+        condition: ReadCondition::default(),
+        head: true,
+        key_of_bytes: Default::default(),
+    };
+    let found = call.shared.backend.get_object(head).await.ok()?;
+    Some((found.show_version_id.then_some(found.info.version_id), found.info.size))
 }
 
 fn document(part: &WrittenPart) -> XmlWriter {

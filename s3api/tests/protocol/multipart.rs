@@ -207,6 +207,7 @@ async fn parts_are_copied_from_ranges() {
         assert_eq!(copy(bad).refused().await, (400, "InvalidArgument".into()), "{bad}");
     }
     assert_eq!(copy("bytes=10-20").refused().await, (400, "InvalidRequest".into()));
+    assert_eq!(copy("bytes=0-10").refused().await, (400, "InvalidArgument".into()));
     let done = copy("bytes=2-4").ok().await.xml();
     assert_eq!(done.name(), "CopyPartResult");
     let etag = done.child_text("ETag").unwrap().to_owned();
@@ -335,4 +336,16 @@ async fn a_crc32_completes_an_upload_without_an_algorithm() {
         let done = finish(&whole).ok().await.xml();
         assert!(done.child("ChecksumCRC64NVME").is_some() && done.child("ChecksumCRC32").is_none());
     }
+}
+
+#[tokio::test]
+async fn a_copied_part_names_the_version_of_its_source() {
+    let client = Client::with_bucket().await;
+    client.put_object("/bucket/source", "old").await;
+    let target = format!("/bucket/key?partNumber=1&uploadId={}", create(&client, "key").await);
+    let copy = || client.put(&target).header("x-amz-copy-source", "bucket/source");
+    assert_eq!(copy().ok().await.header("x-amz-copy-source-version-id"), "");
+    client.enable_versioning("Enabled").await;
+    let latest = client.put_object("/bucket/source", "new").await;
+    assert_eq!(copy().ok().await.header("x-amz-copy-source-version-id"), latest.header("x-amz-version-id"));
 }
