@@ -191,7 +191,10 @@ fn answer(
     headers.insert(header::ETAG, plain(info.etag.quoted()));
     headers.insert(header::LAST_MODIFIED, plain(http_date::format_http(info.last_modified)));
     version::show(show_version_id.then_some(info.version_id), headers);
-    written::show_expiration(call, Expiring::of(&info), headers);
+    // `Expiration` acts only on the current version.
+    if info.is_latest {
+        written::show_expiration(call, Expiring::of(&info), headers);
+    }
     for (name, value) in overrides {
         headers.insert(name, value);
     }

@@ -154,3 +154,16 @@ async fn the_conformance_profile_drops_no_part_of_a_filter() {
     client.put("/bucket?lifecycle").body(rules(&rule)).ok().await;
     assert!(client.get("/bucket?lifecycle").ok().await.text().contains(size));
 }
+
+#[tokio::test]
+async fn a_noncurrent_version_has_no_date_of_expiration() {
+    let client = Client::with_bucket().await;
+    client.enable_versioning("Enabled").await;
+    client.put("/bucket?lifecycle").body(rules(&format!("<Filter/>{}", expire("3")))).ok().await;
+    let old = client.put_object("/bucket/key", "old").await;
+    let new = client.put_object("/bucket/key", "new").await;
+    for (written, expires) in [(old, false), (new, true)] {
+        let target = format!("/bucket/key?versionId={}", written.header("x-amz-version-id"));
+        assert_eq!(client.head(target).ok().await.headers.contains_key("x-amz-expiration"), expires);
+    }
+}
