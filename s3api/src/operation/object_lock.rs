@@ -112,7 +112,10 @@ fn retention(root: &Element) -> S3Result<Option<Retention>> {
         (None, None) => Ok(None),
         (Some(mode), Some(until)) => Ok(Some(Retention {
             mode: LockMode::from_name(mode).ok_or(ErrorCode::MalformedXML)?,
-            until: http_date::parse_iso(until).ok_or(ErrorCode::MalformedXML)?,
+            // A time without a zone is in UTC.
+            until: http_date::parse_iso(until)
+                .or_else(|| http_date::parse_iso(&format!("{until}Z")))
+                .ok_or(ErrorCode::MalformedXML)?,
         })),
         (Some(_), None) | (None, Some(_)) => Err(ErrorCode::MalformedXML.into()),
     }

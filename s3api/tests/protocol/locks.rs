@@ -230,3 +230,16 @@ async fn a_policy_says_how_long_others_may_keep_objects_and_who_sees_it() {
         "a header says nothing beside the document"
     );
 }
+
+#[tokio::test]
+async fn a_retention_without_a_zone_is_in_utc() {
+    let client = locked().await;
+    client.put_object("/bucket/key", "x").await;
+    let put = |until: &str| client.put("/bucket/key?retention").body(retention("GOVERNANCE", until));
+    assert_eq!(put("2030-01-01").refused().await, (400, "MalformedXML".into()));
+    put("2030-01-01T00:00:00").ok().await;
+    assert_eq!(
+        client.get("/bucket/key?retention").ok().await.xml().child_text("RetainUntilDate"),
+        Some(UNTIL)
+    );
+}
