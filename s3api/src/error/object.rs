@@ -30,7 +30,8 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoSuchVersion => Self::new(ErrorCode::NoSuchVersion),
             ObjectError::IsDeleteMarker { version_id, last_modified } => {
                 let error = Self::new(ErrorCode::MethodNotAllowed).element("ResourceType", "DeleteMarker");
-                let error = with_delete_marker(error, version_id);
+                let error = with_delete_marker(error, version_id)
+                    .header(header::ALLOW, HeaderValue::from_static("DELETE"));
                 match last_modified {
                     Some(time) => error.header(header::LAST_MODIFIED, plain(http_date::format_http(time))),
                     None => error,

@@ -147,7 +147,7 @@ async fn out_of_range(
 
 fn refusal(call: &Call<'_>, version: Option<VersionId>, error: ObjectError) -> S3Error {
     if matches!(error, ObjectError::IsDeleteMarker { .. }) {
-        return S3Error::from(error).header(header::ALLOW, HeaderValue::from_static("DELETE"));
+        return error.into();
     }
     if let ObjectError::InvalidPartNumber { part_number } = error
         && call.shared.config.has(Difference::AbsentPartCode)

@@ -77,13 +77,16 @@ pub(super) fn get_configuration(call: &Call<'_>) -> S3Result<Answer> {
     document::get::<ObjectLock>(call)
 }
 
+/// As in S3, a bucket without object lock is refused before the key is looked up.
+async fn lock_of_version(call: &Call<'_>) -> S3Result<Lock> {
+    version::asked(&call.query)?;
+    check_locked(call)?;
+    Ok(head(call, Selection::Whole).await?.info.metadata.lock)
+}
+
 pub(super) async fn get_retention(call: Call<'_>) -> S3Result<Answer> {
-    let found = head(&call, Selection::Whole).await?;
-    check_locked(&call)?;
-    let retention = found
-        .info
-        .metadata
-        .lock
+    let retention = lock_of_version(&call)
+        .await?
         .retention_at(call.shared.env.clock.wall())
         .ok_or(ErrorCode::NoSuchObjectLockConfiguration)?;
     let mut xml = XmlWriter::new("Retention");
@@ -122,9 +125,7 @@ fn retention(root: &Element) -> S3Result<Option<Retention>> {
 }
 
 pub(super) async fn get_legal_hold(call: Call<'_>) -> S3Result<Answer> {
-    let found = head(&call, Selection::Whole).await?;
-    check_locked(&call)?;
-    let on = found.info.metadata.lock.legal_hold.ok_or(ErrorCode::NoSuchObjectLockConfiguration)?;
+    let on = lock_of_version(&call).await?.legal_hold.ok_or(ErrorCode::NoSuchObjectLockConfiguration)?;
     let mut xml = XmlWriter::new("LegalHold");
     xml.element("Status", if on { "ON" } else { "OFF" });
     Ok(Answer::xml(xml))
@@ -153,6 +154,8 @@ async fn change(call: &Call<'_>, change: ObjectChange) -> S3Result<Answer> {
         seen: call.permit.judged_by,
         change,
     };
-    call.shared.backend.change_object(change).await.map_err(|error| call.about_key(error))?;
-    Ok(Answer::empty(StatusCode::OK))
+    let changed = call.shared.backend.change_object(change).await.map_err(|error| call.about_key(error))?;
+    let mut answer = Answer::empty(StatusCode::OK);
+    version::show(changed, &mut answer.headers);
+    Ok(answer)
 }

@@ -2,7 +2,7 @@
 
 use super::{Document, word};
 use crate::{
-    error::{ErrorCode, S3Result},
+    error::{ErrorCode, S3Error, S3Result},
     http_date,
     xml::{Element, XmlWriter},
 };
@@ -81,8 +81,13 @@ impl Document for ObjectLock {
         let number = |name: &str, max: u64| -> S3Result<Option<u64>> {
             let Some(text) = retention.child(name).map(Element::trimmed) else { return Ok(None) };
             let number: i64 = text.parse().map_err(|_| ErrorCode::MalformedXML)?;
-            let number = u64::try_from(number).ok().filter(|number| (1..=max).contains(number));
-            Ok(Some(number.ok_or(ErrorCode::InvalidRetentionPeriod)?))
+            match u64::try_from(number) {
+                Ok(0) | Err(_) => Err(ErrorCode::InvalidRetentionPeriod.into()),
+                Ok(number) if number > max => {
+                    Err(S3Error::invalid_argument(name, text, "Default retention period too large."))
+                }
+                Ok(number) => Ok(Some(number)),
+            }
         };
         let term = match (number("Days", DAYS_MAX)?, number("Years", YEARS_MAX)?) {
             (Some(days), None) => Term::Days(days),

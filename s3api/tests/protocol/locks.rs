@@ -53,7 +53,7 @@ async fn a_bucket_is_made_for_locks_or_becomes_one_with_versions() {
     lock().ok().await;
     for (term, code) in [
         ("<Days>0</Days>", "InvalidRetentionPeriod"),
-        ("<Years>101</Years>", "InvalidRetentionPeriod"),
+        ("<Years>101</Years>", "InvalidArgument"),
         ("<Days>1</Days><Years>1</Years>", "MalformedXML"),
         ("", "MalformedXML"),
     ] {
@@ -242,4 +242,18 @@ async fn a_retention_without_a_zone_is_in_utc() {
         client.get("/bucket/key?retention").ok().await.xml().child_text("RetainUntilDate"),
         Some(UNTIL)
     );
+}
+
+#[tokio::test]
+async fn locks_of_versions_are_answered_as_s3_does() {
+    let client = locked().await;
+    let written = client.put_object("/bucket/key", "x").await;
+    let changed = client.put("/bucket/key?retention").body(retention("GOVERNANCE", UNTIL)).ok().await;
+    assert_eq!(changed.header("x-amz-version-id"), written.header("x-amz-version-id"));
+    let marker = client.delete("/bucket/key").ok().await;
+    let target = format!("/bucket/key?legal-hold&versionId={}", marker.header("x-amz-version-id"));
+    let refused = client.get(target).send().await;
+    assert_eq!((refused.status.as_u16(), refused.header("allow")), (405, "DELETE"));
+    client.put("/plain").ok().await;
+    assert_eq!(client.get("/plain/absent?retention").refused().await, (400, "InvalidRequest".into()));
 }
