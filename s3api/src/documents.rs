@@ -319,13 +319,28 @@ static OBJECT_LOCK: Schema = Schema::elements(
         Schema::text("ObjectLockEnabled"),
         Schema::elements(
             "Rule",
-            &[Schema::elements("DefaultRetention", &[Schema::text("Mode"), DAYS, Schema::text("Years")])],
+            &[Schema::elements(
+                "DefaultRetention",
+                &[
+                    Schema::text("Mode"),
+                    DAYS,
+                    Schema::text("Years"),
+                    Schema::not_implemented("DefaultEventHold"),
+                ],
+            )],
         ),
     ],
 );
 
-static RETENTION: Schema =
-    Schema::elements("Retention", &[Schema::text("Mode"), Schema::text("RetainUntilDate")]);
+static RETENTION: Schema = Schema::elements(
+    "Retention",
+    &[
+        Schema::text("Mode"),
+        Schema::text("RetainUntilDate"),
+        Schema::not_implemented("EventHold"),
+        Schema::not_implemented("EventHoldDuration"),
+    ],
+);
 
 static LEGAL_HOLD: Schema = Schema::elements("LegalHold", &[Schema::text("Status")]);
 

@@ -40,6 +40,8 @@ fn the_schemas_have_all_elements_that_s3_has_and_no_others() {
         // MinIO's clients always send it.
         here.retain(|(path, _)| !path.starts_with("ReplicationConfiguration/Rule/DeleteReplication"));
         let mut of_s3 = of_table(*operation);
+        // Event holds are newer than the table.
+        here.retain(|element| !element.0.contains("EventHold") || of_s3.contains(element));
         of_s3.retain(|(path, _)| !refused.iter().any(|above| path.starts_with(above)));
         assert_eq!(here, of_s3, "{}", operation.name());
     }

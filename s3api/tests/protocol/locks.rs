@@ -257,3 +257,21 @@ async fn locks_of_versions_are_answered_as_s3_does() {
     client.put("/plain").ok().await;
     assert_eq!(client.get("/plain/absent?retention").refused().await, (400, "InvalidRequest".into()));
 }
+
+#[tokio::test]
+async fn event_holds_are_not_implemented() {
+    let client = locked().await;
+    client.put_object("/bucket/key", "x").await;
+    let of_version = "<Retention><Mode>GOVERNANCE</Mode><EventHold>ON</EventHold>\
+                      <EventHoldDuration><Days>1</Days></EventHoldDuration></Retention>";
+    let of_bucket = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+                     <Mode>GOVERNANCE</Mode><DefaultEventHold><Days>1</Days></DefaultEventHold>\
+                     </DefaultRetention></Rule></ObjectLockConfiguration>";
+    for ask in [
+        client.put("/bucket/key?retention").body(of_version),
+        client.put("/bucket?object-lock").body(of_bucket),
+        client.put("/bucket/key").header("x-amz-object-lock-event-hold", "ON"),
+    ] {
+        assert_eq!(ask.refused().await, (501, "NotImplemented".into()));
+    }
+}
