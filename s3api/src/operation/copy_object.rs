@@ -14,7 +14,7 @@ use crate::{
     xml::XmlWriter,
 };
 use ashlar_types::{
-    EtagCondition, ObjectError, ObjectMetadata, VersionId, VersionInfo,
+    EtagCondition, ObjectError, ObjectMetadata, Sealer, VersionId, VersionInfo,
     service::{Copied, CopyObject, CopySource, GetObject, Selection},
 };
 use http::{HeaderMap, HeaderName};
@@ -134,7 +134,7 @@ async fn new_metadata(
     let redirects = given.headers.website_redirect.is_some();
     if (directive, tagging, changes_class || redirects) == (Directive::Copy, Directive::Copy, false) {
         let onto_itself = source.version.is_none() && is_onto_itself(call, source);
-        return if onto_itself && !call.chooses_encryption() {
+        return if onto_itself && !changes_encryption(call, source, is_hidden).await? {
             Err(S3Error::new(ErrorCode::InvalidRequest).message(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
                  object's metadata, storage class, website redirect location or encryption attributes.",
@@ -159,6 +159,18 @@ async fn new_metadata(
     };
     (metadata.owner, metadata.acl) = (given.owner, given.acl);
     Ok(Some(metadata))
+}
+
+/// Whether a copy onto itself sets an encryption. One that would only remove it does not count.
+async fn changes_encryption(call: &Call<'_>, source: &mut CopySource, is_hidden: bool) -> S3Result<bool> {
+    if call.chooses_encryption() {
+        return Ok(true);
+    }
+    if !call.shared.backend.encrypts_by_default() {
+        return Ok(false);
+    }
+    let seal = pin(call, source, is_hidden).await?.metadata.seal;
+    Ok(!seal.is_some_and(|seal| matches!(seal.by, Sealer::Store { .. })))
 }
 
 /// Reads the source's head under the client's conditions and makes sure that the copy is of the same version. The copy

@@ -168,3 +168,15 @@ async fn what_cannot_be_done_is_refused() {
         assert_eq!(refused, (refusal.0, refusal.1.into()), "{document}");
     }
 }
+
+#[tokio::test]
+async fn a_copy_onto_itself_may_change_to_the_default_encryption() {
+    let client = Client::with_bucket().await;
+    client.put("/bucket/key").header(METHOD, "aws:kms").body("x").ok().await;
+    let copy = || client.put("/bucket/key").header("x-amz-copy-source", "/bucket/key");
+    assert_eq!(copy().refused().await, (400, "InvalidRequest".into()), "it would only decrypt");
+    client.backend.encrypt_by_default();
+    copy().ok().await;
+    assert!(is_encrypted(&client.head("/bucket/key").ok().await));
+    assert_eq!(copy().refused().await, (400, "InvalidRequest".into()), "it would change nothing");
+}
