@@ -17,7 +17,7 @@ use crate::{
     target::control,
     xml::XmlWriter,
 };
-use ashlar_types::{Acl, Feature};
+use ashlar_types::{Acl, Feature, SealWith};
 use http::{HeaderValue, StatusCode};
 
 /// The error for a bucket without the document.
@@ -106,11 +106,13 @@ fn with_smallest_transition(mut answer: Answer, smallest: Smallest) -> Answer {
 
 /// Where the cluster encrypts, so does a bucket whose owner never chose.
 pub(super) fn get_encryption(call: &Call<'_>) -> S3Result<Answer> {
-    if call.place().settings.document(Encryption::NAME).is_none() && call.shared.backend.encrypts_by_default()
-    {
-        return Ok(Answer::document(Encryption::default().to_text().into_bytes()));
+    if !call.shared.backend.encrypts_by_default() {
+        return get::<Encryption>(call);
     }
-    get::<Encryption>(call)
+    let kept = call.place().settings.document(Encryption::NAME).map(Encryption::of_text).transpose()?;
+    let mut shown = kept.unwrap_or_default();
+    shown.default.get_or_insert(SealWith::Store);
+    Ok(Answer::document(shown.to_text().into_bytes()))
 }
 
 pub(super) async fn put_encryption(mut call: Call<'_>) -> S3Result<Answer> {

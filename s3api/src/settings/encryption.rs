@@ -10,7 +10,7 @@ use ashlar_types::{NamedKey, SealWith};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Encryption {
-    /// With a key of the store. `None`: the rule only blocks.
+    /// With a key of the store. `None`: the rule only blocks, and the cluster's default applies.
     pub(crate) default: Option<SealWith>,
     /// `None`: the rule does not say.
     pub(crate) blocks_customer_keys: Option<bool>,
@@ -50,8 +50,9 @@ impl Document for Encryption {
             _ => return Err(ErrorCode::MalformedXML.into()),
         };
         let Some(chosen) = rule.child("ApplyServerSideEncryptionByDefault") else {
-            blocks_customer_keys.ok_or(ErrorCode::MalformedXML)?;
-            return Ok(Self { default: None, blocks_customer_keys, names_key: false, bucket_key });
+            // As in S3, an empty rule stands for AES256.
+            let default = blocks_customer_keys.is_none().then_some(SealWith::Store);
+            return Ok(Self { default, blocks_customer_keys, names_key: false, bucket_key });
         };
         let id = chosen.child("KMSMasterKeyID").map(Element::trimmed).filter(|id| !id.is_empty());
         let default = match word(chosen, "SSEAlgorithm")? {

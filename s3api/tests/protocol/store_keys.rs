@@ -180,3 +180,19 @@ async fn a_copy_onto_itself_may_change_to_the_default_encryption() {
     assert!(is_encrypted(&client.head("/bucket/key").ok().await));
     assert_eq!(copy().refused().await, (400, "InvalidRequest".into()), "it would change nothing");
 }
+
+#[tokio::test]
+async fn a_rule_without_an_algorithm_shows_the_encryption_that_applies() {
+    let client = Client::with_bucket().await;
+    let put = |rule: &str| {
+        let root = "ServerSideEncryptionConfiguration";
+        client.put("/bucket?encryption").body(format!("<{root}><Rule>{rule}</Rule></{root}>"))
+    };
+    let shows = async |part: &str| client.get("/bucket?encryption").ok().await.text().contains(part);
+    put("").ok().await;
+    assert!(shows("AES256").await && is_encrypted(&client.put_object("/bucket/key", "x").await));
+    put("<BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes>").ok().await;
+    assert!(!shows("AES256").await);
+    client.backend.encrypt_by_default();
+    assert!(shows("AES256").await && shows("SSE-C").await);
+}
