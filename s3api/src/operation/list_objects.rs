@@ -1,6 +1,9 @@
 //! ListObjects, the first version: markers are keys.
 
-use super::page::{Encoding, object, owners, page_size, prefixes, versions};
+use super::{
+    head_bucket::with_region,
+    page::{Encoding, object, owners, page_size, prefixes, versions},
+};
 use crate::{answer::Answer, call::Call, conformance::Difference, error::S3Result, xml::XmlWriter};
 use ashlar_types::{ListPage, ListQuery};
 
@@ -42,7 +45,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         xml.close();
     }
     encoding.common_prefixes(&mut xml, prefixes(&page.entries));
-    Ok(Answer::xml(xml))
+    Ok(with_region(&call, Answer::xml(xml)))
 }
 
 /// A page; an empty whole one where no entry is asked for.

@@ -1,6 +1,7 @@
 //! ListObjectsV2: pages are continued by opaque tokens.
 
 use super::{
+    head_bucket::with_region,
     list_objects::list,
     listed_metadata,
     page::{Encoding, object, owners, page_size, prefixes, versions},
@@ -72,7 +73,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         xml.close();
     }
     encoding.common_prefixes(&mut xml, prefixes(&page.entries));
-    Ok(Answer::xml(xml))
+    Ok(with_region(&call, Answer::xml(xml)))
 }
 
 fn continue_after(token: &str) -> S3Result<String> {

@@ -10,7 +10,9 @@ use crate::{
     target::Query,
     xml::XmlWriter,
 };
-use ashlar_types::{Archived, ETag, ListEntry, ObjectChecksum, VersionInfo, limits::PAGE_MAX};
+use ashlar_types::{
+    Archived, ChecksumAlgorithm, ChecksumKind, ETag, ListEntry, ObjectChecksum, VersionInfo, limits::PAGE_MAX,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::borrow::Cow;
 
@@ -94,9 +96,10 @@ pub(super) fn checksum(xml: &mut XmlWriter, checksum: Option<&ObjectChecksum>) {
 pub(super) fn object(call: &Call<'_>, xml: &mut XmlWriter, info: &VersionInfo) {
     xml.plain("LastModified", &http_date::format_iso_seconds(info.last_modified));
     etag(xml, &info.etag);
-    if let Some(checksum) = &info.checksum {
-        xml.element("ChecksumAlgorithm", checksum.checksum.algorithm().name());
-        xml.element("ChecksumType", checksum.kind.name());
+    let chosen = info.checksum.as_ref().map(|checksum| (checksum.checksum.algorithm(), checksum.kind));
+    let usual = info.crc64.map(|_| (ChecksumAlgorithm::Crc64Nvme, ChecksumKind::FullObject));
+    if let Some((algorithm, kind)) = chosen.or(usual) {
+        xml.element("ChecksumAlgorithm", algorithm.name()).element("ChecksumType", kind.name());
     }
     xml.plain("Size", &info.size.to_string());
     xml.text("StorageClass", metadata::class_name(&info.metadata));

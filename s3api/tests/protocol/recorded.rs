@@ -201,6 +201,18 @@ async fn an_upload_without_an_algorithm_has_the_checksum_of_every_object() {
     let crc = ashlar_hashing::checksum(ashlar_types::ChecksumAlgorithm::Crc64Nvme, b"body").to_base64();
     assert_eq!(done.child_text("ChecksumCRC64NVME"), Some(crc.as_str()));
     assert_eq!(done.child_text("ChecksumType"), Some("FULL_OBJECT"));
+    let listed = client.get("/bucket?list-type=2").ok().await.xml();
+    assert_eq!(texts(&listed, "Contents", "ChecksumAlgorithm"), ["CRC64NVME"]);
+}
+
+#[tokio::test]
+async fn the_head_and_the_listings_of_a_bucket_have_its_region_and_a_type() {
+    let client = Client::with_bucket().await;
+    for ask in [client.head("/bucket"), client.get("/bucket"), client.get("/bucket?list-type=2")] {
+        let reply = ask.ok().await;
+        let shown = ["x-amz-bucket-region", "content-type"].map(|name| reply.header(name));
+        assert_eq!(shown, ["us-east-1", "application/xml"]);
+    }
 }
 
 #[tokio::test]
