@@ -128,8 +128,10 @@ fn invalid(message: impl Into<String>) -> S3Error {
 }
 
 fn find<'a>(targets: &'a [TargetInfo], field: &str, destination: &str) -> S3Result<Option<&'a TargetInfo>> {
-    if field == "Topic" && (destination.starts_with("http://") || destination.starts_with("https://")) {
-        return Ok(targets.iter().find(|target| target.url.as_deref() == Some(destination)));
+    // JD Cloud writes `NS:` before the URL.
+    let url = destination.strip_prefix("NS:").unwrap_or(destination);
+    if field == "Topic" && (url.starts_with("http://") || url.starts_with("https://")) {
+        return Ok(targets.iter().find(|target| target.url.as_deref() == Some(url)));
     }
     if !destination.starts_with("arn:") || destination.split(':').count() < 6 {
         return Err(S3Error::invalid_argument(field, destination, "The ARN could not be parsed"));
@@ -200,4 +202,23 @@ fn check_pairs(rules: &[(EventRule, &TargetInfo, String)]) -> S3Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_is_the_url_of_a_registered_webhook() {
+        let targets = [TargetInfo {
+            name: "hook".to_owned(),
+            kind: "webhook",
+            dialect: Dialect::Aws,
+            url: Some("https://example.com/hook".to_owned()),
+            events_only: false,
+        }];
+        let is_found = |topic: &str| find(&targets, "Topic", topic).unwrap().is_some();
+        assert!(is_found("https://example.com/hook") && is_found("NS:https://example.com/hook"));
+        assert!(!is_found("NS:https://example.com/other"));
+    }
 }
