@@ -110,7 +110,7 @@ static DELETE: Schema = Schema::elements(
         Schema::elements(
             "Object",
             &[
-                KEY,
+                Schema::key("Key"),
                 Schema::text("VersionId"),
                 Schema::text("ETag"),
                 Schema::text("LastModifiedTime"),

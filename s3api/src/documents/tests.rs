@@ -17,7 +17,7 @@ fn elements(schema: &Schema, above: &str, found: &mut BTreeSet<(String, bool)>, 
             children.iter().for_each(|child| elements(child, &format!("{path}/"), found, refused));
         }
         Content::NotImplemented => refused.push(format!("{path}/")),
-        Content::Text | Content::Idle => {}
+        Content::Text | Content::Key | Content::Idle => {}
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
 
     let (mut outcomes, mut logged) = (outcomes.into_iter(), Vec::new());
-    let mut xml = XmlWriter::new("DeleteResult");
+    let mut xml = XmlWriter::of_keys("DeleteResult");
     for asked in &asked {
         let outcome = match &asked.delete {
             Err(error) => Err(error.clone()),

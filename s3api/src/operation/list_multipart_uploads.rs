@@ -44,7 +44,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     };
 
     let people = people::ask(&call, page.uploads.iter().map(|upload| upload.metadata.owner.as_str())).await?;
-    let mut xml = XmlWriter::new("ListMultipartUploadsResult");
+    let mut xml = XmlWriter::of_keys("ListMultipartUploadsResult");
     xml.element("Bucket", call.bucket_name())
         .element("KeyMarker", encoding.encode(key_marker))
         .element("UploadIdMarker", upload_marker)

@@ -45,7 +45,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     };
 
     let people = owners(&call, &page.entries).await?;
-    let mut xml = XmlWriter::new("ListVersionsResult");
+    let mut xml = XmlWriter::of_keys("ListVersionsResult");
     xml.element("Name", call.bucket_name())
         .element("Prefix", encoding.encode(prefix))
         .element("KeyMarker", encoding.encode(key_marker))

@@ -26,7 +26,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     } else {
         encoding.encode(prefix)
     };
-    let mut xml = XmlWriter::new("ListBucketResult");
+    let mut xml = XmlWriter::of_keys("ListBucketResult");
     xml.element("Name", call.bucket_name())
         .element("Prefix", shown_prefix)
         .element("Marker", encoding.encode(marker))

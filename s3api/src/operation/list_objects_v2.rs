@@ -46,7 +46,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
             .await?;
 
     let people = if fetch_owner { owners(&call, &page.entries).await? } else { People::default() };
-    let mut xml = XmlWriter::new("ListBucketResult");
+    let mut xml = XmlWriter::of_keys("ListBucketResult");
     xml.element("Name", call.bucket_name()).element("Prefix", encoding.encode(prefix));
     xml.optional("ContinuationToken", token);
     // The token has taken its place.

@@ -2,7 +2,8 @@
 //!
 //! Names are local names: the prefix and the namespace are dropped, as S3 accepts documents with any or none.
 //! Unknown elements are kept and cost nothing but their bytes. No document type, no entities but the five predefined
-//! ones and numeric references, so a document's memory is bounded by its length.
+//! ones and numeric references, so a document's memory is bounded by its length. A reference may name a character that
+//! XML 1.0 forbids, as in S3's listings; `schema` allows that only in keys.
 
 use super::write::is_xml_char;
 use crate::error::{ErrorCode, S3Error};
@@ -213,17 +214,16 @@ impl Tree<'_> {
 
 fn resolve(reference: &BytesRef<'_>) -> Result<char, XmlError> {
     let malformed = XmlError::Malformed("reference");
-    match reference.resolve_char_ref().map_err(|_| malformed)? {
-        Some(c) if is_xml_char(c) => Ok(c),
-        Some(_) => Err(malformed),
-        None => match reference.as_ref() {
-            b"amp" => Ok('&'),
-            b"lt" => Ok('<'),
-            b"gt" => Ok('>'),
-            b"quot" => Ok('"'),
-            b"apos" => Ok('\''),
-            _ => Err(malformed),
-        },
+    let name: &[u8] = reference.as_ref();
+    match name {
+        b"amp" => Ok('&'),
+        b"lt" => Ok('<'),
+        b"gt" => Ok('>'),
+        b"quot" => Ok('"'),
+        b"apos" => Ok('\''),
+        // quick-xml refuses these.
+        b"#0" | b"#x0" => Ok('\0'),
+        _ => reference.resolve_char_ref().ok().flatten().ok_or(malformed),
     }
 }
 
@@ -272,6 +272,7 @@ mod tests {
         let root =
             read("<Key> a<![CDATA[<&]]>&#x41;&#66;&lt;&gt;&amp;&quot;&apos;<!-- x -->\r\nb </Key>").unwrap();
         assert_eq!(root.text(), " a<&AB<>&\"'\nb ");
+        assert_eq!(read("<Key>&#x0;&#1;&#xFFFE;</Key>").unwrap().text(), "\0\u{1}\u{FFFE}");
         assert_eq!(read("<Status>\n  Enabled\n</Status>").unwrap().trimmed(), "Enabled");
     }
 
@@ -297,8 +298,6 @@ mod tests {
             "<a/><![CDATA[x]]>",
             "<a>&unknown;</a>",
             "<a>&</a>",
-            "<a>&#0;</a>",
-            "<a>&#1;</a>",
             "<a>&#xD800;</a>",
             "<a>&#x110000;</a>",
             "<a>\u{1}</a>",

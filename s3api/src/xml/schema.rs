@@ -3,7 +3,10 @@
 //! Owns the check. What it lets through is all read, so a misspelt element is refused and never dropped: `VersionID` for
 //! `VersionId` would delete another version than the one that was meant. Knows no document of S3.
 
-use super::read::{Element, Limits, parse};
+use super::{
+    read::{Element, Limits, parse},
+    write::is_xml_char,
+};
 use crate::error::{ErrorCode, S3Error, S3Result};
 
 /// An element and all that it may hold.
@@ -25,6 +28,8 @@ pub(crate) enum Times {
 pub(crate) enum Content {
     /// Read by whoever takes the document.
     Text,
+    /// The key of an existing object. It may have characters that XML 1.0 forbids, so it must not go into a stored document.
+    Key,
     /// Text that changes nothing here, whatever it is.
     Idle,
     /// In any order.
@@ -40,6 +45,10 @@ impl Schema {
 
     pub(crate) const fn text(name: &'static str) -> Self {
         Self::new(name, Content::Text)
+    }
+
+    pub(crate) const fn key(name: &'static str) -> Self {
+        Self::new(name, Content::Key)
     }
 
     pub(crate) const fn idle(name: &'static str) -> Self {
@@ -71,7 +80,13 @@ impl Schema {
 
     fn check(&self, element: &Element) -> S3Result<()> {
         let known = match self.content {
-            Content::Text | Content::Idle => &[],
+            Content::Text | Content::Idle if !element.text().chars().all(is_xml_char) => {
+                return Err(malformed(
+                    element,
+                    format!("{} has a character that XML does not allow", self.name),
+                ));
+            }
+            Content::Text | Content::Key | Content::Idle => &[],
             Content::Elements(known) if element.trimmed().is_empty() => known,
             Content::Elements(_) => {
                 return Err(malformed(element, format!("{} has text beside its elements", self.name)));
@@ -164,6 +179,7 @@ mod tests {
             ("<Prefix>a<b/></Prefix>", "Prefix has no element b."),
             ("<Key/>", "Root has no element Key."),
             ("<Prefix/><Prefix/>", "Root has more than one Prefix."),
+            ("<Prefix>&#1;</Prefix>", "Prefix has a character that XML does not allow."),
             ("<Tag>a</Tag>", "Tag has text beside its elements."),
         ] {
             assert_eq!(refusal(bad), Some((ErrorCode::MalformedXML, message.to_owned())), "{bad}");

@@ -1,9 +1,8 @@
 //! Writes XML documents.
 //!
-//! Characters that XML 1.0 cannot carry (most control characters, U+FFFE, U+FFFF) are written as U+FFFD. S3 itself
-//! writes them as numeric references, which the specification forbids and strict parsers (expat, Go's) answer by
-//! refusing the whole document: one hostile key would hide a whole page of a listing. Keys with such characters are
-//! exact under `encoding-type=url`, which is what S3 offers it for.
+//! Characters that XML 1.0 cannot carry (most control characters, U+FFFE, U+FFFF) are written as U+FFFD, except in
+//! documents that list keys. There a replacement would name another object, so they are numeric references, as in S3.
+//! Strict parsers (expat, Go's) refuse such a page, and their clients ask for `encoding-type=url`.
 
 use super::S3_NAMESPACE;
 use std::fmt::{self, Display, Write};
@@ -13,12 +12,25 @@ use std::fmt::{self, Display, Write};
 pub struct XmlWriter {
     out: String,
     open: Vec<&'static str>,
+    forbidden: Forbidden,
+}
+
+/// How a character that XML 1.0 forbids is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Forbidden {
+    Replaced,
+    Referenced,
 }
 
 impl XmlWriter {
     /// Starts a document with the root element in S3's namespace.
     pub fn new(root: &'static str) -> Self {
         Self::in_namespace(root, S3_NAMESPACE)
+    }
+
+    /// As [`Self::new`], for a document that lists keys.
+    pub(crate) fn of_keys(root: &'static str) -> Self {
+        Self { forbidden: Forbidden::Referenced, ..Self::new(root) }
     }
 
     pub(crate) fn in_namespace(root: &'static str, namespace: &str) -> Self {
@@ -37,7 +49,7 @@ impl XmlWriter {
     fn start() -> Self {
         let mut out = String::with_capacity(512);
         out.push_str("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-        Self { out, open: Vec::with_capacity(4) }
+        Self { out, open: Vec::with_capacity(4), forbidden: Forbidden::Replaced }
     }
 
     #[inline]
@@ -57,7 +69,7 @@ impl XmlWriter {
             self.out.push(' ');
             self.out.push_str(attribute);
             self.out.push_str("=\"");
-            escape(&mut self.out, value);
+            escape(&mut self.out, value, self.forbidden);
             self.out.push('"');
         }
         self.out.push('>');
@@ -77,7 +89,7 @@ impl XmlWriter {
         self.out.push('<');
         self.out.push_str(name);
         self.out.push('>');
-        write!(Escaped(&mut self.out), "{text}").expect("writing to a String does not fail");
+        write!(Escaped(&mut self.out, self.forbidden), "{text}").expect("writing to a String does not fail");
         self.end(name);
         self
     }
@@ -89,7 +101,7 @@ impl XmlWriter {
         self.out.push('<');
         self.out.push_str(name);
         self.out.push('>');
-        escape(&mut self.out, text);
+        escape(&mut self.out, text, self.forbidden);
         self.end(name);
         self
     }
@@ -110,7 +122,8 @@ impl XmlWriter {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(is_allowed) {
             self.out.extend(["<", name, ">"]);
-            escape(&mut self.out, text);
+            // `encoding-type=url` does not cover it, and such a page must suit every parser.
+            escape(&mut self.out, text, Forbidden::Replaced);
             self.out.extend(["</", name, ">"]);
         }
     }
@@ -121,7 +134,7 @@ impl XmlWriter {
         self.out.push('<');
         self.out.push_str(name);
         self.out.push_str(">&quot;");
-        escape(&mut self.out, text);
+        escape(&mut self.out, text, self.forbidden);
         self.out.push_str("&quot;");
         self.end(name);
         self
@@ -156,11 +169,11 @@ impl XmlWriter {
     }
 }
 
-struct Escaped<'a>(&'a mut String);
+struct Escaped<'a>(&'a mut String, Forbidden);
 
 impl Write for Escaped<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        escape(self.0, text);
+        escape(self.0, text, self.1);
         Ok(())
     }
 }
@@ -184,12 +197,13 @@ fn is_plain(text: &str) -> bool {
 }
 
 /// Tabs and line ends are written as references, or a parser would normalise them (in attributes all, in text `\r`).
-fn escape(out: &mut String, text: &str) {
+fn escape(out: &mut String, text: &str, forbidden: Forbidden) {
     if is_plain(text) {
         return out.push_str(text);
     }
     let mut plain = 0;
     for (at, c) in text.char_indices() {
+        let reference;
         let replacement = match c {
             '&' => "&amp;",
             '<' => "&lt;",
@@ -200,6 +214,10 @@ fn escape(out: &mut String, text: &str) {
             '\n' => "&#xA;",
             '\r' => "&#xD;",
             c if is_xml_char(c) => continue,
+            c if forbidden == Forbidden::Referenced => {
+                reference = format!("&#x{:X};", u32::from(c));
+                reference.as_str()
+            }
             _ => "\u{FFFD}",
         };
         out.push_str(&text[plain..at]);

@@ -154,3 +154,16 @@ async fn a_plus_in_a_query_is_a_space_unless_a_plus_was_signed() {
     *forged.uri_mut() = "/bucket?prefix=a+c".parse().unwrap();
     assert_eq!(client.send(forged).await.code(), "SignatureDoesNotMatch");
 }
+
+#[tokio::test]
+async fn a_key_with_control_characters_is_deleted_by_the_name_that_is_listed() {
+    let client = Client::with_bucket().await;
+    client.put_object("/bucket/a%01b%00", "x").await;
+    let key = "<Key>a&#x1;b&#x0;</Key>";
+    for target in ["/bucket", "/bucket?list-type=2", "/bucket?versions"] {
+        assert!(client.get(target).ok().await.text().contains(key), "{target}");
+    }
+    let delete = client.post("/bucket?delete").document(format!("<Delete><Object>{key}</Object></Delete>"));
+    assert!(delete.ok().await.text().contains(&format!("<Deleted>{key}")));
+    assert_eq!(client.backend.count(), 0);
+}
