@@ -20,6 +20,7 @@ static DOCUMENTS: &[(Operation, &Schema)] = &[
     (Operation::PutBucketOwnershipControls, &OWNERSHIP),
     (Operation::PutBucketCors, &CORS),
     (Operation::PutBucketTagging, &TAGGING),
+    (Operation::TagResource, &TAG_RESOURCE),
     (Operation::PutBucketLifecycleConfiguration, &LIFECYCLE),
     (Operation::PutBucketRequestPayment, &REQUEST_PAYMENT),
     (Operation::PutBucketEncryption, &ENCRYPTION),
@@ -173,6 +174,8 @@ static CORS: Schema = Schema::elements(
 );
 
 pub(crate) static TAGGING: Schema = Schema::elements("Tagging", &[Schema::elements("TagSet", TAGS)]);
+
+static TAG_RESOURCE: Schema = Schema::elements("TagResourceRequest", &[Schema::elements("Tags", TAGS)]);
 
 static LIFECYCLE: Schema = Schema::elements(
     "LifecycleConfiguration",

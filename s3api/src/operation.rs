@@ -9,6 +9,7 @@ mod abort_multipart_upload;
 mod acl;
 mod bucket_document;
 mod bucket_policy;
+mod bucket_tags;
 mod complete_multipart_upload;
 mod copy_object;
 mod create_bucket;
@@ -89,7 +90,8 @@ pub(crate) async fn dispatch(call: Call<'_>) -> S3Result<Answer> {
     if let Some(len) = list_memory::expected_len(&call) {
         return Box::pin(list_memory::charged(call, len, |call| with_request(call, run))).await;
     }
-    let changes_bucket = row.level == Level::Bucket && matches!(row.method, Method::PUT | Method::DELETE);
+    let changes_bucket = row.level == Level::Bucket
+        && (matches!(row.method, Method::PUT | Method::DELETE) || call.operation == Operation::TagResource);
     if !changes_bucket {
         return with_request(call, run).await;
     }
@@ -138,9 +140,12 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::GetBucketCors => document::get::<Cors>(&call),
         Operation::PutBucketCors => document::put::<Cors>(call, StatusCode::OK).await,
         Operation::DeleteBucketCors => document::delete::<Cors>(call).await,
-        Operation::GetBucketTagging => document::get_tags(&call),
-        Operation::PutBucketTagging => document::put_tags(call).await,
+        Operation::GetBucketTagging => document::get::<BucketTags>(&call),
+        Operation::PutBucketTagging => bucket_tags::put(call).await,
         Operation::DeleteBucketTagging => document::delete::<BucketTags>(call).await,
+        Operation::ListTagsForResource => bucket_tags::list(&call),
+        Operation::TagResource => bucket_tags::add(call).await,
+        Operation::UntagResource => bucket_tags::remove(call).await,
         Operation::GetBucketLifecycleConfiguration => document::get_lifecycle(&call),
         Operation::PutBucketLifecycleConfiguration => {
             mfa::refuse_lifecycle(&call)?;

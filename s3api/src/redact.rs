@@ -42,6 +42,7 @@ const SHOWN: &[&str] = &[
     "response-expires",
     "start-after",
     "suffix",
+    "tagKeys",
     "upload-id-marker",
     "version-id-marker",
     "x-id",

@@ -5,7 +5,7 @@
 mod parameters;
 
 pub use parameters::is_known_parameter;
-pub(crate) use parameters::{SUBRESOURCES, is_benign, is_subresource};
+pub(crate) use parameters::{RESOURCE_TAGS, SUBRESOURCES, is_benign, is_subresource};
 
 pub use crate::action::Level;
 
@@ -259,6 +259,10 @@ operations! {
     GetBucketTagging GET Bucket [Parameter("tagging")] GetBucketTagging;
     PutBucketTagging PUT Bucket [Parameter("tagging")] PutBucketTagging.takes(CONFIG);
     DeleteBucketTagging DELETE Bucket [Parameter("tagging")] PutBucketTagging;
+    // AWS has an action for each of these three. Here one right covers a bucket's tags, whichever API is used.
+    ListTagsForResource GET Bucket [Parameter(RESOURCE_TAGS)] GetBucketTagging;
+    TagResource POST Bucket [Parameter(RESOURCE_TAGS)] PutBucketTagging.takes(CONFIG);
+    UntagResource DELETE Bucket [Parameter(RESOURCE_TAGS)] PutBucketTagging.reads(&["tagKeys"]);
     GetBucketLifecycleConfiguration GET Bucket [Parameter("lifecycle")] GetLifecycleConfiguration;
     PutBucketLifecycleConfiguration PUT Bucket [Parameter("lifecycle")] PutLifecycleConfiguration.takes(LIST);
     DeleteBucketLifecycle DELETE Bucket [Parameter("lifecycle")] PutLifecycleConfiguration;

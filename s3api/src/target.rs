@@ -5,7 +5,7 @@
 //! the key. A key is everything after the slash in front of it, percent-decoded once: `//`, `.` and `..` are characters
 //! of it, never steps of a path.
 
-pub(crate) mod control;
+mod control;
 mod host;
 pub(crate) mod plus;
 mod query;

@@ -17,7 +17,7 @@ from rights.site import EVERYTHING
 # Why these S3 operations and jobs have no row.
 WITHOUT_ROW = {
     "a bucket or its settings, and no version": r"ListBuckets|(Create|Head|Delete)Bucket|Preflight\w+"
-    r"|(Get|Delete|List)Bucket\w+|\w+PublicAccessBlock|\w+ObjectLockConfiguration"
+    r"|(Get|Delete|List)Bucket\w+|\w+PublicAccessBlock|\w+ObjectLockConfiguration|(Tag|Untag|ListTagsFor)Resource"
     r"|PutBucket(Versioning|Acl|Policy|OwnershipControls|Cors|Tagging|RequestPayment|Encryption|Accelerate\w+)",
     "only its own action, which s3api's tests check against AWS's list": r"ListMultipartUploads|ListParts|RestoreObject"
     r"|GetObject(Attributes|Acl|Tagging|Torrent|Retention|LegalHold)|PutObject(Acl|Retention)|DeleteObjectTagging"

@@ -34,7 +34,8 @@ fn of_table(operation: Operation) -> BTreeSet<(String, bool)> {
 
 #[test]
 fn the_schemas_have_all_elements_that_s3_has_and_no_others() {
-    for (operation, schema) in DOCUMENTS {
+    // The table does not cover S3 Control.
+    for (operation, schema) in DOCUMENTS.iter().filter(|(known, _)| *known != Operation::TagResource) {
         let (mut here, mut refused) = (BTreeSet::new(), Vec::new());
         elements(schema, "", &mut here, &mut refused);
         // MinIO's clients always send it.

@@ -1,4 +1,4 @@
-//! Operations on what is set for a bucket, where a document is all there is to them: CORS, tags, lifecycle, ownership
+//! Operations on what is set for a bucket, where a document is all there is to them: CORS, lifecycle, ownership
 //! controls, the block of public access, request payment, encryption.
 
 use crate::{
@@ -6,15 +6,14 @@ use crate::{
     call::{Call, Digest},
     conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
-    headers::{tagging, text},
+    headers::text,
     settings::{
-        BucketTags, Document, Encryption, Lifecycle, Ownership, RequestPayment,
+        Document, Encryption, Lifecycle, Ownership, RequestPayment,
         lifecycle::{
             Parts,
             expiry::{Smallest, in_force, parted},
         },
     },
-    target::control,
     xml::XmlWriter,
 };
 use ashlar_types::{Acl, Feature, SealWith};
@@ -61,28 +60,6 @@ pub(super) async fn put_lifecycle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     call.set_document(Lifecycle::NAME, Some(in_force(&rules, smallest))).await?;
     Ok(with_smallest_transition(Answer::empty(StatusCode::OK), smallest))
-}
-
-/// In the form of S3 Control, where a bucket without tags has an empty list.
-pub(super) fn get_tags(call: &Call<'_>) -> S3Result<Answer> {
-    if call.query.get("x-id") != Some(control::ID) {
-        return get::<BucketTags>(call);
-    }
-    let kept = call.place().settings.document(BucketTags::NAME).map(BucketTags::of_text).transpose()?;
-    let mut xml = XmlWriter::new("ListTagsForResourceResult");
-    xml.open("Tags");
-    for (key, value) in kept.unwrap_or_default().0 {
-        xml.open("Tag").element("Key", key).element("Value", value).close();
-    }
-    Ok(Answer::xml(xml))
-}
-
-/// A bucket without a tag has no set of them.
-pub(super) async fn put_tags(mut call: Call<'_>) -> S3Result<Answer> {
-    let tags = BucketTags::read(&call.xml(Digest::Optional).await?)?;
-    tagging::check_new(&tags.0)?;
-    call.set_document(BucketTags::NAME, (!tags.0.is_empty()).then(|| tags.to_text())).await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 
 /// What is not there is deleted already.

@@ -2,6 +2,9 @@
 
 use super::{Row, Selector, TABLE};
 
+/// Selects the operations of S3 Control on a bucket's tags. `target::control` adds it to requests for their address.
+pub(crate) const RESOURCE_TAGS: &str = "resourceTags";
+
 /// Names that select an operation somewhere in S3. One of them that the chosen row does not list is a request for
 /// something else, so it never leads to that row.
 pub(crate) const SUBRESOURCES: &[&str] = &[
@@ -41,6 +44,7 @@ pub(crate) const SUBRESOURCES: &[&str] = &[
     "replication",
     "replication-metrics",
     "requestPayment",
+    RESOURCE_TAGS,
     "restore",
     "retention",
     "select",

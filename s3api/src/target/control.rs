@@ -1,25 +1,24 @@
-//! The one address of S3 Control that is answered: the tags of a bucket, `/v20180820/tags/arn:aws:s3:::bucket`. Terraform asks
-//! there, and goes on with the operations of S3 where it is refused.
+//! The one address of S3 Control that is answered: the tags of a bucket, `/v20180820/tags/arn:aws:s3:::bucket`.
+//!
+//! It becomes the bucket with a subresource of its own, so that the operation table routes and authorises it.
 
 use super::{Resource, Target, decode, query::Query};
-use crate::error::{ErrorCode, S3Error, S3Result};
+use crate::{
+    error::{S3Error, S3Result},
+    table::RESOURCE_TAGS,
+};
 use ashlar_types::BucketName;
-use http::{Method, request::Parts};
+use http::request::Parts;
 
 const TAGS: &str = "/v20180820/tags/";
 /// S3 itself has no operation with this header, so a bucket of that name is reached all the same.
 const ACCOUNT: &str = "x-amz-account-id";
-/// Says that the answer is to be S3 Control's.
-pub(crate) const ID: &str = "ListTagsForResource";
 
-/// What S3 calls the same. `None`: the request is for S3.
-pub(crate) fn target(parts: &Parts) -> Option<S3Result<Target>> {
+/// `None`: the request is for S3.
+pub(super) fn target(parts: &Parts) -> Option<S3Result<Target>> {
     let arn = parts.uri.path().strip_prefix(TAGS).filter(|_| parts.headers.contains_key(ACCOUNT))?;
     Some(bucket(arn).and_then(|bucket| {
-        if parts.method != Method::GET {
-            return Err(S3Error::new(ErrorCode::MethodNotAllowed));
-        }
-        let query = Query::parse(&format!("tagging&x-id={ID}"))?;
+        let query = Query::parse(&format!("{RESOURCE_TAGS}&{}", parts.uri.query().unwrap_or_default()))?;
         Ok(Target { resource: Resource::Bucket(bucket), query })
     }))
 }

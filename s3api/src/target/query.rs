@@ -24,8 +24,8 @@ impl Query {
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(value)?);
-            // `events` is a list.
-            if name != "events"
+            // These two are lists.
+            if !matches!(name.as_str(), "events" | "tagKeys")
                 && is_known_parameter(&name)
                 && parameters.iter().any(|(known, _)| *known == name)
             {

@@ -39,7 +39,9 @@ fn inputs(operation: &str) -> impl Iterator<Item = Input> {
 
 fn rows() -> impl Iterator<Item = &'static Row> {
     let extensions = ["ListenNotification", "ListenBucketNotification", "GetObjectLambda", "PutReplica"];
-    TABLE.iter().filter(move |row| !OF_BROWSERS.contains(&row.name) && !extensions.contains(&row.name))
+    let of_control = ["ListTagsForResource", "TagResource", "UntagResource"];
+    let unlisted = [&OF_BROWSERS[..], &extensions[..], &of_control[..]].concat();
+    TABLE.iter().filter(move |row| !unlisted.contains(&row.name))
 }
 
 #[test]

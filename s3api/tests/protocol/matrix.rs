@@ -150,6 +150,7 @@ pub(crate) fn body(row: &Row) -> &'static str {
              </CORSConfiguration>"
         }
         "PutBucketTagging" | "PutObjectTagging" => "<Tagging><TagSet/></Tagging>",
+        "TagResource" => "<TagResourceRequest><Tags/></TagResourceRequest>",
         "PutBucketLifecycleConfiguration" => {
             "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration>\
              </Rule></LifecycleConfiguration>"

@@ -242,15 +242,49 @@ async fn the_tags_of_a_bucket_are_told_at_the_address_of_s3_control() {
     client.backend.set_document(&bucket, "tagging", Some(tags.replace("team", "a,b"))).await.unwrap();
     let told = ask(Method::GET).ok().await.xml();
     assert_eq!(texts(told.child("Tags").unwrap(), "Tag", "Key"), ["a,b"]);
-    for method in [Method::POST, Method::DELETE] {
-        assert_eq!(ask(method).refused().await, (405, "MethodNotAllowed".into()));
+    for method in [Method::GET, Method::POST, Method::DELETE] {
+        assert_eq!(ask(method).signed_by(Signer::Other).refused().await, (403, "AccessDenied".into()));
     }
-    assert_eq!(ask(Method::GET).signed_by(Signer::Other).refused().await, (403, "AccessDenied".into()));
     assert_eq!(
         client.get(address).refused().await,
         (404, "NoSuchBucket".into()),
         "an object of S3 without the header"
     );
+}
+
+#[tokio::test]
+async fn s3_control_adds_and_removes_single_tags() {
+    let client = Client::with_bucket().await;
+    let address = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket";
+    let add = |tags: &[(&str, &str)]| {
+        let tags: Vec<String> = tags
+            .iter()
+            .map(|(key, value)| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>"))
+            .collect();
+        let document = format!("<TagResourceRequest><Tags>{}</Tags></TagResourceRequest>", tags.concat());
+        client.post(address).header("x-amz-account-id", "main").body(document)
+    };
+    let remove = |query: &str| client.delete(format!("{address}{query}")).header("x-amz-account-id", "main");
+    let values = async || {
+        let set = client.get("/bucket?tagging").ok().await.xml();
+        texts(set.child("TagSet").unwrap(), "Tag", "Value")
+    };
+    assert_eq!(add(&[("a", "1"), ("b", "2")]).ok().await.status, 204);
+    add(&[("b", "3"), ("c", "4")]).ok().await;
+    assert_eq!(add(&[("aws:d", "5")]).refused().await, (400, "InvalidTag".into()));
+    assert_eq!(values().await, ["1", "3", "4"]);
+    assert_eq!(remove("?tagKeys=a&tagKeys=c&tagKeys=absent").ok().await.status, 204);
+    assert_eq!(remove("").refused().await, (400, "InvalidArgument".into()));
+    assert_eq!(values().await, ["3"]);
+    remove("?tagKeys=b").ok().await;
+    assert_eq!(client.get("/bucket?tagging").refused().await, (404, "NoSuchTagSet".into()));
+
+    // Without the account's header, the address is a key in an ordinary bucket.
+    client.put("/v20180820").ok().await;
+    client.put_object(address, "x").await;
+    assert_eq!(client.get(address).ok().await.text(), "x");
+    client.delete(address).ok().await;
+    assert_eq!(client.backend.count(), 0);
 }
 
 #[tokio::test]

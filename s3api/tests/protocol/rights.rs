@@ -55,6 +55,9 @@ fn rights() -> Vec<Right> {
         "GetObjectLambda\tGetObject\tobject\tno version\t",
         "GetObjectLambda\tGetObjectVersion\tobject\tversion\t",
         "PutReplica\tReplicateObject\tobject\t\t",
+        "ListTagsForResource\tGetBucketTagging\tbucket\t\t",
+        "TagResource\tPutBucketTagging\tbucket\t\t",
+        "UntagResource\tPutBucketTagging\tbucket\t\t",
     ];
     include_str!("../reference/rights.tsv")
         .lines()
