@@ -50,9 +50,9 @@ impl Document {
 pub(super) struct StatementDocument {
     pub(super) sid: Option<String>,
     #[serde(deserialize_with = "effect")]
-    effect: Effect,
-    principal: Option<PrincipalDocument>,
-    not_principal: Option<PrincipalDocument>,
+    pub(super) effect: Effect,
+    pub(super) principal: Option<PrincipalDocument>,
+    pub(super) not_principal: Option<PrincipalDocument>,
     action: Option<Many<String>>,
     not_action: Option<Many<String>>,
     pub(super) resource: Option<Many<String>>,
@@ -65,6 +65,12 @@ pub(super) enum PrincipalDocument {
     Named(Fields<Many<String>>),
     /// Another string, or a list: as JSON.
     Invalid(String),
+}
+
+impl PrincipalDocument {
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(self, Self::Named(kinds) if kinds.0.iter().all(|(_, ids)| ids.0.is_empty()))
+    }
 }
 
 /// One or an array of them.

@@ -5,7 +5,7 @@
 
 use super::{
     Context, Effect, Known, Patterns, PolicyOf, Statement,
-    document::{Document, is_good_for},
+    document::{Document, PrincipalDocument, is_good_for},
     pattern::{Case, Pattern, Variables},
     principal::Principals,
 };
@@ -59,6 +59,14 @@ pub(super) fn to_document(document: &Document, of: PolicyOf<'_>) -> Objections {
     for (operator, keys) in statements.iter().flat_map(|statement| &statement.condition).flat_map(|c| &c.0) {
         if keys.0.is_empty() {
             found.errors.push(format!("The condition {operator} names no key"));
+        }
+    }
+    for statement in statements {
+        if statement.principal.iter().chain(&statement.not_principal).any(PrincipalDocument::is_empty) {
+            found.add(
+                statement.effect == Effect::Allow,
+                "A statement has an empty list of principals".to_owned(),
+            );
         }
     }
     if of == PolicyOf::User {

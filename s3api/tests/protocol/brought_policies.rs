@@ -101,3 +101,19 @@ async fn usable_buckets_are_listed_and_can_be_created_again() {
     let second = listed(&format!("max-buckets=1&continuation-token={}", next.unwrap())).await;
     assert_eq!((first.as_str(), second), ("ccc", ("ddd".to_owned(), None)));
 }
+
+#[tokio::test]
+async fn a_new_deny_must_name_a_principal() {
+    let client = Client::with_bucket().await;
+    let of = |effect: &str, principal: &str| {
+        let rest = r#""Action":"s3:GetObject","Resource":"arn:aws:s3:::bucket/*""#;
+        policy(&[format!(r#"{{"Effect":"{effect}",{principal},{rest}}}"#)])
+    };
+    for principal in [r#""Principal":{"AWS":[]}"#, r#""Principal":{}"#, r#""NotPrincipal":{"AWS":[]}"#] {
+        let deny = of("Deny", principal);
+        assert!(Policy::parse(&deny, PolicyOf::Bucket("bucket")).is_ok(), "a stored one still loads");
+        assert_eq!(client.put("/bucket?policy").body(deny).refused().await, (400, "MalformedPolicy".into()));
+    }
+    let allowed = client.put("/bucket?policy").body(of("Allow", r#""Principal":{"AWS":[]}"#)).ok().await;
+    assert!(allowed.header("x-ashlar-warning").contains("empty list of principals"));
+}
