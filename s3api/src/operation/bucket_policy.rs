@@ -5,7 +5,7 @@ use crate::{
     call::{Call, Digest},
     conformance::Difference,
     error::{ErrorCode, S3Error, S3Result, denied},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio},
     settings::{Ownership, POLICY},
     xml::XmlWriter,
 };
@@ -13,7 +13,7 @@ use ashlar_types::Feature;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 
-/// Exactly the text that was put.
+/// Exactly the text that was put, unless that had spellings of MinIO.
 pub(super) fn get(call: &Call<'_>) -> S3Result<Answer> {
     let text = call
         .place()
@@ -34,11 +34,13 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     // Editors on Windows begin a file with this mark, which JSON does not know.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let of = PolicyOf::Bucket(call.bucket_name().as_str());
+    // Its only warnings are about policies of users.
+    let (text, _) = minio::normalise(text.to_owned(), of);
     let is_unchecked = call.shared.config.has(Difference::UncheckedPolicies);
     let policy = if is_unchecked {
-        Policy::parse(text, of).map(|policy| (policy, Vec::new()))
+        Policy::parse(&text, of).map(|policy| (policy, Vec::new()))
     } else {
-        Policy::review(text, of)
+        Policy::review(&text, of)
     };
     let (policy, warnings) = policy.map_err(|error| malformed(error.to_string()))?;
     if policy.has_foreign_elements()
@@ -47,7 +49,7 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
         let warnings = warnings.join("; ");
         return Err(malformed(format!("{warnings}. Remove that, or upgrade: {missing}")));
     }
-    if crate::policy::names_listening(text) {
+    if crate::policy::names_listening(&text) {
         call.shared.require(Feature::Events)?;
     }
     if !is_unchecked {
@@ -60,7 +62,7 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     if policy.is_public() && call.place().settings.public_access().block_public_policy {
         return Err(denied());
     }
-    call.set_document(POLICY, Some(text.to_owned())).await?;
+    call.set_document(POLICY, Some(text)).await?;
     let mut answer = Answer::empty(StatusCode::NO_CONTENT);
     // S3 has no place for warnings. The limits keep the head within what proxies accept.
     for warning in warnings.iter().take(5) {

@@ -7,9 +7,11 @@
 mod actions;
 mod bucket;
 mod conditions;
+mod exported;
 mod statement;
 
 pub use bucket::translate_bucket_policy;
+pub use exported::normalise;
 
 use super::{Policy, PolicyOf};
 use crate::{
@@ -212,7 +214,7 @@ impl Translator {
             );
             return Ok(None);
         }
-        let admin = given.remove_actions("admin:").then(|| Statement::everywhere("Deny", "admin:*"));
+        let admin = given.remove_actions("admin:").then(Statement::denying_administration);
         match given.action.iter().find(is_foreign) {
             Some(name) => Err(format!("{name} is no action here")),
             None if admin.is_none() && given.resource.is_empty() && given.not_resource.is_empty() => {

@@ -71,14 +71,13 @@ pub(super) fn to_document(document: &Document, of: PolicyOf<'_>) -> Objections {
     }
     if of == PolicyOf::User {
         let mut seen = BTreeSet::new();
+        // A Sid decides nothing, and MinIO accepts any.
         for sid in statements.iter().filter_map(|statement| statement.sid.as_deref()) {
             if !sid.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-                found
-                    .errors
-                    .push(format!("The Sid of a user's policy has letters and digits only, not {sid:?}"));
+                found.warnings.push(format!("AWS allows only letters and digits in a Sid, not {sid:?}"));
             }
             if !sid.is_empty() && !seen.insert(sid) {
-                found.errors.push(format!("Two statements have the Sid {sid}"));
+                found.warnings.push(format!("Two statements have the Sid {sid:?}"));
             }
         }
         if document.id.is_some() {

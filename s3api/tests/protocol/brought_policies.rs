@@ -5,7 +5,8 @@ use crate::{
     client::{Client, Signer::Other},
     multipart,
 };
-use ashlar_s3api::policy::{Policy, PolicyOf};
+use ashlar_s3api::policy::{Policy, PolicyOf, minio::normalise};
+use serde_json::{Value, json};
 
 fn review(statements: &[String]) -> Result<Vec<String>, String> {
     let text = format!(r#"{{"Version":"2012-10-17","Id":"","Statement":[{}]}}"#, statements.join(","));
@@ -116,4 +117,66 @@ async fn a_new_deny_must_name_a_principal() {
     }
     let allowed = client.put("/bucket?policy").body(of("Allow", r#""Principal":{"AWS":[]}"#)).ok().await;
     assert!(allowed.header("x-ashlar-warning").contains("empty list of principals"));
+}
+
+/// The statements that are stored for a user's policy.
+fn stored(statements: Value) -> Result<Value, String> {
+    let given = json!({"ID": "a", "Version": "2012-10-17", "Statement": statements});
+    let (text, _) = normalise(given.to_string(), PolicyOf::User);
+    Policy::accept(&text, PolicyOf::User).map_err(|error| error.to_string())?;
+    Ok(serde_json::from_str::<Value>(&text).unwrap()["Statement"].take())
+}
+
+#[test]
+fn an_empty_list_of_a_policy_from_minio_is_absent() {
+    let plain = json!({"Sid": "Read all", "Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["*"]});
+    let mut exported = plain.clone();
+    exported["NotResource"] = json!([]);
+    exported["NotAction"] = json!([]);
+    assert_eq!(stored(json!([exported])), Ok(json!([plain])));
+    for nothing in [
+        json!({"Effect": "Allow", "Action": ["s3:GetObject"], "NotResource": []}),
+        json!({"Effect": "Allow", "Action": ["s3:GetObject", "admin:Heal"], "Resource": []}),
+        json!({"Effect": "Allow", "NotAction": [], "Resource": ["*"]}),
+    ] {
+        assert!(stored(json!([nothing])).unwrap_err().contains("Missing required field"), "{nothing}");
+    }
+    for unchanged in [
+        r#"{ "Statement": {"Effect": "Allow", "Action": "admin:*", "Resource": "*"} }"#,
+        r#"{"Statement": {"Effect": "Deny", "Effect": "Allow", "Action": "*", "Resource": "*", "NotResource": []}}"#,
+    ] {
+        assert_eq!(normalise(unchanged.to_owned(), PolicyOf::User).0, unchanged);
+    }
+}
+
+#[test]
+fn admin_actions_of_minio_give_nothing_and_deny_everything() {
+    for given in [
+        json!({"Effect": "Allow", "Action": ["admin:*"]}),
+        json!({"Effect": "Allow", "Action": ["admin:CreateUser"], "Resource": ["arn:aws:s3:::*"]}),
+        json!({"Effect": "Allow", "Action": ["admin:ServerInfo"], "Resource": ["*"]}),
+        json!({"Effect": "Allow", "Action": ["kms:*"]}),
+    ] {
+        let text = json!({"Statement": stored(json!([given])).unwrap()}).to_string();
+        assert!(!Policy::parse(&text, PolicyOf::User).unwrap().names_administration(), "{text}");
+    }
+    let all = json!({"Effect": "Deny", "Action": ["admin:*"], "Resource": ["*"]});
+    assert_eq!(stored(json!([{"Effect": "Deny", "Action": ["admin:CreateUser"]}])), Ok(json!([all])));
+    assert_eq!(
+        stored(json!([{"Effect": "Deny", "Action": ["admin:Heal", "s3:PutObject"], "Resource": "*"}])),
+        Ok(json!([{"Effect": "Deny", "Action": ["s3:PutObject"], "Resource": "*"}, all]))
+    );
+}
+
+#[tokio::test]
+async fn a_bucket_policy_from_minio_is_stored_without_its_empty_lists() {
+    let client = Client::with_bucket().await;
+    client.put_object("/bucket/key", "x").await;
+    let exported = json!({"Version": "2012-10-17", "Statement": [{
+        "Sid": "Public read", "Effect": "Allow", "Principal": {"AWS": ["*"]},
+        "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::bucket/*"], "NotResource": [],
+    }]});
+    client.put("/bucket?policy").body(exported.to_string()).ok().await;
+    client.get("/bucket/key").signed_by(Other).ok().await;
+    assert!(!client.get("/bucket?policy").ok().await.text().contains("NotResource"));
 }

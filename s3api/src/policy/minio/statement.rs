@@ -68,6 +68,11 @@ impl Statement {
         }
     }
 
+    /// Replaces a Deny of MinIO's admin actions. It is not known which methods do the same here.
+    pub(super) fn denying_administration() -> Self {
+        Self::everywhere("Deny", "admin:*")
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut statement: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let values = statement.condition.values_mut().flat_map(BTreeMap::values_mut);
