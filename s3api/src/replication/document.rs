@@ -4,7 +4,7 @@ use crate::{
     documents,
     error::{ErrorCode, S3Error, S3Result},
     table::Operation,
-    xml::{Element, XmlWriter},
+    xml::{self, Element, XmlWriter},
 };
 use ashlar_types::{
     BucketName, StorageClass,
@@ -65,8 +65,13 @@ fn rule(rule: &Element) -> S3Result<Rule> {
         return Err(S3Error::new(ErrorCode::MalformedXML).message(why));
     }
     for name in ["Priority", "DeleteMarkerReplication"].into_iter().filter(|_| filter.is_some()) {
-        rule.child(name)
-            .ok_or_else(|| invalid(format!("{name} must be specified in a rule with a Filter.")))?;
+        // minio-go reads no Prefix outside Filter, and would send such a rule back as one for the whole bucket.
+        rule.child(name).ok_or_else(|| {
+            invalid(format!(
+                "{name} must be specified in a rule with a Filter. If the stored rule has no Filter, give it one \
+                 before you change the rules with mc."
+            ))
+        })?;
     }
     let conditions = filter.map_or(rule, |filter| filter.child("And").unwrap_or(filter));
     let tag = |tag: &Element| Some((tag.child_text("Key")?.to_owned(), tag.child_text("Value")?.to_owned()));
@@ -110,6 +115,8 @@ pub(crate) fn read(root: &Element, author: Author) -> S3Result<(Rules, String)> 
             S3Error::new(ErrorCode::MalformedXML).message(format!("There must be 1 to {RULES_MAX} rules."))
         );
     }
+    let document = to_text(root);
+    let root = xml::parse(document.as_bytes(), &xml::Limits::default())?;
     let (mut enabled, mut ids, mut priorities) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for element in root.children("Rule") {
         let (rule, priority) = (rule(element)?, priority(element)?);
@@ -128,6 +135,13 @@ pub(crate) fn read(root: &Element, author: Author) -> S3Result<(Rules, String)> 
         }
     }
     enabled.sort_by_key(|(priority, _)| std::cmp::Reverse(*priority));
+    let rules =
+        Rules { rules: enabled.into_iter().map(|(_, rule)| rule).collect(), author, routes: Vec::new() };
+    Ok((rules, document))
+}
+
+/// The document in S3's form, which every release can read.
+fn to_text(root: &Element) -> String {
     let mut xml = XmlWriter::new(ROOT);
     // SDKs expect the element.
     xml.element("Role", root.child_text("Role").unwrap_or_default());
@@ -135,9 +149,7 @@ pub(crate) fn read(root: &Element, author: Author) -> S3Result<(Rules, String)> 
     let end = document.split_off(document.len() - ROOT.len() - "</>".len());
     let mut document = String::from_utf8_lossy(&document).into_owned();
     root.children("Rule").for_each(|rule| write(rule, &mut document));
-    let rules =
-        Rules { rules: enabled.into_iter().map(|(_, rule)| rule).collect(), author, routes: Vec::new() };
-    Ok((rules, document + &String::from_utf8_lossy(&end)))
+    document + &String::from_utf8_lossy(&end)
 }
 
 /// The destinations of all rules, also of disabled ones.
@@ -165,10 +177,29 @@ pub fn accounts(stored: &str, of: &Destination) -> Vec<String> {
 fn write(element: &Element, out: &mut String) {
     *out += &format!("<{}>", element.name());
     if element.elements().is_empty() {
-        *out += &quick_xml::escape::escape(element.text());
+        *out += &quick_xml::escape::escape(element.text()).replace('\r', "&#xD;");
     }
-    element.elements().iter().for_each(|child| write(child, out));
+    element.elements().iter().filter(|child| !is_unset(child, element)).for_each(|child| write(child, out));
+    // minio-go leaves out an empty value.
+    if element.name() == "Tag" && element.child("Value").is_none() {
+        *out += "<Value></Value>";
+    }
     *out += &format!("</{}>", element.name());
+}
+
+/// minio-go writes the parts of a rule that are not set as empty elements.
+fn is_unset(element: &Element, parent: &Element) -> bool {
+    let is_spare = element.elements().is_empty() && element.text().is_empty() && parent.elements().len() > 1;
+    match element.name() {
+        "Prefix" => is_spare && parent.name() == "Filter",
+        "And" | "Tag" => is_spare,
+        "DeleteMarkerReplication"
+        | "DeleteReplication"
+        | "ExistingObjectReplication"
+        | "ReplicaModifications" => element.child_text("Status") == Some(""),
+        "SourceSelectionCriteria" => matches!(element.elements(), [only] if is_unset(only, element)),
+        _ => false,
+    }
 }
 
 /// The stored document, or a new one, with a rule that sends everything to this destination.
@@ -194,4 +225,74 @@ pub fn with_destination(
         arn(to)
     );
     read(&schema.read(stored.replace(&format!("</{ROOT}>"), &rule).as_bytes())?, author)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ON: &str = "<Status>Enabled</Status>";
+    const OFF: &str = "<Status>Disabled</Status>";
+    const UNSET: &str = "<Status></Status>";
+    const EVERYTHING: &str = "<Prefix></Prefix><And></And><Tag></Tag>";
+
+    /// With all elements, as minio-go writes a rule.
+    fn of_minio(priority: u8, filter: &str, markers: &str, others: &str) -> String {
+        format!(
+            "<Rule><ID>r{priority}</ID>{ON}<Priority>{priority}</Priority>\
+             <DeleteMarkerReplication>{markers}</DeleteMarkerReplication><DeleteReplication>{others}</DeleteReplication>\
+             <Destination><Bucket>arn:minio:replication::far:copy</Bucket></Destination><Filter>{filter}</Filter>\
+             <SourceSelectionCriteria><ReplicaModifications>{others}</ReplicaModifications></SourceSelectionCriteria>\
+             <ExistingObjectReplication>{others}</ExistingObjectReplication></Rule>"
+        )
+    }
+
+    fn put(document: &str) -> S3Result<(Vec<Rule>, String)> {
+        let root = documents::of(Operation::PutBucketReplication).read(document.as_bytes())?;
+        read(&root, Author::default()).map(|(rules, stored)| (rules.rules, stored))
+    }
+
+    fn document(rules: &str) -> String {
+        format!("<{ROOT}>{rules}<Role></Role></{ROOT}>")
+    }
+
+    #[test]
+    fn rules_of_minio_go_are_stored_without_their_empty_elements() {
+        let rules = [
+            of_minio(4, EVERYTHING, ON, ON),
+            of_minio(3, "<Prefix>a/</Prefix><And></And><Tag></Tag>", ON, UNSET),
+            of_minio(2, "<Prefix></Prefix><And><Prefix>b/</Prefix><Tag></Tag></And><Tag></Tag>", OFF, OFF),
+            of_minio(1, "<Prefix></Prefix><And></And><Tag><Key>k</Key></Tag>", OFF, OFF),
+        ];
+        let (rules, stored) = put(&document(&rules.concat())).unwrap();
+        let found: Vec<_> = rules
+            .iter()
+            .map(|rule| {
+                (rule.prefix.as_str(), rule.tags.len(), rule.deletes, rule.existing, rule.replica_changes)
+            })
+            .collect();
+        assert_eq!(
+            found,
+            [
+                ("", 0, true, true, true),
+                ("a/", 0, false, false, true),
+                ("b/", 0, false, false, false),
+                ("", 1, false, false, false)
+            ]
+        );
+        assert_eq!(rules[0].destination.remote.as_deref(), Some("far"));
+        assert!(
+            ![UNSET, "<And></And>", "<Tag></Tag>"].iter().any(|empty| stored.contains(*empty)),
+            "{stored}"
+        );
+        assert_eq!(put(&stored).unwrap().1, stored);
+    }
+
+    #[test]
+    fn no_empty_element_widens_a_rule_to_the_whole_bucket() {
+        // The first is what minio-go makes of a stored rule with a Prefix and no Filter.
+        for rule in [of_minio(0, EVERYTHING, UNSET, UNSET), of_minio(0, "<Tag></Tag>", OFF, OFF)] {
+            assert!(put(&document(&rule)).is_err(), "{rule}");
+        }
+    }
 }
