@@ -8,6 +8,7 @@
 //! ```
 //!
 //! minio-go, which `mc` and many programs in Go use, ends a field of the trailer with LF, and the last one with LF CRLF.
+//! As in S3, an unsigned body may end there, without a further CRLF.
 //!
 //! Signatures are there exactly if [`Proof::Signed`]. A chunk's bytes are passed on while it arrives and verified after
 //! its end (see `proofs`), so that a chunk needs no memory of its own.
@@ -41,6 +42,8 @@ pub(super) struct ChunkedDecoder {
     state: State,
     proof: Proof,
     trailer: Option<TrailerReader>,
+    /// The last line was the CRLF after a field that ended with LF alone.
+    may_end: bool,
     /// Of the declared length.
     remaining: u64,
 }
@@ -70,6 +73,7 @@ impl ChunkedDecoder {
             state: State::Header,
             proof,
             trailer: Some(TrailerReader::new(announced)),
+            may_end: false,
             remaining: len,
         }
     }
@@ -109,12 +113,14 @@ impl ChunkedDecoder {
                 State::Trailer { is_open } => match self.take_ended(LINE_LEN_MAX)? {
                     Some((line, true)) if line.is_empty() && is_open => {
                         self.state = State::Trailer { is_open: false };
+                        self.may_end = true;
                     }
                     Some((line, true)) if line.is_empty() => self.finish_trailer(proofs)?,
                     Some((_, true)) if is_open => return Err(BodyError::Malformed),
                     Some((line, has_cr)) => {
                         self.trailer.as_mut().ok_or(BodyError::Malformed)?.line(&line)?;
                         self.state = State::Trailer { is_open: !has_cr };
+                        self.may_end = false;
                     }
                     None => return Ok(None),
                 },
@@ -125,7 +131,12 @@ impl ChunkedDecoder {
     }
 
     /// The transport's end is here: the trailers, or what is missing.
-    pub(super) fn end(&mut self) -> Result<Option<BodyFrame>, BodyError> {
+    pub(super) fn end(&mut self, proofs: &mut Proofs) -> Result<Option<BodyFrame>, BodyError> {
+        let is_in_unsigned_trailer =
+            matches!((&self.state, self.proof), (State::Trailer { .. }, Proof::None));
+        if is_in_unsigned_trailer && self.may_end && self.line.is_empty() {
+            self.finish_trailer(proofs)?;
+        }
         match &mut self.state {
             State::End { fields } if fields.is_empty() => Ok(None),
             State::End { fields } => Ok(Some(BodyFrame::Trailers(std::mem::take(fields)))),

@@ -158,12 +158,15 @@ fn trailers_are_those_announced_and_each_once() {
 }
 
 #[test]
-fn a_field_that_ends_with_a_line_feed_takes_one_end_more() {
+fn a_field_that_ends_with_a_line_feed_may_take_one_end_more() {
     let sent = unsigned_trailer(b"a", 1);
     let with = |trailer: &str| run_whole(&sent, format!("1\r\na\r\n0\r\n{trailer}").as_bytes()).map(|_| ());
     let field = "x-amz-checksum-crc32c:a\n";
     assert_eq!(with(&format!("{field}\r\n\r\n")), Ok(()));
-    assert_eq!(with(&format!("{field}\r\n")), Err(BodyError::Incomplete));
+    assert_eq!(with(&format!("{field}\r\n")), Ok(()));
+    for cut in ["", "\r", "\r\n\r"] {
+        assert_eq!(with(&format!("{field}{cut}")), Err(BodyError::Incomplete), "{cut:?}");
+    }
     for next in ["x-amz-checksum-crc32c:a\r\n", "\n\r\n"] {
         assert_eq!(with(&format!("{field}{next}\r\n")), Err(BodyError::Malformed), "{next:?}");
     }

@@ -38,7 +38,7 @@ impl Decoder {
     fn end(&mut self, proofs: &mut Proofs) -> Result<Option<BodyFrame>, BodyError> {
         match self {
             Self::Plain(decoder) => decoder.end(proofs),
-            Self::Chunked(decoder) => decoder.end(),
+            Self::Chunked(decoder) => decoder.end(proofs),
         }
     }
 }
