@@ -177,10 +177,10 @@ async fn run(call: Call<'_>) -> S3Result<Answer> {
         Operation::PutBucketLogging => logging::put(call).await,
         Operation::GetBucketAccelerateConfiguration => Ok(document::never_set("AccelerateConfiguration")),
         Operation::ListBucketAnalyticsConfigurations => {
-            document::no_configuration(&call, "ListBucketAnalyticsConfigurationResult")
+            document::no_configuration(&call, "ListBucketAnalyticsConfigurationsResult")
         }
         Operation::ListBucketIntelligentTieringConfigurations => {
-            document::no_configuration(&call, "ListBucketIntelligentTieringConfigurationsOutput")
+            document::no_configuration(&call, "ListIntelligentTieringConfigurationsResult")
         }
         Operation::ListBucketInventoryConfigurations => {
             document::no_configuration(&call, "ListInventoryConfigurationsResult")

@@ -218,8 +218,14 @@ async fn the_head_and_the_listings_of_a_bucket_have_its_region_and_a_type() {
 #[tokio::test]
 async fn a_bucket_has_no_configurations_that_can_be_many() {
     let client = Client::with_bucket().await;
-    for name in ["analytics", "intelligent-tiering", "inventory", "metrics"] {
+    for (name, kind) in [
+        ("analytics", "BucketAnalytics"),
+        ("intelligent-tiering", "IntelligentTiering"),
+        ("inventory", "Inventory"),
+        ("metrics", "Metrics"),
+    ] {
         let none = client.get(format!("/bucket?{name}")).ok().await.xml();
+        assert_eq!(none.name(), format!("List{kind}ConfigurationsResult"));
         assert_eq!((none.child_text("IsTruncated"), none.elements().len()), (Some("false"), 1), "{name}");
         let one = client.get(format!("/bucket?{name}&id=a")).refused().await;
         assert_eq!(one, (404, "NoSuchConfiguration".into()), "{name}");
