@@ -161,7 +161,12 @@ impl Shared {
         }
         // SDKs look for a bucket's region so, whoever they work for.
         let permit = permit.map_err(|error| match &bucket {
-            Some(bucket) if operation == Operation::HeadBucket => {
+            Some(bucket)
+                if matches!(
+                    operation,
+                    Operation::HeadBucket | Operation::ListObjects | Operation::ListObjectsV2
+                ) =>
+            {
                 error.header(BUCKET_REGION, plain(self.region_of(&bucket.info)))
             }
             _ => error,

@@ -183,8 +183,10 @@ async fn a_bucket_without_tags_has_no_set_and_tells_its_region_to_all() {
         client.put("/bucket?tagging").body(empty).ok().await;
         assert_eq!(client.get("/bucket?tagging").refused().await, (404, "NoSuchTagSet".into()), "{empty}");
     }
-    let refused = client.head("/bucket").signed_by(Signer::Other).send().await;
-    assert_eq!((refused.status.as_u16(), refused.header("x-amz-bucket-region")), (403, "us-east-1"));
+    for ask in [client.head("/bucket"), client.get("/bucket?list-type=2")] {
+        let refused = ask.signed_by(Signer::Other).send().await;
+        assert_eq!((refused.status.as_u16(), refused.header("x-amz-bucket-region")), (403, "us-east-1"));
+    }
 }
 
 #[tokio::test]
