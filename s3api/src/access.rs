@@ -326,6 +326,7 @@ impl Request<'_> {
         // Whoever could replace the policy could take all that the bucket has.
         let is_the_owners = action.mends_the_policy() && !self.owns_bucket();
         let blocked = is_the_owners
+            || action.needs_a_signature() && self.identity.is_anonymous()
             || bucket.settings.public_access().restrict_public_buckets
                 && !self.owns_bucket()
                 && policy.is_public();

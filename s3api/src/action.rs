@@ -186,6 +186,11 @@ impl Action {
         matches!(self, Self::AbortMultipartUpload | Self::ListMultipartUploadParts)
     }
 
+    /// What S3 refuses to an unsigned request, whatever the bucket's policy allows.
+    pub(crate) fn needs_a_signature(self) -> bool {
+        self == Self::PutBucketOwnershipControls
+    }
+
     /// What the owner of a bucket may do whatever its policy says, so that nobody locks himself out.
     pub(crate) fn mends_the_policy(self) -> bool {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)

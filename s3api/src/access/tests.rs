@@ -185,6 +185,14 @@ fn a_deny_outranks_everything_but_the_right_to_mend_the_policy() {
 }
 
 #[test]
+fn no_policy_lets_an_unsigned_request_change_the_ownership_controls() {
+    let world = world(Ownership::BucketOwnerEnforced, &[policy("Allow", "*", "s3:*", "")]);
+    assert_eq!(world.decide(NOBODY, Action::PutBucketOwnershipControls, None), Decision::Denied);
+    assert_eq!(world.decide(NOBODY, Action::PutBucketTagging, None), Decision::Allowed);
+    assert_eq!(world.decide(OTHER, Action::PutBucketOwnershipControls, None), Decision::Allowed);
+}
+
+#[test]
 fn a_policy_that_cannot_be_read_denies() {
     let world = world(Ownership::ObjectWriter, &[(crate::settings::POLICY, "{".into())]);
     let open = object(OWNER, grants(Grantee::AllUsers, Permission::Read));
