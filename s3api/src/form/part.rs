@@ -26,6 +26,7 @@ pub(super) fn malformed(why: &str) -> S3Error {
 pub(super) fn boundary(content_type: &str) -> S3Result<String> {
     let (kind, rest) = content_type.split_once(';').unwrap_or((content_type, ""));
     if !kind.trim_ascii().eq_ignore_ascii_case("multipart/form-data") {
+        // AWS answers this, although its list of errors has `RequestIsNotMultiPartContent` for the case.
         return Err(S3Error::new(ErrorCode::PreconditionFailed)
             .element("Condition", "Bucket POST must be of the enclosure-type multipart/form-data"));
     }
