@@ -144,6 +144,10 @@ actions! {
     GetObjectVersionForReplication None;
 }
 
+/// Lets the holder of a form name keys that its signer did not sign. It is no [`Action`], because wildcards, ownership
+/// and translated policies must never give it.
+pub const FAN_OUT: &str = "s3:PutObjectFanOut";
+
 /// Those of operations that do not exist here, which policies written for S3 may name all the same.
 const OTHERS: &[&str] = &[
     "s3:CreateAccessPoint",
@@ -160,7 +164,7 @@ const OTHERS: &[&str] = &[
 impl Action {
     /// All that a policy may name.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        Self::ALL.iter().map(|action| action.name()).chain(OTHERS.iter().copied())
+        Self::ALL.iter().map(|action| action.name()).chain(OTHERS.iter().copied()).chain([FAN_OUT])
     }
 
     /// What its resource is.

@@ -15,6 +15,7 @@
 //!  - the file's bytes are passed on as slices of what was received; only fields are collected, up to a limit.
 
 mod delimiter;
+pub(crate) mod fan_out_list;
 mod fields;
 mod file;
 mod headers;
@@ -45,7 +46,7 @@ use reader::Reader;
 const FIELDS_LEN_MAX: usize = 20 << 10;
 const FIELDS_COUNT_MAX: usize = 100;
 /// Names the keys that one file is stored under.
-const FANOUT_LIST: &str = "x-minio-fanout-list";
+pub(crate) const FANOUT_LIST: &str = "x-minio-fanout-list";
 const FANOUT_LIST_LEN_MAX: usize = 1 << 20;
 
 /// The part that is the object.
@@ -102,8 +103,19 @@ impl Form {
         })
     }
 
-    /// The key that the form names, with `${filename}` replaced.
+    /// The key that the form names, with `${filename}` replaced. Beside an unsigned list that field is a placeholder, which
+    /// the signer need not be allowed to write, so the list's first key stands in.
     pub fn key(&self) -> S3Result<ObjectKey> {
-        parse_key(required(&self.fields, "key")?)
+        match self.fields.get(FANOUT_LIST).filter(|_| self.has_unsigned_list()) {
+            Some(list) => parse_key(&fan_out_list::parse(list)?[0].key),
+            None => parse_key(required(&self.fields, "key")?),
+        }
+    }
+
+    /// Whether the form has a fan-out list that its policy does not name. Whoever holds the form may have added it, so
+    /// each of its keys needs [`crate::action::FAN_OUT`].
+    pub(crate) fn has_unsigned_list(&self) -> bool {
+        let omits_list = |text: &str| !PostPolicy::parse(text).is_ok_and(|policy| policy.names(FANOUT_LIST));
+        self.fields.get(FANOUT_LIST).is_some() && self.fields.get("policy").is_some_and(omits_list)
     }
 }

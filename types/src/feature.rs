@@ -159,6 +159,7 @@ features! {
     PayloadConnections = 6, "separate connections for shard payloads";
     Tenants = 6, "usage reports, user quotas and rate limits";
     ClientSettings = 6, "the settings `cors-origins`, `new-bucket-acls` and `account-id`";
+    FanOutAction = 6, "the action s3:PutObjectFanOut";
 }
 
 impl Feature {

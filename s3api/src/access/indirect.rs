@@ -1,11 +1,11 @@
-//! Rights of replication and listeners, which do by one action what others do by several.
+//! Rights of replication, listeners and fan-outs, which do by one action what others do by several.
 //!
 //! A wildcard or ownership gives such an action only together with the ordinary ones. A policy that names it gives
-//! it alone, so that a replica can be read-only.
+//! it alone, so that a replica can be read-only. Only its name gives the action of fan-outs.
 
 use super::{Decision, Request, RequestContext};
 use crate::{
-    action::{Action, Level},
+    action::{Action, FAN_OUT, Level},
     headers::SITE,
     policy::{Context, Known, Policy, Principal, Question, Values, Verdict},
     table::Operation,
@@ -78,6 +78,19 @@ impl Request<'_> {
         let keeps = |limit: &Policy| names(limit) || limit.evaluate(&ordinary).permits() == Known::Yes;
         (by_bucket || self.policies.iter().any(|policy| names(policy)))
             && self.limits.iter().all(|limit| keeps(limit))
+    }
+
+    /// Whether a form may write the request's key by a list that its signer did not sign. Only a policy of the user can
+    /// allow that: the owner of a bucket must not widen the forms of others.
+    pub(crate) fn may_fan_out(&self) -> bool {
+        let (action, resource) = (Action::PutObject, self.resource());
+        let context = RequestContext { request: self, action, object: None, prefix: None };
+        let question = Question { action: FAN_OUT, ..self.question(&context, &resource) };
+        let of_bucket =
+            self.bucket.map_or(Verdict::SILENT, |bucket| self.bucket_verdict(bucket, action, &question));
+        self.policies.iter().any(|policy| policy.allows_by_name(&question))
+            && Verdict::of_any(self.policies, &question).and(of_bucket).denied == Known::No
+            && Verdict::of_limits(self.limits, &question).permits() == Known::Yes
     }
 
     /// Under any conditions. The user chooses those of a request, and the policies of sessions and of the bucket.

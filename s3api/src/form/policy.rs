@@ -2,9 +2,10 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
 //!
 //! Conditions are held against the fields after `${filename}` was replaced, as S3 does. A field that no condition
-//! names is refused, since the signer did not think of it.
+//! names is refused, since the signer did not think of it. The exception is a fan-out as minio-go sends it, for which
+//! the signer needs a right of its own: see [`super::Form::has_unsigned_list`].
 
-use super::Fields;
+use super::{FANOUT_LIST, Fields};
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
     http_date,
@@ -19,6 +20,9 @@ const FREE: [&str; 5] = ["awsaccesskeyid", "file", "policy", "signature", "x-amz
 
 /// Names that need no condition. Checksums can only refuse a file that arrived damaged.
 const FREE_PREFIXES: [&str; 2] = ["x-ignore-", "x-amz-checksum-"];
+
+/// Beside an unsigned list, minio-go leaves out the fields that begin with this too.
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostPolicy {
@@ -94,19 +98,25 @@ impl PostPolicy {
                 }
             }
         }
-        let is_named = |name: &str| {
-            self.conditions.iter().any(|condition| match condition {
-                Condition::Field { field, .. } => field == name,
-                Condition::Size(_) => false,
-            })
+        let has_unsigned_list = fields.get(FANOUT_LIST).is_some() && !self.names(FANOUT_LIST);
+        let is_free = |name: &str| {
+            FREE.contains(&name)
+                || FREE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+                || has_unsigned_list && (name == FANOUT_LIST || name.starts_with(ENCRYPTION))
         };
-        let is_free =
-            |name: &str| FREE.contains(&name) || FREE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let mut names = fields.iter().map(|(name, _)| name).chain(["bucket"]);
-        match names.find(|name| !is_free(name) && !is_named(name)) {
+        match names.find(|name| !is_free(name) && !self.names(name)) {
             Some(name) => Err(denied(&format!("Extra input fields: {name}"))),
             None => Ok(sizes),
         }
+    }
+
+    /// Whether a condition is about this field, whose name is in lower case.
+    pub(super) fn names(&self, name: &str) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            Condition::Field { field, .. } => field == name,
+            Condition::Size(_) => false,
+        })
     }
 }
 

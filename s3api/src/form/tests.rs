@@ -467,7 +467,12 @@ fn policies_decide_as_the_conformance_tests_want() {
         denied
     );
     assert_eq!(post(&with(""), &[("x-amz-meta-foo", "bar")]), denied);
-    assert_eq!(post(&with(""), &[("x-minio-fanout-list", "{}")]), denied);
+    // The operation decides on a list that the policy does not name.
+    let (list, encryption) = ((FANOUT_LIST, "{}"), ("x-amz-server-side-encryption", "AES256"));
+    assert_eq!(post(&with(""), &[list, encryption]), Ok(Ok(())));
+    assert_eq!(post(&with(""), &[list, ("x-amz-meta-foo", "bar")]), denied);
+    assert_eq!(post(&with(""), &[encryption]), denied);
+    assert_eq!(post(&with(", {\"x-minio-fanout-list\": \"{}\"}"), &[list, encryption]), denied);
     assert_eq!(post(&with(""), &[("bucket", "other")]), denied);
     let types = |value| [("key", "foo.txt"), ("acl", "private"), ("Content-Type", value)];
     assert_eq!(post_with(&with(""), &types("text/plain, text/plainer"), b"bar"), Ok(Ok(())));

@@ -1,47 +1,34 @@
 //! One file under many keys: the field `x-minio-fanout-list` of a form names them.
 //!
-//! The file is written once, under the first key, and copied from there, so it may be of any size. The field has to be
-//! covered by the form's policy like any other: whoever was given a form for one key must not write others with it.
+//! The file is written once, under the first key, and copied from there, so it may be of any size. Whoever was given a
+//! form for one key must not write others with it, so either the form's policy names the field, or the signer has
+//! [`FAN_OUT`] for each key.
 
 use super::{object_lock, post_object::payload};
 use crate::{
     access::{Request, RequestTags, Right},
+    action::FAN_OUT,
     admit::Wanted,
     answer::{Answer, AnswerBody},
     call::Call,
-    error::{ErrorCode, S3Error, S3Result},
-    form::Form,
+    error::{ErrorCode, S3Error, S3Result, denied},
+    form::{
+        Form,
+        fan_out_list::{self, Entry, malformed},
+    },
     headers::{lock, tagging},
     http_date,
     target::parse_key,
+    tenants::pacer,
 };
 use ashlar_types::{
-    EtagCondition, ObjectKey, ObjectMetadata, ReadCondition, SealWith, WriteCondition,
-    limits::{PAGE_MAX, USER_METADATA_MAX_LEN},
+    EtagCondition, Feature, ObjectKey, ObjectMetadata, ReadCondition, SealWith, WriteCondition,
+    limits::USER_METADATA_MAX_LEN,
     service::{CopyObject, CopySource, PutObject, Written},
 };
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-
-/// A key to be written, as clients of MinIO send it: objects one after the other, or an array of them.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Entry {
-    key: String,
-    #[serde(default)]
-    metadata: Option<BTreeMap<String, String>>,
-    #[serde(default)]
-    tags: Option<BTreeMap<String, String>>,
-    content_type: Option<String>,
-    content_encoding: Option<String>,
-    content_disposition: Option<String>,
-    content_language: Option<String>,
-    cache_control: Option<String>,
-    retention: Option<String>,
-    retain_until: Option<String>,
-}
+use serde::Serialize;
 
 /// What became of a key.
 #[derive(Default, Serialize)]
@@ -65,13 +52,16 @@ pub(super) async fn handle(
     of_form: ObjectMetadata,
     list: &str,
 ) -> S3Result<Answer> {
-    let mut targets = Vec::new();
-    for entry in entries(list)? {
+    let (mut targets, is_unsigned) = (Vec::new(), form.has_unsigned_list());
+    for entry in fan_out_list::parse(list)? {
         let key = parse_key(&entry.key)?;
         let headers = lock_headers(&entry, &call.headers)?;
         let mut metadata = metadata(entry, &of_form)?;
         let request =
             Request { key: Some(&key), headers: &headers, ..call.request(RequestTags::Are(&metadata.tags)) };
+        if is_unsigned {
+            check_unsigned(&call, &request, &key)?;
+        }
         let rights: Vec<Right> = request.rights().collect();
         let wanted = Wanted { rights: &rights, bucket: call.bucket(), key: &key, version: None };
         call.shared.permit_on_key(&request, &wanted).await?;
@@ -96,6 +86,9 @@ pub(super) async fn handle(
     for (key, metadata) in targets {
         let copy = copy(&call, &first, &written, key.clone(), metadata, seal.clone());
         call.pace_entry().await;
+        if let Some(ticket) = call.body.ticket() {
+            pacer::wait_as_for_body(ticket, written.size).await;
+        }
         let copied = call.shared.backend.copy_object(copy).await;
         lines.push(match copied.inspect(|copied| call.log_entry(&key, &copied.written)) {
             Ok(copied) => outcome(&key, Ok(&copied.written)),
@@ -108,23 +101,15 @@ pub(super) async fn handle(
     Ok(answer)
 }
 
-fn malformed(why: &str) -> S3Error {
-    S3Error::new(ErrorCode::MalformedPOSTRequest)
-        .message(format!("The field x-minio-fanout-list is no list of keys: {why}"))
-}
-
-fn entries(list: &str) -> S3Result<Vec<Entry>> {
-    let text = list.trim_ascii();
-    let entries = if text.starts_with('[') {
-        serde_json::from_str(text)
-    } else {
-        serde_json::Deserializer::from_str(text).into_iter().collect::<Result<Vec<Entry>, _>>()
-    };
-    let entries: Vec<Entry> = entries.map_err(|error| malformed(&error.to_string()))?;
-    if entries.is_empty() || entries.len() > PAGE_MAX as usize {
-        return Err(malformed("it has 1 to 1000 keys"));
+fn check_unsigned(call: &Call<'_>, request: &Request<'_>, key: &ObjectKey) -> S3Result<()> {
+    if !request.may_fan_out() {
+        let message = format!(
+            "Invalid according to Policy: Extra input fields: x-minio-fanout-list. Name the field in the form's policy, \
+             or allow {FAN_OUT} by name in a policy of the signer."
+        );
+        return Err(denied().message(message).element("Key", key.as_str()));
     }
-    Ok(entries)
+    Ok(call.shared.require(Feature::FanOutAction)?)
 }
 
 /// The form's headers with the entry's retention, so that policies judge it as that of a PutObject.

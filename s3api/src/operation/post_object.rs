@@ -5,7 +5,7 @@ use crate::{
     answer::Answer,
     call::Call,
     error::{S3Error, S3Result},
-    form::Form,
+    form::{FANOUT_LIST, Form},
     headers::{checksum, encryption, metadata, plain},
     xml::XmlWriter,
 };
@@ -19,7 +19,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 pub(crate) async fn post_object(call: Call<'_>, form: Form) -> S3Result<Answer> {
     let mut metadata = new_object::metadata(&call).await?;
     metadata::add_fields(&mut metadata, form.fields.iter())?;
-    if let Some(list) = form.fields.get("x-minio-fanout-list") {
+    if let Some(list) = form.fields.get(FANOUT_LIST) {
         let list = list.to_owned();
         return fan_out::handle(call, form, metadata, &list).await;
     }

@@ -317,6 +317,46 @@ async fn one_file_is_stored_under_every_key_of_a_list() {
     assert_eq!(client.backend.count(), 3, "the form's own key is none of the list");
 }
 
+/// minio-go sends a placeholder as the form's key, and a policy that does not name the list.
+#[tokio::test]
+async fn an_unsigned_list_needs_its_action_by_name_in_a_policy_of_the_signer() {
+    let client = Client::with_bucket().await;
+    let send = |list: &'static str| {
+        Form { extra: Some(("x-minio-fanout-list", list)), ..Form::new(&client, "18f6f74f") }.ask()
+    };
+    let of_user = |effect: &str, field: &str, action: &str, keys: &str| {
+        format!(r#"{{"Effect":"{effect}","{field}":"s3:{action}","Resource":"arn:aws:s3:::bucket/{keys}"}}"#)
+    };
+    let allow = |action: &str, keys: &str| of_user("Allow", "Action", action, keys);
+    let (list, denied) = (r#"{"key":"fan/a"}{"key":"fan/b"}"#, (403, "AccessDenied".to_owned()));
+    let by_bucket = policy(&[
+        statement("Allow", "main", "PutObjectFanOut", "/*"),
+        statement("Deny", "*", "PutObjectFanOut", "/fan/closed"),
+    ]);
+    client.put("/bucket?policy").body(by_bucket).ok().await;
+    let of_owner = send(list).send().await;
+    assert!(of_owner.status == 403 && of_owner.text().contains("s3:PutObjectFanOut"), "{of_owner:?}");
+    let (put, named) = (allow("PutObject", "fan/*"), allow("PutObjectFanOut", "fan/*"));
+    for statements in [
+        vec![allow("*", "*")],
+        vec![allow("PutObject*", "*")],
+        vec![put.clone(), allow("PutObjectFanOu?", "*")],
+        vec![of_user("Allow", "NotAction", "GetObject", "*")],
+        vec![named.clone()],
+        vec![named.clone(), allow("PutObject", "fan/a")],
+        vec![put.clone(), allow("PutObjectFanOut", "fan/a")],
+        vec![put.clone(), named.clone(), of_user("Deny", "Action", "*FanOut", "fan/b")],
+    ] {
+        client.backend.set_policy(&policy(&statements));
+        assert_eq!(send(list).refused().await, denied, "{statements:?}");
+    }
+    client.backend.set_policy(&policy(&[put, named]));
+    assert_eq!(send(r#"{"key":"fan/a"}{"key":"fan/closed"}"#).refused().await, denied);
+    assert_eq!(client.backend.count(), 0);
+    send(list).ok().await;
+    assert_eq!(client.backend.count(), 2);
+}
+
 #[tokio::test]
 async fn a_long_document_may_overdraw_the_budget_and_releases_it() {
     let documents = ByteBudget::new(1 << 20);
