@@ -129,6 +129,11 @@ impl Charge {
         }
     }
 
+    /// Like [`Self::grow_to`], for so many bytes of buffers.
+    pub async fn hold(&mut self, bytes: u64) -> S3Result<()> {
+        if bytes <= SHORT_LEN_MAX as u64 { Ok(()) } else { self.wait([bytes; 2]).await }
+    }
+
     /// Waits for the user's turn to build a list of about this length. Other users cannot delay that.
     pub async fn begin_list(&mut self, len: usize) -> S3Result<()> {
         self.wait([len as u64, 0]).await

@@ -2,11 +2,15 @@
 
 import datetime
 import json
+import os
 import re
 import socket
+import subprocess
 import tarfile
 import urllib.parse
 from xml.etree import ElementTree
+
+import pytest
 
 from features.calls import EXTRACT, V4, details, http, listed, md5, outcome, post, presign, read, send, tar, user
 from harness.s3 import ROOT_KEYS, error, policy
@@ -221,20 +225,19 @@ def test_tar_extraction(cluster):
     s3, archive = cluster.s3(), {"Bucket": "tar", "Key": "archive.tar", "Metadata": EXTRACT}
     s3.create_bucket(Bucket="tar")
     for body in (
-        b"",
         b"not a tar file" * 100,
-        tar("a", mode="w:gz"),
+        tar("a", mode="w:bz2"),
+        tar("a", mode="w:xz"),
         tar("a", "b" * 90)[:1540],
-        tar("a", ("link", {"type": tarfile.SYMTYPE, "linkname": "a"})),
+        tar("a", "../b"),
         tar("a", ("b", {"pax_headers": {"minio.versionId": "1"}})),
-        b"".join(tarfile.TarInfo(str(number)).tobuf(tarfile.USTAR_FORMAT) for number in range(10_001)),
     ):
         assert error(s3.put_object, **archive, Body=body) == "InvalidRequest", body[:20]
     assert error(s3.put_object, **archive, Body=tar("a", "b" * 1025)) == "KeyTooLongError"
     assert error(s3.put_object, **archive, Body=tar("a"), ContentMD5=md5(b"")) == "BadDigest"
     assert error(s3.put_object, **archive, Body=tar("a"), ChecksumCRC32="AAAAAA==") == "BadDigest"
     url = presign(s3, "/tar/archive.tar", {"x-amz-meta-snowball-auto-extract": "true"})
-    assert [status_before_body(url, length) for length in (1 << 20, (256 << 20) + 1)] == [100, 400]
+    assert [status_before_body(url, length) for length in (1 << 20, (5 << 30) + 1)] == [100, 400]
     assert listed(s3, "tar") == []
 
     names = ["dir/" + "long" * 50, "größe", *(f"many/{number:02}" for number in range(40))]
@@ -249,6 +252,25 @@ def test_tar_extraction(cluster):
     assert (own["Metadata"], own["ContentType"], own["TagCount"]) == ({"of": "entry"}, "text/css", 1)
     s3.put_object(**archive | {"Metadata": {"snowball-auto-extract": "false"}}, Body=body)
     assert read(s3, "tar", "archive.tar") == body
+
+
+@pytest.mark.parametrize("tar_format", ["gnu", "posix", "ustar", "v7"])
+def test_tar_of_a_folder(cluster, tmp_path, tar_format):
+    s3, bucket = cluster.s3(), f"tar-{tar_format}"
+    s3.create_bucket(Bucket=bucket)
+    files = {"index.html": b"<p>", "css/größe.css": b"p {}", "empty": b"", "large": os.urandom(3 << 20)}
+    (tmp_path / "css").mkdir()
+    for name, data in files.items():
+        (tmp_path / name).write_bytes(data)
+        os.utime(tmp_path / name, (1_500_000_000, 1_500_000_000))
+    (tmp_path / "link").symlink_to("index.html")
+    body = subprocess.check_output(["tar", "-czf", "-", f"--format={tar_format}", "-C", tmp_path, "."])
+    metadata = EXTRACT | {"minio-snowball-prefix": "/dst"}
+    s3.put_object(Bucket=bucket, Key="site.tgz", Body=body, Metadata=metadata)
+    assert {key: read(s3, bucket, key) for key in listed(s3, bucket)} == {f"dst/{n}": d for n, d in files.items()}
+    page = s3.head_object(Bucket=bucket, Key="dst/index.html")
+    assert (page["ContentType"], page["Metadata"]["mtime"]) == ("text/html", "1500000000")
+    assert page["LastModified"] > LATER - datetime.timedelta(days=2)
 
 
 def test_tar_authorisation(cluster):

@@ -1,10 +1,12 @@
 """One tenant cannot take the memory, connections or metadata disk of the smallest node."""
 
 import concurrent.futures
+import gzip
 import itertools
 import json
 import select
 import socket
+import tarfile
 
 import pytest
 from botocore.auth import S3SigV4Auth
@@ -12,7 +14,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 
-from features.calls import http, md5, signed_get
+from features.calls import EXTRACT, http, md5, signed_get
 from features.transfers import put_many
 from harness.metrics import memory_mib
 from harness.s3 import ROOT_KEYS, error, policy
@@ -65,6 +67,22 @@ def test_slow_archives(site, stall, sent):
         upload = stall(user, "PUT", f"/{bucket}/tar", bytes(1_500_000), **headers)
         assert b" 100 " in upload.recv(100)
         upload.send(bytes(sent))
+    assert_others_are_served(site)
+
+
+def test_large_archives(site):
+    """Together the files are larger than the node's memory."""
+    s3, bucket, header = site.s3(site.user(EVERYTHING)), site.new_bucket(), tarfile.TarInfo("large")
+    header.size = 100 << 20
+    plain = header.tobuf() + bytes(header.size)
+
+    def extract(body):
+        s3.put_object(Bucket=bucket, Key="tar", Body=body, Metadata=EXTRACT)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(extract, (plain, plain, gzip.compress(plain, 1))))
+    versions = site.root.list_object_versions(Bucket=bucket)["Versions"]
+    assert [version["Size"] for version in versions] == [header.size] * 3
     assert_others_are_served(site)
 
 

@@ -6,6 +6,7 @@ mod access;
 mod access_log;
 mod additions;
 mod administration;
+mod archives;
 mod attributes;
 mod bad_input;
 mod brought_policies;
