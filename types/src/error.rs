@@ -142,6 +142,8 @@ pub enum BodyError {
     TooLong,
     #[error("the body's chunk framing is malformed")]
     Malformed,
+    #[error("the body's trailer does not have the announced fields")]
+    Trailer,
     #[error("a chunk or trailer signature does not match")]
     Signature,
     #[error("the body does not match x-amz-content-sha256")]

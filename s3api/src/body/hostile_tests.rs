@@ -150,6 +150,10 @@ fn trailers_are_those_announced_and_each_once() {
         "x-amz-checksum-crc32c\r\n".to_owned(),
         "x-amz-checksum-crc32c:a\0b\r\n".to_owned(),
         "x-amz-checksum-crc32c:a\rb\r\n".to_owned(),
+    ] {
+        assert_eq!(with(&trailer), Err(BodyError::Trailer), "{trailer:?}");
+    }
+    for trailer in [
         format!("x-amz-checksum-crc32c:{}\r\n", "a".repeat(1024)),
         format!("x-amz-checksum-crc32c:a\r\nx-amz-trailer-signature:{}\r\n", "0".repeat(64)),
     ] {
@@ -167,8 +171,10 @@ fn a_field_that_ends_with_a_line_feed_may_take_one_end_more() {
     for cut in ["", "\r", "\r\n\r"] {
         assert_eq!(with(&format!("{field}{cut}")), Err(BodyError::Incomplete), "{cut:?}");
     }
-    for next in ["x-amz-checksum-crc32c:a\r\n", "\n\r\n"] {
-        assert_eq!(with(&format!("{field}{next}\r\n")), Err(BodyError::Malformed), "{next:?}");
+    for (next, error) in
+        [("x-amz-checksum-crc32c:a\r\n", BodyError::Malformed), ("\n\r\n", BodyError::Trailer)]
+    {
+        assert_eq!(with(&format!("{field}{next}\r\n")), Err(error), "{next:?}");
     }
 }
 
@@ -180,9 +186,9 @@ fn a_signed_trailer_cannot_lose_its_signature() {
     let signature = &text[at..text.len() - 2];
     assert_eq!(run_whole(&sent, format!("{}\r\n", &text[..at]).as_bytes()), Err(BodyError::Signature));
     let first = text.replace(signature, "").replace("x-amz-checksum", &format!("{signature}x-amz-checksum"));
-    assert_eq!(run_whole(&sent, first.as_bytes()), Err(BodyError::Malformed));
+    assert_eq!(run_whole(&sent, first.as_bytes()), Err(BodyError::Trailer));
     let twice = text.replace(signature, &signature.repeat(2));
-    assert_eq!(run_whole(&sent, twice.as_bytes()), Err(BodyError::Malformed));
+    assert_eq!(run_whole(&sent, twice.as_bytes()), Err(BodyError::Trailer));
 }
 
 #[test]

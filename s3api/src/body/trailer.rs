@@ -56,18 +56,18 @@ impl TrailerReader {
 
     /// One line, without its end. Each announced name once, then the signature.
     pub(super) fn line(&mut self, line: &[u8]) -> Result<(), BodyError> {
-        let line = std::str::from_utf8(line).map_err(|_| BodyError::Malformed)?;
-        let (name, value) = line.split_once(':').ok_or(BodyError::Malformed)?;
+        let line = std::str::from_utf8(line).map_err(|_| BodyError::Trailer)?;
+        let (name, value) = line.split_once(':').ok_or(BodyError::Trailer)?;
         let value = value.trim_ascii();
         if self.signature.is_some() || !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
-            return Err(BodyError::Malformed);
+            return Err(BodyError::Trailer);
         }
         let name = name.to_ascii_lowercase();
         if name == SIGNATURE {
             self.signature = Some(decode_signature(value.as_bytes()).ok_or(BodyError::Signature)?);
             return Ok(());
         }
-        let index = self.missing.iter().position(|known| *known == name).ok_or(BodyError::Malformed)?;
+        let index = self.missing.iter().position(|known| *known == name).ok_or(BodyError::Trailer)?;
         self.missing.swap_remove(index);
         self.canonical.update(format!("{name}:{value}\n"));
         self.fields.push((name, value.to_owned()));
@@ -77,7 +77,7 @@ impl TrailerReader {
     /// All lines were read: the fields, the digest that is signed, and the signature.
     pub(super) fn finish(self) -> Result<FinishedTrailer, BodyError> {
         if !self.missing.is_empty() {
-            return Err(BodyError::Malformed);
+            return Err(BodyError::Trailer);
         }
         Ok(FinishedTrailer {
             fields: self.fields,

@@ -47,7 +47,8 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    AccessControlListNotSupported BAD_REQUEST "The bucket does not allow ACLs";
+    AccessControlListNotSupported BAD_REQUEST
+        "The bucket does not allow ACLs. DeleteBucketOwnershipControls allows them; the cluster setting `new-bucket-acls` does so for new buckets.";
     AccessDenied FORBIDDEN "Access Denied";
     AccessForbidden FORBIDDEN "This request is not allowed for pages of that origin.";
     AccountProblem FORBIDDEN
@@ -82,7 +83,7 @@ error_codes! {
     InvalidAction BAD_REQUEST "The action is not valid for this service.";
     InvalidArgument BAD_REQUEST "Invalid Argument";
     InvalidBucketAclWithObjectOwnership BAD_REQUEST
-        "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting";
+        "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting. Send `x-amz-object-ownership: ObjectWriter`, or turn on the cluster setting `new-bucket-acls`.";
     InvalidBucketName BAD_REQUEST "The specified bucket is not valid.";
     InvalidBucketState CONFLICT "The request is not valid with the current state of the bucket.";
     InvalidDigest BAD_REQUEST "The Content-MD5 or checksum value that you specified is not valid.";
@@ -120,6 +121,7 @@ error_codes! {
     MalformedPOSTRequest BAD_REQUEST "The body of your POST request is not well-formed multipart/form-data.";
     MalformedPolicy BAD_REQUEST "Policy has invalid resource.";
     MalformedPolicyDocument BAD_REQUEST "The policy document is malformed.";
+    MalformedTrailerError BAD_REQUEST "The trailer is malformed, or does not have the fields of x-amz-trailer.";
     MalformedXML BAD_REQUEST
         "The XML you provided was not well-formed or did not validate against our published schema";
     MaxMessageLengthExceeded BAD_REQUEST "Your request was too big.";

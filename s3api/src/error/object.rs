@@ -141,6 +141,7 @@ impl From<BodyError> for S3Error {
             BodyError::Malformed => {
                 (ErrorCode::IncompleteBody, Some("The chunk framing of the request body is malformed."))
             }
+            BodyError::Trailer => (ErrorCode::MalformedTrailerError, None),
             BodyError::Signature => (ErrorCode::SignatureDoesNotMatch, None),
             BodyError::Timeout => (ErrorCode::RequestTimeout, None),
             BodyError::Disconnected => {
@@ -191,6 +192,7 @@ mod tests {
             (BodyError::Incomplete, ErrorCode::IncompleteBody),
             (BodyError::TooLong, ErrorCode::IncompleteBody),
             (BodyError::Malformed, ErrorCode::IncompleteBody),
+            (BodyError::Trailer, ErrorCode::MalformedTrailerError),
             (BodyError::Signature, ErrorCode::SignatureDoesNotMatch),
             (BodyError::Timeout, ErrorCode::RequestTimeout),
             (BodyError::Disconnected, ErrorCode::IncompleteBody),
