@@ -9,7 +9,7 @@ use crate::users::default_rights_warning;
 use ashlar_gateway::users::syntax;
 use ashlar_member::cluster::credentials::ROOT_USER;
 use ashlar_proto::admin::{self as wire, Call};
-use ashlar_s3api::policy::{Policy, PolicyOf};
+use ashlar_s3api::policy::{Policy, PolicyOf, minio};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -26,6 +26,7 @@ impl Plan<'_> {
         let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();
         for (name, document) in wanted {
             let entry = format!("policy {name}");
+            let (document, rewritten) = minio::normalise(document, PolicyOf::User);
             let verb = match known.insert(name.clone(), document.clone()) {
                 Some(now) if parsed(&now).is_some_and(|now| Some(now) == parsed(&document)) => continue,
                 Some(_) => "replace",
@@ -35,7 +36,8 @@ impl Plan<'_> {
             };
             let (_, warnings) =
                 Policy::review(&document, PolicyOf::User).map_err(|error| invalid(&entry, error))?;
-            self.warnings.extend(warnings.iter().map(|warning| format!("{entry}: {warning}")));
+            self.warnings
+                .extend(rewritten.iter().chain(&warnings).map(|warning| format!("{entry}: {warning}")));
             self.step(format!("{entry}: {verb}"), self.admin.call(wire::Policy { name, document }));
         }
         Ok(known.into_keys().collect())

@@ -6,7 +6,7 @@ use ashlar_catalog::{ask, command::SystemCommand};
 use ashlar_gateway::users::syntax;
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_s3api::policy::{Policy, PolicyOf, names_listening};
+use ashlar_s3api::policy::{Policy, PolicyOf, minio, names_listening};
 use ashlar_types::{Feature, identity::BUILT_IN_POLICIES};
 use tonic::Status;
 
@@ -35,6 +35,7 @@ impl Admin {
         {
             return Err(error.into());
         }
+        let (document, rewritten) = minio::normalise(document, PolicyOf::User);
         let (policy, warnings) = Policy::review(&document, PolicyOf::User)
             .map_err(|error| Status::invalid_argument(format!("policy {name}: {error}")))?;
         // An older build cannot parse the policy and would deny its user everything.
@@ -49,6 +50,9 @@ impl Admin {
                 method.name
             )));
         }
+        if policy.names_fan_out() {
+            running.require(Feature::FanOutAction).map_err(ChangeError::from)?;
+        }
         if names_listening(&document) {
             running.require(Feature::Events).map_err(ChangeError::from)?;
         }
@@ -61,7 +65,7 @@ impl Admin {
             )));
         }
         running.system(SystemCommand::PutPolicy { name, text: document }).await?;
-        Ok(wire::PutPolicyReply { warnings })
+        Ok(wire::PutPolicyReply { warnings: [rewritten, warnings].concat() })
     }
 
     pub(crate) async fn delete_policy(

@@ -13,7 +13,7 @@ use crate::{
     visit::Visit,
 };
 use ashlar_proto::admin as wire;
-use ashlar_s3api::policy::{Policy, PolicyOf};
+use ashlar_s3api::policy::{Policy, PolicyOf, minio};
 use maud::{Markup, html};
 
 const EXAMPLE: &str = r#"{
@@ -94,7 +94,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
 
 fn check(visit: &Visit) -> Result<Reply> {
     let of = if visit.has("bucket") { PolicyOf::Bucket(visit.get("bucket")) } else { PolicyOf::User };
-    let (_, warnings) = Policy::review(visit.get("document"), of).map_err(Problem::invalid)?;
+    let (document, mut warnings) = minio::normalise(visit.get("document").to_owned(), of);
+    warnings.extend(Policy::review(&document, of).map_err(Problem::invalid)?.1);
     Ok(reply::markup(html! {
         @if warnings.is_empty() { (view::notice("good", "The document is valid.")) }
         @for warning in &warnings { (view::notice("warn", warning)) }

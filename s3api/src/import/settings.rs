@@ -5,7 +5,7 @@
 use crate::{
     documents,
     error::{ErrorCode, S3Error, S3Result},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio},
     settings::{
         BucketTags, Cors, Document, Encryption, Lifecycle, ObjectLock, Ownership, PublicAccessBlock,
         RequestPayment,
@@ -56,12 +56,13 @@ pub fn stored(name: &str, document: &[u8], bucket: &str) -> S3Result<Option<Stri
     }
     match name {
         POLICY if document.trim_ascii_start().starts_with(b"{") => {
-            let text = String::from_utf8_lossy(document);
+            let (text, _) =
+                minio::normalise(String::from_utf8_lossy(document).into_owned(), PolicyOf::Bucket(bucket));
             let refused = |error: crate::policy::PolicyError| {
                 S3Error::new(ErrorCode::MalformedPolicy).message(error.to_string())
             };
             Policy::review(&text, PolicyOf::Bucket(bucket)).map_err(refused)?;
-            Ok(Some(text.into_owned()))
+            Ok(Some(text))
         }
         _ if content(document)?.is_none() => Ok(None),
         ENCRYPTION => read::<Encryption>(Operation::PutBucketEncryption, document),

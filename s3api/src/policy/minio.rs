@@ -205,13 +205,10 @@ impl Translator {
                     given.remove_actions(service).then(|| format!("its {service} actions are left out")),
                 );
             }
-            self.notes.extend(
-                given
-                    .action
-                    .iter()
-                    .filter(is_foreign)
-                    .map(|name| format!("{name} is no action here, and is left out")),
-            );
+            self.notes.extend(given.action.iter().filter(is_foreign).map(|name| match name.as_str() {
+                crate::action::FAN_OUT => format!("{name} is left out; add it again if minio-go needs it"),
+                _ => format!("{name} is no action here, and is left out"),
+            }));
             return Ok(None);
         }
         let admin = given.remove_actions("admin:").then(Statement::denying_administration);

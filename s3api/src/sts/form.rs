@@ -2,7 +2,7 @@
 
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio},
 };
 use percent_encoding::percent_decode;
 use std::{collections::BTreeMap, time::Duration};
@@ -98,10 +98,10 @@ impl Form {
     pub(super) fn policy(&self) -> S3Result<Option<String>> {
         // An empty one is refused: a script whose variable was unset would otherwise get all rights.
         let Some(text) = self.0.get("Policy") else { return Ok(None) };
-        let text = text.trim_start_matches('\u{feff}');
+        let (text, _) = minio::normalise(text.trim_start_matches('\u{feff}').to_owned(), PolicyOf::User);
         let malformed = |why: String| S3Error::new(ErrorCode::MalformedPolicyDocument).message(why);
-        Policy::accept(text, PolicyOf::User).map_err(|error| malformed(error.to_string()))?;
-        let packed = serde_json::from_str::<serde_json::Value>(text)
+        Policy::accept(&text, PolicyOf::User).map_err(|error| malformed(error.to_string()))?;
+        let packed = serde_json::from_str::<serde_json::Value>(&text)
             .map_err(|error| malformed(error.to_string()))?
             .to_string();
         if packed.len() > POLICY_LEN_MAX {

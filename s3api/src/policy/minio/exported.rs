@@ -12,6 +12,7 @@ use crate::{
         pattern::{Pattern, Variables},
     },
 };
+use ashlar_proto::admin::{METHODS, Method};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -67,7 +68,9 @@ fn statements(mut fields: Map<String, Value>, of: PolicyOf<'_>, warnings: &mut V
     // Ashlar's admin actions need the resource `*`. Without it they are MinIO's, even where both have the name.
     let lacks_cluster =
         !fields.contains_key("NotResource") && resources.iter().all(|name| name == ALL_BUCKETS);
-    let is_of_minio = |action: &String| admin_action::is_one(action) && (lacks_cluster || !is_method(action));
+    let is_of_minio = |action: &String| {
+        admin_action::is_one(action) && (lacks_cluster || !is_method(action) && !is_misspelt(action))
+    };
     let actions = texts(fields.get("Action"));
     if fields.get("Effect").is_some_and(|effect| effect == "Deny") {
         let (foreign, own): (Vec<String>, Vec<String>) = actions.into_iter().partition(is_of_minio);
@@ -101,6 +104,14 @@ fn statements(mut fields: Map<String, Value>, of: PolicyOf<'_>, warnings: &mut V
 
 fn is_method(action: &str) -> bool {
     Pattern::parse(action, Variables::PlainText).is_some_and(|pattern| methods(&pattern).next().is_some())
+}
+
+/// Such an action stays, and is refused. Only MinIO has actions that begin with `Get`.
+fn is_misspelt(action: &str) -> bool {
+    let name = action.split_once(':').map_or(action, |(_, name)| name).to_ascii_lowercase();
+    let is_near =
+        |method: &Method| strsim::damerau_levenshtein(&name, &method.name.to_ascii_lowercase()) <= 2;
+    !name.starts_with("get") && METHODS.iter().any(is_near)
 }
 
 /// A field that has one value or a list of them.
