@@ -7,6 +7,7 @@ use crate::{
     bucket_log::{self, LogRecord, Logged, VersionLine},
     conformance::Difference,
     connection::Connection,
+    digests::Digests,
     document_memory::Charge,
     documents,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
@@ -18,7 +19,6 @@ use crate::{
     target::{Query, Resource},
     xml::Element,
 };
-use ashlar_hashing::EtagHasher;
 use ashlar_types::{
     BodyStream, BucketName, ChecksumAlgorithm, CustomerKey, ObjectError, ObjectKey, ReadCondition, SealWith,
     UploadId, VersionId, VersionInfo,
@@ -349,30 +349,10 @@ impl Call<'_> {
         }
         let charge = self.document_memory.insert(self.charge());
         let (bytes, trailers) = body::collect_with_trailers(stream, len_max, Some(charge)).await?;
-        if let Some(md5) = md5 {
-            let mut hasher = EtagHasher::new();
-            hasher.update(&bytes);
-            let calculated = hasher.finish();
-            if calculated != md5 {
-                return Err(ObjectError::BadContentMd5 { expected: md5, calculated }.into());
-            }
-        }
-        if let Some(declared) = declared {
-            let actual = ashlar_hashing::checksum(declared.algorithm, &bytes);
-            let matches = match declared.expected {
-                ExpectedChecksum::Compute => true,
-                ExpectedChecksum::Value(value) => value == actual,
-                ExpectedChecksum::Trailer => {
-                    let name = declared.algorithm.header();
-                    let value = trailers.iter().find(|(known, _)| known == name);
-                    let (_, value) =
-                        value.ok_or_else(|| checksum::invalid(format!("The trailer {name} is missing.")))?;
-                    *value.trim_ascii() == *actual.to_base64()
-                }
-            };
-            if !matches {
-                return Err(ObjectError::BadChecksum(declared.algorithm).into());
-            }
+        if md5.is_some() || declared.is_some() {
+            let mut digests = Digests::new(md5, declared);
+            digests.update(&bytes);
+            digests.verify(&trailers)?;
         }
         Ok(bytes)
     }

@@ -3,6 +3,7 @@
 use crate::{
     access_log::AccessLog,
     administration::Administration,
+    archive::Spool,
     auth::AuthConfig,
     bucket_log::BucketLog,
     events::EventService,
@@ -36,6 +37,8 @@ pub struct S3Config {
     pub hashing_threads: usize,
     /// For long documents of requests, as lists of keys to delete are. Beyond it the answer is 503 `SlowDown`.
     pub documents: ByteBudget,
+    /// Where tar archives wait until they are extracted.
+    pub archives: Arc<Spool>,
     /// Of buckets whose owners chose none.
     pub ownership: Ownership,
     /// Counts the days of restored copies.
@@ -123,6 +126,7 @@ impl Default for S3Config {
             tenants: Arc::default(),
             hashing_threads: 1,
             documents: ByteBudget::new(64 << 20),
+            archives: Spool::new("/tmp"),
             ownership: Ownership::default(),
             tls: None,
             access_log: None,

@@ -199,6 +199,7 @@ impl Node {
             },
             hashing_threads: shared.config.sizing.sha256_threads,
             documents: shared.budgets.documents.clone(),
+            archives: ashlar_s3api::archive::Spool::new(&shared.config.data_dir),
             auth: AuthConfig {
                 sigv2: Version2::configured(shared.config.sigv2),
                 domains: shared.config.s3_domain.iter().cloned().collect(),
