@@ -99,6 +99,11 @@ pub struct Binding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundUser(pub String);
 
+/// The row that marks a group as disabled.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disabled;
+
+impl Row for Disabled {}
 impl Row for ExternalUser {}
 impl Row for BoundUser {}
 impl Row for PolicyNames {}
@@ -234,6 +239,26 @@ pub enum RightsChange {
         user: String,
         changes: Vec<(ashlar_types::tenant::Limit, Option<u64>)>,
     },
+    /// As the command `CreateUser`, but the key never has the default rights.
+    CreateRestrictedUser {
+        user: User,
+        id: String,
+        secret: Secret,
+        restore: bool,
+    },
+    /// The policies of a disabled group apply to nobody. Its members stay.
+    SetGroupDisabled {
+        name: String,
+        disabled: bool,
+    },
+    /// Refused with `Conflict` unless the account is as `expected`. Revokes its sessions.
+    UpdateServiceAccount {
+        id: String,
+        user: String,
+        expected: Box<ServiceAccount>,
+        account: Box<ServiceAccount>,
+        secret: Option<Secret>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -314,6 +339,7 @@ pub enum RightsQuery {
     ImportedKeys {
         after: String,
     },
+    DisabledGroups,
 }
 
 impl RightsQuery {
@@ -349,6 +375,7 @@ pub enum RightsAnswer {
     BoundUser(BoundUser),
     Bindings(Vec<(String, Option<Binding>)>),
     WasDeleted(bool),
+    DisabledGroups(Vec<String>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -79,6 +79,8 @@ pub struct Change {
 pub enum Kind {
     Policy,
     Group,
+    /// Before the users, so that a new member never gets the rights of a disabled group.
+    DisabledGroup,
     Mapping,
     User,
     DeletedUser,
@@ -116,7 +118,7 @@ impl fmt::Display for Name {
         let (name, rest) = self.1.split_once('\0').unwrap_or((&self.1, ""));
         match self.0 {
             Kind::Policy => write!(f, "policy {name:.200}"),
-            Kind::Group => write!(f, "group {name:.200}"),
+            Kind::Group | Kind::DisabledGroup => write!(f, "group {name:.200}"),
             Kind::Mapping => write!(f, "mapping of group {rest:.200} of provider {name}"),
             Kind::User | Kind::External => write!(f, "user {name:.200}"),
             Kind::DeletedUser => write!(f, "deleted user {name:.200}"),
@@ -146,6 +148,7 @@ pub enum Item {
         state: Box<KeyState>,
     },
     Limits(ashlar_types::tenant::Limits),
+    DisabledGroup,
 }
 
 /// When a user or key was last disabled, deleted or enabled again, on either site. The greater one wins.

@@ -419,6 +419,7 @@ pub const LIMITS: &[u8] = &[15];
 /// This and the next are followed by the name of a period, a user, a zero byte and a bucket.
 pub const DAILY_USAGE: &[u8] = &[16];
 pub const MONTHLY_USAGE: &[u8] = &[17];
+pub const DISABLED_GROUPS: &[u8] = &[18];
 /// Begins the rows of `Outbox` that belong to event notifications.
 pub const NOTIFICATIONS: u8 = u8::MAX;
 const EVENT_QUEUE: u8 = 0;

@@ -158,7 +158,8 @@ features! {
     SeparateValues = 6, "storing small objects outside the metadata tables";
     PayloadConnections = 6, "separate connections for shard payloads";
     Tenants = 6, "usage reports, user quotas and rate limits";
-    ClientSettings = 6, "the settings `cors-origins`, `new-bucket-acls` and `account-id`";
+    ClientSettings = 6, "the settings `cors-origins`, `new-bucket-acls`, `minio-admin-over-http` and `account-id`";
+    MinioAdmin = 6, "users that begin without rights, disabled groups and changing service accounts";
     FanOutAction = 6, "the action s3:PutObjectFanOut";
 }
 

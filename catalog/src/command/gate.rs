@@ -186,6 +186,9 @@ fn of_rights(change: &RightsChange) -> Gate {
         | RightsChange::ImportUser { .. }
         | RightsChange::ImportServiceAccount { .. } => Gate::Group(Feature::Rights),
         RightsChange::SetLimits { .. } => Gate::Group(Feature::Tenants),
+        RightsChange::CreateRestrictedUser { .. }
+        | RightsChange::SetGroupDisabled { .. }
+        | RightsChange::UpdateServiceAccount { .. } => Gate::Group(Feature::MinioAdmin),
         RightsChange::RecordLogin { .. } | RightsChange::BindUser { .. } => {
             Gate::Group(Feature::ExternalUsers)
         }

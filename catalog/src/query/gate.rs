@@ -88,6 +88,7 @@ fn of_rights(query: &RightsQuery) -> Feature {
         | RightsQuery::Bindings
         | RightsQuery::WasDeleted { .. } => Feature::ExternalUsers,
         RightsQuery::KeyPage { .. } => Feature::KeyPages,
+        RightsQuery::DisabledGroups => Feature::MinioAdmin,
         RightsQuery::ImportedKeys { .. } => Feature::OutsideServices,
     }
 }

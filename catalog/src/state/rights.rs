@@ -18,8 +18,8 @@ use crate::{
     command::{Done, Refusal},
     encoding::{Extensions, decode, encode},
     rights::{
-        GROUPS_MAX, KeyState, PolicyNames, Provider, RightsChange, RightsRefusal, SERVICE_ACCOUNTS_MAX,
-        Secret, ServiceAccount, UserState,
+        Disabled, GROUPS_MAX, KeyState, PolicyNames, Provider, RightsChange, RightsRefusal,
+        SERVICE_ACCOUNTS_MAX, Secret, ServiceAccount, UserState,
     },
     tables::{
         self,
@@ -119,6 +119,14 @@ impl Apply<'_> {
                 Ok(Done::Nothing)
             }
             RightsChange::DeleteGroup { name } => self.delete_group(name),
+            RightsChange::SetGroupDisabled { name, disabled } => self.set_group_disabled(name, *disabled),
+            RightsChange::CreateRestrictedUser { user, id, secret, restore } => {
+                self.create_user(user, id, &secret.0, *restore)?;
+                self.change_user(&user.id, |state| set(&mut state.restricted, true))
+            }
+            RightsChange::UpdateServiceAccount { id, user, expected, account, secret } => {
+                self.update_service_account((id, user), expected, account, secret.as_ref())
+            }
             RightsChange::SetGroupMember { group, user, member } => {
                 self.user_group(group)?;
                 self.change_user(user, |state| {
@@ -301,6 +309,49 @@ impl Apply<'_> {
             }
         }
         self.remove(Identities, row);
+        if self.group.has(Feature::MinioAdmin) {
+            self.remove(Identities, tables::identity(tables::DISABLED_GROUPS, name));
+        }
+        Ok(Done::Nothing)
+    }
+
+    fn set_group_disabled(&mut self, name: &str, disabled: bool) -> Applied {
+        self.user_group(name)?;
+        let row = tables::identity(tables::DISABLED_GROUPS, name);
+        set(&mut self.record::<Disabled>(Identities, &row)?.is_some(), disabled)?;
+        if disabled {
+            self.put(Identities, row, &Disabled)
+        } else {
+            self.remove(Identities, row)
+        }
+        Ok(Done::Nothing)
+    }
+
+    fn update_service_account(
+        &mut self,
+        (id, user): (&str, &str),
+        expected: &ServiceAccount,
+        account: &ServiceAccount,
+        secret: Option<&Secret>,
+    ) -> Applied {
+        let (row, entry) =
+            (row_key(tables::ACCESS_KEYS, id)?, row_key(tables::SERVICE_ACCOUNTS, &pair(user, id))?);
+        let mut key: AccessKeyRecord = self.record(Identities, &row)?.ok_or(Refusal::NoSuchAccessKey)?;
+        let mut state: KeyState = state(&key.kept)?;
+        if key.user != user || state.service.as_ref() != Some(expected) {
+            return Err(Refusal::Conflict.into());
+        }
+        if let Some(Secret(secret)) = secret.filter(|secret| secret.0 != key.secret) {
+            key.secret.clone_from(secret);
+            key.kept.remove(AccessKeyRecord::IMPORTED);
+        } else if account == expected {
+            return Err(RightsRefusal::Unchanged.into());
+        }
+        state.service = Some(account.clone());
+        set_state(&mut key.kept, &state);
+        self.revoke_sessions_of_key(&mut key);
+        self.put(Identities, row, &key);
+        self.put(Identities, entry, &account.expires);
         Ok(Done::Nothing)
     }
 

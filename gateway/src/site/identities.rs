@@ -43,6 +43,7 @@ pub(super) fn differences(primary: &Items, standby: &Items) -> Vec<(Name, Option
                 | Item::Policies(_)
                 | Item::User(_)
                 | Item::DeletedUser
+                | Item::DisabledGroup
                 | Item::Key { .. } => None,
             };
             Some((name.clone(), item))

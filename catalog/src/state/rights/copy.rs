@@ -30,9 +30,10 @@ use std::ops::ControlFlow;
 
 const PAGE_BYTES: usize = 512 << 10;
 /// In the order of [`Kind`].
-const PREFIXES: [(Kind, &[u8]); 8] = [
+const PREFIXES: [(Kind, &[u8]); 9] = [
     (Kind::Policy, tables::POLICIES),
     (Kind::Group, tables::USER_GROUPS),
+    (Kind::DisabledGroup, tables::DISABLED_GROUPS),
     (Kind::Mapping, tables::PROVIDER_GROUPS),
     (Kind::User, tables::USERS),
     (Kind::DeletedUser, tables::DELETED_USERS),
@@ -79,6 +80,7 @@ fn item(Name(kind, name): &Name, value: &[u8], providers: &[Revision]) -> Result
             Some(Item::User(Box::new((record.user, record.policies, state))))
         }
         Kind::DeletedUser => Some(Item::DeletedUser),
+        Kind::DisabledGroup => Some(Item::DisabledGroup),
         Kind::Limits => Some(Item::Limits(decode(Identities, value)?)),
         Kind::External => {
             let ExternalUser { binding, is_blocked, .. } = decode(Identities, value)?;
@@ -119,7 +121,10 @@ impl Apply<'_> {
                 self.put(Identities, row, &PolicyNames(names.clone()));
             }
             (Kind::Group, None) => return self.delete_group(name),
-            (Kind::Mapping | Kind::DeletedUser | Kind::Limits, None) => self.remove(Identities, row),
+            (Kind::DisabledGroup, Some(Item::DisabledGroup)) => return self.set_group_disabled(name, true),
+            (Kind::DisabledGroup | Kind::Mapping | Kind::DeletedUser | Kind::Limits, None) => {
+                self.remove(Identities, row)
+            }
             (Kind::Limits, Some(Item::Limits(limits))) => {
                 self.check_limited(name)?;
                 return self.put_limits(name, limits);

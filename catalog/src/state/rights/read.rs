@@ -5,8 +5,8 @@ use crate::{
     command::NAME_LEN_MAX,
     encoding::Row,
     rights::{
-        ExternalUser, KeyRights, KeyState, PolicyNames, Provider, RightsAnswer, RightsQuery, Secret,
-        UserRights,
+        Disabled, ExternalUser, KeyRights, KeyState, PolicyNames, Provider, RightsAnswer, RightsQuery,
+        Secret, UserRights,
     },
     state::{StateError, decode, for_each, query::Reader},
     tables::{
@@ -59,6 +59,9 @@ impl Reader<'_> {
             RightsQuery::Groups => RightsAnswer::Groups(
                 self.identities(tables::USER_GROUPS, |name, names| (name.to_owned(), names))?,
             ),
+            RightsQuery::DisabledGroups => RightsAnswer::DisabledGroups(
+                self.identities(tables::DISABLED_GROUPS, |name, _: Disabled| name.to_owned())?,
+            ),
             RightsQuery::Providers => {
                 RightsAnswer::Providers(self.identities(tables::PROVIDERS, |_, provider| provider)?)
             }
@@ -110,7 +113,9 @@ impl Reader<'_> {
         let Some(record) = self.named::<UserRecord>(tables::USERS, id)? else { return Ok(None) };
         let (state, mut names) = (record.state()?, record.policies);
         for group in &state.groups {
-            names.extend(self.named::<PolicyNames>(tables::USER_GROUPS, group)?.ok_or(MISSING)?.0);
+            if self.named::<Disabled>(tables::DISABLED_GROUPS, group)?.is_none() {
+                names.extend(self.named::<PolicyNames>(tables::USER_GROUPS, group)?.ok_or(MISSING)?.0);
+            }
         }
         let mut login_ended = false;
         let mut policies: Vec<PolicyDocument> = Vec::new();

@@ -152,7 +152,9 @@ impl Apply<'_> {
             // An external user may log in again.
             SystemCommand::DeleteUser { id } if is_external(id) => (Revoked::Sessions(id.clone()), true),
             SystemCommand::DeleteUser { id } => (Revoked::User(id.clone()), true),
-            SystemCommand::CreateUser { user, .. } | SystemCommand::RestoreUser { user } => {
+            SystemCommand::CreateUser { user, .. }
+            | SystemCommand::RestoreUser { user }
+            | SystemCommand::Rights(RightsChange::CreateRestrictedUser { user, .. }) => {
                 (Revoked::User(user.id.clone()), self.user(&user.id)?.state()?.disabled)
             }
             SystemCommand::Rights(

@@ -147,9 +147,11 @@ impl Apply<'_> {
             }
             R::DeleteGroup { name } => part("deletion", named(Kind::Group, name)),
             R::SetGroupPolicy { group, .. } => part("policies", named(Kind::Group, group)),
-            R::CreateServiceAccount { id, user, .. } | R::ImportServiceAccount { id, user, .. } => {
-                key(id, user)
-            }
+            R::SetGroupDisabled { name, .. } => part("state", named(Kind::Group, name)),
+            R::CreateRestrictedUser { id, user, .. } => key(id, &user.id),
+            R::CreateServiceAccount { id, user, .. }
+            | R::UpdateServiceAccount { id, user, .. }
+            | R::ImportServiceAccount { id, user, .. } => key(id, user),
             R::AllowBucket { id, user, policy, .. } => key(id, user).or(named(Kind::Policy, policy)),
             R::ImportUser { id, .. } => key(id, id),
             R::ImportPolicy { name, .. } => named(Kind::Policy, name),

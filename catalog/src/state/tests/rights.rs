@@ -178,6 +178,65 @@ fn an_external_user_is_never_a_local_one_and_ends_with_its_provider() {
 }
 
 #[test]
+fn a_restricted_user_gets_nothing_from_a_disabled_group() {
+    let mut group = with_ann();
+    let (user, secret) = (user("ben", "Ben", ""), Secret("s".into()));
+    let switch = |disabled| RightsChange::SetGroupDisabled { name: "g".into(), disabled };
+    let rights = |group: &Group| key(group, "B").unwrap().rights;
+    change(&mut group, RightsChange::CreateRestrictedUser { user, id: "B".into(), secret, restore: false });
+    assert!(rights(&group).state.restricted);
+    assert_eq!(
+        refused(&mut group, SystemCommand::Rights(switch(true))),
+        Refusal::Rights(RightsRefusal::NoSuchGroup)
+    );
+    let member = |member| RightsChange::SetGroupMember { group: "g".into(), user: "ben".into(), member };
+    let create = |group: &mut Group| {
+        let policy = "readonly".into();
+        change(group, RightsChange::CreateGroup { name: "g".into() });
+        change(group, RightsChange::SetGroupPolicy { group: "g".into(), policy, attached: true });
+        change(group, member(true));
+    };
+    create(&mut group);
+    for (disabled, policies) in [(true, 0), (false, 1), (true, 0)] {
+        change(&mut group, switch(disabled));
+        assert_eq!(rights(&group).policies.len(), policies);
+    }
+    change(&mut group, member(false));
+    change(&mut group, RightsChange::DeleteGroup { name: "g".into() });
+    create(&mut group);
+    assert_eq!(rights(&group).policies.len(), 1, "a new group of the same name is enabled");
+    assert_eq!(encode(&switch(true))[1..], [25, 1, b'g', 1]);
+}
+
+#[test]
+fn an_update_needs_the_account_that_it_saw_and_ends_its_sessions() {
+    let mut group = with_ann();
+    let narrow = ServiceAccount { policy: Some("{}".into()), ..Default::default() };
+    let update = |user: &str, expected: &ServiceAccount| RightsChange::UpdateServiceAccount {
+        id: "S".into(),
+        user: user.into(),
+        expected: Box::new(expected.clone()),
+        account: Box::new(narrow.clone()),
+        secret: Some(Secret("new".into())),
+    };
+    let wide = ServiceAccount::default();
+    change(&mut group, account("S", "ann", wide.clone()));
+    change(&mut group, RightsChange::SetKeyDisabled { id: "S".into(), disabled: true });
+    let before = key(&group, "S").unwrap().rights.state.sessions_from;
+    for stale in [update("ben", &wide), update("ann", &narrow)] {
+        assert_eq!(refused(&mut group, SystemCommand::Rights(stale)), Refusal::Conflict);
+    }
+    change(&mut group, update("ann", &wide));
+    let after = key(&group, "S").unwrap();
+    assert_eq!(after.state, KeyState { disabled: true, service: Some(narrow.clone()) });
+    assert!(after.secret.0 == "new" && after.rights.state.sessions_from > before);
+    assert_eq!(
+        refused(&mut group, SystemCommand::Rights(update("ann", &narrow))),
+        Refusal::Rights(RightsRefusal::Unchanged)
+    );
+}
+
+#[test]
 fn a_name_that_is_too_long_for_a_row_is_refused() {
     let (mut group, long) = (with_ann(), "x".repeat(70_000));
     for command in
