@@ -54,7 +54,7 @@ impl Admin {
             if !request.user.is_empty()
                 && let Ok(None) = running.system_query(ask::User { id: request.user.clone() }).await
             {
-                return Err(ChangeError::NO_SUCH_USER.into());
+                return Err(ChangeError::NoSuchUser.into());
             }
             request.id = format!("{:032x}", running.env.rng.u128());
         }

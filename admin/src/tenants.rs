@@ -131,7 +131,7 @@ impl Admin {
         let query = UsageQuery { period, name: name.clone(), user, after };
         let found = running.system_query(ask::Usage { query }).await?;
         if found.is_empty() && request.after().is_empty() && !request.user.is_empty() {
-            running.system_query(ask::User { id: request.user }).await?.ok_or(ChangeError::NO_SUCH_USER)?;
+            running.system_query(ask::User { id: request.user }).await?.ok_or(ChangeError::NoSuchUser)?;
         }
         let next =
             found.get(limit - 1).map(|(by, _)| format!("{}/{}", by.user, by.bucket)).unwrap_or_default();
@@ -168,10 +168,7 @@ impl Admin {
         let used = match &subject {
             Subject::User(_) if request.new_users => own.map_or(Ok(None), |_| Err(not_own()))?,
             Subject::User(user) => {
-                running
-                    .system_query(ask::User { id: user.clone() })
-                    .await?
-                    .ok_or(ChangeError::NO_SUCH_USER)?;
+                running.system_query(ask::User { id: user.clone() }).await?.ok_or(ChangeError::NoSuchUser)?;
                 // Admin calls have no rate limit, so one user's calls read the buckets one after the other.
                 let _turn = match own {
                     Some(own) => Some(running.store.exclude_creation(own).await),

@@ -25,7 +25,7 @@ impl Admin {
             _ => return Err(Status::invalid_argument("give exactly one of `user` and `access_key`")),
         };
         let credentials = match found {
-            Ok(credentials) => credentials.ok_or(ChangeError::NO_SUCH_USER)?,
+            Ok(credentials) => credentials.ok_or(ChangeError::NoSuchUser)?,
             Err(Rejected::Unusable(why) | Rejected::EndedToken(why)) => {
                 return Ok(wire::ExplainPolicyReply {
                     decision: "denied".into(),

@@ -56,6 +56,18 @@ pub enum ChangeError {
     Length(#[from] TooLong),
     #[error("{0}")]
     NotFound(&'static str),
+    #[error("no such user; `ashlar user list` shows the existing users")]
+    NoSuchUser,
+    #[error("no such policy; `ashlar policy list` shows the existing policies")]
+    NoSuchPolicy,
+    #[error(
+        "the policy is attached to a user or group: detach it with `ashlar policy detach` or `ashlar idp unmap` first"
+    )]
+    PolicyInUse,
+    #[error("the user does not have this policy; `ashlar user list` shows the attached policies")]
+    PolicyNotAttached,
+    #[error("the access key belongs to another user: choose another one")]
+    AccessKeyTaken,
     #[error("a user with this id already exists")]
     UserExists,
     #[error("the user already has this policy")]
@@ -90,31 +102,30 @@ pub enum ChangeError {
 }
 
 impl ChangeError {
-    pub const NO_SUCH_USER: Self =
-        Self::Identities("no such user; `ashlar user list` shows the existing users");
-    pub const ACCESS_KEY_TAKEN: Self =
-        Self::Identities("the access key belongs to another user: choose another one");
     pub const NO_SUCH_ACCESS_KEY: Self =
         Self::NotFound("no such access key; `ashlar user list` shows the existing keys");
-    pub const POLICY_NOT_ATTACHED: Self =
-        Self::NotFound("the user does not have this policy; `ashlar user list` shows the attached policies");
 }
 
 impl From<ChangeError> for Status {
     fn from(error: ChangeError) -> Self {
         let text = with_causes(&error);
-        match error {
+        let mut status = match &error {
             ChangeError::Metadata(standby @ ObjectError::Standby(_)) => {
                 Status::failed_precondition(standby.to_string())
             }
             ChangeError::Metadata(_) => Status::unavailable(text),
             ChangeError::Length(_) | ChangeError::Invalid(_) => Status::invalid_argument(text),
             ChangeError::NotFound(_)
+            | ChangeError::PolicyNotAttached
             | ChangeError::Rights(RightsRefusal::NoSuchGroup | RightsRefusal::NoSuchProvider) => {
                 Status::not_found(text)
             }
             ChangeError::AlreadyFormed(_)
             | ChangeError::Rights(_)
+            | ChangeError::NoSuchUser
+            | ChangeError::NoSuchPolicy
+            | ChangeError::PolicyInUse
+            | ChangeError::AccessKeyTaken
             | ChangeError::UserExists
             | ChangeError::PolicyAttached
             | ChangeError::Unformed
@@ -137,6 +148,9 @@ impl From<ChangeError> for Status {
             | ChangeError::RestoreUnchecked { .. }
             | ChangeError::RangesLost { .. }
             | ChangeError::Identity(_) => Status::failed_precondition(text),
-        }
+        };
+        // For callers in this process, which need not match the text.
+        status.set_source(std::sync::Arc::new(error));
+        status
     }
 }

@@ -37,16 +37,12 @@ impl Member {
         match self.propose_system(command).await? {
             Ok(done) => Ok(done),
             Err(Refusal::MapChanged { .. }) => Err(ChangeError::MapChanged),
-            Err(Refusal::NoSuchUser) => Err(ChangeError::NO_SUCH_USER),
-            Err(Refusal::NoSuchPolicy) => Err(ChangeError::Identities(
-                "no such policy; `ashlar policy list` shows the existing policies",
-            )),
-            Err(Refusal::PolicyInUse) => Err(ChangeError::Identities(
-                "the policy is attached to a user or group: detach it with `ashlar policy detach` or `ashlar idp unmap` first",
-            )),
-            Err(Refusal::AccessKeyTaken) => Err(ChangeError::ACCESS_KEY_TAKEN),
+            Err(Refusal::NoSuchUser) => Err(ChangeError::NoSuchUser),
+            Err(Refusal::NoSuchPolicy) => Err(ChangeError::NoSuchPolicy),
+            Err(Refusal::PolicyInUse) => Err(ChangeError::PolicyInUse),
+            Err(Refusal::AccessKeyTaken) => Err(ChangeError::AccessKeyTaken),
             Err(Refusal::NoSuchAccessKey) => Err(ChangeError::NO_SUCH_ACCESS_KEY),
-            Err(Refusal::PolicyNotAttached) => Err(ChangeError::POLICY_NOT_ATTACHED),
+            Err(Refusal::PolicyNotAttached) => Err(ChangeError::PolicyNotAttached),
             Err(Refusal::PolicyAttached) => Err(ChangeError::PolicyAttached),
             Err(Refusal::Rights(refusal)) => Err(ChangeError::Rights(refusal)),
             Err(Refusal::UserExists) => Err(ChangeError::UserExists),
