@@ -63,6 +63,10 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         "ReplicateBucketRequest.deletes",
         "CreateServiceAccountRequest.access_key",
         "CreateServiceAccountRequest.secret_key",
+        "CreateUserRequest.no_default_rights",
+        "ListServiceAccountsRequest.all_users",
+        "ListServiceAccountsRequest.access_key",
+        "UserGroup.disabled",
     ]
     .map(str::to_owned);
     fields.chain(others).map(|field| format!(".{ADMIN}.{field}")).collect()

@@ -5,11 +5,11 @@ mod explain;
 mod policies;
 mod providers;
 mod rebind;
-mod service_accounts;
+pub(crate) mod service_accounts;
 mod state;
 
 use crate::{Admin, replication::Fate};
-use ashlar_gateway::users::Deleted;
+use ashlar_gateway::users::{DefaultRights, Deleted};
 use ashlar_member::cluster::{credentials::ROOT_USER, error::ChangeError};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::administration::Caller;
@@ -64,7 +64,15 @@ impl Admin {
         &self,
         request: wire::CreateUserRequest,
     ) -> Result<wire::CreateUserReply, Status> {
-        let wire::CreateUserRequest { id, display_name, email, access_key, secret_key, restore } = request;
+        let wire::CreateUserRequest {
+            id,
+            display_name,
+            email,
+            access_key,
+            secret_key,
+            restore,
+            no_default_rights,
+        } = request;
         given(&id, "the user's id")?;
         self.may_change(&id)?;
         if restore {
@@ -72,7 +80,11 @@ impl Admin {
         }
         let (running, user) = (self.running()?, User { id, display_name, email });
         let deleted = if restore { Deleted::Restored } else { Deleted::Refused };
-        let key = match running.gateway.create_new_user(user.clone(), deleted, &access_key, &secret_key).await
+        let rights = if no_default_rights { DefaultRights::Withheld } else { DefaultRights::Given };
+        let key = match running
+            .gateway
+            .create_new_user(user.clone(), deleted, rights, &access_key, &secret_key)
+            .await
         {
             Err(ChangeError::UserExists) => {
                 self.may_issue_keys("the user already exists, and adding a key to it")?;

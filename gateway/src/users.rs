@@ -7,7 +7,12 @@ pub mod allow;
 pub mod syntax;
 
 use crate::gateway::Gateway;
-use ashlar_catalog::{ask, command::SystemCommand, query::UserRow};
+use ashlar_catalog::{
+    ask,
+    command::SystemCommand,
+    query::UserRow,
+    rights::{RightsChange, Secret},
+};
 use ashlar_member::cluster::{credentials::access_key, error::ChangeError};
 use ashlar_s3api::backend::BucketPage;
 use ashlar_types::{
@@ -24,6 +29,13 @@ pub enum Deleted {
     Restored,
 }
 
+/// Whether a new user can create and use buckets without a policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefaultRights {
+    Given,
+    Withheld,
+}
+
 impl Gateway {
     /// A key for a user, who is created if there is none of this id.
     #[ashlar_runtime::boxed]
@@ -34,7 +46,7 @@ impl Gateway {
         access: &str,
         secret: &str,
     ) -> Result<AccessKey, ChangeError> {
-        match self.create_new_user(user.clone(), deleted, access, secret).await {
+        match self.create_new_user(user.clone(), deleted, DefaultRights::Given, access, secret).await {
             Err(ChangeError::UserExists) => self.add_access_key(user, access, secret).await,
             created => created,
         }
@@ -46,6 +58,7 @@ impl Gateway {
         &self,
         mut user: User,
         deleted: Deleted,
+        rights: DefaultRights,
         access: &str,
         secret: &str,
     ) -> Result<AccessKey, ChangeError> {
@@ -70,6 +83,12 @@ impl Gateway {
         }
         let key = access_key(&*self.member.env.rng, user.clone(), access, secret);
         let (id, secret, restore) = (key.id.clone(), key.secret.clone(), deleted == Deleted::Restored);
+        if rights == DefaultRights::Withheld {
+            self.member.require(Feature::MinioAdmin)?;
+            let secret = Secret(secret);
+            self.identities.change(RightsChange::CreateRestrictedUser { user, id, secret, restore }).await?;
+            return Ok(key);
+        }
         if self.member.has(Feature::AtomicAdmin) {
             self.member.system(SystemCommand::CreateUser { user, access_key: id, secret, restore }).await?;
             return Ok(key);
@@ -93,7 +112,7 @@ impl Gateway {
         secret: &str,
     ) -> Result<AccessKey, ChangeError> {
         let _turn = self.changing_users.lock().await;
-        let known = self.user(&user.id).await?.ok_or(ChangeError::NO_SUCH_USER)?;
+        let known = self.user(&user.id).await?.ok_or(ChangeError::NoSuchUser)?;
         let changed = |given: String, known: &str| if given == known { String::new() } else { given };
         let change = User {
             display_name: changed(user.display_name, &known.display_name),
@@ -125,7 +144,7 @@ impl Gateway {
     /// syntax.
     async fn check_key(&self, user: &str, access: &str, secret: &str) -> Result<(), ChangeError> {
         match self.stored_key(access).await? {
-            Some(known) if known.user.id != user => Err(ChangeError::ACCESS_KEY_TAKEN),
+            Some(known) if known.user.id != user => Err(ChangeError::AccessKeyTaken),
             Some(known) if known.secret == secret => Ok(()),
             Some(_) => syntax::secret_key(secret),
             None => syntax::access_key(access).and_then(|()| syntax::secret_key(secret)),
@@ -220,7 +239,7 @@ impl Gateway {
         let _turn = self.changing_users.lock().await;
         let mut policies = self.policies_of(&user).await?;
         if !policies.contains(&policy) {
-            return Err(ChangeError::POLICY_NOT_ATTACHED);
+            return Err(ChangeError::PolicyNotAttached);
         }
         policies.retain(|name| *name != policy);
         self.member.system(SystemCommand::SetUserPolicies { user, policies }).await.map(|_| ())
@@ -257,6 +276,6 @@ impl Gateway {
 
     async fn policies_of(&self, user: &str) -> Result<Vec<String>, ChangeError> {
         let row = self.users().await?.into_iter().find(|row| row.user.id == user);
-        Ok(row.ok_or(ChangeError::NO_SUCH_USER)?.policies)
+        Ok(row.ok_or(ChangeError::NoSuchUser)?.policies)
     }
 }

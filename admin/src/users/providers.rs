@@ -22,6 +22,7 @@ impl Admin {
                 identities.groups(RightsQuery::Mappings { provider: name.clone(), groups: None }).await;
             let mappings = mapped.map_err(ChangeError::from)?.into_iter();
             let mappings = mappings.map(|(name, policies)| wire::UserGroup {
+                disabled: false,
                 name,
                 policies: policies.0,
                 members: Vec::new(),

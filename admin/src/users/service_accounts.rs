@@ -15,16 +15,37 @@ use ashlar_member::cluster::{
 use ashlar_proto::admin as wire;
 use ashlar_s3api::{
     administration::{Caller, Signer},
-    policy::{Policy, PolicyOf},
+    policy::{Policy, PolicyOf, minio},
 };
 use ashlar_types::identity::Login;
 use std::time::Duration;
 use tonic::Status;
 
 /// It is read with every request.
-const POLICY_LEN_MAX: usize = 4096;
+pub(crate) const POLICY_LEN_MAX: usize = 4096;
+/// The length of the access keys that Ashlar and MinIO's clients generate.
+const GENERATED_KEY_LEN: usize = 20;
 const NOT_PERSONAL: &str = "a service account, a session from AssumeRole or GetSessionToken, and a session with a policy \
     cannot manage service accounts: use the user's own key or login";
+const OF_OTHERS: &str = "the service accounts of other users need a policy that allows this method";
+const NO_SUCH_ACCOUNT: ChangeError =
+    ChangeError::NotFound("no such service account; `ashlar service-account list` shows them");
+
+fn looks_generated(access_key: &str) -> bool {
+    access_key.len() == GENERATED_KEY_LEN
+        && access_key.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
+}
+
+fn to_wire(
+    access_key: String,
+    user: String,
+    account: ServiceAccount,
+    disabled: bool,
+) -> wire::ServiceAccount {
+    let ServiceAccount { description, policy, expires, .. } = account;
+    let (document, expires_ms) = (policy.unwrap_or_default(), expires.map(|expires| expires.0));
+    wire::ServiceAccount { user, access_key, description, document, expires_ms, disabled }
+}
 
 impl Admin {
     /// The signer, if the user is the signer's own.
@@ -37,9 +58,7 @@ impl Admin {
             _ if self.caller != Caller::SelfService => Ok(()),
             Some(signer) if signer.scope.is_personal() => Ok(()),
             Some(_) => Err(Status::permission_denied(NOT_PERSONAL)),
-            None => Err(Status::permission_denied(
-                "the service accounts of other users need a policy that allows this method",
-            )),
+            None => Err(Status::permission_denied(OF_OTHERS)),
         }
     }
 
@@ -69,6 +88,56 @@ impl Admin {
         Ok(asked.or(Some(max)))
     }
 
+    /// The user for whom the caller may make a key, and the login that the key keeps.
+    fn parent(&self, user: String, for_another: &str) -> Result<(String, Option<Login>), Status> {
+        match self.own(&user) {
+            // Whatever policies allow: the new key would outlive these credentials, or escape their limits.
+            Some(signer) if !signer.scope.is_personal() => Err(Status::permission_denied(NOT_PERSONAL)),
+            Some(signer) => Ok((signer.user.clone(), signer.scope.login.as_deref().cloned())),
+            None => {
+                given(&user, "the user (--user)")?;
+                self.may_change(&user)?;
+                self.may_issue_keys(for_another)?;
+                Ok((user, None))
+            }
+        }
+    }
+
+    /// The policy of an account, unless the document is empty, and the warnings about it.
+    fn reviewed(&self, document: String) -> Result<(Option<String>, Vec<String>), Status> {
+        let (document, rewritten) = minio::normalise(document, PolicyOf::User);
+        if document.is_empty() {
+            return Ok((None, Vec::new()));
+        } else if document.len() > POLICY_LEN_MAX {
+            return Err(Status::invalid_argument(format!(
+                "the policy of a service account can have at most {POLICY_LEN_MAX} bytes"
+            )));
+        }
+        let (policy, warnings) = Policy::review(&document, PolicyOf::User)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.identities()?.check_readable(&policy).map_err(ChangeError::from)?;
+        Ok((Some(document), [rewritten, warnings].concat()))
+    }
+
+    /// Limits the commits and audit entries that a user without admin rights can cause.
+    fn count_change(&self, user: &str) -> Result<(), Status> {
+        if self.caller != Caller::SelfService {
+            return Ok(());
+        }
+        let counted = self.identities()?.count_new("service accounts", user);
+        counted.map_err(|error| Status::resource_exhausted(error.message))
+    }
+
+    /// The account with this key, if the caller may see it, with its user and whether it is disabled.
+    async fn account(&self, access_key: &str) -> Result<Option<(ServiceAccount, String, bool)>, Status> {
+        let key = self.identities()?.key(access_key).await.map_err(ChangeError::from)?;
+        let found = key.and_then(|key| Some((key.state.service?, key.rights.user.id, key.state.disabled)));
+        let found =
+            found.filter(|(_, user, _)| self.caller != Caller::SelfService || self.own(user).is_some());
+        found.iter().try_for_each(|(_, user, _)| self.may_manage(user))?;
+        Ok(found)
+    }
+
     pub(crate) async fn add_account(
         &self,
         request: wire::CreateServiceAccountRequest,
@@ -81,45 +150,17 @@ impl Admin {
             access_key,
             secret_key,
         } = request;
-        for chosen in access_key.iter().chain(&secret_key) {
-            given(chosen, "the value of the key")?;
-            // Any user could otherwise take the id of somebody else's future key, or probe for existing ones.
-            self.may_issue_keys("choosing the key")?;
+        access_key.iter().chain(&secret_key).try_for_each(|chosen| given(chosen, "the value of the key"))?;
+        // Any user could otherwise take the id of somebody else's future key. Nobody can predict a random one.
+        if access_key.as_deref().is_some_and(|id| !looks_generated(id)) {
+            self.may_issue_keys("choosing the access key")?;
         }
         access_key.as_deref().map(syntax::access_key).transpose()?;
         secret_key.as_deref().map(syntax::secret_key).transpose()?;
-        let (user, login) = match self.own(&user) {
-            // Whatever policies allow: the new key would outlive these credentials, or escape their limits.
-            Some(signer) if !signer.scope.is_personal() => {
-                return Err(Status::permission_denied(NOT_PERSONAL));
-            }
-            Some(signer) => (signer.user.clone(), signer.scope.login.as_deref().cloned()),
-            None => {
-                given(&user, "the user (--user)")?;
-                self.may_change(&user)?;
-                self.may_issue_keys("creating a service account for another user")?;
-                (user, None)
-            }
-        };
+        let (user, login) = self.parent(user, "creating a service account for another user")?;
         syntax::text("a description", &description)?;
-        if document.len() > POLICY_LEN_MAX {
-            return Err(Status::invalid_argument(format!(
-                "the policy of a service account can have at most {POLICY_LEN_MAX} bytes"
-            )));
-        }
-        let policy = Some(document).filter(|document| !document.is_empty());
-        let reviewed = policy.as_ref().map(|text| Policy::review(text, PolicyOf::User)).transpose();
-        if let Ok(Some((policy, _))) = &reviewed {
-            self.identities()?.check_readable(policy).map_err(ChangeError::from)?;
-        }
-        let warnings = reviewed
-            .map_err(|error| Status::invalid_argument(error.to_string()))?
-            .map(|(_, warnings)| warnings);
-        if self.caller == Caller::SelfService {
-            self.identities()?
-                .count_new("service accounts", &user)
-                .map_err(|error| Status::resource_exhausted(error.message))?;
-        }
+        let (policy, warnings) = self.reviewed(document)?;
+        self.count_change(&user)?;
         let now = self.running()?.env.clock.wall();
         let expires = self.life(life_ms, login.as_ref()).await?.map(|life| now.plus(life));
         let (id, secret) = self.new_key()?;
@@ -129,25 +170,71 @@ impl Admin {
             access_key: id.clone(),
             secret_key: secret.0.clone(),
             expires_ms: expires.map(|expires| expires.0),
-            warnings: warnings.into_iter().flatten().chain(self.disabled_warning(&user).await?).collect(),
+            warnings: warnings.into_iter().chain(self.disabled_warning(&user).await?).collect(),
         };
         let account = Box::new(ServiceAccount { description, policy, expires, login });
         self.update(RightsChange::CreateServiceAccount { id, secret, user, account }).await?;
         Ok(reply)
     }
 
+    pub(crate) async fn change_account(
+        &self,
+        request: wire::UpdateServiceAccountRequest,
+    ) -> Result<wire::Updated, Status> {
+        let wire::UpdateServiceAccountRequest { access_key: id, description, document, life_ms, secret_key } =
+            request;
+        let (expected, user, _) = self.account(&id).await?.ok_or(NO_SUCH_ACCOUNT)?;
+        let (user, _) = self.parent(user, "changing a service account of another user")?;
+        let (mut account, mut warnings) = (expected.clone(), Vec::new());
+        if let Some(secret) = &secret_key {
+            given(secret, "the secret key")?;
+            syntax::secret_key(secret)?;
+        }
+        if let Some(description) = description {
+            syntax::text("a description", &description)?;
+            account.description = description;
+        }
+        if let Some(document) = document {
+            (account.policy, warnings) = self.reviewed(document)?;
+        }
+        if let Some(life_ms) = life_ms {
+            let now = self.running()?.env.clock.wall();
+            account.expires = self.life(life_ms, None).await?.map(|life| now.plus(life));
+            if account.login.is_some() && (life_ms == 0 || account.expires > expected.expires) {
+                return Err(Status::failed_precondition(
+                    "the account has the groups of one login, so it cannot be extended: create a new one",
+                ));
+            }
+        }
+        self.count_change(&user)?;
+        let (expected, account, secret) = (Box::new(expected), Box::new(account), secret_key.map(Secret));
+        let updated =
+            self.update(RightsChange::UpdateServiceAccount { id, user, expected, account, secret }).await?;
+        Ok(wire::Updated { warnings, ..updated })
+    }
+
     pub(crate) async fn accounts(
         &self,
         request: wire::ListServiceAccountsRequest,
     ) -> Result<wire::ListServiceAccountsReply, Status> {
+        if !request.access_key.is_empty() {
+            let (account, user, disabled) =
+                self.account(&request.access_key).await?.ok_or(NO_SUCH_ACCOUNT)?;
+            let accounts = vec![to_wire(request.access_key, user, account, disabled)];
+            return Ok(wire::ListServiceAccountsReply { accounts, next: String::new() });
+        }
+        if request.all_users && self.caller == Caller::SelfService {
+            return Err(Status::permission_denied(OF_OTHERS));
+        }
         self.may_manage(&request.user)?;
         let user = self
             .own(&request.user)
             .map(|signer| signer.user.clone())
-            .or(Some(request.user).filter(|user| !user.is_empty()));
+            .or(Some(request.user).filter(|user| !user.is_empty()))
+            .filter(|_| !request.all_users);
         let identities = self.identities()?;
         if let Some(user) = user.as_ref().filter(|_| identities.are_enabled()) {
-            identities.user(user).await.map_err(ChangeError::from)?.ok_or(ChangeError::NO_SUCH_USER)?;
+            identities.user(user).await.map_err(ChangeError::from)?.ok_or(ChangeError::NoSuchUser)?;
         }
         let (mut accounts, mut after) = (Vec::new(), Some(request.after.unwrap_or_default()));
         while request.limit.is_none_or(|limit| accounts.len() <= limit as usize)
@@ -155,19 +242,8 @@ impl Admin {
                 identities.next_keys(user.clone(), &mut after).await.map_err(ChangeError::from)?
         {
             for (access_key, user, state) in keys {
-                let Some(ServiceAccount { description, policy, expires, .. }) = state.service else {
-                    continue;
-                };
-                let (document, expires_ms) = (policy.unwrap_or_default(), expires.map(|expires| expires.0));
-                let disabled = state.disabled;
-                accounts.push(wire::ServiceAccount {
-                    user,
-                    access_key,
-                    description,
-                    document,
-                    expires_ms,
-                    disabled,
-                });
+                accounts
+                    .extend(state.service.map(|account| to_wire(access_key, user, account, state.disabled)));
             }
         }
         Ok(wire::ListServiceAccountsReply { accounts, next: String::new() })
@@ -177,13 +253,7 @@ impl Admin {
         &self,
         request: wire::DeleteServiceAccountRequest,
     ) -> Result<wire::Updated, Status> {
-        let key = self.identities()?.key(&request.access_key).await.map_err(ChangeError::from)?;
-        let user = key.filter(|key| key.state.service.is_some()).map(|key| key.rights.user.id);
-        let user = user.filter(|user| self.caller != Caller::SelfService || self.own(user).is_some());
-        let user = user.ok_or_else(|| {
-            Status::not_found("no such service account; `ashlar service-account list` shows them")
-        })?;
-        self.may_manage(&user)?;
+        self.account(&request.access_key).await?.ok_or(NO_SUCH_ACCOUNT)?;
         let deleted = self.delete_access_key(wire::DeleteAccessKeyRequest { id: request.access_key }).await?;
         Ok(wire::Updated { changed: true, warnings: deleted.warnings })
     }

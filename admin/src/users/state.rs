@@ -8,7 +8,7 @@ use ashlar_member::cluster::{
     error::ChangeError,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::replication::Author;
+use ashlar_types::{Feature, replication::Author};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -162,7 +162,15 @@ impl Admin {
         for (user, state) in self.user_states().await? {
             state.groups.into_iter().for_each(|group| members.entry(group).or_default().push(user.clone()));
         }
+        let mut disabled = Vec::new();
+        if self.running()?.has(Feature::MinioAdmin)
+            && let RightsAnswer::DisabledGroups(names) =
+                self.identities()?.ask(RightsQuery::DisabledGroups).await.map_err(ChangeError::from)?
+        {
+            disabled = names;
+        }
         let groups = groups.into_iter().map(|(name, policies)| wire::UserGroup {
+            disabled: disabled.binary_search(&name).is_ok(),
             members: members.remove(&name).unwrap_or_default(),
             name,
             policies: policies.0,
@@ -183,6 +191,16 @@ impl Admin {
         request: wire::DeleteUserGroupRequest,
     ) -> Result<wire::Updated, Status> {
         self.update(RightsChange::DeleteGroup { name: request.name }).await
+    }
+
+    pub(crate) async fn change_group(
+        &self,
+        request: wire::SetUserGroupStateRequest,
+    ) -> Result<wire::Updated, Status> {
+        let wire::SetUserGroupStateRequest { name, disabled } = request;
+        let warning =
+            disabled.then(|| "the Denies in the group's policies no longer apply either".to_owned());
+        self.update_warning(RightsChange::SetGroupDisabled { name, disabled }, warning).await
     }
 
     pub(crate) async fn change_member(

@@ -15,9 +15,10 @@ from rights.site import ADMIN, EVERYTHING, Site
 METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").read_text(), re.MULTILINE))
 ROOT_ONLY = {"ReceiveBackup", "ImportIdentities", "Apply", "AddSite", "PromoteSite", "RemoveSite", "AskSite"}
 SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount", "Usage", "Limits"}
+SELF_SERVICE |= {"UpdateServiceAccount"}
 CHANGE_RIGHTS = {"SetUserPolicies", "AttachPolicy", "DetachPolicy", "SetUserState", "SetGroupMember", "SetGroupPolicy"}
 CHANGE_RIGHTS |= {"AllowBucket", "SetBucketOwner", "PutProvider", "MapProviderGroup", "RebindUsers"}
-CHANGE_RIGHTS |= {"ReplicateBucket", "AcceptDestination", "StartImport"}
+CHANGE_RIGHTS |= {"ReplicateBucket", "AcceptDestination", "StartImport", "SetUserGroupState"}
 
 
 def denied(site, keys):

@@ -129,7 +129,12 @@ pub(super) fn print_new(admin: &Admin, account: &wire::NewServiceAccount) -> any
 
 /// In pages, because the accounts of all users need not fit the node's memory.
 async fn list(admin: &Admin, user: String) -> anyhow::Result<wire::ListServiceAccountsReply> {
-    let page = |after, limit| wire::ListServiceAccountsRequest { user: user.clone(), after, limit };
+    let page = |after, limit| wire::ListServiceAccountsRequest {
+        user: user.clone(),
+        after,
+        limit,
+        ..Default::default()
+    };
     let mut all = match admin.ask(page(None, Some(PAGE_LEN))).await {
         // The S3 port of an older release refuses a field that it does not know.
         Err(error) if is_refusal(&error) => admin.ask(page(None, None)).await?,

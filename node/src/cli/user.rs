@@ -153,7 +153,15 @@ impl CreateUser {
     async fn run(self) -> anyhow::Result<()> {
         let Self { name, id, display_name, email, access_key, secret_key, restore, admin } = self;
         let id = name.or(id).expect("the parser requires one of them");
-        let request = wire::CreateUserRequest { id, display_name, email, access_key, secret_key, restore };
+        let request = wire::CreateUserRequest {
+            id,
+            display_name,
+            email,
+            access_key,
+            secret_key,
+            restore,
+            no_default_rights: false,
+        };
         print_key(&admin, &admin.change(request).await?)
     }
 }

@@ -20,6 +20,10 @@ pub(in crate::cli) enum Group {
         #[arg(long)]
         if_exists: bool,
     },
+    /// Suspend all policies of a group, including their Denies. Its members stay.
+    Disable(Named),
+    /// Apply the policies of a disabled group again.
+    Enable(Named),
     /// Add a user to a group. From then on, the user has only what policies allow.
     Add(Member),
     /// Remove a user from a group.
@@ -65,6 +69,14 @@ impl Group {
                 if_exists,
                 "no such group",
             ),
+            Self::Disable(Named { name, admin }) => {
+                let updated = admin.change(wire::SetUserGroupStateRequest { name, disabled: true }).await?;
+                print_updated(&admin, &updated, "the group is already disabled")
+            }
+            Self::Enable(Named { name, admin }) => {
+                let updated = admin.change(wire::SetUserGroupStateRequest { name, disabled: false }).await?;
+                print_updated(&admin, &updated, "the group is already enabled")
+            }
             Self::Add(Member { name: group, user, admin }) => {
                 let updated =
                     admin.change(wire::SetGroupMemberRequest { group, user, remove: false }).await?;
@@ -80,7 +92,7 @@ impl Group {
                     return print_json(&reply);
                 }
                 for group in &reply.groups {
-                    println!("{}", group.name);
+                    println!("{}{}", group.name, if group.disabled { " (disabled)" } else { "" });
                     println!("  policies  {}", joined(&group.policies));
                     println!("  members   {}", joined(&group.members));
                 }
