@@ -8,6 +8,7 @@ use ashlar_s3api::{
     backend,
     error::S3Result,
     health::{Check, Question},
+    settings::of_store::StoreSetting,
     sts::{Grant, SessionRequest, TokenService},
 };
 use ashlar_types::{
@@ -118,6 +119,10 @@ impl backend::Buckets for NodeBackend {
 
     fn lists_usable_buckets(&self) -> bool {
         self.gateway().is_ok_and(|gateway| gateway.member.upkeep.lists_usable_buckets())
+    }
+
+    fn store_setting(&self, setting: StoreSetting) -> Option<String> {
+        self.gateway().ok()?.member.upkeep.of_s3_port(setting)
     }
 
     fn feature_level(&self) -> u32 {

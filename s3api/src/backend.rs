@@ -9,7 +9,10 @@
 //! service that may name buckets from an aged copy answers `BucketBusy` while the name has another one: only a new request
 //! can be judged for that.
 
-use crate::health::{Check, Question};
+use crate::{
+    health::{Check, Question},
+    settings::of_store::StoreSetting,
+};
 use ashlar_types::{
     BucketName, Bypass, ListPage, ListQuery, ObjectError, ObjectKey, SealWith, UploadId, UploadInfo,
     UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
@@ -107,6 +110,11 @@ pub trait Buckets: Send + Sync + 'static {
 
     /// Whether ListBuckets also shows the buckets that a user's policies let the user list.
     fn lists_usable_buckets(&self) -> bool;
+
+    /// The value of a cluster setting, unless it is off.
+    fn store_setting(&self, _setting: StoreSetting) -> Option<String> {
+        None
+    }
 
     /// The feature level of the cluster.
     fn feature_level(&self) -> u32;

@@ -1,23 +1,32 @@
 //! Requests of pages from other origins (CORS, <https://fetch.spec.whatwg.org/#http-cors-protocol>).
 //!
 //! Owns the headers that tell a browser what the page may see. They go with refusals too: a page must be able to read why
-//! it was refused.
+//! it was refused. A bucket's rules alone decide about it; the setting `cors-origins` covers everything else but admin calls.
 
 use crate::{
     action::Level,
+    administration::minio::has_admin_path,
     answer::Answer,
     conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     headers::{list, plain, text},
-    settings::cors::CorsRule,
+    settings::{
+        cors::{Cors, CorsRule},
+        of_store::StoreSetting,
+    },
     shared::Shared,
+    target::Resource,
 };
-use ashlar_types::{BucketName, ObjectKey};
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts};
+use ashlar_types::BucketName;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request::Parts};
+
+/// The headers that a response gets after those for CORS.
+const LATER_HEADERS: [&str; 4] = ["content-length", "date", "x-amz-id-2", "x-amz-request-id"];
 
 /// A request that a browser sent for a page of some origin.
 pub(crate) struct CrossOrigin {
-    bucket: BucketName,
+    bucket: Option<BucketName>,
+    has_admin_path: bool,
     origin: String,
     method: String,
 }
@@ -28,17 +37,44 @@ impl CrossOrigin {
         let value = |name| parts.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         let origin = value(header::ORIGIN)?.to_owned();
         let method = value(header::ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(parts.method.as_str()).to_owned();
-        (parts.method != Method::OPTIONS).then_some(Self { bucket: bucket?.clone(), origin, method })
+        let (bucket, has_admin_path) = (bucket.cloned(), has_admin_path(parts));
+        (parts.method != Method::OPTIONS).then_some(Self { bucket, has_admin_path, origin, method })
     }
 
-    /// Adds what the bucket's owner allows the page to see; nothing if the bucket cannot be asked for.
+    /// Adds what the page may see; nothing if the bucket's rules cannot be read.
     pub(crate) async fn show(&self, shared: &Shared, headers: &mut HeaderMap) {
-        let Ok(place) = shared.place(&self.bucket).await else { return };
-        if let Some(rule) = place.settings.cors().and_then(|cors| cors.rule(&self.origin, &self.method, &[]))
+        let exposed = headers.keys().map(HeaderName::as_str).chain(LATER_HEADERS);
+        let of_store = of_store(shared, exposed).filter(|_| !self.has_admin_path);
+        if let Ok(Some(cors)) = rules(shared, self.bucket.as_ref(), of_store).await
+            && let Some(rule) = cors.rule(&self.origin, &self.method, &[])
         {
             show(rule, &self.origin, headers);
         }
     }
+}
+
+fn of_store<'a>(shared: &Shared, exposed: impl IntoIterator<Item = &'a str>) -> Option<Cors> {
+    let origins = shared.backend.store_setting(StoreSetting::CorsOrigins)?;
+    Some(Cors::for_origins(&origins, exposed.into_iter().map(str::to_owned).collect()))
+}
+
+/// The rules of a bucket, or else those of the store. A page may create a bucket, and learn that there is none.
+async fn rules(
+    shared: &Shared,
+    bucket: Option<&BucketName>,
+    of_store: Option<Cors>,
+) -> S3Result<Option<Cors>> {
+    let Some(bucket) = bucket else { return Ok(of_store) };
+    match shared.place(bucket).await {
+        Ok(place) => Ok(place.settings.cors().cloned().or(of_store)),
+        Err(error) if error.code == ErrorCode::NoSuchBucket && of_store.is_some() => Ok(of_store),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether a browser asks about the root, and the store has rules for it.
+pub(crate) fn is_preflight_of_store(shared: &Shared, parts: &Parts) -> bool {
+    parts.method == Method::OPTIONS && parts.uri.path() == "/" && of_store(shared, []).is_some()
 }
 
 fn show(rule: &CorsRule, origin: &str, headers: &mut HeaderMap) {
@@ -58,8 +94,8 @@ fn show(rule: &CorsRule, origin: &str, headers: &mut HeaderMap) {
 /// Answers what a browser asks before it sends the page's request.
 pub(crate) async fn preflight(
     shared: &Shared,
-    bucket: &BucketName,
-    key: Option<&ObjectKey>,
+    parts: &Parts,
+    resource: &Resource,
     headers: &HeaderMap,
 ) -> S3Result<Answer> {
     let insufficient = |message: &str| S3Error::new(ErrorCode::InvalidRequest).message(message);
@@ -79,17 +115,16 @@ pub(crate) async fn preflight(
         let error = S3Error::new(ErrorCode::AccessForbidden).message(message);
         error.element("Method", method).element("ResourceType", about.resource_type())
     };
-    let place = shared.place(bucket).await?;
-    let cors = place
-        .settings
-        .cors()
+    let of_store = of_store(shared, []).filter(|_| !has_admin_path(parts));
+    let cors = rules(shared, resource.bucket(), of_store)
+        .await?
         .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket.", Level::Bucket))?;
     let rule = cors.rule(origin, method, &asked).ok_or_else(|| {
         forbidden(
             "CORSResponse: This CORS request is not allowed. This is usually because the evaluation of Origin, request \
              method / Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the \
              resource's CORS spec.",
-            if key.is_some() { Level::Object } else { Level::Bucket },
+            if resource.key().is_some() { Level::Object } else { Level::Bucket },
         )
     })?;
     let mut answer = Answer::empty(StatusCode::OK);

@@ -9,6 +9,7 @@ mod encryption;
 pub(crate) mod lifecycle;
 pub(crate) mod logging;
 mod object_lock;
+pub mod of_store;
 mod ownership;
 pub(crate) mod payment;
 pub(crate) mod public_access;

@@ -20,6 +20,7 @@ use crate::{
     error::{ErrorCode, S3Error, S3Result, denied},
     http_date,
     incoming::Incoming,
+    settings::of_store::StoreSetting,
     shared::Shared,
     target::bucket_of_host,
     xml::XmlWriter,
@@ -98,7 +99,10 @@ impl Shared {
             })
         };
         let (response, result, proof) = match form.required("Action")? {
-            "GetCallerIdentity" => return Ok(caller_identity(&signer().await?)),
+            "GetCallerIdentity" => {
+                let account = self.backend.store_setting(StoreSetting::AccountId);
+                return Ok(caller_identity(&signer().await?, account.as_deref()));
+            }
             "AssumeRole" => {
                 let proof =
                     Proof::signed(parts, &signer().await?, CredentialKind::Role { name: form.role_name()? })?;
@@ -200,15 +204,19 @@ fn role_arn(user: &str, role: &str) -> String {
     format!("arn:aws:sts::{user}:assumed-role/{role}")
 }
 
-/// Every user is an account of its own.
-fn caller_identity(identity: &Identity) -> XmlWriter {
-    let user = &identity.user.id;
+/// Every user is an account of its own. Tools that insist on twelve digits get the `account` that the operator has set.
+fn caller_identity(identity: &Identity, account: Option<&str>) -> XmlWriter {
+    let user = identity.user.id.as_str();
+    let account = account.unwrap_or(user);
     let arn = if let CredentialKind::Role { name } = &identity.scope.kind {
-        role_arn(user, name)
+        role_arn(account, name)
     } else {
-        format!("arn:aws:iam::{user}:user/{user}")
+        format!("arn:aws:iam::{account}:user/{user}")
     };
     let mut xml = XmlWriter::in_namespace("GetCallerIdentityResponse", NAMESPACE);
-    xml.open("GetCallerIdentityResult").element("Arn", arn).element("UserId", user).element("Account", user);
+    xml.open("GetCallerIdentityResult")
+        .element("Arn", arn)
+        .element("UserId", user)
+        .element("Account", account);
     xml
 }

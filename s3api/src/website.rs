@@ -71,7 +71,10 @@ impl Visit<'_> {
         let Self { shared, parts, bucket, .. } = &self;
         match parts.method {
             Method::GET | Method::HEAD => {}
-            Method::OPTIONS => return cross_origin::preflight(shared, bucket, None, &parts.headers).await,
+            Method::OPTIONS => {
+                let resource = Resource::Bucket(bucket.clone());
+                return cross_origin::preflight(shared, parts, &resource, &parts.headers).await;
+            }
             _ => {
                 let error =
                     S3Error::new(ErrorCode::MethodNotAllowed).element("Method", parts.method.as_str());

@@ -238,7 +238,11 @@ impl Identities {
         let (configured, username) = match (named, &providers[..]) {
             (Some(named), _) => named,
             (None, [only]) => (only, username),
-            (None, []) => return Err(denied("No LDAP provider is configured.")),
+            (None, []) => {
+                return Err(
+                    S3Error::new(ErrorCode::XMinioLDAPNotEnabled).message("No LDAP provider is configured.")
+                );
+            }
             (None, _) => {
                 return Err(denied(
                     "There are several LDAP providers: give the user name as PROVIDER\\USER.",

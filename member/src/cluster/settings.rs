@@ -23,6 +23,7 @@ use crate::{
 };
 use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
+use ashlar_s3api::settings::of_store::{OFF, StoreSetting};
 use ashlar_types::{BucketName, DriveId, FailureDomain, Feature, StorageClass, limits::INLINE_MAX};
 use duration::{DurationError, parse_duration, show_duration};
 use std::time::Duration;
@@ -57,6 +58,20 @@ enum Storage {
     },
     /// Stored as text; `check` returns the normalised value.
     AsText { check: fn(&str, Caution) -> Result<String, SettingError> },
+}
+
+/// The row of a setting whose values the S3 front end checks.
+macro_rules! of_s3_port {
+    ($setting:expr, $meaning:literal $(,)?) => {
+        Spec {
+            key: $setting.key(),
+            meaning: $meaning,
+            default: || OFF.to_owned(),
+            storage: Storage::AsText {
+                check: |value, _| $setting.check(value).map_err(SettingError::Refused),
+            },
+        }
+    };
 }
 
 const SETTINGS: &[Spec] = &[
@@ -108,6 +123,22 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    of_s3_port!(
+        StoreSetting::NewBucketAcls,
+        "whether new buckets accept ACLs such as public-read: on or off",
+    ),
+    of_s3_port!(
+        StoreSetting::CorsOrigins,
+        "origins whose web pages may use buckets without CORS rules, ListBuckets and STS: a list, *, or off",
+    ),
+    of_s3_port!(
+        StoreSetting::MinioAdminOverHttp,
+        "whether mc admin works from other machines without TLS: on or off",
+    ),
+    of_s3_port!(
+        StoreSetting::AccountId,
+        "12 digits that GetCallerIdentity reports as the account; off reports the user's id",
+    ),
     Spec {
         key: DEFAULT_ENCRYPTION,
         meaning: "encryption of new objects when neither the request nor the bucket specifies one: none \
@@ -446,6 +477,9 @@ fn check_supported(member: &Member, spec: &Spec, value: &str, caution: Caution) 
     }
     if spec.key == inline::SETTING {
         member.require(Feature::InlineLimit).map_err(ChangeError::from)?;
+    }
+    if StoreSetting::ALL.iter().any(|setting| setting.key() == spec.key) {
+        member.require(Feature::ClientSettings).map_err(ChangeError::from)?;
     }
     if spec.key == LIST_BUCKETS {
         member.require(Feature::ListUsableBuckets).map_err(ChangeError::from)?;

@@ -7,6 +7,7 @@ use crate::{cluster::settings::duration::parse_duration, size::parse_size};
 use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_datapath::Background;
 use ashlar_runtime::sync;
+use ashlar_s3api::settings::of_store::{OFF, StoreSetting};
 use ashlar_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -142,6 +143,11 @@ impl Upkeep {
 
     pub fn pace(&self) -> Pace {
         self.get(BACKGROUND).and_then(|text| Pace::parse(&text)).unwrap_or_default()
+    }
+
+    /// `None`: it is off.
+    pub fn of_s3_port(&self, setting: StoreSetting) -> Option<String> {
+        self.get(setting.key()).filter(|value| value != OFF)
     }
 
     pub fn lists_usable_buckets(&self) -> bool {

@@ -12,7 +12,11 @@ use crate::{
         tagging::{Tagged, check_new},
         text,
     },
-    settings::{self, BucketTags, Document, ObjectLock, Ownership, public_access_block, tagging},
+    settings::{
+        self, BucketTags, Document, ObjectLock, Ownership,
+        of_store::{StoreSetting, with_acls},
+        public_access_block, tagging,
+    },
     xml::Element,
 };
 use ashlar_types::{Feature, ObjectError, Versioning, service::CreateBucket};
@@ -49,7 +53,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
         call.shared.backend.check_locks()?;
         documents.insert(ObjectLock::NAME.to_owned(), ObjectLock::default().to_text());
     }
-    let mut kept = documents.clone();
+    let mut kept = BTreeMap::from_iter(gets_acls(&call).then(with_acls));
+    kept.extend(documents.clone());
     kept.extend(call.shared.backend.blocks_new_buckets().then(public_access_block));
     let create = CreateBucket {
         name: name.clone(),
@@ -79,6 +84,10 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     Ok(answer)
 }
 
+fn gets_acls(call: &Call<'_>) -> bool {
+    call.shared.backend.store_setting(StoreSetting::NewBucketAcls).is_some()
+}
+
 /// The tags that the document sets, as they are kept. The right to set them is asked for only now that they are known.
 fn tags(call: &Call<'_>, document: Option<&Element>) -> S3Result<Option<String>> {
     let Some(set) = document.and_then(|root| root.child("Tags")) else { return Ok(None) };
@@ -95,6 +104,7 @@ fn tags(call: &Call<'_>, document: Option<&Element>) -> S3Result<Option<String>>
 async fn documents(call: &Call<'_>) -> S3Result<BTreeMap<String, String>> {
     let mut documents = BTreeMap::new();
     let ownership = match text(&call.headers, "x-amz-object-ownership")? {
+        None if gets_acls(call) => Ownership::ObjectWriter,
         None => call.shared.config.ownership,
         Some(name) => {
             let ownership = Ownership::from_name(name).ok_or_else(|| {

@@ -27,7 +27,25 @@ pub(crate) struct CorsRule {
 const RULES_MAX: usize = 100;
 const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
+/// How long browsers may keep an answer that the setting `cors-origins` gave.
+const STORE_MAX_AGE_SECONDS: u32 = 600;
+
 impl Cors {
+    /// Rules that allow everything to a list of origins, which is separated by commas.
+    pub(crate) fn for_origins(origins: &str, expose_headers: Vec<String>) -> Self {
+        let rule = |origin: &str| CorsRule {
+            id: None,
+            allowed_origins: vec![origin.to_owned()],
+            allowed_methods: METHODS.map(str::to_owned).into(),
+            allowed_headers: vec!["*".to_owned()],
+            expose_headers: expose_headers.clone(),
+            max_age_seconds: Some(STORE_MAX_AGE_SECONDS),
+        };
+        // A listed origin may send cookies, which `*` may not.
+        let (any, listed): (Vec<_>, Vec<_>) = origins.split(',').partition(|origin| *origin == "*");
+        Self { rules: listed.into_iter().chain(any).map(rule).collect() }
+    }
+
     /// The first rule that lets a page of `origin` send such a request, `headers` being those that a preflight asks for.
     pub(crate) fn rule(&self, origin: &str, method: &str, headers: &[&str]) -> Option<&CorsRule> {
         self.rules.iter().find(|rule| {

@@ -6,6 +6,7 @@ use ashlar_catalog::import::ExceptionKind::{self, Note, Setting};
 use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, LIFECYCLE, POLICY},
     policy::{Policy, PolicyOf, minio::translate_bucket_policy},
+    settings::of_store::StoreSetting,
 };
 use ashlar_types::{NamedKey, SealWith, Versioning};
 
@@ -79,6 +80,12 @@ impl SettingsImport<'_> {
         let has_acls = imported("ownershipControls").is_none_or(|text| !text.contains("BucketOwnerEnforced"));
         if kind != Kind::Minio && has_acls {
             notes.push("object ACLs: they are not read, and their grants do not apply here".to_owned());
+        }
+        if kind == Kind::Minio && self.gateway.member.upkeep.of_s3_port(StoreSetting::CorsOrigins).is_none() {
+            notes.push(
+                "cors: MinIO allows web pages of every origin by default; here they need CORS rules or the setting `cors-origins`"
+                    .to_owned(),
+            );
         }
         if kind == Kind::Ashlar {
             return notes;

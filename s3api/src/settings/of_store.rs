@@ -1,0 +1,96 @@
+//! The cluster settings that change how the S3 port answers. The node stores them; none applies until it is set.
+
+use super::{Document, Ownership};
+
+const ON: &str = "on";
+/// The default of every one of them.
+pub const OFF: &str = "off";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreSetting {
+    /// Origins with at most one `*` each, separated by commas.
+    CorsOrigins,
+    NewBucketAcls,
+    /// Twelve digits.
+    AccountId,
+    MinioAdminOverHttp,
+}
+
+impl StoreSetting {
+    pub const ALL: [Self; 4] =
+        [Self::CorsOrigins, Self::NewBucketAcls, Self::AccountId, Self::MinioAdminOverHttp];
+
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::CorsOrigins => "cors-origins",
+            Self::NewBucketAcls => "new-bucket-acls",
+            Self::AccountId => "account-id",
+            Self::MinioAdminOverHttp => "minio-admin-over-http",
+        }
+    }
+
+    /// The value as it is stored, or what is wrong with it.
+    pub fn check(self, value: &str) -> Result<String, String> {
+        let value = value.trim().to_ascii_lowercase();
+        match (self, value.as_str()) {
+            (_, OFF | "none" | "false") => Ok(OFF.to_owned()),
+            (Self::NewBucketAcls | Self::MinioAdminOverHttp, ON | "true") => Ok(ON.to_owned()),
+            (Self::NewBucketAcls | Self::MinioAdminOverHttp, _) => {
+                Err(format!("invalid value `{value}`: use on or off"))
+            }
+            (Self::AccountId, id) if id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Ok(value)
+            }
+            (Self::AccountId, _) => Err(format!("invalid value `{value}`: use 12 digits, or off")),
+            (Self::CorsOrigins, "") => {
+                Err("give origins such as https://app.example.com, `*`, or off".to_owned())
+            }
+            (Self::CorsOrigins, list) => {
+                let origins = list.split([',', ' ']).filter(|text| !text.is_empty()).map(origin);
+                Ok(origins.collect::<Result<Vec<_>, _>>()?.join(","))
+            }
+        }
+    }
+}
+
+/// The document that lets a new bucket accept ACLs: it has no ownership controls, like AWS's buckets from before 2023.
+pub fn with_acls() -> (String, String) {
+    (Ownership::NAME.to_owned(), Ownership::REMOVED.to_owned())
+}
+
+/// An origin as browsers send it: without a path or a default port.
+fn origin(given: &str) -> Result<&str, String> {
+    let text = given.trim_end_matches('/');
+    let is_host = |host: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"*.-_:[]".contains(&byte);
+        !host.is_empty() && host.bytes().all(is_allowed) && host.matches('*').count() <= 1
+    };
+    match text.split_once("://") {
+        None if text == "*" => Ok(text),
+        Some(("http", host)) if is_host(host) => Ok(text.strip_suffix(":80").unwrap_or(text)),
+        Some(("https", host)) if is_host(host) => Ok(text.strip_suffix(":443").unwrap_or(text)),
+        // The schemes of mobile and desktop applications.
+        Some((scheme, host)) if is_host(scheme) && !scheme.contains('*') && is_host(host) => Ok(text),
+        _ => Err(format!(
+            "`{given}` is not an origin: write SCHEME://HOST[:PORT], with at most one `*` and no path"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origins_are_stored_as_browsers_send_them() {
+        let check = |value| StoreSetting::CorsOrigins.check(value);
+        assert_eq!(
+            check("HTTPS://App.example:443/, http://*.example:8080 tauri://localhost").unwrap(),
+            "https://app.example,http://*.example:8080,tauri://localhost"
+        );
+        assert_eq!([check("*").unwrap(), check("none").unwrap()], ["*", OFF]);
+        for wrong in ["", "on", "app.example", "https://a.example/app", "https://*.*.example", "https://"] {
+            assert!(check(wrong).is_err(), "{wrong}");
+        }
+    }
+}
