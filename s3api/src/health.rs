@@ -25,7 +25,9 @@ impl Question {
     pub fn ask(self, health: &(impl Health + ?Sized)) -> Check {
         match self {
             Self::Live => Check::well("this node serves"),
-            Self::Ready | Self::Cluster | Self::ClusterWithoutThisNode => health.check(self),
+            Self::Ready | Self::Cluster | Self::ClusterRead | Self::ClusterWithoutThisNode => {
+                health.check(self)
+            }
         }
     }
 }
@@ -112,7 +114,7 @@ impl Shared {
 
     /// Whether no bucket has the name; `None`: that cannot be found out. A name that was free stays so while the metadata
     /// does not answer: nodes are not to be taken for dead because others are.
-    async fn is_free(&self, name: &'static str) -> Option<bool> {
+    pub(crate) async fn is_free(&self, name: &'static str) -> Option<bool> {
         let bucket = BucketName::parse(name).expect("a valid name");
         let asked = self.env.clock.timeout(BUCKET_TIME_MAX, self.backend.bucket(&bucket)).await;
         let mut free = lock(&self.free_names);
@@ -150,6 +152,7 @@ mod tests {
         assert_eq!(probe("GET", "/-/health/live", &host), Some((Question::Live, None)));
         assert_eq!(probe("HEAD", "/health/ready", &host), Some((Question::Ready, Some("health"))));
         assert_eq!(probe("GET", "/minio/health/cluster", &[]), Some((Question::Cluster, Some("minio"))));
+        assert_eq!(probe("GET", "/minio/health/cluster/read", &[]).unwrap().0, Question::ClusterRead);
         for uri in ["/-/health/cluster?maintenance=true", "/health/cluster?maintenance=true"] {
             assert_eq!(probe("GET", uri, &host).unwrap().0, Question::ClusterWithoutThisNode);
         }

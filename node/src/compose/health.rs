@@ -79,6 +79,10 @@ impl backend::Health for NodeHealth {
             Question::Live => Check::well("this node is running"),
             Question::Ready => ready(running),
             Question::Cluster => cluster(&verdict(running)),
+            Question::ClusterRead => {
+                let verdict = verdict(running);
+                Check { is_well: verdict.reads, reason: verdict.line.clone() }
+            }
             Question::ClusterWithoutThisNode => without_this_node(running),
         };
         checks.push((question, now, check.clone()));

@@ -10,7 +10,9 @@ pub enum Question {
     Ready,
     /// Does the store read and write?
     Cluster,
-    /// Would it, if this node were stopped?
+    /// Does it read?
+    ClusterRead,
+    /// Would it read and write, if this node were stopped?
     ClusterWithoutThisNode,
 }
 
@@ -48,8 +50,9 @@ impl Question {
         match name {
             "live" => Some(Self::Live),
             "ready" => Some(Self::Ready),
-            "cluster" if is_maintenance => Some(Self::ClusterWithoutThisNode),
+            "cluster" | "cluster/read" if is_maintenance => Some(Self::ClusterWithoutThisNode),
             "cluster" => Some(Self::Cluster),
+            "cluster/read" => Some(Self::ClusterRead),
             _ => None,
         }
     }
@@ -60,6 +63,7 @@ impl Question {
             Self::Live => "live",
             Self::Ready => "ready",
             Self::Cluster => "cluster",
+            Self::ClusterRead => "read",
             Self::ClusterWithoutThisNode => "maintenance",
         }
     }
