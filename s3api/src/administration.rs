@@ -5,18 +5,22 @@
 
 mod denies;
 mod methods;
+pub(crate) mod minio;
+mod session;
 
 pub use denies::Work;
 pub use methods::{Administration, Caller, Refusal, Signer};
+pub use minio::{MinioCall, MinioReply};
+pub use session::Session;
 
 use crate::{
     access::Sender,
     actor::acting,
     admin_action,
     answer::SERVER,
-    auth::{self, AuthMode, Identity, PayloadMode},
+    auth::PayloadMode,
     body,
-    connection::{Connection, is_private},
+    connection::is_private,
     document_memory::Charge,
     error::{ErrorCode, S3Error, S3Result, denied},
     headers::plain,
@@ -27,7 +31,6 @@ use crate::{
     shared::Shared,
     target::bucket_of_host,
 };
-use ashlar_proto::admin::Right;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request::Parts};
 use std::sync::Arc;
@@ -61,16 +64,25 @@ impl Shared {
                 (status, document.to_string().into())
             }
         };
-        let len = text.len();
-        let mut response = Response::new(ResponseBody::unrecorded(text));
+        self.admin_response(status, ResponseBody::unrecorded(text), &body)
+    }
+
+    fn admin_response(
+        &self,
+        status: StatusCode,
+        reply: ResponseBody,
+        body: &Incoming,
+    ) -> Response<ResponseBody> {
+        let len = http_body::Body::size_hint(&reply).exact().filter(|_| status != StatusCode::NO_CONTENT);
+        let mut response = Response::new(reply);
         *response.status_mut() = status;
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(header::CONTENT_LENGTH, HeaderValue::from(len));
+        headers.extend(len.map(|len| (header::CONTENT_LENGTH, HeaderValue::from(len))));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         headers.insert(header::SERVER, SERVER);
         headers.insert(header::DATE, plain(http_date::format_http(self.env.clock.wall())));
-        if !http_body::Body::is_end_stream(&body) {
+        if !http_body::Body::is_end_stream(body) {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
@@ -88,32 +100,13 @@ impl Shared {
                 .message("Methods of administration are asked for with POST.")
                 .into());
         }
-        let connection = Connection::of(parts);
         if !is_private(parts) {
             return Err(denied()
                 .message("Administration is answered over TLS or on the node's own machine only, at localhost and without a proxy: it deals with secrets. A proxy that ends TLS must be in `s3.trusted_proxies`.")
                 .into());
         }
-        if let Some(refusal) = self.backend.refusal() {
-            return Err(S3Error::new(ErrorCode::ServiceUnavailable).message(refusal).into());
-        }
-        let verified = auth::verify(parts, (), &*self.backend, &*self.env.clock, &self.config.auth).await?;
-        let ((), identity, payload) = verified.into_parts();
-        let covers_body = matches!(payload, PayloadMode::Signed(_));
-        if identity.mode != AuthMode::Header || !covers_body {
-            return Err(denied()
-                .message("Sign it with Signature Version 4 in the Authorization header, the body included.")
-                .into());
-        }
-        let caller =
-            self.admit_user(&identity, administration.is_root(&identity.user.id), method, connection)?;
-        let mut denies = None;
-        if caller != Caller::Root {
-            let (policies, now) =
-                ([self.policies(&identity)?, self.limits(&identity)?].concat(), self.env.clock.wall());
-            denies = Some(Box::new(denies::Denies { identity: identity.clone(), policies, connection, now }));
-        }
-        let signer = Signer { user: identity.user.id.clone(), scope: identity.scope.clone(), denies };
+        let (session, payload) = self.admin_session(administration, parts).await?;
+        let ((caller, signer), identity) = (session.admit(method)?, &session.identity);
         let mut charge = self.documents.charge(&identity.user.id);
         let document = self.admin_document(parts, payload, body, &mut charge).await?;
         let is_list = admin_action::find(method).is_some_and(|rule| rule.is_list);
@@ -130,46 +123,6 @@ impl Shared {
         }
         let reply = Bytes::from(answer?);
         Ok(if is_list { of_list.end_list(reply).await? } else { charge.reply(reply) })
-    }
-
-    fn admit_user(
-        &self,
-        identity: &Identity,
-        is_root: bool,
-        method: &str,
-        connection: Connection,
-    ) -> S3Result<Caller> {
-        if is_root && identity.scope.limits.is_empty() {
-            return Ok(Caller::Root);
-        }
-        let right = admin_action::find(method).map(|rule| rule.right);
-        if right == Some(Right::Root) {
-            return Err(denied().message(format!("Only root may call {method}.")));
-        }
-        let (policies, limits) = (self.policies(identity)?, self.limits(identity)?);
-        let Connection { client, security } = connection;
-        let sender = Sender { identity, client, security, now: self.env.clock.wall() };
-        let verdict = |method| verdict(sender, (!is_root).then_some(&policies[..]), &limits, method);
-        let of_method = verdict(method);
-        if of_method.permits() == Known::Yes {
-            return Ok(if verdict("AddAccessKey").permits() == Known::Yes {
-                Caller::KeyIssuer
-            } else {
-                Caller::User
-            });
-        }
-        if right == Some(Right::SelfService) && of_method.denied == Known::No {
-            return Ok(Caller::SelfService);
-        }
-        let user = &identity.user.id;
-        let also = if limits.is_empty() {
-            ""
-        } else {
-            " The policy of the session or service account must allow it too."
-        };
-        Err(denied().message(format!(
-            "{user} needs a policy that allows admin:{method}, and none that denies it.{also}"
-        )))
     }
 
     async fn admin_document(

@@ -1,11 +1,6 @@
 //! What a browser sees at the address of the S3 port: what this is, and how to use it. S3 clients never ask for HTML.
 
-use crate::{
-    answer::SERVER,
-    error::{ErrorCode, S3Error},
-    response_body::ResponseBody,
-    shared::Shared,
-};
+use crate::{answer::SERVER, response_body::ResponseBody, shared::Shared};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header, request::Parts};
 
@@ -54,37 +49,6 @@ impl Shared {
         headers.insert(header::DATE, crate::headers::plain(date));
         response
     }
-}
-
-/// The error for MinIO's admin API, whose path reads as a key in a bucket named `minio`.
-pub(crate) fn minio_admin(error: &S3Error, parts: &Parts) -> Option<S3Error> {
-    let path = parts.uri.path().strip_prefix("/minio/")?;
-    let call =
-        if path.starts_with("kms/v") { "kms" } else { path.strip_prefix("admin/v")?.split_once('/')?.1 };
-    if !matches!(
-        error.code,
-        ErrorCode::NoSuchBucket | ErrorCode::NotImplemented | ErrorCode::MethodNotAllowed
-    ) {
-        return None;
-    }
-    let commands = [
-        ("service-account", "service-account"),
-        ("access-key", "user key"),
-        ("polic", "policy"),
-        ("group", "user group"),
-        ("user", "user"),
-        ("idp", "idp"),
-        ("quota", "bucket quota"),
-        ("heal", "jobs"),
-        ("config", "cluster settings`, or `ashlar target"),
-        ("kms", "key"),
-        ("info", "status"),
-    ];
-    let command =
-        commands.iter().find(|(word, _)| call.contains(word)).map_or("--help", |(_, command)| command);
-    let why =
-        format!("This is Ashlar, which does not have MinIO's admin API (mc admin). Use `ashlar {command}`.");
-    Some(S3Error::new(ErrorCode::NotImplemented).message(why))
 }
 
 #[cfg(test)]

@@ -21,7 +21,10 @@ mod second_evaluator;
 pub use document::PolicyError;
 pub use principal::Principal;
 
-use crate::admin_action;
+use crate::{
+    action::{Action, FAN_OUT},
+    admin_action,
+};
 use ashlar_proto::admin::Method;
 use condition::Condition;
 use pattern::{Case, Pattern};
@@ -286,6 +289,13 @@ impl Policy {
             .iter()
             .flat_map(|statement| statement.actions.all())
             .any(Pattern::is_of_administration)
+    }
+
+    /// Whether a pattern matches [`FAN_OUT`] and no other action. Older builds would refuse or ignore it.
+    pub fn names_fan_out(&self) -> bool {
+        self.statements.iter().flat_map(|statement| statement.actions.all()).any(|pattern| {
+            Action::names().filter(|name| document::is_good_for(pattern, name, Case::Ignored)).eq([FAN_OUT])
+        })
     }
 
     /// A method of a pattern that matches no known method. A build that has only the known ones cannot read the policy.

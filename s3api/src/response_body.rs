@@ -78,6 +78,11 @@ impl ResponseBody {
         let content = if bytes.is_empty() { Content::Done } else { Content::Bytes(bytes) };
         Self { pacer: None, source: Source { content, record: None } }
     }
+
+    /// The same for a body of unknown length.
+    pub(crate) fn unrecorded_stream(stream: ReadStream) -> Self {
+        Self { pacer: None, source: Source { content: Content::Open(stream), record: None } }
+    }
 }
 
 impl Body for ResponseBody {

@@ -29,7 +29,7 @@ use crate::{
     shared::Shared,
     sts,
     table::Operation,
-    target::{Target, bucket_of_host, plus},
+    target::{Resource, Target, bucket_of_host, plus},
     tenants::ticket::Ticket,
     website::{self, Visit},
     xml::XmlWriter,
@@ -195,6 +195,13 @@ impl S3Service {
         {
             return Some(self.shared.administered(&**administration, method, parts, body.clone()).await);
         }
+        if let Some(administration) = &self.shared.config.administration
+            && let Some(route) = self.shared.minio_route(parts).await
+        {
+            return Some(
+                Box::pin(self.shared.minio_admin(&**administration, route, parts, body.clone())).await,
+            );
+        }
         // In virtual-host style the root is a bucket.
         let is_front = front_page::is_for(parts)
             && matches!(bucket_of_host(&parts.uri, &parts.headers, domains), Ok(None));
@@ -221,10 +228,13 @@ impl S3Service {
         }
         if let Ok(Routed { operation, target, headers }) = &routed
             && operation.is_preflight()
-            && let Some(bucket) = target.resource.bucket()
         {
             let headers = headers.as_ref().unwrap_or(&parts.headers);
-            return cross_origin::preflight(&self.shared, bucket, target.resource.key(), headers).await;
+            return cross_origin::preflight(&self.shared, parts, &target.resource, headers).await;
+        }
+        // ListBuckets and STS have no bucket, and so no rules of their own.
+        if cross_origin::is_preflight_of_store(&self.shared, parts) && routed.is_err() {
+            return cross_origin::preflight(&self.shared, parts, &Resource::Service, &parts.headers).await;
         }
         // Requests for credentials are no operations of the table: they touch no bucket and need no permission.
         if let (Err(_), Some(tokens)) = (&routed, &self.shared.config.tokens) {
@@ -318,8 +328,6 @@ impl S3Service {
         if config.serves_websites {
             return website::error_page(error, None, request_id, &config.host_id);
         }
-        let minio_admin = front_page::minio_admin(error, parts);
-        let error = minio_admin.as_ref().unwrap_or(error);
         let mut answer = Answer::document(error.to_xml(parts.uri.path(), request_id, &config.host_id));
         answer.status = error.status();
         answer.headers.extend(error.headers.iter().cloned());

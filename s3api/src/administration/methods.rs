@@ -1,6 +1,6 @@
 //! What stands behind the door: the node's side, as this crate sees it.
 
-use super::denies::Denies;
+use super::{MinioCall, MinioReply, denies::Denies};
 use crate::error::S3Error;
 use ashlar_types::identity::Scope;
 use async_trait::async_trait;
@@ -22,6 +22,9 @@ pub trait Administration: fmt::Debug + Send + Sync + 'static {
         method: &str,
         document: Bytes,
     ) -> Result<Vec<u8>, Refusal>;
+
+    /// Answers a call of MinIO's admin API with the methods that its session admits.
+    async fn translate(&self, call: MinioCall) -> Result<MinioReply, Refusal>;
 }
 
 /// What a caller may do besides the method, for methods that need more for some of their arguments.

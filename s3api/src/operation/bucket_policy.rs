@@ -49,6 +49,9 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
         let warnings = warnings.join("; ");
         return Err(malformed(format!("{warnings}. Remove that, or upgrade: {missing}")));
     }
+    if policy.names_fan_out() {
+        call.shared.require(Feature::FanOutAction)?;
+    }
     if crate::policy::names_listening(&text) {
         call.shared.require(Feature::Events)?;
     }

@@ -6,7 +6,7 @@ use crate::{
 };
 use ashlar_s3api::{
     S3Config,
-    administration::{Administration, Caller, Refusal},
+    administration::{Administration, Caller, MinioCall, MinioReply, Refusal},
     auth::sign::SignedPayload,
     connection::{ClientAddress, Security},
     policy::{Policy, PolicyOf},
@@ -44,6 +44,10 @@ impl Administration for Echo {
             let message = format!("there is no method {method}");
             Err(Refusal { status: StatusCode::NOT_FOUND, code: "NotFound".to_owned(), message })
         }
+    }
+
+    async fn translate(&self, call: MinioCall) -> Result<MinioReply, Refusal> {
+        Ok(MinioReply::Document(call.route.into()))
     }
 }
 
