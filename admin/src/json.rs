@@ -1,9 +1,9 @@
 //! The admin service as JSON on the S3 port, which has already authenticated the caller.
 
-use crate::{Admin, host::Host};
+use crate::{Admin, host::Host, minio};
 use ashlar_member::cluster::credentials::ROOT_USER;
 use ashlar_proto::{admin as wire, admin_server::Dispatch};
-use ashlar_s3api::administration::{Administration, Caller, Refusal, Signer};
+use ashlar_s3api::administration::{Administration, Caller, MinioCall, MinioReply, Refusal, Signer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::StatusCode;
@@ -12,11 +12,12 @@ use tonic::{Code, Status};
 
 pub struct JsonCalls {
     host: Arc<dyn Host>,
+    keys: minio::KeyThread,
 }
 
 impl JsonCalls {
     pub fn new(host: Arc<dyn Host>) -> Self {
-        Self { host }
+        Self { host, keys: minio::KeyThread::default() }
     }
 }
 
@@ -47,10 +48,14 @@ impl Administration for JsonCalls {
         };
         call.await.map_err(refusal)
     }
+
+    async fn translate(&self, call: MinioCall) -> Result<MinioReply, Refusal> {
+        minio::translate(Arc::clone(&self.host), self.keys.clone(), call).await
+    }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for map_err")]
-fn refusal(status: Status) -> Refusal {
+pub(crate) fn refusal(status: Status) -> Refusal {
     Refusal {
         status: http_status(status.code()),
         code: format!("{:?}", status.code()),

@@ -19,6 +19,7 @@ mod key_use;
 mod keys;
 mod lifecycle;
 mod limits;
+mod minio;
 mod objects;
 mod pages;
 mod plan;
