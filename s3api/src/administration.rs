@@ -134,7 +134,12 @@ impl Shared {
     ) -> S3Result<Bytes> {
         let idle = self.config.body_idle_max;
         let clock = Arc::clone(&self.env.clock);
-        let (stream, _) = body::decode(body, &parts.headers, payload, self.lanes.clone(), clock, idle)?;
+        let mut headers = parts.headers.clone();
+        // MinIO's clients send no length with a call that has no body.
+        if http_body::Body::is_end_stream(&body) {
+            headers.entry(http::header::CONTENT_LENGTH).or_insert(0.into());
+        }
+        let (stream, _) = body::decode(body, &headers, payload, self.lanes.clone(), clock, idle)?;
         Ok(body::collect_with_trailers(stream, DOCUMENT_LEN_MAX, Some(charge)).await?.0)
     }
 }

@@ -309,13 +309,12 @@ def test_tar_authorisation(cluster):
 
 def test_minio_admin(cluster):
     for method, call, command in (
-        ("GET", "admin/v3/info?metrics=false", "status"),
-        ("GET", "admin/v4/list-users", "user"),
-        ("PUT", "admin/v3/add-canned-policy?name=p", "policy"),
-        ("POST", "admin/v3/service?action=restart", "--help"),
+        ("POST", "admin/v3/heal/", "jobs"),
+        ("GET", "admin/v4/pools/list", "node drain"),
+        ("GET", "admin/v3/unheard-of", "--help"),
         ("GET", "kms/v1/key/list?pattern=%2A", "key"),
     ):
         response = send(cluster, method, f"/minio/{call}")
-        assert outcome(response) == (501, "NotImplemented"), call
-        assert f"`ashlar {command}`" in details(response)["Message"]
+        assert (response.status, response.json()["Code"]) == (501, "NotImplemented"), call
+        assert f"`ashlar {command}`" in response.json()["Message"]
     assert outcome(send(cluster, "GET", "/minio/other")) == (404, "NoSuchBucket")
