@@ -134,11 +134,6 @@ impl Charge {
         if bytes <= SHORT_LEN_MAX as u64 { Ok(()) } else { self.wait([bytes; 2]).await }
     }
 
-    /// Waits for memory that the work on a document needs.
-    pub async fn grow_by_work(&mut self, bytes: u64) -> S3Result<()> {
-        self.wait([bytes; 2]).await
-    }
-
     /// Waits for the user's turn to build a list of about this length. Other users cannot delay that.
     pub async fn begin_list(&mut self, len: usize) -> S3Result<()> {
         self.wait([len as u64, 0]).await

@@ -47,7 +47,7 @@ impl KeyThread {
         secret: Zeroizing<String>,
         mut memory: Charge,
     ) -> Result<Key, Failure> {
-        memory.grow_by_work(u64::from(ARGON2_KIB) << 10).await.map_err(Refusal::from)?;
+        memory.hold(u64::from(ARGON2_KIB) << 10).await.map_err(Refusal::from)?;
         let pool = self.0.get_or_init(|| Pool::new(&env.tasks, "minio-keys", 1, 1));
         // The charge lasts as long as the work, even if the client disconnects.
         let deriving = pool.run(move || {
