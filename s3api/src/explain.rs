@@ -4,7 +4,7 @@
 
 use crate::{
     access::{Bucket, Decision, Origin, Request, RequestTags, Sender},
-    action::{Action, Level},
+    action::{Action, FAN_OUT, Level},
     admin_action, administration,
     auth::{AuthMode, Identity},
     connection::Security,
@@ -98,6 +98,9 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
     }
 
     let name = if action.contains(':') { action.clone() } else { format!("s3:{action}") };
+    // A fan-out needs the right to upload, and its own.
+    let fans_out = name.eq_ignore_ascii_case(FAN_OUT);
+    let name = if fans_out { Action::PutObject.name().to_owned() } else { name };
     let action = Action::ALL
         .iter()
         .copied()
@@ -164,6 +167,10 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
         Decision::Depends => Known::Unknown,
     };
     let explanation = request.explain(allowed, action, &resource, None);
+    if fans_out && allowed != Known::No && !request.may_fan_out() {
+        let reason = format!("no policy of the user allows {FAN_OUT} by name, or a statement denies it");
+        return Ok(Explanation { allowed: Known::No, reason, statements: Vec::new() });
+    }
     if matches!(action, Action::ReplicateObject | Action::ReplicateDelete) {
         match (admission::check_store(&request, action == Action::ReplicateDelete), allowed) {
             (Err(why), Known::Yes) => {

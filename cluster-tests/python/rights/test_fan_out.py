@@ -31,6 +31,13 @@ def test_only_an_attached_policy_gives_the_action(site):
     assert fans_out(site, user)
 
 
+def test_explain_agrees(site):
+    resource = f"{site.new_bucket()}/a"
+    for statements, allowed in (([EVERYTHING], False), ([FAN_OUT], False), ([EVERYTHING, FAN_OUT], True)):
+        shown = site.cli("policy", "explain", "--user", site.user(*statements)[0], FAN_OUT[1], resource)
+        assert (shown["decision"] == "allowed") == allowed, statements
+
+
 def test_sessions_and_service_accounts_narrow_it(site):
     user, put = site.user(EVERYTHING, FAN_OUT), ("Allow", "s3:PutObject", "*")
     for limit, expected in (
