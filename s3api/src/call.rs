@@ -90,6 +90,13 @@ impl Call<'_> {
         &self.place().info
     }
 
+    /// Whether `mc` or one of MinIO's libraries sent it. They need two answers that differ from AWS's.
+    pub(crate) fn is_from_minio_client(&self) -> bool {
+        self.headers
+            .get(http::header::USER_AGENT)
+            .is_some_and(|agent| agent.as_bytes().starts_with(b"MinIO ("))
+    }
+
     /// As it is judged.
     pub(crate) fn request<'a>(&'a self, tags: RequestTags<'a>) -> Request<'a> {
         Request {

@@ -181,6 +181,13 @@ pub(super) async fn attach(request: &mut Request) -> Reply {
         .check::<wire::SetGroupPolicyRequest>()
         .or_else(|_| request.check::<wire::AttachPolicyRequest>())?;
     let ((holding, names), mut attached) = (association(request).await?, Vec::new());
+    if let Holding::Group(group) = &holding
+        && request.check::<wire::ListUserGroupsRequest>().is_ok()
+        && groups::find(request, group).await?.disabled
+    {
+        let why = "The specified group is disabled.";
+        return Err(Failure::new(StatusCode::BAD_REQUEST, "XMinioAdminGroupDisabled", why));
+    }
     prepare(request, &names).await?;
     for name in names {
         if holding.attach(request, stored_name(&name)).await? {

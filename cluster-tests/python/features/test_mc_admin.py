@@ -143,9 +143,9 @@ def test_a_script_has_the_same_results_as_at_minio(new_cluster, resources, monke
         return found
 
     with ThreadPoolExecutor() as pool:
-        there, here = pool.map(results, ("minio", "ashlar"), (minio.url, cluster.url()), (STORE_KEYS, ROOT_KEYS))
-    assert {line: code for line, code in here[0].items() if there[0][line] != code} == {}
-    assert here[1] == there[1]
+        there, here = pool.map(results, ("of-minio", "of-ashlar"), (minio.url, cluster.url()), (STORE_KEYS, ROOT_KEYS))
+    differing = {line: code for line, code in here[0].items() if there[0][line] != code}
+    assert (differing, here[1]) == ({}, there[1])
     assert here[1]["ann"] == {"list photos", "get photos/shared", "put photos"}
 
 

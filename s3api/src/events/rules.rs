@@ -194,10 +194,14 @@ fn check_pairs(rules: &[(EventRule, &TargetInfo, String)]) -> S3Result<()> {
             let may_overlap = rule.target != other.target
                 && [target, other_target].iter().any(|target| target.dialect == Dialect::Minio);
             if rule.overlaps(other) && !may_overlap {
-                return Err(invalid(
+                // `mc event add --ignore-existing` looks for MinIO's words.
+                return Err(invalid(if target.dialect == Dialect::Minio {
+                    "An object key name filtering rule defined with overlapping prefixes, overlapping suffixes, or \
+                     overlapping combinations of prefixes and suffixes for the same event types."
+                } else {
                     "Configuration is ambiguously defined. Cannot have overlapping suffixes in two rules if the prefixes \
-                     are overlapping for the same event type.",
-                ));
+                     are overlapping for the same event type."
+                }));
             }
         }
     }

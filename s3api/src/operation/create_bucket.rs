@@ -64,6 +64,8 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     };
     let named = |error: S3Error| error.element("BucketName", name.as_str());
     let backend = &call.shared.backend;
+    // Scripts use the exit code of `mc mb` to find out whether the bucket is new.
+    let before = if call.is_from_minio_client() { backend.bucket(name).await.ok() } else { None };
     let bucket = match backend.create_bucket(create).await {
         Err(ObjectError::BucketAlreadyExists)
             if backend.lists_usable_buckets() && call.request(RequestTags::InHeaders).can_use(name) =>
@@ -77,6 +79,9 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     // After a try that ended here, the next one does it.
     if is_locked && bucket.owner == call.identity.user.id {
         call.shared.backend.set_versioning(&bucket, Versioning::Enabled).await?;
+    }
+    if before.is_some_and(|before| before.id == bucket.id) {
+        return Err(named(S3Error::new(ErrorCode::BucketAlreadyOwnedByYou)));
     }
     let mut answer = Answer::empty(StatusCode::OK);
     answer.headers.insert(header::LOCATION, plain(format!("/{name}")));

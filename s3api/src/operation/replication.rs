@@ -38,7 +38,8 @@ pub(super) async fn delete(call: Call<'_>) -> S3Result<Answer> {
     if let Ok(service) = call.shared.replication() {
         service.configure(call.bucket(), None).await?;
     }
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    // minio-go takes AWS's 204 for an error.
+    Ok(Answer::empty(if call.is_from_minio_client() { StatusCode::OK } else { StatusCode::NO_CONTENT }))
 }
 
 pub(super) async fn receive(mut call: Call<'_>) -> S3Result<Answer> {
