@@ -16,7 +16,8 @@ def listed(name):
 
 def reasons(store):
     """The names of the tests that fail against a store, by reason."""
-    return tomllib.loads((LISTS / "failures.toml").read_text())[store]
+    stores = tomllib.loads((LISTS / "failures.toml").read_text())
+    return stores["server"] | stores["acls"] if store == "acls" else stores[store]
 
 
 def expected(store):
@@ -30,7 +31,8 @@ def passed(failed):
 
 def published(page, store):
     """The figures in the table row of a page that names the store."""
-    command = {"server": "`ashlar server`", "profile": "`ashlar dev --s3-profile conformance"}[store]
+    commands = {"server": "`ashlar server`", "acls": "`new-bucket-acls on`", "profile": "`ashlar dev --s3-profile conf"}
+    command = commands[store]
     rows = [line for line in (ROOT / page).read_text().splitlines() if line.startswith("|") and command in line]
     return re.findall(r"\d+ of \d+", "\n".join(rows))
 

@@ -1,4 +1,4 @@
-"""The two stores against which the manual publishes results, with the users and keys that the suite needs."""
+"""The stores against which the manual publishes results, with the users and keys that the suite needs."""
 
 import contextlib
 import ssl
@@ -67,7 +67,14 @@ def _profile(ashlar, folder, https):
         yield Store(folder, dev.url(), Path(dev.nodes[0]["admin"]), dev.certificate)
 
 
-STORES = {"server": _server, "profile": _profile}
+@contextlib.contextmanager
+def _server_with_acls(ashlar, folder, https):
+    with _server(ashlar, folder, https) as store:
+        run(ashlar, "cluster", "set", "new-bucket-acls", "on", "--admin", store.admin_socket)
+        yield store
+
+
+STORES = {"server": _server, "acls": _server_with_acls, "profile": _profile}
 
 
 def identity(user):

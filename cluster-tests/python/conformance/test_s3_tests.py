@@ -32,7 +32,7 @@ def test_the_suite_gives_the_published_results(name, ashlar, folder, resources):
     store = resources.enter_context(stores.running(ashlar, name, folder, https))
 
     failed = ceph.failures(source, store, tests, reports)
-    if name == "server" and BY_CHANCE in tests:
+    if name != "profile" and BY_CHANCE in tests:
         failed.setdefault(BY_CHANCE, "passed by chance")
 
     print(f"{name}: {len(tests) - len(failed)} of {len(tests)} tests pass")
