@@ -1,14 +1,13 @@
 //! The admin service as JSON on the S3 port, which has already authenticated the caller.
 
-use crate::{Admin, host::Host, minio};
+use crate::{Admin, host::Host, minio, refusal::refusal};
 use ashlar_member::cluster::credentials::ROOT_USER;
 use ashlar_proto::{admin as wire, admin_server::Dispatch};
 use ashlar_s3api::administration::{Administration, Caller, MinioCall, MinioReply, Refusal, Signer};
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::StatusCode;
 use std::{fmt, sync::Arc};
-use tonic::{Code, Status};
+use tonic::Status;
 
 pub struct JsonCalls {
     host: Arc<dyn Host>,
@@ -51,31 +50,5 @@ impl Administration for JsonCalls {
 
     async fn translate(&self, call: MinioCall) -> Result<MinioReply, Refusal> {
         minio::translate(Arc::clone(&self.host), self.keys.clone(), call).await
-    }
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
-pub(crate) fn refusal(status: Status) -> Refusal {
-    Refusal {
-        status: http_status(status.code()),
-        code: format!("{:?}", status.code()),
-        message: status.message().to_owned(),
-    }
-}
-
-fn http_status(code: Code) -> StatusCode {
-    match code {
-        Code::Ok => StatusCode::OK,
-        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
-        Code::NotFound => StatusCode::NOT_FOUND,
-        Code::PermissionDenied | Code::Unauthenticated => StatusCode::FORBIDDEN,
-        Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
-        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
-        Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => {
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
     }
 }

@@ -24,6 +24,7 @@ mod objects;
 mod pages;
 mod plan;
 mod ranges;
+mod refusal;
 mod remotes;
 mod replication;
 mod requests;

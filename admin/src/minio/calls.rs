@@ -1,9 +1,9 @@
 //! Admin methods for the signer of a MinIO call, and their errors in MinIO's terms.
 
-use crate::{Admin, host::Host, json, table::Handle};
+use crate::{Admin, host::Host, refusal::refusal, table::Handle};
 use ashlar_catalog::rights::RightsRefusal;
 use ashlar_member::cluster::error::ChangeError;
-use ashlar_proto::admin::Call;
+use ashlar_proto::admin::{self as wire, Call};
 use ashlar_s3api::administration::{Refusal, Session};
 use http::StatusCode;
 use std::{error::Error, sync::Arc};
