@@ -246,7 +246,7 @@ pub enum RightsChange {
         secret: Secret,
         restore: bool,
     },
-    /// The policies of a disabled group apply to nobody. Its members stay.
+    /// The members of a disabled group are denied everything.
     SetGroupDisabled {
         name: String,
         disabled: bool,

@@ -118,3 +118,10 @@ pub fn built_in_policy(name: &str) -> Option<PolicyDocument> {
     let (number, (name, text)) = (0..).zip(BUILT_IN_POLICIES).find(|(_, (known, _))| *known == name)?;
     Some(PolicyDocument { name: name.into(), revision: Revision(u64::MAX - number), text: text.into() })
 }
+
+/// What the members of a disabled group get. Without it, they would lose the group's Denies and keep their other rights.
+pub fn policy_of_disabled(group: &str) -> PolicyDocument {
+    let text = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": ["s3:*", "admin:*"], "Resource": "*"}]}"#;
+    let revision = Revision(u64::MAX - BUILT_IN_POLICIES.len() as u64);
+    PolicyDocument { name: format!("of the disabled group {group}"), revision, text: text.into() }
+}

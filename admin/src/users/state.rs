@@ -198,9 +198,7 @@ impl Admin {
         request: wire::SetUserGroupStateRequest,
     ) -> Result<wire::Updated, Status> {
         let wire::SetUserGroupStateRequest { name, disabled } = request;
-        let warning =
-            disabled.then(|| "the Denies in the group's policies no longer apply either".to_owned());
-        self.update_warning(RightsChange::SetGroupDisabled { name, disabled }, warning).await
+        self.update(RightsChange::SetGroupDisabled { name, disabled }).await
     }
 
     pub(crate) async fn change_member(

@@ -128,6 +128,9 @@ fn group(group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
             }
             div.stack { (policies::attached(("group", &group.name), &group.policies, offered)) }
         }
+        @if group.disabled {
+            (Form::new(action("enable", ""), "Enable group", command("enable")).small("Give its members their rights back?"))
+        }
         (Form::new(action("delete", ""), "Delete group", command("delete")).small("Delete this group?"))
     }
 }
@@ -139,7 +142,7 @@ pub(super) async fn groups(visit: &Visit) -> Result<Reply> {
     );
     let rows = groups.iter().map(|group| {
         html! {
-            td.long { a href=(link("groups", &[("group", &group.name)])) { (name(&group.name)) } }
+            td.long { a href=(link("groups", &[("group", &group.name)])) { (name(&group.name)) } @if group.disabled { " " (keys::state(true)) } }
             td.long { (name(&group.policies.join(", "))) }
             td.number { (group.members.len()) }
         }
@@ -162,6 +165,10 @@ pub(super) async fn change_group(visit: &Visit, verb: &str) -> Result<Reply> {
     let (updated, message) = match verb {
         "create" => (client.admin(wire::CreateUserGroupRequest { name }).await?, "The group was created."),
         "delete" => (client.admin(wire::DeleteUserGroupRequest { name }).await?, "The group was deleted."),
+        "enable" => (
+            client.admin(wire::SetUserGroupStateRequest { name, disabled: false }).await?,
+            "The group was enabled.",
+        ),
         "add" | "remove" => (
             client
                 .admin(wire::SetGroupMemberRequest {

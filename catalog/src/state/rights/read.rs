@@ -17,7 +17,7 @@ use crate::{
 use ashlar_kv::{KeyRange, Table::Identities};
 use ashlar_types::{
     Timestamp,
-    identity::{EVERYONE, Login, built_in_policy},
+    identity::{EVERYONE, Login, built_in_policy, policy_of_disabled},
     service::PolicyDocument,
 };
 use std::ops::ControlFlow;
@@ -112,13 +112,14 @@ impl Reader<'_> {
     fn user_rights(&self, id: &str, login: Option<&Login>) -> Result<Option<UserRights>, StateError> {
         let Some(record) = self.named::<UserRecord>(tables::USERS, id)? else { return Ok(None) };
         let (state, mut names) = (record.state()?, record.policies);
+        let mut policies: Vec<PolicyDocument> = Vec::new();
         for group in &state.groups {
-            if self.named::<Disabled>(tables::DISABLED_GROUPS, group)?.is_none() {
-                names.extend(self.named::<PolicyNames>(tables::USER_GROUPS, group)?.ok_or(MISSING)?.0);
-            }
+            names.extend(self.named::<PolicyNames>(tables::USER_GROUPS, group)?.ok_or(MISSING)?.0);
+            policies.extend(
+                self.named::<Disabled>(tables::DISABLED_GROUPS, group)?.map(|_| policy_of_disabled(group)),
+            );
         }
         let mut login_ended = false;
-        let mut policies: Vec<PolicyDocument> = Vec::new();
         if let Some(login) = login {
             let provider: Option<Provider> = self.named(tables::PROVIDERS, &login.provider)?;
             login_ended = provider.is_none_or(|provider| provider.created != login.provider_created);

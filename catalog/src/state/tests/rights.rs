@@ -178,7 +178,7 @@ fn an_external_user_is_never_a_local_one_and_ends_with_its_provider() {
 }
 
 #[test]
-fn a_restricted_user_gets_nothing_from_a_disabled_group() {
+fn a_disabled_group_gives_its_members_a_deny() {
     let mut group = with_ann();
     let (user, secret) = (user("ben", "Ben", ""), Secret("s".into()));
     let switch = |disabled| RightsChange::SetGroupDisabled { name: "g".into(), disabled };
@@ -197,9 +197,9 @@ fn a_restricted_user_gets_nothing_from_a_disabled_group() {
         change(group, member(true));
     };
     create(&mut group);
-    for (disabled, policies) in [(true, 0), (false, 1), (true, 0)] {
+    for disabled in [true, false, true] {
         change(&mut group, switch(disabled));
-        assert_eq!(rights(&group).policies.len(), policies);
+        assert_eq!(rights(&group).policies.iter().any(|policy| policy.text.contains("Deny")), disabled);
     }
     change(&mut group, member(false));
     change(&mut group, RightsChange::DeleteGroup { name: "g".into() });

@@ -20,9 +20,9 @@ pub(in crate::cli) enum Group {
         #[arg(long)]
         if_exists: bool,
     },
-    /// Suspend all policies of a group, including their Denies. Its members stay.
+    /// Deny the members of a group everything, until it is enabled or they leave it.
     Disable(Named),
-    /// Apply the policies of a disabled group again.
+    /// Give the members of a disabled group their rights back.
     Enable(Named),
     /// Add a user to a group. From then on, the user has only what policies allow.
     Add(Member),
