@@ -184,7 +184,14 @@ impl Admin {
         let wire::UpdateServiceAccountRequest { access_key: id, description, document, life_ms, secret_key } =
             request;
         let (expected, user, _) = self.account(&id).await?.ok_or(NO_SUCH_ACCOUNT)?;
-        let (user, _) = self.parent(user, "changing a service account of another user")?;
+        let (user, login) = self.parent(user, "changing a service account of another user")?;
+        // A user who has lost a group since could otherwise use it again.
+        if expected.login.is_some() && expected.login != login && (document.is_some() || secret_key.is_some())
+        {
+            return Err(Status::failed_precondition(
+                "the account has the groups of another login, so its policy and secret cannot be changed: create a new one",
+            ));
+        }
         let (mut account, mut warnings) = (expected.clone(), Vec::new());
         if let Some(secret) = &secret_key {
             given(secret, "the secret key")?;
