@@ -94,6 +94,8 @@ pub fn translate(policy: &Value, holder: Holder) -> Result<Translated, String> {
             Err(why) => return Err(format!("its Deny in statement {number} cannot be enforced: {why}")),
         }
     }
+    // This refuses a long one before the comparison of all pairs.
+    check(&kept)?;
     let mut notes = translator.into_notes();
     notes.extend(further_needs(&kept));
     let allowing =
@@ -112,17 +114,20 @@ pub fn translate(policy: &Value, holder: Holder) -> Result<Translated, String> {
 /// Notes on the requests that need a second action here, which the statements lack or deny.
 fn further_needs(statements: &[Statement]) -> impl Iterator<Item = String> {
     let is_lost = |enough: Action, needed: Action| {
-        statements.iter().any(|statement| {
-            let (given, partner) = if statement.allows() { (enough, needed) } else { (needed, enough) };
-            let has_partner = |other: &Statement| {
-                other.effect == statement.effect
-                    && other.matches_here(partner)
-                    && other.reaches(partner)
-                    && other.resource.is_superset(&statement.resource)
-                    && other.not_resource == statement.not_resource
-                    && (other.condition.is_empty() || other.condition == statement.condition)
+        [(true, enough, needed), (false, needed, enough)].into_iter().any(|(allows, given, partner)| {
+            let about = |action| {
+                statements
+                    .iter()
+                    .filter(move |it| it.allows() == allows && it.matches_here(action) && it.reaches(action))
             };
-            statement.matches_here(given) && statement.reaches(given) && !statements.iter().any(has_partner)
+            let partners = Vec::from_iter(about(partner));
+            about(given).any(|statement| {
+                !partners.iter().any(|other| {
+                    other.resource.is_superset(&statement.resource)
+                        && other.not_resource == statement.not_resource
+                        && (other.condition.is_empty() || other.condition == statement.condition)
+                })
+            })
         })
     };
     let lost = NEEDED_HERE.into_iter().filter(move |(enough, needed, _)| is_lost(*enough, *needed));
@@ -211,7 +216,12 @@ impl Translator {
             }));
             return Ok(None);
         }
-        let admin = given.remove_actions("admin:").then(Statement::denying_administration);
+        let covers_admin = self.principal_types != bucket::ANONYMOUS && given.covers_administration();
+        if covers_admin && given.action.contains("*") {
+            // MinIO ignores the resources of a statement that has an admin action.
+            (given.resource, given.not_resource) = (["*".to_owned()].into(), BTreeSet::new());
+        }
+        let admin = (given.remove_actions("admin:") || covers_admin).then(Statement::denying_administration);
         match given.action.iter().find(is_foreign) {
             Some(name) => Err(format!("{name} is no action here")),
             None if admin.is_none() && given.resource.is_empty() && given.not_resource.is_empty() => {
@@ -224,6 +234,13 @@ impl Translator {
     /// Copies of the statement with the resources on which it decides about the action.
     fn scopes(&mut self, given: &Statement, action: Action) -> Vec<Statement> {
         let matches = |action| given.matches_at_minio(action);
+        // In the policy of a bucket, `BUCKET/*` does not match the bucket at MinIO either.
+        let is_of_bucket = self.principal_types == bucket::ANONYMOUS;
+        let is_object_acl = OBJECT_ACLS.contains(&action);
+        // MinIO refuses these names, so whoever writes one means the action here.
+        if is_object_acl && !is_of_bucket && given.allows() && given.action.contains(action.name()) {
+            return vec![given.clone()];
+        }
         if given.allows() && !actions::is_allowed(action, matches) {
             if let Some(guard) =
                 actions::guard_of(action).filter(|_| matches(action) && given.reaches(action))
@@ -234,11 +251,8 @@ impl Translator {
         } else if !given.allows() && !actions::is_denied(action, matches) {
             return Vec::new();
         }
-        // In the policy of a bucket, `BUCKET/*` does not match the bucket at MinIO either.
-        let is_of_bucket = self.principal_types == bucket::ANONYMOUS;
         let buckets_of = |resources| if is_of_bucket { BTreeSet::new() } else { buckets_of(resources) };
         let (mut scope, buckets) = (given.clone(), buckets_of(&given.resource));
-        let is_object_acl = OBJECT_ACLS.contains(&action);
         if is_of_bucket && is_object_acl && given.allows() {
             self.lose("MinIO has no ACLs, so it no longer allows", action);
             return Vec::new();
@@ -292,6 +306,32 @@ mod tests {
                     .is_err()
             );
         }
+    }
+
+    #[test]
+    fn a_deny_of_everything_covers_administration() {
+        for (field, action, resource, expected) in [
+            ("Action", "*", "box/*", true),
+            ("NotAction", "s3:GetObject", "*", true),
+            ("NotAction", "s3:GetObject", "box/*", false),
+            ("Action", "s3:*", "*", false),
+        ] {
+            let given =
+                json!({"Effect": "Deny", field: action, "Resource": format!("arn:aws:s3:::{resource}")});
+            assert_eq!(
+                statements(given).unwrap().to_string().contains("admin:*"),
+                expected,
+                "{field} {action} {resource}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_right_to_set_acls_is_kept_only_by_name() {
+        let allow =
+            |action| json!({"Effect": "Allow", "Action": [action], "Resource": ["arn:aws:s3:::box/a/*"]});
+        assert_eq!(statements(allow("s3:PutObjectAcl")), Ok(json!([allow("s3:PutObjectAcl")])));
+        assert_eq!(statements(allow("s3:PutObjectAc*")), Ok(Value::Null));
     }
 
     #[test]

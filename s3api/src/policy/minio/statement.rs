@@ -73,6 +73,14 @@ impl Statement {
         Self::everywhere("Deny", "admin:*")
     }
 
+    /// Whether it matches admin actions at MinIO without naming one. Here only a name matches them.
+    pub(super) fn covers_administration(&self) -> bool {
+        let has = |names: &Names, wanted: [&str; 2]| wanted.iter().any(|name| names.contains(*name));
+        let is_everywhere = !self.not_resource.is_empty() || has(&self.resource, ["*", "arn:aws:s3:::*"]);
+        self.action.contains("*")
+            || is_everywhere && !self.not_action.is_empty() && !has(&self.not_action, ["*", "admin:*"])
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut statement: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let values = statement.condition.values_mut().flat_map(BTreeMap::values_mut);
