@@ -7,9 +7,8 @@ use ashlar_catalog::{
     query::{BucketPhase, BucketStats, Counters},
 };
 use ashlar_datapath::{object_error, propose_error, query_error};
-use ashlar_member::cluster::{credentials::root_user, error::ChangeError, upkeep::NewBuckets};
+use ashlar_member::cluster::{credentials::root_user, error::ChangeError};
 use ashlar_proto::admin as wire;
-use ashlar_s3api::settings::of_store::{StoreSetting, with_acls};
 use ashlar_types::{
     BucketName, ETagPolicy, Feature, ObjectError,
     service::{BucketInfo, CreateBucket, Quota},
@@ -95,14 +94,8 @@ pub(crate) async fn create(
     name: BucketName,
     owner: String,
 ) -> Result<wire::Bucket, ObjectError> {
-    let block = (running.upkeep.new_buckets() == NewBuckets::Blocked).then(ashlar_s3api::public_access_block);
-    let acls = running.upkeep.of_s3_port(StoreSetting::NewBucketAcls).map(|_| with_acls());
-    let create = CreateBucket {
-        name,
-        owner,
-        location: String::new(),
-        documents: block.into_iter().chain(acls).collect(),
-    };
+    let create =
+        CreateBucket { name, owner, location: String::new(), documents: running.upkeep.first_documents() };
     running.gateway.buckets.create(create).await.map(|info| to_wire(&info))
 }
 

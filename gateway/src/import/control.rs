@@ -13,8 +13,8 @@ use ashlar_catalog::{
     replication::{ReplicationAnswer, ReplicationCommand, ReplicationQuery},
 };
 use ashlar_datapath::query_error;
-use ashlar_member::cluster::{credentials::ROOT_USER, upkeep::NewBuckets};
-use ashlar_s3api::{import::settings, public_access_block};
+use ashlar_member::cluster::credentials::ROOT_USER;
+use ashlar_s3api::import::settings;
 use ashlar_types::{
     BucketName, ObjectError, ObjectKey, UploadQuery, Versioning,
     service::{BucketInfo, CreateBucket},
@@ -83,11 +83,9 @@ impl Gateway {
     }
 
     pub(super) fn first_documents(&self, has_lock: bool) -> BTreeMap<String, String> {
-        let block = (self.member.upkeep.new_buckets() == NewBuckets::Blocked).then(public_access_block);
-        block
-            .into_iter()
-            .chain(has_lock.then(|| (settings::OBJECT_LOCK.to_owned(), settings::plain_lock())))
-            .collect()
+        let mut documents = self.member.upkeep.first_documents();
+        documents.extend(has_lock.then(|| (settings::OBJECT_LOCK.to_owned(), settings::plain_lock())));
+        documents
     }
 
     /// Checks both sides and changes nothing. The result is the plan of a dry run.

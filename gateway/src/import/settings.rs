@@ -112,9 +112,9 @@ impl SettingsImport<'_> {
         let hash =
             |document: &String| *blake3::hash(settings::canonical(name, document).as_bytes()).as_bytes();
         let before = self.imported.get(name).copied();
-        let is_set = |document: &&String| {
-            name != OBJECT_LOCK || before.is_some() || **document != settings::plain_lock()
-        };
+        // What every new bucket gets is nobody's choice, so the source's document replaces it.
+        let first = self.gateway.first_documents(true).remove(name).filter(|_| name != PUBLIC_ACCESS);
+        let is_set = |document: &&String| before.is_some() || Some(*document) != first.as_ref();
         let here = self.documents.get(name).filter(is_set).map(hash);
         let note = |text: &str| Ok(Some((ExceptionKind::Note, text.to_owned())));
         let there = match self.read(name).await {

@@ -7,7 +7,7 @@ use crate::{cluster::settings::duration::parse_duration, size::parse_size};
 use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_datapath::Background;
 use ashlar_runtime::sync;
-use ashlar_s3api::settings::of_store::{OFF, StoreSetting};
+use ashlar_s3api::settings::of_store::{OFF, StoreSetting, with_acls};
 use ashlar_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -161,6 +161,12 @@ impl Upkeep {
 
     pub fn new_buckets(&self) -> NewBuckets {
         self.get(NEW_BUCKET_ACCESS).and_then(|text| NewBuckets::parse(&text)).unwrap_or_default()
+    }
+
+    /// The documents that the cluster's settings give to a new bucket.
+    pub fn first_documents(&self) -> BTreeMap<String, String> {
+        let block = (self.new_buckets() == NewBuckets::Blocked).then(ashlar_s3api::public_access_block);
+        block.into_iter().chain(self.of_s3_port(StoreSetting::NewBucketAcls).map(|_| with_acls())).collect()
     }
 
     /// Whether objects are encrypted with a store key when neither the request nor the bucket specifies
