@@ -118,7 +118,7 @@ pub(crate) async fn preflight(
     let of_store = of_store(shared, []).filter(|_| !has_admin_path(parts));
     let cors = rules(shared, resource.bucket(), of_store)
         .await?
-        .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket.", Level::Bucket))?;
+        .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket. It needs rules, or the cluster setting `cors-origins`.", Level::Bucket))?;
     let rule = cors.rule(origin, method, &asked).ok_or_else(|| {
         forbidden(
             "CORSResponse: This CORS request is not allowed. This is usually because the evaluation of Origin, request \

@@ -98,11 +98,9 @@ impl Shared {
                 role: form.role().map(str::to_owned),
             })
         };
+        let account = self.backend.store_setting(StoreSetting::AccountId);
         let (response, result, proof) = match form.required("Action")? {
-            "GetCallerIdentity" => {
-                let account = self.backend.store_setting(StoreSetting::AccountId);
-                return Ok(caller_identity(&signer().await?, account.as_deref()));
-            }
+            "GetCallerIdentity" => return Ok(caller_identity(&signer().await?, account.as_deref())),
             "AssumeRole" => {
                 let proof =
                     Proof::signed(parts, &signer().await?, CredentialKind::Role { name: form.role_name()? })?;
@@ -147,7 +145,7 @@ impl Shared {
             client: Connection::of(parts).client,
         };
         let mut xml = XmlWriter::in_namespace(response, NAMESPACE);
-        write_grant(&mut xml, result, role, tokens.issue(request).await?);
+        write_grant(&mut xml, result, role, account.as_deref(), tokens.issue(request).await?);
         Ok(xml)
     }
 
@@ -172,13 +170,19 @@ impl Shared {
 }
 
 /// Opens the element `result`, and writes the grant into it.
-fn write_grant(xml: &mut XmlWriter, result: &'static str, role: Option<String>, grant: Grant) {
+fn write_grant(
+    xml: &mut XmlWriter,
+    result: &'static str,
+    role: Option<String>,
+    account: Option<&str>,
+    grant: Grant,
+) {
     let Grant { session, user, web_identity } = grant;
     xml.open(result);
     write_credentials(xml, &session);
     if let Some(role) = role {
         xml.open("AssumedRoleUser")
-            .element("Arn", role_arn(&user, &role))
+            .element("Arn", role_arn(account.unwrap_or(&user), &role))
             .element("AssumedRoleId", &user)
             .close();
     }

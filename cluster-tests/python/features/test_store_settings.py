@@ -4,7 +4,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from features.calls import V4, http
+from features.transfers import add_remote, imported
 from harness.s3 import ROOT_KEYS, error
+from harness.stores import STORE_KEYS
 from harness.wait import until
 
 APP = "https://app.example.com"
@@ -56,10 +58,20 @@ def test_new_buckets_accept_acls(store):
     assert http("GET", f"{store.url()}/by-command/key").data == b"data"
 
 
+def test_a_bucket_from_minio_accepts_acls(store, minio):
+    minio.s3.create_bucket(Bucket="media")
+    add_remote(store, "old", minio.url, STORE_KEYS)
+    store.cli("cluster", "set", "new-bucket-acls", "on")
+    imported(store, "old/media")
+    assert error(store.s3().put_object, Bucket="media", Key="key", Body=b"", ACL="public-read") is None
+
+
 def test_the_account_id_and_a_login_without_a_directory(store):
     sts = store.client("sts", ROOT_KEYS)
     assert sts.get_caller_identity()["Account"] == "root"
     store.cli("cluster", "set", "account-id", "123456789012")
     until("the setting", lambda: sts.get_caller_identity()["Arn"], equals="arn:aws:iam::123456789012:user/root")
+    role = sts.assume_role(RoleArn="arn:aws:iam::123456789012:role/any", RoleSessionName="one")["AssumedRoleUser"]
+    assert role["Arn"] == "arn:aws:sts::123456789012:assumed-role/any/one"
     login = http("POST", f"{store.url()}/?Action=AssumeRoleWithLDAPIdentity&LDAPUsername=a&LDAPPassword=b")
     assert (login.status, b"XMinioLDAPNotEnabled" in login.data) == (501, True)

@@ -48,7 +48,7 @@ macro_rules! error_codes {
 
 error_codes! {
     AccessControlListNotSupported BAD_REQUEST
-        "The bucket does not allow ACLs. DeleteBucketOwnershipControls allows them; the cluster setting `new-bucket-acls` does so for new buckets.";
+        "The bucket does not allow ACLs. DeleteBucketOwnershipControls allows them; the cluster setting `new-bucket-acls` does so for buckets that are created later.";
     AccessDenied FORBIDDEN "Access Denied";
     AccessForbidden FORBIDDEN "This request is not allowed for pages of that origin.";
     AccountProblem FORBIDDEN

@@ -62,8 +62,13 @@ pub fn with_acls() -> (String, String) {
 fn origin(given: &str) -> Result<&str, String> {
     let text = given.trim_end_matches('/');
     let is_host = |host: &str| {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"*.-_:[]".contains(&byte);
-        !host.is_empty() && host.bytes().all(is_allowed) && host.matches('*').count() <= 1
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+        // `*example.com` would cover other people's domains.
+        let name = host.strip_prefix("*.").or(host.strip_suffix(":*")).unwrap_or(host);
+        let port = name.rsplit_once(':').map(|(_, port)| port).filter(|_| !name.ends_with(']'));
+        !name.is_empty()
+            && name.bytes().all(is_allowed)
+            && port.is_none_or(|port| port.parse::<u16>().is_ok())
     };
     match text.split_once("://") {
         None if text == "*" => Ok(text),
@@ -72,7 +77,8 @@ fn origin(given: &str) -> Result<&str, String> {
         // The schemes of mobile and desktop applications.
         Some((scheme, host)) if is_host(scheme) && !scheme.contains('*') && is_host(host) => Ok(text),
         _ => Err(format!(
-            "`{given}` is not an origin: write SCHEME://HOST[:PORT], with at most one `*` and no path"
+            "`{given}` is not an origin: write SCHEME://HOST[:PORT] in ASCII with no path, '*' for all, or off. \
+             HOST may begin with `*.`, or PORT may be `*`"
         )),
     }
 }
@@ -88,8 +94,19 @@ mod tests {
             check("HTTPS://App.example:443/, http://*.example:8080 tauri://localhost").unwrap(),
             "https://app.example,http://*.example:8080,tauri://localhost"
         );
+        assert_eq!(check("http://localhost:* http://[::1]").unwrap(), "http://localhost:*,http://[::1]");
         assert_eq!([check("*").unwrap(), check("none").unwrap()], ["*", OFF]);
-        for wrong in ["", "on", "app.example", "https://a.example/app", "https://*.*.example", "https://"] {
+        for wrong in [
+            "",
+            "on",
+            "app.example",
+            "https://a.example/app",
+            "https://*.*.example",
+            "https://",
+            "https://*example.com",
+            "https://*",
+            "http://a:99999",
+        ] {
             assert!(check(wrong).is_err(), "{wrong}");
         }
     }
