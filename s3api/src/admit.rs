@@ -11,7 +11,7 @@ mod source;
 use crate::{
     access::{Bucket, Origin, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
     action::{AclRight, Action},
-    auth::{Identity, PayloadMode},
+    auth::{self, Identity, PayloadMode},
     bucket_log::{self, Logged},
     call::{Call, Source},
     conformance::Difference,
@@ -61,13 +61,18 @@ pub(crate) struct Wanted<'a> {
 
 impl Call<'_> {
     /// One of many writes that this request carries, authorised as if it were a request with this key and these headers.
+    /// The signer's rights are read again, because the request can take minutes.
     pub(crate) async fn for_entry(&self, key: ObjectKey, headers: HeaderMap) -> S3Result<Self> {
+        let mut identity = self.identity.clone();
+        if !identity.is_anonymous() {
+            self.shared.renew(&mut identity, self.session_token().as_deref()).await?;
+        }
         let asked = Asked {
             operation: self.operation,
             resource: Resource::Object(self.bucket_name().clone(), key),
             query: self.query.clone(),
             headers,
-            identity: self.identity.clone(),
+            identity,
             payload: PayloadMode::Unsigned,
             connection: self.connection,
             body: self.body.clone(),
@@ -375,6 +380,18 @@ impl Shared {
     /// The user's policies, each parsed once for every change of it.
     pub(crate) fn policies(&self, identity: &Identity) -> S3Result<Vec<Arc<Policy>>> {
         identity.parsed_policies(|document| self.policy(document))
+    }
+
+    /// Reads the rights of a verified signer again, and returns the secret key.
+    pub(crate) async fn renew(&self, identity: &mut Identity, token: Option<&str>) -> S3Result<String> {
+        let id = &identity.access_key_id;
+        let now =
+            self.backend.credentials(id, token).await.map_err(|rejected| auth::refusal(rejected, id))?;
+        if now.key.user.id != identity.user.id {
+            return Err(denied());
+        }
+        (identity.policies, identity.scope) = (now.key.policies, now.scope);
+        Ok(now.key.secret)
     }
 
     /// The policies that limit a session or service account, each parsed once while it is in use.

@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from features.calls import EXTRACT, V4, details, http, listed, md5, outcome, post, presign, read, send, tar, user
+from features.calls import EXTRACT, V4, http, listed, md5, outcome, post, presign, read, send, tar, user
 from harness.s3 import ROOT_KEYS, error, policy
 from harness.wait import until
 
@@ -225,6 +225,7 @@ def test_tar_extraction(cluster):
     s3, archive = cluster.s3(), {"Bucket": "tar", "Key": "archive.tar", "Metadata": EXTRACT}
     s3.create_bucket(Bucket="tar")
     for body in (
+        b"",
         b"not a tar file" * 100,
         tar("a", mode="w:bz2"),
         tar("a", mode="w:xz"),
@@ -271,6 +272,22 @@ def test_tar_of_a_folder(cluster, tmp_path, tar_format):
     page = s3.head_object(Bucket=bucket, Key="dst/index.html")
     assert (page["ContentType"], page["Metadata"]["mtime"]) == ("text/html", "1500000000")
     assert page["LastModified"] > LATER - datetime.timedelta(days=2)
+
+
+def test_tar_extraction_ends_with_the_key(cluster):
+    cluster.s3().create_bucket(Bucket="tar-late")
+    keys, body = user(cluster, "tar-late", "tar-late", ("Allow", "s3:PutObject", "tar-late/*")), tar("a")
+    s3, key = cluster.s3(keys, config=V4), {"Bucket": "tar-late", "Key": "archive.tar"}
+    url = urllib.parse.urlsplit(s3.generate_presigned_url("put_object", key | {"Metadata": EXTRACT}))
+    head = f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {len(body)}\r\n"
+    with socket.create_connection((url.hostname, url.port), 30) as connection, connection.makefile("rb") as answers:
+        connection.sendall(f"{head}x-amz-meta-snowball-auto-extract: true\r\nExpect: 100-continue\r\n\r\n".encode())
+        assert (answers.readline().split()[1], answers.readline()) == (b"100", b"\r\n")
+        cluster.cli("user", "disable", "tar-late")
+        until("the end of access", lambda: error(s3.list_buckets), equals="InvalidAccessKeyId")
+        connection.sendall(body)
+        assert answers.readline().split()[1] == b"403"
+    assert listed(cluster.s3(), "tar-late") == []
 
 
 def test_tar_authorisation(cluster):

@@ -12,7 +12,6 @@ use crate::{
 };
 use ashlar_proto::admin::Right;
 use ashlar_runtime::Env;
-use ashlar_types::identity::Credentials;
 use http::{Method, request::Parts};
 use std::sync::Arc;
 
@@ -118,15 +117,6 @@ impl Session {
 
     /// Reads the signer's rights again, for a response that stays open, and returns the secret key.
     pub async fn refresh(&mut self) -> Result<String, Refusal> {
-        let Identity { access_key_id: id, mode, signed_at, .. } = &self.identity;
-        let found = self.shared.backend.credentials(id, self.token.as_deref()).await;
-        let credentials: Credentials = found.map_err(|rejected| auth::refusal(rejected, id))?;
-        if credentials.key.user.id != self.user() {
-            return Err(denied().into());
-        }
-        let secret = credentials.key.secret.clone();
-        self.identity =
-            Identity::of_key(credentials, *mode, signed_at.unwrap_or(self.shared.env.clock.wall()));
-        Ok(secret)
+        Ok(self.shared.renew(&mut self.identity, self.token.as_deref()).await?)
     }
 }

@@ -47,6 +47,7 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     let mut answer = Answer::empty(StatusCode::OK);
     answer.headers.insert(header::ETAG, plain(archive.etag.quoted()));
     if skipped > 0 {
+        tracing::info!(bucket = %call.bucket_name(), skipped, "skipped links and special files of a tar archive");
         answer
             .headers
             .insert("x-ashlar-warning", plain(format!("skipped links and special files: {skipped}")));
@@ -71,6 +72,9 @@ async fn check_all(call: &Call<'_>, naming: &Naming, archive: &Archive) -> S3Res
             Item::Data(_) => {}
             Item::Skipped => skipped += 1,
         }
+    }
+    if archive.len == 0 {
+        return Err(invalid("it is empty"));
     }
     call.check_quota(Some(len)).await?;
     Ok(skipped)

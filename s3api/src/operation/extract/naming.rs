@@ -41,7 +41,7 @@ pub(super) struct Naming {
 impl Naming {
     pub(super) fn of(request: &HeaderMap) -> S3Result<Self> {
         let is_of_archive = |name: &str| {
-            name.starts_with("content-")
+            name.starts_with("content-") && !matches!(name, "content-disposition" | "content-language")
                 || name.contains("checksum")
                 || name.starts_with(USER) && name.contains("snowball-")
                 || [RCLONE_TIME, MC_ATTRIBUTES].contains(&name)
