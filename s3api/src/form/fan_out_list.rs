@@ -31,10 +31,15 @@ pub(crate) fn malformed(why: &str) -> S3Error {
 /// At least one entry.
 pub(crate) fn parse(list: &str) -> S3Result<Vec<Entry>> {
     let text = list.trim_ascii();
-    let entries = if text.starts_with('[') {
-        serde_json::from_str(text)
+    // An entry in memory is many times as large as its text, so no more are built than the limit needs.
+    let entries = if !text.starts_with('[') {
+        serde_json::Deserializer::from_str(text).into_iter().take(PAGE_MAX as usize + 1).collect()
+    } else if serde_json::from_str::<Vec<serde::de::IgnoredAny>>(text)
+        .is_ok_and(|all| all.len() > PAGE_MAX as usize)
+    {
+        Ok(Vec::new())
     } else {
-        serde_json::Deserializer::from_str(text).into_iter().collect::<Result<Vec<Entry>, _>>()
+        serde_json::from_str(text)
     };
     let entries: Vec<Entry> = entries.map_err(|error| malformed(&error.to_string()))?;
     if entries.is_empty() || entries.len() > PAGE_MAX as usize {
