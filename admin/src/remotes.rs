@@ -14,7 +14,7 @@ use ashlar_gateway::{
 };
 use ashlar_member::cluster::error::ChangeError;
 use ashlar_proto::admin as wire;
-use ashlar_s3api::administration::Caller;
+use ashlar_s3api::{administration::Caller, replication::document};
 use ashlar_types::{
     BucketName, Feature, GroupId, ObjectError, replication::Destination, service::BucketInfo,
 };
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 /// Of several commands that change one remote at the same time, one succeeds in each round.
-const ALLOW_ATTEMPTS: usize = 32;
+pub(crate) const ALLOW_ATTEMPTS: usize = 32;
 
 pub(crate) fn failed(error: ObjectError) -> Status {
     if let ObjectError::Replication(why) = error {
@@ -157,7 +157,7 @@ impl Admin {
             Ok(_) => {}
             Err(failure) if config.kind.is_empty() => {
                 return Err(Status::failed_precondition(format!(
-                    "cannot use the remote: {failure}. With --kind it is stored anyway"
+                    "cannot use the remote: {failure}. `ashlar remote add` with --kind stores it anyway"
                 )));
             }
             Err(failure) => warnings.push(format!("the remote is stored, but cannot be used now: {failure}")),
@@ -237,6 +237,12 @@ impl Admin {
         let removed =
             self.running()?.propose_system(SystemCommand::DeleteRemote { name }).await.map_err(failed)?;
         Ok(wire::Updated { changed: removed.is_ok(), warnings })
+    }
+
+    pub(crate) async fn has_rule_for(&self, pair: &wire::AllowRemoteRequest) -> Result<bool, Status> {
+        let bucket = self.source(&pair.bucket).await?;
+        let rules = self.gateway()?.replication_document(&bucket).await.map_err(failed)?;
+        Ok(document::destinations(&rules.unwrap_or_default()).contains(&destination(&pair.to)?))
     }
 
     pub(crate) async fn allow_for_remote(

@@ -24,10 +24,18 @@ impl Calls {
         Ok(self.session.admit(C::RULE.name).map(drop)?)
     }
 
-    pub(super) async fn call<C: Handle>(&self, request: C) -> Result<C::Reply, Failure> {
+    fn admitted<C: Call>(&self) -> Result<Admin, Failure> {
         let (caller, signer) = self.session.admit(C::RULE.name)?;
-        let admin = Admin { host: Arc::clone(&self.host), caller, signer: Some(signer) };
-        admin.call(request).await.map_err(Failure::OfMethod)
+        Ok(Admin { host: Arc::clone(&self.host), caller, signer: Some(signer) })
+    }
+
+    pub(super) async fn call<C: Handle>(&self, request: C) -> Result<C::Reply, Failure> {
+        self.admitted::<C>()?.call(request).await.map_err(Failure::OfMethod)
+    }
+
+    /// Whether a replication rule, even a disabled one, would lose its permission by this request.
+    pub(super) async fn has_rule_for(&self, request: &wire::AllowRemoteRequest) -> Result<bool, Failure> {
+        self.admitted::<wire::AllowRemoteRequest>()?.has_rule_for(request).await.map_err(Failure::OfMethod)
     }
 
     /// For a call that only adds to a route. `None`: the signer lacks the right.
@@ -124,7 +132,7 @@ impl From<Failure> for Refusal {
                     Code::InvalidArgument => Some("XMinioAdminInvalidArgument"),
                     _ => None,
                 };
-                let refusal = json::refusal(status);
+                let refusal = refusal(status);
                 Self { code: code.map_or(refusal.code, str::to_owned), ..refusal }
             }
         }

@@ -4,12 +4,13 @@ use super::{
     calls::{Calls, Failure},
     request::{Reply, Request, plain},
 };
-use crate::remotes::{bucket_name, destination};
+use crate::remotes::{ALLOW_ATTEMPTS, bucket_name, destination};
 use ashlar_proto::admin as wire;
 use ashlar_s3api::{administration::MinioReply, replication::document};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use tonic::Code;
 
 /// Begins the names of the remotes that these routes add, and remove with their last target.
 const PREFIX: &str = "mc-";
@@ -85,24 +86,35 @@ pub(super) async fn add(request: &mut Request) -> Reply {
     // Without a kind the remote is asked, so a wrong secret never replaces a working one.
     let kind = std::mem::take(&mut remote.kind);
     let is_ours = remote.name.starts_with(PREFIX) || kind.is_empty();
-    if target.bandwidthlimit > 0 {
+    let is_other = |it: &wire::AllowedBucket| it.bucket != bucket || it.to != target.targetbucket;
+    if target.bandwidthlimit > 0 && target.bandwidthlimit != remote.bandwidth {
+        if !is_ours || remote.allowed.iter().any(is_other) {
+            return Err(Failure::invalid(format!(
+                "A bandwidth limit covers the whole remote {}: set it with `ashlar remote add --replace`.",
+                remote.name
+            )));
+        }
         remote.bandwidth = target.bandwidthlimit;
     }
     if !target.region.is_empty() {
         remote.region = target.region;
     }
     let to = format!("{}/{}", remote.name, target.targetbucket);
+    // The rule comes later, and may need them. An operator's choice stays.
+    let deletes = remote.allowed.iter().all(|it| it.deletes || is_other(it));
     if is_ours {
-        request
-            .call(wire::PutRemoteRequest {
-                remote: Some(remote),
-                secret,
-                replace: true,
-                ..Default::default()
-            })
-            .await?;
+        let put =
+            wire::PutRemoteRequest { remote: Some(remote), secret, replace: true, ..Default::default() };
+        for left in (0..ALLOW_ATTEMPTS).rev() {
+            match request.call(put.clone()).await {
+                // Another bucket was allowed meanwhile.
+                Err(Failure::OfMethod(status)) if status.code() == Code::Aborted && left > 0 => {}
+                Err(failure) => return Err(failure),
+                Ok(_) => break,
+            }
+        }
     }
-    let allow = wire::AllowRemoteRequest { bucket, to: to.clone(), revoke: false, deletes: true };
+    let allow = wire::AllowRemoteRequest { bucket, to: to.clone(), revoke: false, deletes };
     request.call(allow).await.map_err(Failure::of_bucket)?;
     plain(&arn(&to).into())
 }
@@ -153,11 +165,12 @@ pub(super) async fn remove(request: &Request) -> Reply {
             "The remote target does not exist",
         )
     })?;
-    if states(request, bucket.clone()).await?.destinations.iter().any(|state| state.to == to) {
+    let revoke = wire::AllowRemoteRequest { bucket, to, revoke: true, deletes: false };
+    if request.has_rule_for(&revoke).await.map_err(Failure::of_bucket)? {
         let why = "A replication rule of the bucket still uses this target";
         return Err(Failure::new(StatusCode::BAD_REQUEST, "XMinioAdminRemoteRemoveDisallowed", why));
     }
-    request.call(wire::AllowRemoteRequest { bucket, to, revoke: true, deletes: false }).await?;
+    request.call(revoke).await?;
     if remote.name.starts_with(PREFIX) && remote.allowed.len() == 1 {
         // The target is gone in any case. The method refuses to remove a remote that has found another use.
         drop(request.call(wire::DeleteRemoteRequest { name: remote.name.clone(), force: false }).await);
@@ -167,9 +180,10 @@ pub(super) async fn remove(request: &Request) -> Reply {
 
 fn progress(states: &[wire::ReplicationState]) -> Value {
     let sum = |count: fn(&wire::ReplicationState) -> u64| states.iter().map(count).sum::<u64>();
-    let (pending, pending_bytes) = (sum(|it| it.pending), sum(|it| it.pending_bytes));
+    let (pending, pending_bytes) =
+        (sum(|it| it.pending.max(it.is_listing_existing.into())), sum(|it| it.pending_bytes));
     // Failed versions are retried until they arrive, so those that fail now are the only count.
-    let failed = json!({ "count": sum(|it| it.failed) });
+    let failed = json!({ "count": sum(|it| it.failed + it.skipped) });
     json!({
         "replicationCount": sum(|it| it.sent),
         "completedReplicationSize": sum(|it| it.sent_bytes),
@@ -184,14 +198,6 @@ fn progress(states: &[wire::ReplicationState]) -> Value {
 /// `mc replicate status`.
 pub(super) async fn metrics(request: &Request) -> Reply {
     let status = states(request, request.required("bucket")?).await?;
-    // Clients cannot show an unknown backlog, and would report none.
-    if !status.warnings.is_empty() {
-        return Err(Failure::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "ServiceUnavailable",
-            status.warnings.join("; "),
-        ));
-    }
     let mut totals = progress(&status.destinations);
     let by_target =
         status.destinations.iter().map(|state| (arn(&state.to), progress(std::slice::from_ref(state))));
