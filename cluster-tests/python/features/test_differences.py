@@ -184,6 +184,9 @@ def test_encryption_with_keys(ashlar, folder, dev):
             assert post(s3, "keyed", {}).headers["x-amz-server-side-encryption-aws-kms-key-id"] == arn + name
             s3.delete_bucket_encryption(Bucket="keyed")
         assert error(s3.put_object, **key, **KMS, SSEKMSKeyId="absent") == "KMS.NotFoundException"
+        encrypt(s3, "keyed", by_default("aws:kms", KMSMasterKeyID="absent"))
+        assert error(s3.put_object, **key) == "KMS.NotFoundException"
+        s3.delete_bucket_encryption(Bucket="keyed")
         url = presign(s3, "/keyed/k", {"x-amz-server-side-encryption": "AES256"})
         assert outcome(http("PUT", url, b"data")) == (200, None)
         has(s3.head_object(**key), ServerSideEncryption="AES256")
