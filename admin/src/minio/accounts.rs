@@ -13,7 +13,7 @@ use ashlar_s3api::{administration::MinioReply, http_date, policy::minio::Holder}
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An update has the same fields with `new` before their names.
 #[derive(Default, Deserialize)]
@@ -58,14 +58,17 @@ impl Fields {
     }
 
     /// Empty for a blank policy, which stands for the rights of the parent.
-    fn document(&self, user: &str) -> Result<Option<String>, Failure> {
-        let Some(policy) = &self.policy else { return Ok(None) };
+    async fn document(&self, request: &Request, user: &str) -> Result<Option<String>, Failure> {
+        let Some(policy) = self.policy.clone() else { return Ok(None) };
         let is_blank = |field: &Value| field.is_null() || *field == "" || *field == json!([]);
         if policy.as_object().is_some_and(|fields| fields.values().all(is_blank)) {
             return Ok(Some(String::new()));
         }
         let holder = if user == ROOT_USER { Holder::ServiceAccountOfRoot } else { Holder::ServiceAccount };
-        policy_text::stored(policy, holder, POLICY_LEN_MAX, "of a service account").map(Some)
+        request
+            .compute(move || policy_text::stored(&policy, holder, POLICY_LEN_MAX, "of a service account"))
+            .await?
+            .map(Some)
     }
 
     /// Clients write "never" as the beginning of 1970 or of the year 1.
@@ -74,7 +77,12 @@ impl Fields {
         let expires = http_date::parse_iso(text)
             .ok_or_else(|| Failure::invalid("The expiration is not an RFC 3339 time."))?;
         match expires.0.checked_sub(request.now().0) {
-            _ if expires.0 == 0 => Ok(Some(0)),
+            // Earlier times are read as 0 too. The dates are those of all time zones.
+            _ if expires.0 == 0
+                && ["1970", "1969-12-31", "000"].iter().any(|date| text.starts_with(date)) =>
+            {
+                Ok(Some(0))
+            }
             Some(life_ms @ 1..) => Ok(Some(life_ms)),
             _ => Err(Failure::invalid("The expiration is in the past.")),
         }
@@ -82,7 +90,11 @@ impl Fields {
 }
 
 fn joined(name: &str, description: &str) -> String {
-    if name.is_empty() { description.to_owned() } else { format!("[{name}] {description}") }
+    if name.is_empty() && !description.starts_with('[') {
+        description.to_owned()
+    } else {
+        format!("[{name}] {description}")
+    }
 }
 
 fn split(text: &str) -> (&str, &str) {
@@ -131,7 +143,7 @@ pub(super) async fn add(request: &mut Request) -> Reply {
             fields.name.as_deref().unwrap_or_default(),
             fields.description.as_deref().unwrap_or_default(),
         ),
-        document: fields.document(&user)?.unwrap_or_default(),
+        document: fields.document(request, &user).await?.unwrap_or_default(),
         life_ms: fields.life_ms(request)?.unwrap_or(0),
         user,
         access_key: fields.access_key,
@@ -170,7 +182,7 @@ pub(super) async fn update(request: &mut Request) -> Reply {
         wire::UpdateServiceAccountRequest { access_key: known.access_key.clone(), ..Default::default() };
     let change = wire::UpdateServiceAccountRequest {
         description: Some(description).filter(|description| *description != known.description),
-        document: fields.document(&known.user)?,
+        document: fields.document(request, &known.user).await?,
         life_ms: fields.life_ms(request)?,
         secret_key: fields.secret_key,
         ..unchanged.clone()
@@ -191,7 +203,8 @@ pub(super) async fn show(request: &mut Request) -> Reply {
     let account = find(request).await?;
     let mut reply = describe(&account);
     if !account.document.is_empty() {
-        reply["policy"] = policy_text::shown(&account.document).to_string().into();
+        let text = account.document;
+        reply["policy"] = request.compute(move || policy_text::shown(&text)).await?.to_string().into();
     }
     if account.expires_ms.is_none() {
         reply["expiration"] = Value::Null;
@@ -235,7 +248,7 @@ pub(super) async fn list_by_user(request: &mut Request) -> Reply {
             .map_err(|failure| if failure.is_denial() { denied() } else { failure })?;
     } else {
         let own = names.is_empty().then(|| request.session.user().to_owned());
-        for name in names.into_iter().chain(own) {
+        for name in names.into_iter().chain(own).collect::<BTreeSet<_>>() {
             let accounts = of_user(request, user_named(request, Some(&name))).await?;
             by_user.extend(accounts.map(|accounts| (name, accounts)));
         }

@@ -57,9 +57,15 @@ fn server(status: &wire::StatusReply, node: &wire::Node) -> Value {
     });
     let state = |node: &wire::Node| if node.up { "online" } else { "offline" };
     // Only the node that answers knows whom it reaches.
-    let network = (node.id == status.node)
-        .then(|| members(status).map(|other| (other.s3.clone(), state(other).into())).collect::<Map<_, _>>());
-    json!({ "state": state(node), "endpoint": node.s3, "version": "Ashlar", "network": network, "drives": Vec::from_iter(drives) })
+    let network = (node.id == status.node).then(|| {
+        members(status).map(|other| (address(other).to_owned(), state(other).into())).collect::<Map<_, _>>()
+    });
+    json!({ "state": state(node), "endpoint": address(node), "version": "Ashlar", "network": network, "drives": Vec::from_iter(drives) })
+}
+
+/// `HOST:PORT`.
+pub(super) fn address(node: &wire::Node) -> &str {
+    node.s3.rsplit("://").next().unwrap_or_default()
 }
 
 fn is_online(drive: &wire::Drive) -> bool {
@@ -76,8 +82,9 @@ pub(super) async fn info(request: &Request) -> Reply {
     let online = drives.clone().filter(|drive| is_online(drive)).count();
     let standard = status.profiles.iter().find(|profile| profile.standard);
     let parity = standard.and_then(|profile| profile.name.split(['+', ' ']).nth(1)?.parse::<u8>().ok());
+    let reads = status.verdict.as_ref().is_some_and(|verdict| verdict.reads);
     let mut reply = json!({
-        "mode": if status.phase == "ready" { "online" } else { "initializing" },
+        "mode": if status.phase != "ready" { "initializing" } else if reads { "online" } else { "offline" },
         "deploymentID": status.cluster,
         "backend": {
             "backendType": "Erasure",
@@ -90,11 +97,7 @@ pub(super) async fn info(request: &Request) -> Reply {
         "servers": Vec::from_iter(members(&status).map(|node| server(&status, node))),
     });
     // The state of the nodes matters most when buckets cannot be counted.
-    let buckets = if status.verdict.is_some_and(|verdict| verdict.reads) {
-        all_stats(request).await.ok()
-    } else {
-        None
-    };
+    let buckets = if reads { all_stats(request).await.ok() } else { None };
     if let Some(buckets) = buckets {
         let [bytes, objects, versions, markers] = sums(&buckets);
         reply["usage"] = json!({ "size": bytes });

@@ -15,8 +15,15 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// MinIO's names, and the names here. Our built-in `readonly` also lists buckets, and our `admin` is MinIO's `consoleAdmin`.
-const RENAMED: [(&str, &str); 3] =
-    [("readonly", "minio-readonly"), ("admin", "minio-admin"), ("consoleAdmin", "admin")];
+const RENAMED: [(&str, &str); 4] = [
+    ("readonly", "minio-readonly"),
+    ("ashlar-readonly", "readonly"),
+    ("admin", "minio-admin"),
+    ("consoleAdmin", "admin"),
+];
+/// The names that `ashlar import identities` gives MinIO's built-in policies, whose texts differ from ours.
+const IMPORTED: [(&str, &str); 3] =
+    [("readonly", "minio-readonly-2"), ("readwrite", "minio-readwrite"), ("writeonly", "minio-writeonly")];
 
 /// The actions of the built-in policies that only MinIO has. Each is stored when it is first attached.
 const BUILT_IN: [(&str, &[&str]); 2] = [
@@ -29,7 +36,7 @@ fn stored_name(name: &str) -> String {
 }
 
 fn shown_name(name: &str) -> &str {
-    RENAMED.iter().find(|(_, here)| *here == name).map_or(name, |(there, _)| there)
+    RENAMED.iter().chain(&IMPORTED).find(|(_, here)| *here == name).map_or(name, |(there, _)| there)
 }
 
 pub(super) fn shown_names(stored: &[String]) -> Vec<&str> {
@@ -42,20 +49,23 @@ fn built_in(name: &str) -> Option<Value> {
     Some(json!({ "Version": "2012-10-17", "Statement": [statement] }))
 }
 
-/// By MinIO's names.
-async fn all(calls: &Calls) -> Result<BTreeMap<String, Value>, Failure> {
+/// The stored texts, by MinIO's names.
+async fn all(calls: &Calls) -> Result<BTreeMap<String, String>, Failure> {
     let wire::ListPoliciesReply { policies, built_in: ours, .. } =
         calls.call(wire::ListPoliciesRequest::default()).await?;
-    let theirs = BUILT_IN.iter().filter_map(|(name, _)| Some(((*name).to_owned(), built_in(name)?)));
+    let theirs =
+        BUILT_IN.iter().filter_map(|(name, _)| Some(((*name).to_owned(), built_in(name)?.to_string())));
     let reachable =
         ours.into_iter().chain(policies).filter(|it| stored_name(shown_name(&it.name)) == it.name);
-    let stored = reachable.map(|it| (shown_name(&it.name).to_owned(), policy_text::shown(&it.document)));
-    Ok(theirs.chain(stored).collect())
+    Ok(theirs.chain(reachable.map(|it| (shown_name(&it.name).to_owned(), it.document))).collect())
 }
 
-async fn put(calls: &Calls, name: &str, policy: &Value) -> Result<(), Failure> {
-    let document = policy_text::stored(policy, Holder::User, POLICY_LEN_MAX, name)?;
-    calls.call(wire::Policy { name: stored_name(name), document }).await.map(drop)
+async fn put(request: &Request, name: &str, policy: Value) -> Result<(), Failure> {
+    let subject = name.to_owned();
+    let document = request
+        .compute(move || policy_text::stored(&policy, Holder::User, POLICY_LEN_MAX, &subject))
+        .await??;
+    request.call(wire::Policy { name: stored_name(name), document }).await.map(drop)
 }
 
 pub(super) async fn add(request: &Request) -> Reply {
@@ -64,13 +74,14 @@ pub(super) async fn add(request: &Request) -> Reply {
     if name.contains(',') {
         return Err(Failure::invalid("The name of a policy must not contain a comma."));
     }
-    put(request, &name, &request.json()?).await?;
+    put(request, &name, request.json()?).await?;
     DONE
 }
 
 pub(super) async fn show(request: &Request) -> Reply {
     let name = request.required("name")?;
-    let policy = all(request).await?.remove(&name).ok_or(ChangeError::NoSuchPolicy)?;
+    let text = all(request).await?.remove(&name).ok_or(ChangeError::NoSuchPolicy)?;
+    let policy = request.compute(move || policy_text::shown(&text)).await?;
     plain(&if request.optional("v").is_some() {
         json!({ "PolicyName": name, "Policy": policy })
     } else {
@@ -79,7 +90,11 @@ pub(super) async fn show(request: &Request) -> Reply {
 }
 
 pub(super) async fn list(request: &Request) -> Reply {
-    plain(&all(request).await?.into_iter().collect::<Map<_, _>>().into())
+    let mut policies = Map::new();
+    for (name, text) in all(request).await? {
+        policies.insert(name, request.compute(move || policy_text::shown(&text)).await?);
+    }
+    plain(&policies.into())
 }
 
 pub(super) async fn remove(request: &Request) -> Reply {
@@ -153,8 +168,8 @@ async fn association(request: &mut Request) -> Result<(Holding, Vec<String>), Fa
 }
 
 /// Fails for a mistyped name before anything is attached, and stores the built-in policies that are needed.
-async fn prepare(calls: &Calls, names: &[String]) -> Result<(), Failure> {
-    let Some(known) = calls.call_if_allowed(wire::ListPoliciesRequest::default()).await? else {
+async fn prepare(request: &Request, names: &[String]) -> Result<(), Failure> {
+    let Some(known) = request.call_if_allowed(wire::ListPoliciesRequest::default()).await? else {
         return Ok(());
     };
     let exists =
@@ -162,7 +177,7 @@ async fn prepare(calls: &Calls, names: &[String]) -> Result<(), Failure> {
     let missing =
         names.iter().filter(|name| !exists(name)).map(|name| built_in(name).map(|policy| (name, policy)));
     for (name, policy) in missing.collect::<Option<Vec<_>>>().ok_or(ChangeError::NoSuchPolicy)? {
-        put(calls, name, &policy).await?;
+        put(request, name, policy).await?;
     }
     Ok(())
 }
@@ -204,8 +219,9 @@ pub(super) async fn detach(request: &mut Request) -> Reply {
     let ((holding, names), mut detached) = (association(request).await?, Vec::new());
     for name in names {
         let mut was_attached = false;
-        // Two policies can be shown under one name.
-        for stored in BTreeSet::from([stored_name(&name), name.clone()]) {
+        // Several policies can be shown under one name.
+        let others = RENAMED.iter().chain(&IMPORTED).map(|(_, here)| (*here).to_owned());
+        for stored in others.chain([name.clone()]).collect::<BTreeSet<_>>() {
             was_attached |= shown_name(&stored) == name && holding.detach(request, stored).await?;
         }
         detached.extend(was_attached.then_some(name));

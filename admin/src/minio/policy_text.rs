@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 const VERSION: &str = "2012-10-17";
 const ORIGINAL: &str = "minio:";
+const FIELDS: [&str; 7] = ["Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"];
 
 /// MinIO's admin actions, and our methods. An Allow needs all of the former to give the latter; a Deny needs one.
 const ADMIN_ACTIONS: [(&[&str], &[&str]); 23] = [
@@ -69,6 +70,9 @@ pub(super) fn stored(
             format!("The policy is refused: {why}."),
         )
     };
+    if policy.to_string().len() > len_max {
+        return Err(malformed(format!("it is longer than {len_max} bytes")));
+    }
     let (statements, notes) = translated(policy, holder).map_err(malformed)?;
     if !notes.is_empty() {
         let differences = Vec::from_iter(notes).join("; ");
@@ -104,7 +108,13 @@ fn listed(value: &Value) -> Vec<Value> {
 }
 
 fn translated(policy: &Value, holder: Holder) -> Result<(Vec<Value>, BTreeSet<String>), String> {
-    policy.get("Statement").ok_or("it has no list of statements")?;
+    policy
+        .get("Statement")
+        .filter(|list| list.is_array() || list.is_null())
+        .ok_or("it has no list of statements")?;
+    if policy["Version"].as_str().is_some_and(|version| !["", VERSION].contains(&version)) {
+        return Err(format!("its Version must be {VERSION}"));
+    }
     let (mut rest, mut statements) = (Vec::new(), Vec::new());
     for mut statement in listed(&policy["Statement"]) {
         check(&statement)?;
@@ -130,7 +140,17 @@ fn check(statement: &Value) -> Result<(), String> {
     if !matches!(statement["Effect"].as_str(), Some("Allow" | "Deny")) {
         return Err("the Effect of a statement must be Allow or Deny".to_owned());
     }
-    let actions = [listed(&statement["Action"]), listed(&statement["NotAction"])].concat();
+    let mut fields = statement.as_object().into_iter().flat_map(serde_json::Map::keys);
+    if let Some(field) = fields.find(|field| !FIELDS.contains(&field.as_str())) {
+        return Err(format!("`{field:.100}` is not a field of a statement"));
+    } else if !statement["Condition"].is_null() && !statement["Condition"].is_object() {
+        return Err("a Condition must be an object".to_owned());
+    }
+    let actions = [listed(&statement["Action"]), listed(&statement["NotAction"])];
+    if actions.iter().all(|names| !names.is_empty()) {
+        return Err("a statement has both Action and NotAction".to_owned());
+    }
+    let actions = actions.concat();
     let resources = [listed(&statement["Resource"]), listed(&statement["NotResource"])].concat();
     if actions.is_empty() {
         return Err("a statement has no Action".to_owned());
@@ -165,7 +185,12 @@ fn take_admin_actions(statement: &mut Value) -> Option<Value> {
         is_plain(statement) && (found == theirs.len() || found > 0 && !allows)
     });
     let (theirs, ours): (Vec<&[&str]>, Vec<&[&str]>) = mapped.copied().unzip();
-    let methods: Vec<_> = BTreeSet::from_iter(ours.concat()).iter().map(named).collect();
+    let mut methods = BTreeSet::from_iter(ours.concat());
+    // MinIO's action also covers disabling, but this method reaches every key.
+    if !allows && methods.contains("UpdateServiceAccount") {
+        methods.insert("SetAccessKeyState");
+    }
+    let methods: Vec<_> = methods.iter().map(named).collect();
     if methods.is_empty() {
         return None;
     }
@@ -209,8 +234,23 @@ mod tests {
         );
         assert_eq!(actions("Deny", &["admin:EnableUser"]), ["admin:SetUserState"]);
         assert_eq!(actions("Deny", &["admin:ServerInfo", "admin:Heal"]), ["admin:Status", "admin:*"]);
+        assert!(actions("Deny", &["admin:UpdateServiceAccount"]).contains(&"admin:SetAccessKeyState".into()));
         let mut methods = ADMIN_ACTIONS.iter().flat_map(|(_, ours)| *ours).filter(|name| **name != "*");
         assert!(methods.all(|name| ashlar_proto::admin::METHODS.iter().any(|method| method.name == *name)));
+    }
+
+    #[test]
+    fn no_part_of_a_statement_is_ignored() {
+        let address = json!({ "IpAddress": { "aws:SourceIp": "10.0.0.0/8" } });
+        for (field, value) in [
+            ("NotAction", json!(["admin:CreateUser"])),
+            ("condition", address.clone()),
+            ("Condition", json!([address])),
+        ] {
+            let statement =
+                json!({ "Effect": "Allow", "Action": ["admin:*"], "Resource": "*", field: value });
+            assert!(translated(&json!({ "Statement": [statement] }), Holder::User).is_err(), "{field}");
+        }
     }
 
     #[test]

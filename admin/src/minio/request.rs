@@ -95,6 +95,14 @@ impl Request {
         Ok(MinioReply::Document(key.seal(&*rng, Zeroizing::new(document.to_string()).as_bytes()).into()))
     }
 
+    /// For work that would hold up other requests.
+    pub(super) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        self.keys.run(self.session.env(), work).await
+    }
+
     async fn derive(&mut self, header: [u8; Key::HEADER_LEN]) -> Result<Key, Failure> {
         let secret = Zeroizing::new(self.calls.session.refresh().await?);
         let memory = self.memory.take().expect("a call has one sealed body and one reply, which share a key");

@@ -34,7 +34,8 @@ const ARGON2_KIB: u32 = 64 << 10;
 const ARGON2_LANES: u32 = 4;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not zero");
 
-/// The one thread of a node that derives keys, so that Argon2id has its 64 MiB only once. It starts with the first key.
+/// The one thread of a node that derives keys and translates policies, so that Argon2id has its 64 MiB only once. It
+/// starts with its first work.
 #[derive(Clone, Default)]
 pub(crate) struct KeyThread(Arc<OnceLock<Pool>>);
 
@@ -48,16 +49,26 @@ impl KeyThread {
         mut memory: Charge,
     ) -> Result<Key, Failure> {
         memory.hold(u64::from(ARGON2_KIB) << 10).await.map_err(Refusal::from)?;
-        let pool = self.0.get_or_init(|| Pool::new(&env.tasks, "minio-keys", 1, 1));
         // The charge lasts as long as the work, even if the client disconnects.
-        let deriving = pool.run(move || {
+        let deriving = self.run(env, move || {
             let _memory = memory;
             Key::derive(header, &secret)
         });
-        let failed =
-            || Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "Cannot derive the key.");
-        deriving.await.ok().flatten().ok_or_else(failed)
+        deriving.await?.ok_or_else(|| internal("Cannot derive the key."))
     }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        env: &Env,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let pool = self.0.get_or_init(|| Pool::new(&env.tasks, "minio-admin", 1, 1));
+        pool.run(work).await.map_err(|_| internal("The node is stopping."))
+    }
+}
+
+fn internal(why: &str) -> Failure {
+    Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", why)
 }
 
 pub(super) struct Key {

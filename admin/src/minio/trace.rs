@@ -4,6 +4,7 @@
 
 use super::{
     calls::{Calls, Failure},
+    cluster::address,
     request::{Reply, Request},
 };
 use ashlar_proto::admin as wire;
@@ -43,7 +44,7 @@ pub(super) async fn open(request: Request) -> Reply {
         ..Default::default()
     };
     let status = request.call_if_allowed(wire::StatusRequest::default()).await?.unwrap_or_default();
-    let addresses = status.nodes.into_iter().map(|node| (node.id, node.s3)).collect();
+    let addresses = status.nodes.into_iter().map(|node| (node.id, address(&node).to_owned())).collect();
     let mut calls = request.calls;
     let secret = Zeroizing::new(calls.session.refresh().await?);
     poll.id = calls.call(poll.clone()).await?.id;

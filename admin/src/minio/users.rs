@@ -44,6 +44,10 @@ pub(super) async fn add(request: &mut Request) -> Reply {
     request.check::<wire::CreateUserRequest>()?;
     let id = ordinary(request.required("accessKey")?)
         .map_err(|_| Failure::invalid("The name root is reserved for the owner of the cluster."))?;
+    if id == request.session.user() && id != request.session.access_key() {
+        let why = "Only the user's own key can replace that key's secret.";
+        return Err(Failure::new(StatusCode::FORBIDDEN, "AccessDenied", why));
+    }
     let NewUser { secret_key, status } = request.unsealed().await?;
     check_keys(Some(&id), Some(&secret_key))?;
     let disabled =
@@ -78,7 +82,7 @@ pub(super) async fn all(calls: &Calls) -> Result<Vec<wire::User>, Failure> {
 
 fn describe(user: &wire::User) -> Value {
     json!({
-        "status": status(user.disabled),
+        "status": status(user.disabled || user.disabled_keys.contains(&user.id)),
         "policyName": shown_names(&user.policies).join(","),
         "memberOf": user.groups,
     })
@@ -99,6 +103,9 @@ pub(super) async fn set_status(request: &Request) -> Reply {
     request.check::<wire::SetUserStateRequest>()?;
     let (user, disabled) =
         (ordinary(request.required("accessKey")?)?, is_disabled(&request.required("status")?)?);
+    if user == request.session.user() {
+        return Err(Failure::invalid("Users cannot disable or enable themselves."));
+    }
     request.call(wire::SetUserStateRequest { user, disabled: Some(disabled), default_rights: None }).await?;
     DONE
 }

@@ -28,9 +28,10 @@ POLICIES = {
     "helpdesk": json.dumps(
         {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["admin:ListUsers", "admin:Heal"]}]}
     ),
+    "locked": policy(("Deny", ["*"], "photos/*")),
     "mistyped": policy(("Allow", ["s3:GetObjct"], "photos/*")),
 }
-USERS = ["ann", "ben", "cem", "dee", "eve", "fay", "gus", "hal"]
+USERS = ["ann", "ben", "cem", "dee", "eve", "fay", "gus", "hal", "ian"]
 ACCOUNTS = ["ann-narrow", "ann-all", "ann-off", "ann-edited", "ann-empty"]
 SCRIPT = f"""
 mb --ignore-existing --with-versioning s/photos
@@ -47,6 +48,7 @@ admin policy attach s photos --user nobody
 admin policy attach s readwrite --user eve
 admin policy attach s consoleAdmin --user fay
 admin policy attach s helpdesk --user gus
+admin policy attach s consoleAdmin locked --user ian
 admin policy rm s photos
 admin policy rm s nothing
 admin user disable s eve
@@ -60,6 +62,7 @@ admin group rm s staff ben
 admin group rm s staff
 admin policy attach s logs --group staff
 admin policy attach s logs --group paused
+admin policy attach s photos --user dee
 admin group disable s paused
 admin user svcacct add s ann --access-key ann-narrow --secret-key ann-narrow-secret-key --policy narrow.json
 admin user svcacct add s ann --access-key ann-empty --secret-key ann-empty-secret-key --policy empty.json
@@ -99,6 +102,8 @@ def rights(url, name):
     """What a key may do, by the error of each request."""
     keys = (name, f"{name}-secret-key", None)
     s3, found = client("s3", url, keys), {}
+    # After some refusals, MinIO closes the connection without saying so.
+    s3.meta.events.register("before-send", lambda request, **_: request.headers.update(Connection="close"))
     for bucket in ("photos", "logs"):
         found[f"list {bucket}"] = error(s3.list_objects_v2, Bucket=bucket)
         for key in ("shared", "private/key"):
@@ -144,8 +149,8 @@ def test_a_script_has_the_same_results_as_at_minio(new_cluster, resources, monke
 
     with ThreadPoolExecutor() as pool:
         there, here = pool.map(results, ("of-minio", "of-ashlar"), (minio.url, cluster.url()), (STORE_KEYS, ROOT_KEYS))
-    differing = {line: code for line, code in here[0].items() if there[0][line] != code}
-    assert (differing, here[1]) == ({}, there[1])
+    assert {line: code for line, code in here[0].items() if there[0][line] != code} == {}
+    assert {name: has ^ there[1][name] for name, has in here[1].items() if has != there[1][name]} == {}
     assert here[1]["ann"] == {"list photos", "get photos/shared", "put photos"}
 
 
@@ -195,6 +200,16 @@ def test_a_removed_user_leaves_the_buckets_to_root_and_root_is_no_user(store, mc
         assert mc.run(f"admin user {line}").returncode == 1, line
 
 
+def test_the_names_of_built_in_policies_cover_the_copies_of_an_import(store, mc):
+    store.bucket("copied")
+    mc("admin user add s imported a-secret-of-imported")
+    store.cli("policy", "put", "minio-readwrite", store.file("copy.json", policy(("Allow", "s3:*", "*"))))
+    store.cli("policy", "attach", "minio-readwrite", "--user", "imported")
+    assert mc.json("admin user info s imported")[0]["policyName"] == "readwrite"
+    mc("admin policy detach s readwrite --user imported")
+    store.reads(("imported", "a-secret-of-imported", None), "copied", "AccessDenied")
+
+
 def test_usage_health_and_other_routes(store, mc):
     store.bucket("counted")
     (usage,) = (row["Usage"] for row in mc.json("stat s/counted"))
@@ -229,6 +244,10 @@ def test_replication_rules_are_added_exported_and_removed(store, mc, minio):
     mc("replicate import s/source", input=exported)
     minio.mc("mb", "--with-versioning", "there/second")
     mc(f"{add.removesuffix('copy')}second --id second --priority 2")
+    assert "whole remote" in mc.run(f"{add.removesuffix('copy')}typo --priority 3 --bandwidth 1M").stderr
+    mc(f"{add.removesuffix('copy')}second --id third --priority 3")
+    mc("replicate update s/source --id second --state disable")
+    assert "still uses this target" in mc.run("replicate rm s/source --id third").stderr
     mc("replicate rm s/source --id first")
     assert [row["rule"]["ID"] for row in mc.json("replicate ls s/source")] == ["second"]
     assert [pair["to"] for pair in store.cli("remote", "list")["remotes"][0]["allowed"]] == ["second"]

@@ -63,6 +63,31 @@ def test_no_credential_widens_a_service_account(site):
     assert site.call("ListServiceAccounts", site.user(), all_users=True).status == 403
 
 
+def test_a_later_login_cannot_use_the_groups_of_an_account(site):
+    provider = site.provider()
+    site.map(provider, "admins", ADMIN, EVERYTHING)
+    site.map(provider, "staff", ("Allow", "s3:GetObject", "*"))
+    before, narrow = site.login(provider, groups=("admins",)), policy(("Allow", "s3:GetObject", "*"))
+    key = site.call("CreateServiceAccount", before, document=narrow).json()["access_key"]
+    after = site.login(provider)
+    for change in ({"document": ""}, {"secret_key": "a-new-secret"}):
+        assert site.call("UpdateServiceAccount", after, access_key=key, **change).status == 409
+        assert site.call("UpdateServiceAccount", before, access_key=key, **change).status == 200
+
+
+def test_limits_of_changes_to_oneself(site):
+    name, secret = next(site.names), "a-secret-key"
+    add = ("PUT", "add-user", f"accessKey={name}")
+    assert sealed(site, ROOT_KEYS, *add, secretKey=secret) == 200
+    site.attach(name, ADMIN)
+    account = keys_of(site.admin("CreateServiceAccount", user=name, document=policy(ADMIN)))
+    assert sealed(site, account, *add, secretKey="another-secret") == 403
+    own, long = (name, secret), json.loads(policy(*[("Allow", "s3:*", f"bucket{n}/*") for n in range(100)]))
+    assert call(site, own, "PUT", "set-user-status", query=f"accessKey={name}&status=disabled").status == 400
+    for fields in ({"policy": long}, {"expiration": "1969-06-01T00:00:00Z"}):
+        assert sealed(site, own, "PUT", "add-service-account", **fields) == 400
+
+
 def test_creating_users_takes_over_none(site):
     creator, other, gone = site.user(("Allow", "admin:CreateUser", "*")), site.user(), site.user()
     site.admin("DeleteUser", id=gone[0])
