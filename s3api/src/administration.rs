@@ -9,9 +9,7 @@ pub(crate) mod minio;
 mod session;
 
 pub use denies::Work;
-pub use methods::{Administration, Caller, Refusal, Signer};
-pub use minio::{MinioCall, MinioReply};
-pub use session::Session;
+pub use methods::{Administration, Caller, MinioCall, MinioReply, Refusal, Session, Signer};
 
 use crate::{
     access::Sender,

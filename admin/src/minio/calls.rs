@@ -11,11 +11,11 @@ use tonic::{Code, Status};
 
 pub(super) struct Calls {
     host: Arc<dyn Host>,
-    pub(super) session: Session,
+    pub(super) session: Box<dyn Session>,
 }
 
 impl Calls {
-    pub(super) fn new(host: Arc<dyn Host>, session: Session) -> Self {
+    pub(super) fn new(host: Arc<dyn Host>, session: Box<dyn Session>) -> Self {
         Self { host, session }
     }
 

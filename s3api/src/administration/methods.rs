@@ -1,11 +1,12 @@
 //! What stands behind the door: the node's side, as this crate sees it.
 
-use super::{MinioCall, MinioReply, denies::Denies};
-use crate::error::S3Error;
-use ashlar_types::identity::Scope;
+use super::denies::Denies;
+use crate::{document_memory::Charge, error::S3Error, target::Query};
+use ashlar_runtime::Env;
+use ashlar_types::{ReadStream, identity::Scope};
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{Method, StatusCode};
 use std::fmt;
 
 /// What the node does for operators.
@@ -25,6 +26,41 @@ pub trait Administration: fmt::Debug + Send + Sync + 'static {
 
     /// Answers a call of MinIO's admin API with the methods that its session admits.
     async fn translate(&self, call: MinioCall) -> Result<MinioReply, Refusal>;
+}
+
+/// The verified signer of an admin request.
+#[async_trait]
+pub trait Session: Send + Sync {
+    /// Checks the right to call a method.
+    fn admit(&self, method: &str) -> Result<(Caller, Signer), Refusal>;
+
+    fn user(&self) -> &str;
+
+    fn access_key(&self) -> &str;
+
+    fn env(&self) -> &Env;
+
+    fn is_stopping(&self) -> bool;
+
+    /// Reads the signer's rights again, for a response that stays open, and returns the secret key.
+    async fn refresh(&mut self) -> Result<String, Refusal>;
+}
+
+pub struct MinioCall {
+    pub session: Box<dyn Session>,
+    pub method: Method,
+    /// The path after the version, such as `add-user`.
+    pub route: String,
+    pub query: Query,
+    pub body: Bytes,
+    /// The signer's memory for documents, which has the body.
+    pub memory: Charge,
+}
+
+pub enum MinioReply {
+    NoContent,
+    Document(Bytes),
+    Stream(ReadStream),
 }
 
 /// What a caller may do besides the method, for methods that need more for some of their arguments.

@@ -1,11 +1,10 @@
 //! The door for MinIO's admin API: which requests are for it, and who signed them. The node translates them into
 //! admin methods, each of which needs its own right.
 
-use super::{Administration, LIST_LEN, Refusal, Session};
+use super::{Administration, LIST_LEN, MinioCall, MinioReply, Refusal, Session};
 use crate::{
     actor::acting,
     connection::is_private,
-    document_memory::Charge,
     error::denied,
     incoming::Incoming,
     response_body::ResponseBody,
@@ -13,30 +12,12 @@ use crate::{
     shared::Shared,
     target::{Query, Target, bucket_of_host},
 };
-use ashlar_types::ReadStream;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header, request::Parts};
 
 const PATHS: [&str; 3] = ["/minio/admin/v3/", "/minio/admin/v4/", "/minio/kms/"];
 /// `mc replicate status` asks the bucket for it.
 const REPLICATION_METRICS: &str = "replication-metrics";
-
-pub struct MinioCall {
-    pub session: Session,
-    pub method: Method,
-    /// The path after the version, such as `add-user`.
-    pub route: String,
-    pub query: Query,
-    pub body: Bytes,
-    /// The signer's memory for documents, which has the body.
-    pub memory: Charge,
-}
-
-pub enum MinioReply {
-    NoContent,
-    Document(Bytes),
-    Stream(ReadStream),
-}
 
 /// Whether a path in path style can be that of an admin call.
 pub(crate) fn has_admin_path(parts: &Parts) -> bool {
@@ -117,8 +98,14 @@ impl Shared {
         } else {
             self.admin_document(parts, payload, body, &mut memory).await?
         };
-        let call =
-            MinioCall { session, method: parts.method.clone(), route: route.clone(), query, body, memory };
+        let call = MinioCall {
+            session: Box::new(session),
+            method: parts.method.clone(),
+            route: route.clone(),
+            query,
+            body,
+            memory,
+        };
         let reply = acting(&user, administration.translate(call)).await;
         let outcome = reply.as_ref().map_or_else(|refusal| refusal.code.as_str(), |_| "done");
         tracing::info!(user, route = format!("{route:.100}"), outcome, "MinIO admin call");

@@ -1,6 +1,6 @@
 //! The verified signer of an admin request, and the one check of a method's right.
 
-use super::{Administration, Caller, Refusal, Signer, denies::Denies, verdict};
+use super::{Administration, Caller, Refusal, Session, Signer, denies::Denies, verdict};
 use crate::{
     access::Sender,
     admin_action,
@@ -12,10 +12,11 @@ use crate::{
 };
 use ashlar_proto::admin::Right;
 use ashlar_runtime::Env;
+use async_trait::async_trait;
 use http::{Method, request::Parts};
 use std::sync::Arc;
 
-pub struct Session {
+pub(super) struct Verified {
     shared: Arc<Shared>,
     pub(super) identity: Identity,
     token: Option<String>,
@@ -28,7 +29,7 @@ impl Shared {
         &self,
         administration: &dyn Administration,
         parts: &Parts,
-    ) -> S3Result<(Session, PayloadMode)> {
+    ) -> S3Result<(Verified, PayloadMode)> {
         if let Some(refusal) = self.backend.refusal() {
             return Err(S3Error::new(ErrorCode::ServiceUnavailable).message(refusal));
         }
@@ -41,7 +42,7 @@ impl Shared {
                 "Sign it with Signature Version 4 in the Authorization header, the body included.",
             ));
         }
-        let session = Session {
+        let session = Verified {
             shared: self.owned(),
             is_root: administration.is_root(&identity.user.id),
             identity,
@@ -52,23 +53,7 @@ impl Shared {
     }
 }
 
-impl Session {
-    /// Checks the right to call a method.
-    pub fn admit(&self, method: &str) -> Result<(Caller, Signer), Refusal> {
-        let Self { shared, identity, connection, .. } = self;
-        let mut signer =
-            Signer { user: identity.user.id.clone(), scope: identity.scope.clone(), denies: None };
-        if self.is_root && identity.scope.limits.is_empty() {
-            return Ok((Caller::Root, signer));
-        }
-        let (policies, limits) = (shared.policies(identity)?, shared.limits(identity)?);
-        let caller = self.caller(method, &policies, &limits)?;
-        let (policies, now) = ([policies, limits].concat(), shared.env.clock.wall());
-        signer.denies =
-            Some(Box::new(Denies { identity: identity.clone(), policies, connection: *connection, now }));
-        Ok((caller, signer))
-    }
-
+impl Verified {
     fn caller(&self, method: &str, policies: &[Arc<Policy>], limits: &[Arc<Policy>]) -> S3Result<Caller> {
         let right = admin_action::find(method).map(|rule| rule.right);
         if right == Some(Right::Root) {
@@ -98,25 +83,42 @@ impl Session {
             "{user} needs a policy that allows admin:{method}, and none that denies it.{also}"
         )))
     }
+}
 
-    pub fn user(&self) -> &str {
+#[async_trait]
+impl Session for Verified {
+    fn admit(&self, method: &str) -> Result<(Caller, Signer), Refusal> {
+        let Self { shared, identity, connection, .. } = self;
+        let mut signer =
+            Signer { user: identity.user.id.clone(), scope: identity.scope.clone(), denies: None };
+        if self.is_root && identity.scope.limits.is_empty() {
+            return Ok((Caller::Root, signer));
+        }
+        let (policies, limits) = (shared.policies(identity)?, shared.limits(identity)?);
+        let caller = self.caller(method, &policies, &limits)?;
+        let (policies, now) = ([policies, limits].concat(), shared.env.clock.wall());
+        signer.denies =
+            Some(Box::new(Denies { identity: identity.clone(), policies, connection: *connection, now }));
+        Ok((caller, signer))
+    }
+
+    fn user(&self) -> &str {
         &self.identity.user.id
     }
 
-    pub fn access_key(&self) -> &str {
+    fn access_key(&self) -> &str {
         &self.identity.access_key_id
     }
 
-    pub fn env(&self) -> &Env {
+    fn env(&self) -> &Env {
         &self.shared.env
     }
 
-    pub fn is_stopping(&self) -> bool {
+    fn is_stopping(&self) -> bool {
         self.shared.is_stopping()
     }
 
-    /// Reads the signer's rights again, for a response that stays open, and returns the secret key.
-    pub async fn refresh(&mut self) -> Result<String, Refusal> {
+    async fn refresh(&mut self) -> Result<String, Refusal> {
         Ok(self.shared.renew(&mut self.identity, self.token.as_deref()).await?)
     }
 }
