@@ -179,16 +179,18 @@ fn a_field_of_the_trailer_may_end_with_a_line_feed() {
     let body = b"some bytes".to_vec();
     let (name, value) = CRC32C;
     let (line, end) = (format!("{name}:{value}"), b"\r\n");
-    for mut sent in [chunked_trailer(&body, 7), unsigned_trailer(&body, 7)] {
+    for (mut sent, is_signed) in [(chunked_trailer(&body, 7), true), (unsigned_trailer(&body, 7), false)] {
         let at = sent.wire.windows(line.len()).position(|part| part == line.as_bytes()).unwrap() + line.len();
         assert_eq!(&sent.wire[at..at + 2], end);
         sent.wire.insert(at, b'\n');
         sent.headers.insert("content-length", sent.wire.len().into());
         assert_eq!(run_whole(&sent, &sent.wire), Ok((body.clone(), trailers_of(&sent))));
-        // Without the rest of that end the trailer is not over.
-        sent.wire.truncate(sent.wire.len() - 2);
-        sent.headers.insert("content-length", sent.wire.len().into());
-        assert!(run_whole(&sent, &sent.wire).is_err());
+        // As at AWS, only an unsigned body may lack the last CRLF, and none may lack more.
+        for is_refused in [is_signed, true] {
+            sent.wire.truncate(sent.wire.len() - 2);
+            sent.headers.insert("content-length", sent.wire.len().into());
+            assert_eq!(run_whole(&sent, &sent.wire).is_err(), is_refused);
+        }
     }
 }
 

@@ -58,7 +58,7 @@ impl TrailerReader {
     pub(super) fn line(&mut self, line: &[u8]) -> Result<(), BodyError> {
         let line = std::str::from_utf8(line).map_err(|_| BodyError::Trailer)?;
         let (name, value) = line.split_once(':').ok_or(BodyError::Trailer)?;
-        let value = value.trim_ascii();
+        let value = value.trim_matches([' ', '\t']);
         if self.signature.is_some() || !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
             return Err(BodyError::Trailer);
         }
