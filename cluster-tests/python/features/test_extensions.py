@@ -225,7 +225,6 @@ def test_tar_extraction(cluster):
     s3, archive = cluster.s3(), {"Bucket": "tar", "Key": "archive.tar", "Metadata": EXTRACT}
     s3.create_bucket(Bucket="tar")
     for body in (
-        b"",
         b"not a tar file" * 100,
         tar("a", mode="w:bz2"),
         tar("a", mode="w:xz"),
@@ -239,6 +238,7 @@ def test_tar_extraction(cluster):
     assert error(s3.put_object, **archive, Body=tar("a"), ChecksumCRC32="AAAAAA==") == "BadDigest"
     url = presign(s3, "/tar/archive.tar", {"x-amz-meta-snowball-auto-extract": "true"})
     assert [status_before_body(url, length) for length in (1 << 20, (5 << 30) + 1)] == [100, 400]
+    assert "empty" in s3.put_object(**archive, Body=b"")["ResponseMetadata"]["HTTPHeaders"]["x-ashlar-warning"]
     assert listed(s3, "tar") == []
 
     names = ["dir/" + "long" * 50, "größe", *(f"many/{number:02}" for number in range(40))]

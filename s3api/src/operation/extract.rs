@@ -46,7 +46,10 @@ pub(super) async fn handle(mut call: Call<'_>) -> S3Result<Answer> {
     write_all(&call, &naming, &archive).await?;
     let mut answer = Answer::empty(StatusCode::OK);
     answer.headers.insert(header::ETAG, plain(archive.etag.quoted()));
-    if skipped > 0 {
+    if archive.len == 0 {
+        // minio-go sends this for no files, but so does a pipe from a tar that failed.
+        answer.headers.insert("x-ashlar-warning", plain("the archive is empty"));
+    } else if skipped > 0 {
         tracing::info!(bucket = %call.bucket_name(), skipped, "skipped links and special files of a tar archive");
         answer
             .headers
@@ -72,9 +75,6 @@ async fn check_all(call: &Call<'_>, naming: &Naming, archive: &Archive) -> S3Res
             Item::Data(_) => {}
             Item::Skipped => skipped += 1,
         }
-    }
-    if archive.len == 0 {
-        return Err(invalid("it is empty"));
     }
     call.check_quota(Some(len)).await?;
     Ok(skipped)
