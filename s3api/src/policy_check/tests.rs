@@ -163,10 +163,10 @@ fn what_would_be_refused_today_is_told_by_statement() {
     let [finding] = &findings[..] else { panic!("{findings:#?}") };
     assert_eq!((finding.statement, finding.sid.as_deref()), (Some(1), Some("Misspelt")));
     assert!(matches!(&finding.reason, Reason::Refused(why) if why.contains("aws:SecureTransport is one")));
-    // What is wrong with no statement alone.
+    // A repeated Sid is only a warning.
     let twice = policy.replace("Misspelt", "Fine").replace("Transprt", "Transport");
     let findings = check(Policies::OfUser { user: "ann", documents: &[&twice] }, Acls::Off);
-    assert_eq!(findings.iter().map(|finding| finding.statement).collect::<Vec<_>>(), [None]);
+    assert!(findings.is_empty(), "{findings:#?}");
     let unreadable = policy.replace("Bool", "NullIfExists");
     assert!(matches!(
         check(Policies::OfUser { user: "ann", documents: &[&unreadable] }, Acls::Off)[..],
