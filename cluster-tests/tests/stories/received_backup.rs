@@ -1,11 +1,28 @@
 //! A backup of the metadata is written by the command, where its caller sees it, and only for root.
 
 use anyhow::{Context, Result, ensure};
-use ashlar_cluster_tests::{binary, dev::Dev, operator::Operator, process::Signal, story::Story};
+use ashlar_cluster_tests::{
+    binary,
+    dev::Dev,
+    operator::Operator,
+    process::Signal,
+    story::Story,
+    until::{Probe, until},
+};
+use std::time::Duration;
 use tokio::process::Command;
 
 pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
+    let operator = Operator::at_socket(&store)?;
+    // Every group changes when it is raised, shortly after the start.
+    until("the three groups to reach the feature level", Duration::from_secs(60), async || {
+        let jobs = operator.json(&["jobs"]).await?;
+        let job = jobs["jobs"].as_array().and_then(|jobs| jobs.iter().find(|job| job["name"] == "upgrade"));
+        let is_done = job.is_some_and(|job| job["done"].as_u64() >= Some(3) && job["backlog"] == 0);
+        Ok(if is_done { Probe::Done(()) } else { Probe::NotYet(format!("{job:?}")) })
+    })
+    .await?;
     // As with a private /tmp, this path means another directory to the node than to the command.
     let output = Command::new(binary::ashlar()?)
         .args(["backup", "metadata", "/proc/self/cwd/first", "--admin"])
@@ -25,7 +42,6 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         "unchanged groups were sent again: {again}"
     );
 
-    let operator = Operator::at_socket(&store)?;
     for flags in [&[][..], &["--on-node"]] {
         for file in std::fs::read_dir(&dir)? {
             let file = file?.path();
