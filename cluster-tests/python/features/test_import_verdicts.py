@@ -95,7 +95,7 @@ def test_an_independent_comparison_finds_no_difference(request, cluster, name):
         assert differences(there, cluster.s3(), each, [*many, *ODD_KEYS, "large", "locked"]) == {}
         again = imported(cluster, f"{bucket}/{each}", "--dry-run", "--quick")
         assert (again["source"]["versions"], again["copied"]["versions"]) == (count, 0)
-        assert named(again, "note").keys() <= {"listing", "object ACLs"}
+        assert named(again, "note").keys() <= {"cors", "listing", "object ACLs"}
 
 
 @services
@@ -266,7 +266,7 @@ def test_settings_that_are_dropped_or_mean_something_else_are_named(cluster, min
     minio.mc("version", "enable", "there/excluding", "--excluded-prefixes", "tmp/")
     public = policy(("Allow", "s3:GetObject", "excluding/*", {"Principal": "*"}))
     minio.s3.put_bucket_policy(Bucket="excluding", Policy=public)
-    assert named(imported(cluster, "minio/excluding"), "note").keys() == {"listing", "policy", "versioning"}
+    assert named(imported(cluster, "minio/excluding"), "note").keys() == {"cors", "listing", "policy", "versioning"}
 
 
 def test_an_encrypted_object_is_downloaded_again_only_if_its_etag_is_no_md5(cluster, minio, relayed):

@@ -34,7 +34,8 @@ def cluster(new_cluster):
 def exceptions(report):
     """All but the notes that every bucket of a store gets."""
     named = ((found["kind"], found["key"] or found["detail"].split(":")[0]) for found in report["exceptions"])
-    return sorted(found for found in named if found not in (("note", "listing"), ("note", "object ACLs")))
+    general = [("note", name) for name in ("cors", "listing", "object ACLs")]
+    return sorted(found for found in named if found not in general)
 
 
 def everything(s3, bucket):
