@@ -286,5 +286,10 @@ fn word<'a>(element: &'a Element, name: &str) -> S3Result<&'a str> {
     element.child(name).map(Element::trimmed).ok_or_else(|| ErrorCode::MalformedXML.into())
 }
 
+/// The document that lets a new bucket accept ACLs: it has no ownership controls, like AWS's buckets from before 2023.
+pub fn with_acls() -> (String, String) {
+    (Ownership::NAME.to_owned(), Ownership::REMOVED.to_owned())
+}
+
 #[cfg(test)]
 mod tests;

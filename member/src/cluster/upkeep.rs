@@ -7,7 +7,10 @@ use crate::{cluster::settings::duration::parse_duration, size::parse_size};
 use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
 use ashlar_datapath::Background;
 use ashlar_runtime::sync;
-use ashlar_s3api::settings::of_store::{OFF, StoreSetting, with_acls};
+use ashlar_s3api::settings::{
+    of_store::{OFF, StoreSetting},
+    with_acls,
+};
 use ashlar_types::NodeId;
 use std::{
     collections::BTreeMap,

@@ -13,9 +13,8 @@ use crate::{
         text,
     },
     settings::{
-        self, BucketTags, Document, ObjectLock, Ownership,
-        of_store::{StoreSetting, with_acls},
-        public_access_block, tagging,
+        self, BucketTags, Document, ObjectLock, Ownership, of_store::StoreSetting, public_access_block,
+        tagging, with_acls,
     },
     xml::Element,
 };

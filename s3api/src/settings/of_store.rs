@@ -1,7 +1,5 @@
 //! The cluster settings that change how the S3 port answers. The node stores them; none applies until it is set.
 
-use super::{Document, Ownership};
-
 const ON: &str = "on";
 /// The default of every one of them.
 pub const OFF: &str = "off";
@@ -51,11 +49,6 @@ impl StoreSetting {
             }
         }
     }
-}
-
-/// The document that lets a new bucket accept ACLs: it has no ownership controls, like AWS's buckets from before 2023.
-pub fn with_acls() -> (String, String) {
-    (Ownership::NAME.to_owned(), Ownership::REMOVED.to_owned())
 }
 
 /// An origin as browsers send it: without a path or a default port.
