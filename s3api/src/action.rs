@@ -190,7 +190,7 @@ impl Action {
         matches!(self, Self::AbortMultipartUpload | Self::ListMultipartUploadParts)
     }
 
-    /// What S3 refuses to an unsigned request, whatever the bucket's policy allows.
+    /// Whether S3 refuses the action to an unsigned request, even if the bucket's policy allows it.
     pub(crate) fn needs_a_signature(self) -> bool {
         self == Self::PutBucketOwnershipControls
     }

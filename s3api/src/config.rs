@@ -37,7 +37,7 @@ pub struct S3Config {
     pub hashing_threads: usize,
     /// For long documents of requests, as lists of keys to delete are. Beyond it the answer is 503 `SlowDown`.
     pub documents: ByteBudget,
-    /// Where tar archives wait until they are extracted.
+    /// Temporary storage for tar archives until they are extracted.
     pub archives: Arc<Spool>,
     /// Of buckets whose owners chose none.
     pub ownership: Ownership,

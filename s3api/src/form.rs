@@ -112,7 +112,7 @@ impl Form {
         }
     }
 
-    /// Whether the form has a fan-out list that its policy does not name. Whoever holds the form may have added it, so
+    /// Whether the form has a fan-out list that its policy does not name. The form's holder may have added it, so
     /// each of its keys needs [`crate::action::FAN_OUT`].
     pub(crate) fn has_unsigned_list(&self) -> bool {
         let omits_list = |text: &str| !PostPolicy::parse(text).is_ok_and(|policy| policy.names(FANOUT_LIST));

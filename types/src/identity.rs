@@ -119,7 +119,7 @@ pub fn built_in_policy(name: &str) -> Option<PolicyDocument> {
     Some(PolicyDocument { name: name.into(), revision: Revision(u64::MAX - number), text: text.into() })
 }
 
-/// What the members of a disabled group get. Without it, they would lose the group's Denies and keep their other rights.
+/// The policy that denies everything to the members of a disabled group.
 pub fn policy_of_disabled(group: &str) -> PolicyDocument {
     let text = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": ["s3:*", "admin:*"], "Resource": "*"}]}"#;
     let revision = Revision(u64::MAX - BUILT_IN_POLICIES.len() as u64);

@@ -50,7 +50,7 @@ pub(super) struct Tar {
     offset: u64,
     len_max: u64,
     state: State,
-    /// What extensions have said about the next entry.
+    /// The extended headers that apply to the next entry.
     extended: Option<Extended>,
 }
 

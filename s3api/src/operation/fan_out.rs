@@ -1,6 +1,6 @@
 //! One file under many keys: the field `x-minio-fanout-list` of a form names them.
 //!
-//! The file is written once, under the first key, and copied from there, so it may be of any size. Whoever was given a
+//! The file is written once, under the first key, and copied from there, so it may be of any size. The holder of a
 //! form for one key must not write others with it, so either the form's policy names the field, or the signer has
 //! [`FAN_OUT`] for each key.
 

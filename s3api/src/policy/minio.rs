@@ -237,7 +237,7 @@ impl Translator {
         // In the policy of a bucket, `BUCKET/*` does not match the bucket at MinIO either.
         let is_of_bucket = self.principal_types == bucket::ANONYMOUS;
         let is_object_acl = OBJECT_ACLS.contains(&action);
-        // MinIO refuses these names, so whoever writes one means the action here.
+        // MinIO refuses these names, so a policy that has one was written for Ashlar.
         if is_object_acl && !is_of_bucket && given.allows() && given.action.contains(action.name()) {
             return vec![given.clone()];
         }

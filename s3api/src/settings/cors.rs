@@ -27,7 +27,7 @@ pub(crate) struct CorsRule {
 const RULES_MAX: usize = 100;
 const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
-/// How long browsers may keep an answer that the setting `cors-origins` gave.
+/// The time for which browsers may cache a preflight response of the setting `cors-origins`.
 const STORE_MAX_AGE_SECONDS: u32 = 600;
 
 impl Cors {

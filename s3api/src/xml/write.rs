@@ -15,7 +15,7 @@ pub struct XmlWriter {
     forbidden: Forbidden,
 }
 
-/// How a character that XML 1.0 forbids is written.
+/// The written form of a character that XML 1.0 forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Forbidden {
     Replaced,

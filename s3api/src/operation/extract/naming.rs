@@ -11,8 +11,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 const PREFIX: &str = "x-amz-meta-minio-snowball-prefix";
 const USER: &str = "x-amz-meta-";
-/// Where rclone and mc keep a file's time. `Last-Modified` cannot have it, because lifecycle and retention count from
-/// that.
+/// The headers in which rclone and mc keep a file's time. `Last-Modified` cannot have it, because lifecycle and
+/// retention count from that.
 const RCLONE_TIME: &str = "x-amz-meta-mtime";
 const MC_ATTRIBUTES: &str = "x-amz-meta-mc-attrs";
 /// Beginnings of the headers that a file can bring in its PAX records. The request's encryption holds for all.
