@@ -140,16 +140,22 @@ impl Planner<'_> {
             && self.views.failing(node, self.now).is_zero()
     }
 
+    /// The map refuses to replace half of a group's voters at once. So many can be damaged in a group that has a leader
+    /// if they were listed before Raft made them members, as after a restore.
     fn damaged(&self) -> Vec<MapChange> {
-        let led = self.map.groups.iter().filter(|(id, _)| self.leader(**id).is_some());
-        led.flat_map(|(id, group)| group.voters.iter().chain(&group.learners).map(move |old| (*id, *old)))
-            .filter(|(id, old)| {
-                self.views
-                    .replica(old.node, *id)
-                    .is_some_and(|status| status.replica == *old && status.condition == Condition::Damaged)
-            })
-            .map(|(group, old)| MapChange::Reincarnate { group, old, new: self.new_replica(old.node) })
-            .collect()
+        let mut changes = Vec::new();
+        for (id, group) in self.map.groups.iter().filter(|(id, _)| self.leader(**id).is_some()) {
+            let is_damaged = |old: &&ReplicaId| {
+                let status = self.views.replica(old.node, *id);
+                status.is_some_and(|status| status.replica == **old && status.condition == Condition::Damaged)
+            };
+            let voters =
+                group.voters.iter().filter(is_damaged).take(group.voters.len().saturating_sub(1) / 2);
+            changes.extend(voters.chain(group.learners.iter().filter(is_damaged)).map(|old| {
+                MapChange::Reincarnate { group: *id, old: *old, new: self.new_replica(old.node) }
+            }));
+        }
+        changes
     }
 
     fn learners(&self) -> Vec<MapChange> {

@@ -290,6 +290,19 @@ fn a_damaged_replica_comes_back_under_an_incarnation_that_never_was() {
 }
 
 #[test]
+fn listed_voters_that_were_lost_before_they_joined_are_replaced_one_at_a_time() {
+    let (mut world, group) = (World::new(3, 1), GroupId::SYSTEM);
+    world.settle();
+    world.members.get_mut(&group).unwrap().voters.retain(|voter| voter.node == NodeId(1));
+    for node in [2, 3] {
+        world.held.get_mut(&(group, NodeId(node))).unwrap().1 = false;
+    }
+    assert_eq!(plan(&world.map, &world.views(), world.now, PATIENCE).len(), 1);
+    world.settle();
+    assert_eq!(world.members[&group].voters.len(), 3);
+}
+
+#[test]
 fn nothing_moves_while_a_node_is_silent_for_a_short_time_or_a_group_has_no_leader() {
     let mut world = World::new(3, 1);
     world.settle();
