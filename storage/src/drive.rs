@@ -33,6 +33,7 @@ use std::{collections::BTreeSet, fmt::Debug, io, sync::OnceLock};
 
 /// New shards are refused when this share of the capacity is used: what is left keeps compaction cheap.
 const WATERMARK_PERCENT: u64 = 95;
+const ARCHIVE_PERCENT: u64 = 2;
 /// Whole segments that new shards never take: one for the log, so that deletes go on, and two for what compaction
 /// moves, so that their space can come back.
 const RESERVED_SEGMENTS: u64 = 3;
@@ -287,8 +288,14 @@ impl Drive {
         }
     }
 
-    pub(crate) fn admit_shard(&self) -> Result<(), StoreError> {
-        if self.usage().free == 0 { Err(self.refuse_shard()) } else { Ok(()) }
+    /// The metadata archive may use a part of the space above the watermark, and one segment of the reserve.
+    pub(crate) fn admit_shard(&self, is_archive: bool) -> Result<(), StoreError> {
+        let usage = self.usage();
+        let has_reserve = || {
+            usage.used < self.watermark() + self.capacity / 100 * ARCHIVE_PERCENT
+                && self.writable(&self.fill()) > self.reserve() - self.segment_bytes
+        };
+        if usage.free > 0 || is_archive && has_reserve() { Ok(()) } else { Err(self.refuse_shard()) }
     }
 
     fn refuse_shard(&self) -> StoreError {

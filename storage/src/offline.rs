@@ -137,6 +137,11 @@ impl OfflineDrive {
         listing::ids(&self.drive, None, usize::MAX).unwrap_or_default()
     }
 
+    /// As [`DriveStore::list`](crate::DriveStore::list).
+    pub fn list(&self, after: Option<ShardId>, limit: usize) -> Result<Vec<ShardStat>, StoreError> {
+        listing::list(&self.drive, after, limit)
+    }
+
     /// Shards that were found damaged when the log was read, now or at an earlier opening.
     pub fn damaged(&self) -> Vec<ShardId> {
         listing::damaged(&self.drive)

@@ -168,7 +168,7 @@ impl DriveStore {
     pub async fn put(&self, meta: ShardMeta) -> Result<ShardWriter, StoreError> {
         self.0.check_open()?;
         self.0.drive.check()?;
-        self.0.drive.admit_shard()?;
+        self.0.drive.admit_shard(meta.id.chunk.blob.is_archive())?;
         Ok(ShardWriter::new(Arc::clone(&self.0), meta))
     }
 

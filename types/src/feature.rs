@@ -161,6 +161,7 @@ features! {
     ClientSettings = 6, "the settings `cors-origins`, `new-bucket-acls`, `minio-admin-over-http` and `account-id`";
     MinioAdmin = 6, "users that begin without rights, disabled groups and changing service accounts";
     FanOutAction = 6, "the action s3:PutObjectFanOut";
+    MetadataArchive = 6, "the metadata archive";
 }
 
 impl Feature {

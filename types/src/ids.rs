@@ -104,6 +104,20 @@ impl GroupId {
     pub const SYSTEM: Self = Self(0);
 }
 
+impl BucketId {
+    /// The bucket of the metadata archive. Each group has its own, and the directory lists none.
+    pub const ARCHIVE: Self = Self(0);
+}
+
+impl BlobId {
+    /// The blobs of the metadata archive come after this id, so that a drive can list them without a scan.
+    pub const BEFORE_ARCHIVE: Self = Self(u128::MAX << 72);
+
+    pub fn is_archive(self) -> bool {
+        self > Self::BEFORE_ARCHIVE
+    }
+}
+
 /// One replica of one metadata group. A replica whose log or vote was lost comes back under a new incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReplicaId {

@@ -25,6 +25,12 @@ impl Timestamp {
         format!("{}-{month:02}-{day:02}", era * 400 + year + u64::from(month <= 2))
     }
 
+    /// The second in UTC, as `2027-01-31T14:05:00Z`.
+    pub fn rfc3339(self) -> String {
+        let of_day = self.seconds() % 86_400;
+        format!("{}T{:02}:{:02}:{:02}Z", self.day(), of_day / 3600, of_day / 60 % 60, of_day % 60)
+    }
+
     pub fn plus(self, by: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(by.as_millis()).unwrap_or(u64::MAX)))
     }
