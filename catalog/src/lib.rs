@@ -4,6 +4,7 @@
 //! same order on several nodes is the business of `metadata`.
 
 pub mod api;
+pub mod archive;
 pub mod ask;
 pub mod command;
 pub mod encoding;
