@@ -118,6 +118,7 @@ questions! {
 // Background work.
 questions! {
     GroupState => GroupState(query::GroupState);
+    Archive => Archive(Box<crate::archive::ArchiveState>);
     Work => Work(query::Work);
     Garbage { before: Timestamp, limit: u32 } => Garbage(Vec<query::GarbageRow>);
     GarbageAfter { before: Timestamp, after: Option<GarbageId>, limit: u32 }

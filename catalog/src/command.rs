@@ -73,23 +73,26 @@ pub enum Command {
     SetFeatureLevel {
         level: u32,
     },
+    /// Any group: replaces the record of its archive. Refused with `Conflict` unless it has the next revision.
+    SetArchive(Box<crate::archive::Archive>),
 }
 
 impl Command {
     /// Whether it brings new objects, uploads or buckets. All else goes on where space is short: most of it frees some.
     pub fn adds(&self) -> bool {
         if let Self::Partition(command) = self {
-            return matches!(
-                command.without_cause(),
-                PartitionCommand::PutVersion(_)
-                    | PartitionCommand::PutPart(_)
-                    | PartitionCommand::CreateUpload(_)
-                    | PartitionCommand::BeginUpload(_)
-                    | PartitionCommand::AppendVersion(_)
-                    | PartitionCommand::CompleteUpload(_)
-                    | PartitionCommand::CrowdedWrite(_)
-                    | PartitionCommand::TransferBlob(_)
-            );
+            return command.scope().bucket() != Some(BucketId::ARCHIVE)
+                && matches!(
+                    command.without_cause(),
+                    PartitionCommand::PutVersion(_)
+                        | PartitionCommand::PutPart(_)
+                        | PartitionCommand::CreateUpload(_)
+                        | PartitionCommand::BeginUpload(_)
+                        | PartitionCommand::AppendVersion(_)
+                        | PartitionCommand::CompleteUpload(_)
+                        | PartitionCommand::CrowdedWrite(_)
+                        | PartitionCommand::TransferBlob(_)
+                );
         }
         matches!(self, Self::System(SystemCommand::ReserveBucket { .. }))
     }

@@ -298,6 +298,8 @@ pub enum Query {
     Usage {
         query: crate::tenants::UsageQuery,
     },
+    /// Any group: the state of its metadata archive.
+    Archive,
 }
 
 /// Bytes of a version, as its client counts them.
@@ -363,6 +365,7 @@ impl Query {
             | Self::Queues
             | Self::NotificationDocument { .. }
             | Self::Limits { .. }
+            | Self::Archive
             | Self::GroupState => false,
             Self::Site { query } => *query != crate::site::SiteQuery::Record,
             Self::Rights { query } => !query.names_one(),

@@ -21,6 +21,7 @@ mod ages;
 mod anew;
 mod append;
 mod apply;
+mod archive;
 mod arrival;
 mod bucket;
 mod change;
@@ -72,9 +73,10 @@ mod work;
 mod tests;
 
 pub use self::{
+    archive::JOB_RECORD,
     digest::{Marked, TableDigest},
     garbage::NO_PG,
-    install::{InstallError, is_whole},
+    install::{InstallError, PieceRewriter, is_whole},
     listing::NOT_SHOWN,
     rescan::{Rescan, RescanStep},
     snapshot::StateSnapshot,
@@ -134,6 +136,8 @@ struct Cached {
     map: Option<Arc<ClusterMap>>,
     digests: Digests,
     mark: Option<Marked>,
+    archive: Arc<crate::archive::Archive>,
+    changes: crate::archive::Changes,
 }
 
 /// The replica cannot go on. All but `Snapshot` are final: restart it from what is durable, or from a snapshot.
@@ -318,6 +322,8 @@ impl Cached {
             map: record::<ClusterMap>(kv, Table::Map, tables::MAP)?.map(Arc::new),
             digests: digest::stored(kv)?,
             mark: Self::marked(kv)?,
+            archive: Arc::new(record(kv, Table::Meta, tables::ARCHIVE)?.unwrap_or_default()),
+            changes: record(kv, Table::Meta, tables::CHANGES)?.unwrap_or_default(),
         })
     }
 }

@@ -46,6 +46,9 @@ pub const DIRECTORIES: &[u8] = b"ranges/";
 pub const SHARES: &[u8] = b"share/";
 /// The changes and pauses of all those directories.
 pub const SLICES: &[u8] = b"slices";
+/// The record of the group's archive, and its counts of changes. From feature level 6 on.
+pub const ARCHIVE: &[u8] = b"archive";
+pub const CHANGES: &[u8] = b"changes";
 /// The only row of [`Table::Map`](ashlar_kv::Table::Map).
 pub const MAP: &[u8] = b"map";
 

@@ -43,6 +43,7 @@ impl Command {
             Self::Partition(command) => of_partition(command),
             Self::Nothing | Self::AdvanceWriteEpoch { .. } | Self::SetFeatureLevel { .. } => Gate::Always,
             Self::DigestMark { .. } => Gate::First,
+            Self::SetArchive(_) => Gate::Group(Feature::MetadataArchive),
         };
         gate.group_level()
     }

@@ -88,12 +88,37 @@ fn checksum() -> Checksum {
     Checksum::new(ChecksumAlgorithm::Crc32, &[1, 2, 3, 4]).unwrap()
 }
 
+fn archive() -> crate::archive::Archive {
+    use crate::archive::{Archive, Base, Cut, Head, Listed, Position};
+    let tip = Cut { index: 4, changes: 5, drops: 6, garbage: 7, clock: Timestamp(8) };
+    let position =
+        Some(Position { lineage: 2, base: Base { index: 11, parts: 12, bytes: 13, key: None }, cut: tip });
+    let groups = [(GroupId(1), Listed { position: None, complete_until: Timestamp(17) })].into();
+    let (bases, head) = (vec![(11, Timestamp(14))], Some(Head { number: 15, time: Timestamp(16), groups }));
+    Archive {
+        revision: 1,
+        lineage: 2,
+        start: 3,
+        tip,
+        key: None,
+        weight: 9,
+        attempt: 10,
+        position,
+        bases,
+        head,
+    }
+}
+
 fn any_group() -> Vec<(Command, &'static str)> {
     vec![
         (Command::AdvanceWriteEpoch { from: WriteEpoch(300) }, "0302ac02"),
         (Command::Nothing, "0303"),
         (Command::DigestMark { mark: 300 }, "0304ac02"),
         (Command::SetFeatureLevel { level: 2 }, "030502"),
+        (
+            Command::SetArchive(Box::new(archive())),
+            "0306 01 02 03 0405060708 00 09 0a 01 020b0c0d00 0405060708 01 0b0e 01 0f10 01 01 00 11",
+        ),
     ]
 }
 
@@ -490,12 +515,12 @@ fn every_command_has_its_bytes() {
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);
         assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     }
-    assert_eq!(tags.iter().filter(|(kind, _)| *kind >= 2).count(), 4);
+    assert_eq!(tags.iter().filter(|(kind, _)| *kind >= 2).count(), 5);
 }
 
 #[test]
 fn a_command_that_is_not_known_or_says_more_does_not_decode() {
     assert_eq!(decode(&[FORMAT_VERSION, 3]), Ok(Command::Nothing));
-    assert!(decode::<Command>(&[FORMAT_VERSION, 6]).is_err());
+    assert!(decode::<Command>(&[FORMAT_VERSION, 7]).is_err());
     assert!(decode::<Command>(&[FORMAT_VERSION, 3, 1, 0]).is_err(), "nothing comes after a command");
 }

@@ -88,6 +88,7 @@ pub enum Answer {
     Site(crate::site::SiteAnswer),
     Limits(ashlar_types::tenant::Limits),
     Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>),
+    Archive(Box<crate::archive::ArchiveState>),
 }
 
 /// The version, upload or old copy that holds a chunk.

@@ -157,6 +157,7 @@ fn questions() -> Vec<(Query, &'static str)> {
             },
             "0340 01 016e 010175 00",
         ),
+        (Query::Archive, "0341"),
     ]
 }
 
@@ -315,7 +316,7 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=64).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    assert_eq!(tags, (0..=65).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
     let beyond = decode::<Query>(&[FORMAT_VERSION, 65]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());

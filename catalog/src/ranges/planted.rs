@@ -51,6 +51,8 @@ pub enum Plant {
     DeleteChecksHomeOnly,
     /// DeleteObjects sends all keys again if one got `NotOwner`.
     DeletedKeysSentAgain,
+    /// The source drops a slice before the target's archive has it.
+    DropBeforeArchive,
 }
 
 #[cfg(debug_assertions)]
@@ -79,6 +81,7 @@ impl Plant {
         Self::ForeignHoldsIgnored,
         Self::DeleteChecksHomeOnly,
         Self::DeletedKeysSentAgain,
+        Self::DropBeforeArchive,
     ];
 }
 

@@ -50,6 +50,7 @@ impl StateMachine {
             if !planted(Plant::NumbersComeBack) {
                 apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
+            apply.end_archive();
             apply.suspend_shares(&restart.split)?;
             // The group reaches the level of its map a moment after the map, and a backup may lie in between.
             let level =

@@ -9,6 +9,7 @@ use super::{
     record,
 };
 use crate::{
+    archive::{Archive, Changes},
     command::{Command, Done, Entry, Outcome, PartitionCommand, Refusal, SystemCommand},
     encoding::{Row, encode_row},
     notify::Target,
@@ -45,6 +46,8 @@ pub(super) struct Apply<'a> {
     pub(super) work: Option<WorkRecord>,
     /// The cluster map, if it was changed.
     pub(super) map: Option<ClusterMap>,
+    pub(super) archive: Arc<Archive>,
+    pub(super) changes: Changes,
     /// Of the tables below the overlay.
     digests: Digests,
     /// The last one.
@@ -84,8 +87,9 @@ pub(super) type Applied<T = Done> = Result<T, Halt>;
 
 impl<'a> Apply<'a> {
     pub(super) fn new(id: GroupId, tables: Overlay<'a>, cached: &Cached, recent: &'a mut Recent) -> Self {
-        let Cached { group, work, map: _, digests, mark } = cached.clone();
-        Self { id, tables, group, work, map: None, digests, mark, garbage: Vec::new(), cause: None, recent }
+        let Cached { group, work, map: _, digests, mark, archive, changes } = cached.clone();
+        let (map, garbage, cause) = Default::default();
+        Self { id, tables, group, work, map, archive, changes, digests, mark, garbage, cause, recent }
     }
 
     /// The changes, as one batch, with the position they lead to; and what is cached of them.
@@ -95,7 +99,9 @@ impl<'a> Apply<'a> {
         let (mut batch, digests) = self.tables.into_batch(&self.digests)?;
         batch.put(Table::Meta, tables::DIGESTS, encode_row(&digests));
         let map = self.map.map(Arc::new).or_else(|| cached.map.take());
-        *cached = Cached { group: self.group, work: self.work, map, digests, mark: self.mark };
+        let (group, work, mark, archive, changes) =
+            (self.group, self.work, self.mark, self.archive, self.changes);
+        *cached = Cached { group, work, map, digests, mark, archive, changes };
         Ok(batch)
     }
 
@@ -105,6 +111,9 @@ impl<'a> Apply<'a> {
         self.tables.put_record(Table::Meta, tables::GROUP.to_vec(), &self.group);
         if let Some(work) = &self.work {
             self.tables.put_record(Table::Meta, tables::WORK.to_vec(), work);
+        }
+        if self.changes != Changes::default() {
+            self.tables.put_record(Table::Meta, tables::CHANGES.to_vec(), &self.changes);
         }
         if let Some(map) = &self.map {
             self.tables.put_record(Table::Map, tables::MAP.to_vec(), map);
@@ -148,10 +157,12 @@ impl<'a> Apply<'a> {
             | Command::Partition(_)
             | Command::Nothing
             | Command::DigestMark { .. }
+            | Command::SetArchive(_)
             | Command::SetFeatureLevel { .. } => PRUNED_PER_ENTRY,
         };
         // First, so that a reader that comes back late begins anew.
         self.forget_holds(limit)?;
+        let is_change = self.is_change(&entry.command)?;
         let outcome = match self.command(&entry.command) {
             Ok(done) => Ok(done),
             // Shards of blobs that are too old are the sweep's: it may have deleted some already.
@@ -168,6 +179,7 @@ impl<'a> Apply<'a> {
             }
             Err(Halt::Failed(error)) => return Err(error),
         };
+        self.count_for_archive(&entry.command, is_change);
         self.flush_garbage();
         if let Some(request) = entry.request {
             self.remember(request, &entry.command, &outcome);
@@ -197,6 +209,7 @@ impl<'a> Apply<'a> {
                 Ok(Done::WriteEpoch(self.group.write_epoch))
             }
             Command::Nothing => Ok(Done::Nothing),
+            Command::SetArchive(archive) => self.set_archive(archive),
             Command::DigestMark { mark } => self.mark_digests(*mark),
             Command::SetFeatureLevel { level } if *level > FEATURE_LEVEL => {
                 Err(StateError::FeatureLevel { level: *level }.into())

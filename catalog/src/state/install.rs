@@ -12,6 +12,7 @@
 
 use super::{Cached, StateError, StateMachine, decode, digest::Digests, gaps::Gaps, recent::Recent};
 use crate::{
+    archive::secrets::{self, Replacement},
     planted::{Plant, planted},
     tables::{self, record::GroupRecord},
 };
@@ -128,6 +129,31 @@ pub(super) fn rows_piece() -> Vec<u8> {
 
 pub(super) fn end_piece(rows: u64, digest: &blake3::Hasher) -> Vec<u8> {
     [&[FORMAT_VERSION, END], end_body(rows, digest).as_slice()].concat()
+}
+
+/// Turns a snapshot of group 0 into one with other secrets, a piece at a time.
+#[derive(Default)]
+pub struct PieceRewriter {
+    rows: u64,
+    digest: blake3::Hasher,
+}
+
+impl PieceRewriter {
+    /// `None`: the piece is malformed.
+    pub fn rewrite(&mut self, piece: &[u8], by: Replacement<'_>) -> Option<Vec<u8>> {
+        let [FORMAT_VERSION, ROWS, body @ ..] = piece else {
+            return piece.starts_with(&[FORMAT_VERSION, END]).then(|| end_piece(self.rows, &self.digest));
+        };
+        let mut piece = rows_piece();
+        for Change { table, key, value } in parse_rows(body)?.changes {
+            if let Some(value) = secrets::in_row(table, &key, &value.unwrap_or_default(), by) {
+                push_row(&mut piece, table, &key, &value);
+                self.rows += 1;
+            }
+        }
+        self.digest.update(&piece);
+        Some(piece)
+    }
 }
 
 /// Whether these are all pieces of a snapshot, unchanged.

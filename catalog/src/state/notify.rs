@@ -62,7 +62,7 @@ pub(super) enum Audience {
 impl Apply<'_> {
     /// Whether changes of the bucket can have events. Reads no row.
     pub(super) fn notifies(&self, bucket: &BucketRecord) -> bool {
-        bucket.kept.has(HAS_RULES) || self.is_listened(bucket)
+        bucket.kept.has(HAS_RULES) || self.is_listened(bucket) && bucket.info.id != BucketId::ARCHIVE
     }
 
     fn is_listened(&self, bucket: &BucketRecord) -> bool {

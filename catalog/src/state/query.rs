@@ -76,6 +76,7 @@ impl<'a> Reader<'a> {
             },
             Query::Limits { user } => Answer::Limits(self.limits(user)?),
             Query::Usage { query } => Answer::Usage(self.usage(query)?),
+            Query::Archive => Answer::Archive(Box::new(self.archive()?)),
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),
             Query::BucketState { bucket } => Answer::BucketState(self.bucket_state(*bucket)?),

@@ -62,6 +62,13 @@ impl UserRecord {
     pub(super) fn state(&self) -> Result<UserState, StateError> {
         state(&self.kept)
     }
+
+    pub(crate) fn change_state(&mut self, change: impl FnOnce(&mut UserState)) -> Result<(), StateError> {
+        let mut state = self.state()?;
+        change(&mut state);
+        set_state(&mut self.kept, &state);
+        Ok(())
+    }
 }
 
 /// The name of a row that belongs to a user or a provider.

@@ -58,7 +58,8 @@ impl Reader<'_> {
                 let writes = sampler.by_bucket();
                 Some(RangeAnswer::Heavy(self.buckets_in(Table::Counters, &[], |bucket, value| {
                     let size = decode::<CounterRecord>(Table::Counters, value)?.counters.metadata_bytes();
-                    Ok(size >= bytes || writes.get(&bucket).is_some_and(|writes| writes.rate >= rate))
+                    let is_busy = writes.get(&bucket).is_some_and(|writes| writes.rate >= rate);
+                    Ok((size >= bytes || is_busy) && bucket != BucketId::ARCHIVE)
                 })?))
             }
         };
