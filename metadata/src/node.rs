@@ -18,6 +18,7 @@
 //! votes and answers for its replicas; it does not know what commands mean, but for the map that group 0 publishes.
 
 pub mod anew;
+pub mod archive;
 mod clocks;
 mod controller;
 pub mod copying;
@@ -381,6 +382,11 @@ impl MetadataNode {
     /// The leader of one group, as this node's replica knows it. Unlike `status`, it reads no other group.
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.replica(group)?.status().leader
+    }
+
+    /// The index of the last entry that the replica here has applied; 0 without one.
+    pub fn applied(&self, group: GroupId) -> u64 {
+        self.replica(group).and_then(|replica| replica.applied()).unwrap_or(0)
     }
 
     /// What this node says of itself to others.

@@ -178,7 +178,7 @@ impl MetadataApi for Router {
 
     async fn home(&self, group: GroupId, bucket: BucketId) -> Result<GroupId, MetadataError> {
         let known = self.homes.read().get(&bucket).copied();
-        if known.is_some() || !self.can_split() {
+        if known.is_some() || !self.can_split() || bucket == BucketId::ARCHIVE {
             return Ok(known.unwrap_or(group));
         }
         let answer =

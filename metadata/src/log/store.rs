@@ -1,5 +1,6 @@
 //! The log of one replica as openraft sees it.
 
+mod keeping;
 mod overflowing;
 
 use super::{
@@ -60,6 +61,8 @@ struct Handle {
     /// Moves entries there.
     mover: Mutex<Option<TaskHandle>>,
     has_move_failed: AtomicBool,
+    /// Changed only while the state of the log is locked.
+    kept: Mutex<keeping::Kept>,
     watched: OnceLock<Watched>,
     /// A handle outlives `close`: openraft keeps a clone until its last call to a follower returns.
     is_released: AtomicBool,
@@ -116,6 +119,7 @@ impl LogStore {
             overflow: Mutex::default(),
             mover: Mutex::default(),
             has_move_failed: AtomicBool::new(false),
+            kept: Mutex::default(),
             watched: OnceLock::new(),
             is_released: AtomicBool::new(false),
         }))
@@ -170,7 +174,7 @@ impl LogStore {
     }
 
     /// Entries of a range of indexes, no more than `limit` bytes of them but at least one.
-    async fn read(&self, range: Range<u64>, limit: usize) -> io::Result<Vec<RaftEntry>> {
+    pub(crate) async fn read(&self, range: Range<u64>, limit: usize) -> io::Result<Vec<RaftEntry>> {
         let mut sources = Vec::new();
         let mut in_file = false;
         {
@@ -431,6 +435,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         let leaves_none = {
             let mut state = self.shared().lock();
             let replica = state.replica(self.0.key)?;
+            let Some(log_id) = lock(&self.0.kept).limit(&replica.slots, log_id) else { return Ok(()) };
             lock(&self.0.overflow).purge(log_id.index);
             if replica.purged() >= Some(log_id) {
                 return Ok(());

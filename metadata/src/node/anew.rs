@@ -22,8 +22,12 @@ use ashlar_catalog::state::{InstallError, Restart, StateError, StateMachine};
 use ashlar_placement::{ClusterMap, Group, map::HISTORY_EPOCHS};
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Env, Pool, Rng, RngExt, sync::lock};
-use ashlar_types::{GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
-use std::{io, path::Path, sync::Arc};
+use ashlar_types::{BucketId, GroupId, Incarnation, MapEpoch, NodeId, ReplicaId};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tokio::sync::watch;
 
 /// A restored map may be older than the fences in its groups, which would refuse every shard below their intervals.
@@ -193,6 +197,13 @@ pub enum RestoreError {
 /// Pieces of a group's tables, as [`StateMachine::snapshot`] gives them.
 pub type Pieces = Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>;
 
+/// The tables of a group that is restored.
+pub enum Tables {
+    Pieces(Pieces),
+    /// In this directory, which is moved.
+    Installed(PathBuf),
+}
+
 /// What is known of the cluster besides the backup.
 pub struct Since<'a> {
     /// The newest map epoch that was ever seen.
@@ -201,6 +212,8 @@ pub struct Since<'a> {
     pub complete: &'a (dyn Fn(&mut ClusterMap) + Sync),
     /// For group 0, given the epoch of the restored map.
     pub settings: &'a (dyn Fn(MapEpoch) -> Vec<(String, String)> + Sync),
+    /// Buckets that are split in some group, although their home may not know that yet.
+    pub split: &'a [BucketId],
 }
 
 /// Makes the metadata directory of a node, which must not be there, from copies of all groups of its cluster. The node is the
@@ -209,7 +222,7 @@ pub async fn restore(
     config: super::MetadataConfig,
     env: &Env,
     node: NodeId,
-    copies: Vec<(GroupId, Pieces)>,
+    copies: Vec<(GroupId, Tables)>,
     since: Since<'_>,
 ) -> Result<ClusterMap, RestoreError> {
     let dir = config.dir.clone();
@@ -239,11 +252,16 @@ pub async fn restore(
     copies.sort_by_key(|(group, _)| *group);
     let groups: Vec<GroupId> = copies.iter().map(|(group, _)| *group).collect();
     let mut restored: Option<(ReplicaId, Restart)> = None;
-    for (group, pieces) in copies {
-        let scratch = dir.join(format!("restoring-{group}"));
+    for (group, tables) in copies {
+        let (scratch, pieces) = match tables {
+            Tables::Pieces(pieces) => (dir.join(format!("restoring-{group}")), Some(pieces)),
+            Tables::Installed(path) => (path, None),
+        };
         let map = install(&shared, &scratch, group, pieces)?;
         let (id, restart) = match &restored {
-            Some((id, first)) => (*id, Restart { jump: first.jump, ..Restart::default() }),
+            Some((id, first)) => {
+                (*id, Restart { jump: first.jump, split: since.split.to_vec(), ..Restart::default() })
+            }
             None => {
                 let mut map = map.ok_or(RestoreError::NoMap)?;
                 if let Some(missing) = map.groups.keys().find(|group| !groups.contains(group)) {
@@ -271,10 +289,12 @@ fn install(
     shared: &Shared,
     tables: &Path,
     group: GroupId,
-    mut pieces: Pieces,
+    pieces: Option<Pieces>,
 ) -> Result<Option<ClusterMap>, RestoreError> {
     let state = open_tables(shared, tables, group)?;
-    state.install(&mut pieces).map_err(|source| RestoreError::Copy { group, source })?;
+    if let Some(mut pieces) = pieces {
+        state.install(&mut pieces).map_err(|source| RestoreError::Copy { group, source })?;
+    }
     Ok(state.map().map(|map| ClusterMap::clone(&map)))
 }
 

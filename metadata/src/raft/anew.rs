@@ -55,7 +55,7 @@ pub(crate) async fn from_replica(
     begin_log(shared, group, new, voted.max(last.map_or(0, |last| last.leader_id.term))).await
 }
 
-fn apply(state: &StateMachine, entries: &[RaftEntry]) -> Result<(), ReplicaError> {
+pub(crate) fn apply(state: &StateMachine, entries: &[RaftEntry]) -> Result<(), ReplicaError> {
     let Some(last) = entries.last() else { return Ok(()) };
     let commands = entries.iter().filter_map(|entry| match &entry.payload {
         EntryPayload::Normal(payload) => Some(payload.entry()),

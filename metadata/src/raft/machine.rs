@@ -177,7 +177,7 @@ fn failed(error: impl Error + Send + Sync + 'static) -> io::Error {
 }
 
 /// Decodes the position that tables carry. Empty tables have none.
-pub(super) fn read_position(bytes: Option<&Bytes>) -> io::Result<SnapshotMeta> {
+pub(crate) fn read_position(bytes: Option<&Bytes>) -> io::Result<SnapshotMeta> {
     bytes.map_or_else(|| Ok(SnapshotMeta::default()), |bytes| decode_position(bytes).map_err(failed))
 }
 

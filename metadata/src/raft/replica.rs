@@ -7,6 +7,7 @@ mod open;
 
 pub(super) use open::open_parts;
 
+use super::types::RaftEntry;
 use super::{
     catch_up::{CatchUp, Progress},
     clock::{GroupClock, WallClocks},
@@ -51,6 +52,7 @@ use openraft::{
     storage::RaftLogStorage as _,
 };
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
@@ -226,13 +228,15 @@ impl Replica {
             self.metrics.digest_mismatches.increment(1);
         }
         let now = self.shared.env.clock.monotonic();
+        let has_room = !self.shared.room.is_short();
+        self.log.keep_after(self.state.archived_index().filter(|_| has_room));
         let first = self.log.first_indexed();
         let progress = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.replication.as_ref().map(|members| Progress {
                 last: entries(metrics.last_log_index),
-                has_room: !self.shared.room.is_short(),
+                has_room,
                 purged: first,
                 members: members.iter().map(|(id, matched)| (*id, matched.map(|id| id.index))).collect(),
             })
@@ -261,6 +265,11 @@ impl Replica {
     pub(crate) async fn last_entry(&self) -> Option<LastEntry> {
         let last = self.log.clone().get_log_state().await.ok()?.last_log_id?;
         Some(LastEntry { term: last.leader_id.term, index: last.index })
+    }
+
+    /// No more than `bytes` of them, but at least one. Purged ones are left out.
+    pub(crate) async fn entries(&self, indexes: Range<u64>, bytes: usize) -> io::Result<Vec<RaftEntry>> {
+        self.log.read(indexes, bytes).await
     }
 
     pub(crate) fn leads(&self) -> bool {

@@ -7,9 +7,10 @@ use ashlar_catalog::{
     ranges::{
         Cursor, Directory, Holding, HomeCommand, KeySpan, Obstacle, RANGES_MAX, RangeAnswer, RangeDone,
         RangeQuery, ShareCommand, Slice,
+        planted::{Plant, planted},
     },
 };
-use ashlar_types::{GroupId, PgId};
+use ashlar_types::{Feature, GroupId, PgId};
 use std::time::Duration;
 
 /// The most that the source's clock may be ahead. The keys of a slice wait until the target's has caught up.
@@ -149,6 +150,7 @@ impl SplitBucket<'_> {
         let Done::Range(RangeDone::Sealed(sealed)) = sealed else { return Err(WRONG_ANSWER) };
         if sealed.is_ok() {
             self.copy_rows(generation, slice, limit).await?;
+            self.wait_for_archive(slice).await?;
             self.repeat(slice.from, ShareCommand::Drop { generation, limit }).await?;
         }
         self.tell_home(HomeCommand::EndSlice { generation, has_moved: sealed.is_ok() }).await?;
@@ -156,6 +158,28 @@ impl SplitBucket<'_> {
             |obstacle| Progress::Declined(slice.from, obstacle),
             |()| Progress::Moved(slice.versions),
         ))
+    }
+
+    /// A restore from the drives must find the slice in one of the two groups. Clients use the target meanwhile.
+    async fn wait_for_archive(&self, slice: &Slice) -> Result<(), RangeError> {
+        let direct = &self.router.direct;
+        if !direct.map().has(Feature::MetadataArchive) || planted(Plant::DropBeforeArchive) {
+            return Ok(());
+        }
+        let (mut taken, mut attempts) = (None, 0);
+        loop {
+            let target = direct.ask(slice.to, ask::Archive, self.left()).await?;
+            if target.has(*taken.get_or_insert(target.changes.last_take)) {
+                return Ok(());
+            }
+            // If both begin an archive later, their first bases have the move.
+            if target.archive.lineage == 0
+                && direct.ask(slice.from, ask::Archive, self.left()).await?.archive.lineage == 0
+            {
+                return Ok(());
+            }
+            self.pause(&mut attempts, "the metadata archive of the target is behind").await?;
+        }
     }
 
     /// A group without keys may have missed settings, floors and rounds of the quota. The slice has made it a member,

@@ -59,6 +59,7 @@ impl Replica {
         let watched = Watched::new(group, id, shared.watch.as_ref());
         watched.opened(log.clone().read_vote().await?, held.last_log_id);
         log.watched_by(watched.clone());
+        log.keep_after(state.archived_index());
         let purged = held.last_purged_log_id.map(|id| id.index);
         if machine.applied_index() < purged {
             return Err(ReplicaError::TablesBehind);
