@@ -4,6 +4,7 @@
 //! where a drive is.
 
 mod accounts;
+pub mod archive;
 mod coding;
 mod copy;
 pub mod explain;

@@ -15,11 +15,19 @@ pub enum Plant {
     MovedUnseen,
     /// Re-striping and transitions write like a client, with handoff and a short quorum.
     CopiesLikeClients,
+    /// Garbage is collected although the metadata archive lacks the delete.
+    GarbageBeforeArchive,
 }
 
 #[cfg(debug_assertions)]
 impl Plant {
-    pub const ALL: [Self; 4] = [Self::AckAtK, Self::SharedNames, Self::MovedUnseen, Self::CopiesLikeClients];
+    pub const ALL: [Self; 5] = [
+        Self::AckAtK,
+        Self::SharedNames,
+        Self::MovedUnseen,
+        Self::CopiesLikeClients,
+        Self::GarbageBeforeArchive,
+    ];
 }
 
 #[cfg(not(debug_assertions))]

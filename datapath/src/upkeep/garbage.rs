@@ -48,6 +48,8 @@ pub struct GarbagePass {
     group: GroupId,
     /// The youngest garbage that may go.
     before: Timestamp,
+    /// The number of the first row that the metadata archive may still need, unless it has only the archive's own blobs.
+    limit: u64,
     left: LeftRows,
     after: Option<GarbageId>,
     checked: usize,
@@ -55,6 +57,11 @@ pub struct GarbagePass {
 }
 
 impl GarbagePass {
+    /// Leaves out the rows from this number on.
+    pub fn limit_to(&mut self, number: u64) {
+        self.limit = number;
+    }
+
     pub fn is_done(&self) -> bool {
         self.is_done
     }
@@ -85,7 +92,7 @@ impl ObjectStore {
         let left = self.left_rows(group);
         // An older release always answers from the oldest row, so skipped rows are passed over one by one.
         let after = if self.0.map().has(Feature::GarbagePages) { left.through } else { None };
-        GarbagePass { group, before, left, after, checked: 0, is_done: false }
+        GarbagePass { group, before, limit: u64::MAX, left, after, checked: 0, is_done: false }
     }
 
     async fn collect_all(&self, mut pass: GarbagePass) -> Result<usize, ObjectError> {
@@ -104,7 +111,14 @@ impl ObjectStore {
         // A pass with a shorter grace may have gone further than this one goes.
         if pass.after.is_none_or(|after| after.since <= before) {
             let _alone = self.0.exclude_collection(group).await;
-            let page = self.garbage_page(group, before, pass.after, pass.checked).await?;
+            let mut page = self.garbage_page(group, before, pass.after, pass.checked).await?;
+            let is_needed = |row: &GarbageRow| {
+                row.id.number >= pass.limit && !row.blobs.iter().all(|blob| blob.id.is_archive())
+            };
+            if let Some(first) = page.rows.iter().position(is_needed) {
+                page.rows.truncate(first);
+                page.next = None;
+            }
             pass.checked += page.rows.len();
             if let Some(last) = page.rows.last() {
                 pass.left.through = Some(last.id);

@@ -22,8 +22,8 @@ use crate::{
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    Blob, BlobId, Chunk, ChunkId, DriveId, Interval, ObjectError, PgId, Profile, ProfileId, ShardId,
-    ShardMeta, SlotIndex,
+    Blob, BlobId, BucketId, Chunk, ChunkId, DriveId, Interval, ObjectError, PgId, Profile, ProfileId,
+    ShardId, ShardMeta, SlotIndex,
 };
 use std::sync::Arc;
 
@@ -82,7 +82,9 @@ pub(crate) struct BlobWriter {
 impl BlobWriter {
     pub(crate) fn new(core: &Arc<Core>, target: Target, coding: Coding, expected_len: Option<u64>) -> Self {
         let mut id = BlobId(core.env.rng.u128());
-        if planted(Plant::SharedNames) {
+        if target.bucket == BucketId::ARCHIVE {
+            id.0 |= BlobId::BEFORE_ARCHIVE.0 | 1;
+        } else if planted(Plant::SharedNames) {
             id = BlobId(ashlar_hashing::crc64nvme(target.key.as_str().as_bytes()).into());
         }
         Self {
@@ -219,9 +221,10 @@ impl BlobWriter {
     /// The blob is committed: late slots may finish and are then told to metadata.
     pub(crate) fn keep(mut self) {
         self.settled = true;
-        self.core.metrics.blob_puts.increment(1);
-        if self.chunks.iter().any(|chunk| chunk.slots.contains(&None)) {
-            self.core.metrics.short_commits.increment(1);
+        if !self.id.is_archive() {
+            self.core.metrics.blob_puts.increment(1);
+            let is_short = self.chunks.iter().any(|chunk| chunk.slots.contains(&None));
+            self.core.metrics.short_commits.increment(is_short.into());
         }
         let late = std::mem::take(&mut self.late);
         complete(&self.core, &self.target, &self.blob(0), late);

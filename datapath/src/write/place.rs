@@ -36,6 +36,12 @@ pub(crate) fn shortage(core: &Core, profile: ProfileId, refused: &Refused) -> Ob
     if sound >= quorum { ObjectError::StoreFull } else { ObjectError::TooFewDrives }
 }
 
+fn is_usable(core: &Core, writer: Writer, refused: &Refused, drive: DriveId) -> bool {
+    let takes =
+        if writer == Writer::Reserve { core.shards.answers(drive) } else { core.shards.takes_shards(drive) };
+    takes && !refused.contains_key(&drive)
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lagging {
     /// The chunk does without them.
@@ -64,7 +70,7 @@ impl Placement {
         refused: &Refused,
     ) -> Result<Self, ObjectError> {
         let map = core.map();
-        let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
+        let usable = |drive| is_usable(core, writer, refused, drive);
         let pg = Self::without_slow(core, &map, profile, &usable).or_else(|| {
             ashlar_placement::choose_light_pg(
                 &map,
@@ -120,7 +126,7 @@ impl Placement {
         if matches!(self.writer, Writer::Replacing { .. }) {
             return None;
         }
-        let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
+        let usable = |drive| is_usable(core, self.writer, refused, drive);
         // A drive that has failed leaves room in its node and rack.
         self.taken.retain(|drive| !refused.contains_key(drive) || planted(Plant::HandoffLeavesRack));
         let drive = ashlar_placement::handoff(&self.map, self.pg, &self.taken, usable, core.env.rng.u64())?;
@@ -130,7 +136,7 @@ impl Placement {
 
     /// Whether a commit with only these drives would needlessly depend on one rack or zone.
     pub(crate) fn is_exposed(&self, core: &Core, holding: &[DriveId], refused: &Refused) -> bool {
-        let usable = |drive| core.shards.takes_shards(drive) && !refused.contains_key(&drive);
+        let usable = |drive| is_usable(core, self.writer, refused, drive);
         ashlar_placement::is_exposed(&self.map, self.pg, holding, usable)
             && !planted(Plant::ShortCommitExposed)
     }

@@ -8,6 +8,8 @@ pub(crate) enum Writer {
     /// Background work gives way by the latency of these writes, and not by its own.
     Client,
     Job,
+    /// The metadata archive, which may use the reserve of full drives.
+    Reserve,
     /// A job whose blob takes the place of another. It needs every shard on its own drive.
     Replacing {
         /// The margin of the copy that is replaced.
