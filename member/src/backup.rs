@@ -118,6 +118,12 @@ pub enum BackupError {
     UnknownDrives,
     #[error("{} already has the identity of node {node}; there is nothing to restore", path.display())]
     HasIdentity { path: PathBuf, node: u32 },
+    #[error(
+        "{} already comes from this restore or another one since; nothing was changed. If you restored on two nodes \
+         by mistake, move it away on this one, and try again",
+        path.display()
+    )]
+    AlreadyRestored { path: PathBuf },
     #[error("cannot restore the metadata from the backup")]
     Restore(#[from] ashlar_metadata::node::anew::RestoreError),
 }
@@ -293,6 +299,11 @@ impl Manifest {
         Ok(Some(manifest))
     }
 
+    /// Marks a directory that has only the identity files, for `ashlar restore node`.
+    pub fn store_without_groups(disk: &dyn Disk, dir: &Path, origin: Origin) -> Result<(), BackupError> {
+        finish(disk, dir, origin, Vec::new()).map(drop)
+    }
+
     fn store(&self, disk: &dyn Disk, dir: &Path) -> Result<(), BackupError> {
         let path = dir.join(MANIFEST);
         let bytes = serde_json::to_vec_pretty(self).expect("plain data serialises");
@@ -309,7 +320,7 @@ pub fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result
 }
 
 /// `None`: there is no such file.
-fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, BackupError> {
     let failed = |source| BackupError::Io { path: path.to_owned(), source };
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -2,6 +2,7 @@
 //!
 //! [`member::Member`] holds these parts. The S3 gateway and the background jobs are built on top of it.
 
+pub mod archive;
 pub mod backup;
 pub mod budgets;
 pub mod census;

@@ -51,9 +51,10 @@ pub enum StartError {
     )]
     ForeignDrive { path: PathBuf, found: ClusterId, ours: ClusterId },
     #[error(
-        "drive {} ({uuid}) is formatted, but this node does not know it: copy `node.json`, `tls.json` and \
-         `entry` (never `metadata/`) from the node that used it into the data directory, or empty the \
-         drive's directory if its data is not needed",
+        "drive {} ({uuid}) is formatted, but this node does not know it. If the data directory was lost, use \
+         `ashlar restore node`; if all were, `ashlar restore metadata --from-drives`. Or copy `node.json`, `tls.json` \
+         and `entry` (never `metadata/`) from the node that used it into the data directory, or empty the drive's \
+         directory if its data is not needed",
         path.display()
     )]
     UnknownDrive { path: PathBuf, uuid: DriveUuid },

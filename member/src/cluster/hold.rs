@@ -8,7 +8,7 @@ use crate::{member::Member, text::listed};
 use ashlar_metadata::node::anew::history_of;
 use ashlar_placement::DriveState;
 use ashlar_proto::admin::{ConfirmRestoreRequest, RestoreReport};
-use ashlar_types::{DriveId, Feature, GroupId};
+use ashlar_types::{DriveId, Feature, GroupId, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// Its value is the id of the hold.
@@ -44,6 +44,26 @@ pub struct Checked {
     pub drives: usize,
     pub objects: u64,
     pub unreadable: u64,
+}
+
+/// The facts about a restore from the drives that its report adds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FromArchive {
+    pub complete_until: Timestamp,
+    /// Garbage was freed that the restored state needs.
+    pub is_overtaken: bool,
+    pub has_lost_secrets: bool,
+}
+
+/// The setting with the hold of the last restore from the drives, and its facts.
+fn archive_setting() -> String {
+    format!("{JOB_RECORD}restore-check/archive")
+}
+
+/// The settings that begin a hold.
+pub fn settings(id: u64, archive: Option<FromArchive>) -> Vec<(String, String)> {
+    let archive = archive.map(|facts| (archive_setting(), serde_json::json!([id, facts]).to_string()));
+    archive.into_iter().chain([(SETTING.to_owned(), id.to_string())]).collect()
 }
 
 /// The setting with the id of the last hold that was confirmed.
@@ -116,7 +136,11 @@ impl Member {
     pub fn restore_report(&self) -> Option<RestoreReport> {
         let Hold::Active { id } = self.restore_hold() else { return None };
         let (searched, left) = self.search_progress(id);
+        let archive = self.result::<(u64, FromArchive)>(&archive_setting()).filter(|(hold, ..)| *hold == id);
         let mut report = RestoreReport {
+            complete_until_ms: archive.map(|(_, facts)| facts.complete_until.0),
+            archive_was_overtaken: archive.is_some_and(|(_, facts)| facts.is_overtaken),
+            secrets_were_lost: archive.is_some_and(|(_, facts)| facts.has_lost_secrets),
             drives_left: left.into_iter().map(|drive| drive.0).collect(),
             relocated_shards: searched.iter().map(|result| result.relocated).sum(),
             later_shards: searched.iter().map(|result| result.later_shards).sum(),

@@ -74,6 +74,7 @@ impl NodeServiceTrait for NodeService {
         });
         let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));
         let report = if request.get_ref().report_keys { KeyReport::of(&self.keyring) } else { None };
+        let archive = self.health.archive(self.node);
         Ok(Response::new(PingReply {
             node: self.node.0,
             map_epoch: self.map.borrow().epoch.0,
@@ -86,6 +87,8 @@ impl NodeServiceTrait for NodeService {
             metadata_is_short: self.metadata.is_short_of_space(),
             metadata_is_filling: self.health.filling().contains(&self.node),
             damaged_groups: self.metadata.damaged_groups().iter().map(|group| group.0).collect(),
+            archive_age_ms: u64::try_from(archive.age.as_millis()).unwrap_or(u64::MAX),
+            archive_is_overtaken: archive.is_overtaken,
             start: self.start.number(),
             background_share: self.health.share(self.node),
             slow_drives: self.health.slow().iter().map(|drive| drive.0).collect(),

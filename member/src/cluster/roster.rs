@@ -170,6 +170,23 @@ impl Roster {
         })
     }
 
+    pub fn drives_in_use(&self) -> impl Iterator<Item = (DriveUuid, NodeId)> {
+        let in_use = self.drives.values().filter(|drive| !drive.removed);
+        in_use.filter_map(|drive| Some((drive.uuid.parse().ok()?, NodeId(drive.node))))
+    }
+
+    /// The paths of the other drives in use on the node of this one.
+    pub fn paths_beside(&self, uuid: DriveUuid) -> impl Iterator<Item = PathBuf> {
+        let own = self.drives.values().find(|drive| drive.uuid == uuid.to_string());
+        let is_beside =
+            move |drive: &&RosterDrive| own.is_some_and(|own| own.node == drive.node && own != *drive);
+        self.drives
+            .values()
+            .filter(is_beside)
+            .filter(|drive| !drive.removed)
+            .filter_map(|drive| drive.path.clone())
+    }
+
     /// The file exists from feature level 5 on.
     pub fn is_stored(&self) -> bool {
         Feature::Roster.is_enabled_at(self.feature_level)

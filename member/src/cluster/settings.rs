@@ -6,6 +6,7 @@
 pub mod duration;
 
 use crate::{
+    archive,
     cluster::{
         classes::{self, ClassError},
         domains,
@@ -90,6 +91,12 @@ const SETTINGS: &[Spec] = &[
             that transitions or re-striping have moved",
         default: || show_duration(BACKUP_GRACE_DEFAULT),
         storage: Storage::AsText { check: check_backup_grace },
+    },
+    Spec {
+        key: archive::WINDOW,
+        meaning: "how far back the metadata can be restored from the drives; off keeps no archive",
+        default: || show_duration(archive::WINDOW_DEFAULT),
+        storage: Storage::AsText { check: check_archive_window },
     },
     Spec {
         key: OUT_AFTER,
@@ -295,6 +302,18 @@ fn check_backup_grace(value: &str, caution: Caution) -> Result<String, SettingEr
         ));
     }
     Ok(show_duration(grace))
+}
+
+fn check_archive_window(value: &str, caution: Caution) -> Result<String, SettingError> {
+    match (value.trim().eq_ignore_ascii_case(archive::OFF), caution) {
+        (false, _) => Ok(show_duration(parse_grace(value)?)),
+        (true, Caution::Forced) => Ok(archive::OFF.to_owned()),
+        (true, Caution::Careful) => Err(SettingError::Refused(
+            "this deletes the metadata archive, and a restore then needs a backup; use --force to do so, or 0s to \
+             keep only the newest state"
+                .into(),
+        )),
+    }
 }
 
 fn check_out_after(value: &str, caution: Caution) -> Result<String, SettingError> {

@@ -34,8 +34,8 @@ pub const NO_BUCKET: &str = "none";
 pub const BACKUP_GRACE: &str = "backup-grace";
 /// Covers the night before the newest backup, whose predecessor may be the last one stored off-site.
 pub const BACKUP_GRACE_DEFAULT: Duration = Duration::from_secs(2 * 24 * 3600);
-/// Begins the names of the records of background jobs. They change often and are not audited.
-pub const JOB_RECORD: &str = "job/";
+/// The records of background jobs change often, and are not audited.
+pub use ashlar_catalog::state::JOB_RECORD;
 /// Followed by a node id, or 0 for all nodes. The value is the end, in milliseconds since 1970.
 pub(crate) const MAINTENANCE: &str = "maintenance/";
 

@@ -4,6 +4,7 @@
 //! answers again. Reads and writes consult it before they try a drive. It never decides what exists.
 
 use crate::{
+    archive::ArchiveHealth,
     cluster::removed::is_removed,
     shards::{
         device::Location,
@@ -67,6 +68,7 @@ struct State {
     short: BTreeSet<NodeId>,
     filling: BTreeSet<NodeId>,
     damaged_groups: BTreeMap<NodeId, Vec<GroupId>>,
+    archives: BTreeMap<NodeId, ArchiveHealth>,
     keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
     /// Names of background jobs that are stuck or overdue.
@@ -233,6 +235,8 @@ impl Health {
         self.set_short(node, reply.metadata_is_short);
         self.set_filling(node, reply.metadata_is_filling);
         self.set_damaged_groups(node, reply.damaged_groups.iter().copied().map(GroupId).collect());
+        let age = Duration::from_millis(reply.archive_age_ms);
+        self.set_archive(node, ArchiveHealth { age, is_overtaken: reply.archive_is_overtaken });
         self.set_share(node, reply.background_share);
         self.set_up(node, true);
     }
@@ -286,6 +290,14 @@ impl Health {
     /// The groups whose replica on this node runs with damaged tables.
     pub fn damaged_groups(&self, node: NodeId) -> Vec<GroupId> {
         self.read(|state| state.damaged_groups.get(&node).cloned().unwrap_or_default())
+    }
+
+    pub fn set_archive(&self, node: NodeId, archive: ArchiveHealth) {
+        self.write(|state| state.archives.insert(node, archive));
+    }
+
+    pub fn archive(&self, node: NodeId) -> ArchiveHealth {
+        self.read(|state| state.archives.get(&node).copied().unwrap_or_default())
     }
 
     pub fn set_filling(&self, node: NodeId, is_filling: bool) {
