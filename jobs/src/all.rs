@@ -45,6 +45,8 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         import::spec(),
         log_delivery::access_logs_spec(),
         log_delivery::audit_copy_spec(),
+        crate::archive::spec(),
+        crate::archive::heads_spec(),
         metadata_copy::spec(),
         bucket_cleanup::spec(&times),
         restored::search::spec(),

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 /// The most objects that a node rewrites at a time.
 pub(crate) const TRANSFER_PERMITS: usize = 8;
+const ARCHIVE_PERMITS: usize = 3;
 
 pub struct Context {
     pub member: Arc<Member>,
@@ -31,6 +32,9 @@ pub struct Context {
     pub(crate) sizes: Mutex<Option<Arc<Sizes>>>,
     /// Shared by the transitions of all groups that run on this node.
     pub(crate) transitions: Semaphore,
+    pub(crate) archive_ages: crate::archive::Ages,
+    /// Limits the objects of the metadata archive that are in memory.
+    pub(crate) archive_writes: Semaphore,
 }
 
 /// Facts about all drives of the cluster. The monitor computes them once a second, so that not every group does.
@@ -61,6 +65,8 @@ impl Context {
             tenants: Default::default(),
             sizes: Mutex::default(),
             transitions: Semaphore::new(TRANSFER_PERMITS),
+            archive_ages: Default::default(),
+            archive_writes: Semaphore::new(ARCHIVE_PERMITS),
         }
     }
 

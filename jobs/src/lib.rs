@@ -5,6 +5,7 @@
 
 mod abandoned;
 pub mod all;
+mod archive;
 pub mod backup_grace;
 mod bucket_cleanup;
 pub mod cluster;

@@ -32,6 +32,7 @@ impl Job<Context> for Monitor {
     async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
         let member = &context.member;
         member.measure_drives();
+        member.health.set_archive(member.identity.node, context.archive_ages.health(context));
         member.report();
         let map = member.map.borrow().clone();
         let refusals: u64 = member.drives.iter().map(|(_, store)| store.refusals()).sum();
