@@ -3,6 +3,7 @@
 use crate::{Admin, check_lasting};
 use ashlar_jobs::backup_grace::note_backup;
 use ashlar_member::{
+    archive::recovery_key,
     backup::{BackupError, Kept},
     text::with_causes,
 };
@@ -25,6 +26,21 @@ impl Admin {
         let made = made.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
         note_backup(self.running()?, made.at).await;
         Ok(made.into())
+    }
+
+    pub(crate) async fn set_recovery_key(
+        &self,
+        request: wire::SetRecoveryKeyRequest,
+    ) -> Result<wire::Changed, Status> {
+        let running = self.running()?;
+        let key = recovery_key::parse_public(&request.public_key)
+            .filter(|key| recovery_key::seal(&*running.env.rng, key, Vec::new()).is_some())
+            .ok_or_else(|| {
+                Status::invalid_argument("`public_key` is not the public half of a recovery key")
+            })?;
+        let set = running.set_recovery_key(key, request.confirm).await;
+        set.map(|()| wire::Changed::default())
+            .map_err(|error| Status::failed_precondition(with_causes(&error)))
     }
 
     pub(crate) async fn receive_backup(

@@ -105,6 +105,10 @@ pub(crate) async fn key_use(
     let began_with = from.roster;
     let mut scan = Scan { running, erasure: &erasure, found: wire::KeyUseReply::default() };
     let next = scan.buckets(from).await?;
+    if next.is_none() && scan.found.versions + scan.found.uploads == 0 {
+        // Until then a restore from the drives could bring back versions with the keys.
+        running.wait_for_archive().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    }
     if roster(running, &erasure).await? != began_with {
         return Err(Status::failed_precondition(
             "a node restarted, joined or left during the scan: run the command again",

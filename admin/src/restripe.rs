@@ -150,7 +150,7 @@ fn estimate(
 
 /// How long old copies are kept.
 pub(crate) fn grace_seconds(running: &Running, map: &ClusterMap) -> u64 {
-    BackupGrace::of(&running.upkeep).map_or(0, |grace| grace.grace().as_secs()) + map.read_grace_ms / 1000
+    BackupGrace::of(running).map_or(0, |grace| grace.grace().as_secs()) + map.read_grace_ms / 1000
 }
 
 fn old_profiles(map: &ClusterMap) -> Vec<String> {

@@ -76,6 +76,7 @@ impl Admin {
             dead_bytes: checked.usage.dead,
             free_bytes: checked.usage.free,
             deleted: checked.deleted,
+            archive: Some(wire::Held { shards: checked.books.archive.0, bytes: checked.books.archive.1 }),
         })
     }
 }

@@ -93,6 +93,7 @@ fn of(running: &Running) -> wire::StatusReply {
         warnings: verdict.warnings.iter().map(ToString::to_string).collect(),
         feature_level: map.feature_level,
         metadata: running.jobs.copies.told(running.env.clock.monotonic()),
+        archive: running.archive_status(),
         verdict: Some(verdict_to_wire(running, verdict)),
         free_bytes: free_space::estimate(running, &map),
         restripe: super::restripe::progress(running, &map),

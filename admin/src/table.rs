@@ -143,6 +143,7 @@ handlers! { |admin, request|
     MaintenanceRequest => cluster::maintenance(admin, request).await,
     BackupMetadataRequest => admin.backup_metadata(request).await,
     ReceiveBackupRequest => admin.receive_backup(request).await,
+    SetRecoveryKeyRequest => admin.set_recovery_key(request).await,
     ListBucketsRequest => request.page(admin.list_buckets(&request).await?),
     CreateBucketRequest => buckets::create_bucket(admin, request).await,
     DeleteBucketRequest => admin.delete_bucket(request).await,

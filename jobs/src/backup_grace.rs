@@ -30,9 +30,15 @@ pub struct BackupGrace {
 
 impl BackupGrace {
     /// `None` until the node has read the settings.
-    pub fn of(upkeep: &Upkeep) -> Option<Self> {
+    pub fn of(member: &Member) -> Option<Self> {
+        Self::from_settings(&member.upkeep, member.archive_window())
+    }
+
+    fn from_settings(upkeep: &Upkeep, archive_window: Option<Duration>) -> Option<Self> {
         upkeep.is_known().then(|| {
             let grace = upkeep.get(BACKUP_GRACE).and_then(|text| parse_duration(&text).ok());
+            // Without backups, only the archive on the drives can reference old copies.
+            let grace = grace.or(archive_window.filter(|_| upkeep.get(NEWEST).is_none()));
             Self::new(
                 grace.unwrap_or(BACKUP_GRACE_DEFAULT),
                 upkeep.get(NEWEST).and_then(|text| text.parse().ok()).map(Timestamp),
@@ -114,7 +120,7 @@ mod tests {
             assert_eq!(is_over, goes, "{grace:?}, backup on day {newest:?}, day {now}");
         }
         assert!(
-            BackupGrace::of(&Upkeep::default()).is_none(),
+            BackupGrace::from_settings(&Upkeep::default(), None).is_none(),
             "a node that has just started releases nothing"
         );
     }

@@ -15,7 +15,7 @@ pub(crate) enum State {
     /// The job has not run yet.
     #[default]
     Unknown,
-    /// Other nodes have the metadata too.
+    /// Other nodes have the metadata too, or the archive has it with its secrets.
     NotNeeded,
     /// All drives are on the device of the metadata.
     NoOtherDevice,

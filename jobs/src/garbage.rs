@@ -3,6 +3,7 @@
 //!
 //! Early collection leaves out what a reader holds (`datapath/src/upkeep/garbage/early.rs` has the argument) and what
 //! a backup of the metadata needs:
+//!  - the metadata archive: garbage goes only once a head has the change that made it, unless the archive is stalled;
 //!  - the copy that a single node keeps on its drives: garbage goes only after a copy that does not reference it, and
 //!    a new copy is requested. While copies fail, the full grace holds;
 //!  - the newest backup that an operator made: for one read grace, everything that was deleted after it began;
@@ -15,7 +16,10 @@ use crate::{
     context::Context,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Scope, Spec, Step, Urgency},
 };
-use ashlar_datapath::{EARLY_GRACE, GarbagePass, HoldsTaken};
+use ashlar_datapath::{
+    EARLY_GRACE, GarbagePass, HoldsTaken,
+    planted::{Plant, planted},
+};
 use ashlar_runtime::TaskHandle;
 use ashlar_types::{Feature, GroupId, ObjectError};
 use std::time::Duration;
@@ -128,7 +132,7 @@ async fn without_backups(context: &Context, taken: HoldsTaken, grace: Duration) 
     let member = &context.member;
     // Another node may just have made a backup.
     member.refresh_upkeep().await;
-    let backups = BackupGrace::of(&member.upkeep)?;
+    let backups = BackupGrace::of(member)?;
     let taken = taken.older_than(context.copies.needed_for(context.now())?);
     Some(
         backups.needs_garbage_from(grace, member.env.clock.wall()).map_or(taken, |began| taken.before(began)),
@@ -147,6 +151,11 @@ impl Job<Context> for Garbage {
             None => self.begin(context, interval).await?,
         };
         let Some(mut pass) = pass else { return Ok(Step::Idle { again }) };
+        let limit = context.archive_ages.garbage_limit(context, self.group, is_short(context));
+        let Some(limit) = planted(Plant::GarbageBeforeArchive).then_some(u64::MAX).or(limit) else {
+            return Ok(Step::Idle { again });
+        };
+        pass.rows.limit_to(limit);
         let rows = context.member.store.collect_page(&mut pass.rows).await?;
         (batch.done, pass.done) = (rows as u64, pass.done + rows);
         if !pass.rows.is_done() {

@@ -69,7 +69,9 @@ impl Job<Context> for MetadataCopy {
 }
 
 async fn copy(member: &Member, now: Duration, batch: &mut Batch) -> State {
-    if member.map.borrow().nodes.len() != 1 {
+    let is_archived =
+        member.has_confirmed_key() && member.archive_status().is_some_and(|archive| archive.is_complete);
+    if member.map.borrow().nodes.len() != 1 || is_archived {
         remove_copies(member);
         return State::NotNeeded;
     }
@@ -107,7 +109,7 @@ async fn copy(member: &Member, now: Duration, batch: &mut Batch) -> State {
     if drives.is_empty() { State::Failed(problem) } else { State::Made { at: now, drives } }
 }
 
-/// Copies from when the cluster had one node take space, and nobody would restore them.
+/// Copies that are no longer renewed take space and have secrets, and nobody would restore them.
 fn remove_copies(member: &Member) {
     for (id, store) in member.drives.iter() {
         let Some(dir) = member.drive_path(id).map(|path| path.join(DIR)) else { continue };

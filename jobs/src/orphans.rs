@@ -94,7 +94,13 @@ impl Job<Context> for Orphans {
                 self.position.found.insert((shard, copy.number()), first.unwrap_or(clock));
             }
         }
+        for (shard, copy) in page.archives {
+            if crate::archive::superseded(context, &shard).await? {
+                old.push((shard.id, copy));
+            }
+        }
         if !old.is_empty() {
+            member.wait_for_archive().await?;
             let shards = store.delete_copies(old).await?;
             tracing::info!(%drive, shards, "orphan shards were deleted");
         }

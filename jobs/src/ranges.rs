@@ -160,6 +160,8 @@ async fn check_conditions(context: &Context, source: GroupId, target: GroupId) -
         DRIVE_DOWN.to_owned()
     } else if member.leader_with_space(target).is_none() {
         format!("metadata group {target} has no leader or no space")
+    } else if member.archive_window().is_some() && !member.archive_of(target).await?.is_current() {
+        format!("the metadata archive of group {target} is being written or behind; see `ashlar status`")
     } else if drive_reconcile::is_pending(context, source) {
         format!("the job `drive-reconcile` is checking metadata group {source}")
     } else if !reconcile::is_current(context, source, &member.store.group_state(source).await?) {

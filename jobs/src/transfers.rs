@@ -74,7 +74,7 @@ impl Transfers {
         }
         let mut rows = member.store.transfers(self.group, self.kind, self.pass.after.clone(), limit).await?;
         if self.kind == TransferKind::Release {
-            let (grace, now) = (BackupGrace::of(&member.upkeep), member.env.clock.wall());
+            let (grace, now) = (BackupGrace::of(member), member.env.clock.wall());
             let is_over = |row: &Transfer| grace.as_ref().is_some_and(|grace| grace.is_over(row.due, now));
             rows.retain(|row| is_over(row) || planted(Plant::OldCopiesNotKept));
         }

@@ -256,7 +256,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         what: format!("cannot store a new copy of the metadata on any drive: {problem}"),
         to_do: "free space on the drives, or run `ashlar backup metadata DIR`".into(),
     });
-    let backup = BackupGrace::of(&running.upkeep)
+    let backup = BackupGrace::of(running)
         .filter(|_| !map.classes.profiles.is_empty() || map.closed_profiles().next().is_some());
     let members = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| id);
     let damaged = members.clone().flat_map(|node| {
@@ -279,6 +279,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
         .chain(key_state::troubles(running))
         .chain(key_state::warning(running))
         .chain(copies)
+        .chain(running.archive_warning())
         .chain(backup.and_then(|grace| grace.warning(running.env.clock.wall())))
         .collect()
 }

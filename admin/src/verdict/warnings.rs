@@ -8,7 +8,7 @@ use ashlar_member::{
     text::{counted, listed},
 };
 use ashlar_placement::{DriveState, NodeState, domain_members};
-use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, NodeId};
+use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, NodeId, Timestamp};
 use std::collections::BTreeMap;
 
 /// The most urgent first.
@@ -33,6 +33,28 @@ pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
 
 fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
     let Some(report) = &seen.restore else { return };
+    if let Some(until) = report.complete_until_ms {
+        let freed = match report.archive_was_overtaken {
+            true => ", except deleted objects that full drives made the cluster free",
+            false => "",
+        };
+        let what = format!(
+            "the restore from the drives has all changes until {}{freed}",
+            Timestamp(until).rfc3339()
+        );
+        warnings.push(Warning::new(
+            "restore-time",
+            what,
+            "repeat later changes after you have confirmed the restore",
+        ));
+    }
+    if report.secrets_were_lost {
+        warnings.push(Warning::new(
+            "restore-secrets",
+            "the restore had no recovery key, so all secret keys, MFA devices and passwords are lost",
+            "issue them again; or promote a paired site, which still has those of the users",
+        ));
+    }
     if !report.drives_left.is_empty() {
         warnings.push(Warning::new("restore-searching", 
             format!("drives that were not searched for shards since the restore: {}", listed(&report.drives_left)),

@@ -13,7 +13,9 @@ from harness.s3 import ROOT_KEYS, keys_of, policy
 from rights.site import ADMIN, EVERYTHING, Site
 
 METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").read_text(), re.MULTILINE))
-ROOT_ONLY = {"ReceiveBackup", "ImportIdentities", "Apply", "AddSite", "PromoteSite", "RemoveSite", "AskSite"}
+ROOT_ONLY = {
+    "ReceiveBackup", "SetRecoveryKey", "ImportIdentities", "Apply", "AddSite", "PromoteSite", "RemoveSite", "AskSite",
+}
 SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount", "Usage", "Limits"}
 SELF_SERVICE |= {"UpdateServiceAccount"}
 CHANGE_RIGHTS = {"SetUserPolicies", "AttachPolicy", "DetachPolicy", "SetUserState", "SetGroupMember", "SetGroupPolicy"}

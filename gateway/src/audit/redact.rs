@@ -72,6 +72,7 @@ fn change(command: &Command, is_requested: bool) -> Option<Value> {
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing
         | Command::DigestMark { .. }
+        | Command::SetArchive(_)
         | Command::SetFeatureLevel { .. } => None,
     }
 }
@@ -87,6 +88,7 @@ pub(super) fn changes(command: &Command, is_requested: bool) -> Vec<Value> {
         | Command::AdvanceWriteEpoch { .. }
         | Command::Nothing
         | Command::DigestMark { .. }
+        | Command::SetArchive(_)
         | Command::SetFeatureLevel { .. } => change(command, is_requested).into_iter().collect(),
     }
 }

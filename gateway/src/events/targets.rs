@@ -7,7 +7,7 @@ use super::{
     sink::{Message, SEND_TIME_MAX, Sink},
     webhook::Webhook,
 };
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use ashlar_catalog::{
     Ask,
     ask::{self, Question},
@@ -110,6 +110,10 @@ impl Registered {
     /// Also checks that the topic or stream exists. After a failure, connect again.
     #[ashlar_runtime::boxed]
     pub async fn connect(&self, outbound: &Outbound) -> anyhow::Result<Arc<dyn Sink>> {
+        ensure!(
+            serde_json::from_str::<Secrets>(&self.stored.secret.0).is_ok(),
+            "its address or secret was lost in a restore; add the target again with --replace"
+        );
         let connecting = async {
             Ok(match self.info.kind {
                 WEBHOOK => self.webhook(outbound)?.connected().await? as Arc<dyn Sink>,

@@ -2,9 +2,9 @@
 
 use crate::context::Context;
 use ashlar_datapath::{Floors, ShardError, Standing};
-use ashlar_member::cluster::hold::UNTIL_CONFIRMED;
+use ashlar_member::{archive::ArchiveError, cluster::hold::UNTIL_CONFIRMED};
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
-use ashlar_types::{DriveId, ObjectError, ShardId, Timestamp};
+use ashlar_types::{BucketId, DriveId, ObjectError, ShardId, ShardMeta, Timestamp};
 use std::collections::BTreeMap;
 
 const PAGE: usize = 256;
@@ -17,6 +17,8 @@ pub struct Tally {
     pub shards: BTreeMap<Standing, u64>,
     /// Of their payload.
     pub bytes: BTreeMap<Standing, u64>,
+    /// The shards and bytes of the metadata archive that are kept. They are in no other count.
+    pub archive: (u64, u64),
 }
 
 /// A page of shards that was checked.
@@ -25,6 +27,8 @@ pub struct Page {
     /// Orphans, each with the clock of its group.
     pub(crate) unnamed: Vec<(ShardId, ShardCopy, Timestamp)>,
     before_restore: Vec<(ShardId, ShardCopy)>,
+    /// Unreferenced shards of metadata archives from before a restore.
+    pub(crate) archives: Vec<(ShardMeta, ShardCopy)>,
     pub next: Option<ShardId>,
 }
 
@@ -36,6 +40,8 @@ pub enum CheckError {
     Held,
     #[error(transparent)]
     Metadata(#[from] ObjectError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
     #[error(transparent)]
     Drive(#[from] StoreError),
 }
@@ -82,6 +88,7 @@ impl Context {
             if copies.is_empty() {
                 break;
             }
+            self.member.wait_for_archive().await?;
             deleted += store.delete_copies(copies).await?;
             page = self.judge_page(drive, &store, (after, next), &floors).await?;
         }
@@ -107,9 +114,21 @@ impl Context {
         let next = copies.last().map(|(stat, _)| stat.meta.id).filter(|_| copies.len() == PAGE);
         let shards: Vec<_> = copies.iter().map(|(stat, _)| stat.meta.clone()).collect();
         let standings = self.member.store.standings(drive, &shards, floors).await?;
-        let mut page =
-            Page { books: Tally::default(), unnamed: Vec::new(), before_restore: Vec::new(), next };
+        let mut page = Page {
+            books: Tally::default(),
+            unnamed: Vec::new(),
+            before_restore: Vec::new(),
+            archives: Vec::new(),
+            next,
+        };
         for ((stat, copy), standing) in copies.into_iter().zip(standings) {
+            if stat.meta.bucket == BucketId::ARCHIVE && standing != Standing::Unnamed {
+                page.books.archive = (page.books.archive.0 + 1, page.books.archive.1 + stat.len);
+                if standing == Standing::BeforeRestore {
+                    page.archives.push((stat.meta, copy));
+                }
+                continue;
+            }
             *page.books.shards.entry(standing).or_default() += 1;
             *page.books.bytes.entry(standing).or_default() += stat.len;
             if standing == Standing::BeforeRestore {

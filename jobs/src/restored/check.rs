@@ -66,8 +66,11 @@ impl Job<Context> for Check {
         };
         let Some(drives) = searched(member, id) else { return Ok(Step::Idle { again: AGAIN }) };
         self.pass.take_if(|pass| (pass.result.hold, pass.result.drives) != (id, drives));
-        if self.pass.is_none() && !are_ranges_decided(context, group).await? {
-            return Ok(Step::Idle { again: AGAIN });
+        if self.pass.is_none() {
+            Box::pin(crate::archive::delete_other_lineages(context, group)).await?;
+            if !are_ranges_decided(context, group).await? {
+                return Ok(Step::Idle { again: AGAIN });
+            }
         }
         let pass = self.pass.get_or_insert_with(|| Pass {
             result: Checked { hold: id, drives, ..Checked::default() },
@@ -86,9 +89,8 @@ impl Job<Context> for Check {
             wanted: Wanted::Unreadable,
         };
         let page = census.page(Position { group, at: pass.counted }).await?;
-        for found in
-            page.found.iter().filter(|found| !found.is_old_copy() && found.holder != Some(Holder::Upload))
-        {
+        let of_clients = page.found.iter().filter(|found| !found.chunk.chunk.blob.is_archive());
+        for found in of_clients.filter(|found| !found.is_old_copy() && found.holder != Some(Holder::Upload)) {
             if pass.unreadable.len() >= REMEMBERED_MAX {
                 pass.unreadable.clear();
             }

@@ -61,6 +61,7 @@ impl Job<Context> for Search {
         let judged = stream::iter(shards).map(async |shard: ShardStat| {
             let found = member.store.relocate(drive, &shard).await?;
             let is_later = found == Found::Unreferenced
+                && !shard.meta.id.chunk.blob.is_archive()
                 && member.store.standing(drive, &shard.meta, &floors).await? == Standing::BeforeRestore;
             Ok::<_, ObjectError>((found, is_later.then_some(shard.len)))
         });

@@ -59,6 +59,7 @@ impl Job<Context> for Retire {
             if map.stage(profile) == Some(Stage::Closed) {
                 change(member, profile, seal_profile).await?;
             } else if is_unseen || is_unused(member, &map, profile).await? {
+                member.wait_for_archive().await?;
                 change(member, profile, retire_profile).await?;
                 tracing::info!(
                     profile = show_profile(&map, profile),

@@ -123,8 +123,8 @@ impl Room {
     pub fn obstacle(&self, member: &Member, map: &ClusterMap, sizes: &Sizes) -> Option<String> {
         let is_encoded = sizes.groups.values().all(|group| left(map, group) == 0);
         let oldest = sizes.groups.values().filter_map(|group| group.old.oldest).min();
-        let awaited = oldest
-            .and_then(|oldest| BackupGrace::of(&member.upkeep)?.awaited(oldest, member.env.clock.wall()));
+        let awaited =
+            oldest.and_then(|oldest| BackupGrace::of(member)?.awaited(oldest, member.env.clock.wall()));
         let undeleted = awaited_drives(member, map).filter(|_| self.old_copies > 0);
         let why = if matches!(member.restore_hold(), Hold::Active { .. }) {
             return Some(format!("nothing is re-striped {UNTIL_CONFIRMED}"));
