@@ -18,6 +18,8 @@ const OBJECT_METADATA_BYTES: f64 = 522.0;
 const CHUNK_METADATA_BYTES: f64 = 150.0;
 /// A metadata disk also holds compactions and a snapshot that is being installed.
 const METADATA_HEADROOM: f64 = 2.5;
+/// The metadata archive at its largest: a base, entries of twice its size, and the next base.
+const ARCHIVE_FACTOR: f64 = 4.0;
 /// The filters of the metadata tables, which every write reads.
 const OBJECT_FILTER_BYTES: f64 = 5.0;
 /// The default of a machine with 16 GiB: enough for some hundred concurrent uploads.
@@ -65,6 +67,8 @@ pub struct Plan {
     /// The three above, and the system.
     pub node_memory_bytes: u64,
     pub node_metadata_disk_bytes: u64,
+    /// Of the metadata archive on the drives, with parity, without the changes of its window.
+    pub archive_bytes: u64,
     /// `None` if no parity or no other drive or node is left.
     pub drive_rebuild: Option<Rebuild>,
     pub node_rebuild: Option<Rebuild>,
@@ -82,7 +86,7 @@ fn whole(number: f64) -> u64 {
 }
 
 impl Cluster {
-    /// Whether its objects are stored in the metadata, and take no space on drives.
+    /// Whether its objects are stored in the metadata, and have no shards.
     pub fn is_inline(&self) -> bool {
         self.object_bytes as f64 <= INLINE_BYTES
     }
@@ -99,13 +103,15 @@ impl Cluster {
         let raw = nodes * drives * self.drive_bytes as f64;
         let chunks = (size / CHUNK_BYTES).ceil();
         let (shards_each, inline_each) = if self.is_inline() { (0.0, size) } else { (chunks * slots, 0.0) };
-        let capacity = raw * WATERMARK / (size * slots / k + shards_each * SHARD_OVERHEAD_BYTES);
+        let metadata = OBJECT_METADATA_BYTES + (chunks - 1.0) * CHUNK_METADATA_BYTES + inline_each;
+        let archive_each = metadata * ARCHIVE_FACTOR * slots / k;
+        let each = (size - inline_each) * slots / k + shards_each * SHARD_OVERHEAD_BYTES + archive_each;
+        let capacity = raw * WATERMARK / each;
         let objects = self.objects.map_or(capacity.floor(), |objects| objects as f64);
-        let fill = if self.is_inline() { 0.0 } else { objects / capacity };
+        let fill = objects / capacity;
         let shards = objects * shards_each / nodes;
         let groups = f64::from(self.groups);
         let own_objects = objects / groups * (groups * f64::from(self.voters) / nodes).ceil();
-        let metadata = OBJECT_METADATA_BYTES + (chunks - 1.0) * CHUNK_METADATA_BYTES + inline_each;
         let (index, filters) = (shards * INDEX_MEMORY_BYTES, own_objects * OBJECT_FILTER_BYTES);
         // The receiver of a shard reads k others.
         let rate = REBUILD_BYTES_PER_SECOND.min(self.network_bits_per_second as f64 / 8.0 / k);
@@ -128,6 +134,7 @@ impl Cluster {
             memory_limit_bytes: whole(MEMORY_LIMIT_BYTES),
             node_memory_bytes: whole(index + filters + MEMORY_LIMIT_BYTES + SYSTEM_BYTES),
             node_metadata_disk_bytes: whole(own_objects * metadata * METADATA_HEADROOM),
+            archive_bytes: whole(objects * archive_each),
             drive_rebuild: rebuild(1.0, nodes),
             node_rebuild: rebuild(drives, nodes - 1.0)
                 .filter(|_| (slots / nodes).ceil() <= f64::from(self.m)),
@@ -156,11 +163,11 @@ mod tests {
     #[test]
     fn full_drives_of_one_mebibyte_objects() {
         let plan = LARGE.plan();
-        assert_eq!((plan.raw_bytes / TB, plan.usable_bytes / TB, plan.fill_percent), (72_000, 45_409, 100));
-        assert_eq!((plan.shards_per_node / 1_000_000, plan.index_memory_bytes >> 30), (5196, 19));
-        assert_eq!(plan.node_metadata_disk_bytes / 1_000_000_000, 3955);
+        assert_eq!((plan.raw_bytes / TB, plan.usable_bytes / TB, plan.fill_percent), (72_000, 45_319, 100));
+        assert_eq!((plan.shards_per_node / 1_000_000, plan.index_memory_bytes >> 30), (5186, 19));
+        assert_eq!(plan.node_metadata_disk_bytes / 1_000_000_000, 3948);
         // 28.4 TB through 100 ports of 25 Gbit/s, eight bytes for each.
-        assert_eq!(plan.drive_rebuild, Some(Rebuild { idle_seconds: 727, busy_seconds: 9082 }));
+        assert_eq!(plan.drive_rebuild, Some(Rebuild { idle_seconds: 725, busy_seconds: 9064 }));
     }
 
     #[test]
@@ -171,11 +178,11 @@ mod tests {
     }
 
     #[test]
-    fn small_objects_fill_the_metadata_disk_and_not_the_drives() {
+    fn small_objects_take_the_metadata_disk_and_their_archive() {
         let plan = Cluster { groups: 1, objects: Some(1_000_000), object_bytes: 8000, ..LARGE }.plan();
         assert_eq!(
-            (plan.shards_per_node, plan.fill_percent, plan.node_metadata_disk_bytes),
-            (0, 0, 21_305_000_000)
+            (plan.shards_per_node, plan.archive_bytes, plan.node_metadata_disk_bytes),
+            (0, 51_132_000_000, 21_305_000_000)
         );
     }
 

@@ -162,7 +162,7 @@ impl Plan {
         };
         ensure!(
             self.objects.is_some() || !cluster.is_inline(),
-            "objects of {} are stored in the metadata and never fill the drives; give their number with --objects",
+            "objects of {} are stored in the metadata; give their number with --objects",
             show_size(self.object_size)
         );
         let ranges =
@@ -218,6 +218,10 @@ fn print(cluster: &Cluster, profile: &str, plan: &Estimate) {
         show_size(plan.metadata_memory_bytes)
     );
     println!("metadata disk    {} for each node", show_size(plan.node_metadata_disk_bytes));
+    println!(
+        "metadata archive up to {} on the drives, and the changes of a day",
+        show_size(plan.archive_bytes)
+    );
     println!("rebuild a drive  {}", rebuild(plan.drive_rebuild));
     let fill_max = 100 * (cluster.nodes - 1) / cluster.nodes;
     let lacks_room = plan.node_rebuild.is_some() && plan.fill_percent > u64::from(fill_max);
