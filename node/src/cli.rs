@@ -57,9 +57,11 @@ mod plan;
 mod policy;
 mod preflight;
 mod ranges;
+mod recovery_key;
 mod remote;
 mod replication;
 mod restore;
+mod restore_drives;
 mod restripe;
 mod retire;
 mod s3_uri;
@@ -158,10 +160,10 @@ enum Command {
     Group(group::Group),
     /// Benchmark any S3 store: throughput, latency and bottlenecks.
     Bench(Box<bench::Bench>),
-    /// Back up the cluster's metadata (not the object data), and verify backups.
+    /// Back up the cluster's metadata (not the object data), verify backups, and create the recovery key.
     #[command(subcommand)]
     Backup(backup::Backup),
-    /// Restore metadata or a node's identity from a backup, and confirm a restore.
+    /// Restore metadata or a node's identity from the drives or a backup, and confirm a restore.
     #[command(subcommand)]
     Restore(restore::Restore),
     /// Guide a rolling upgrade and enable the new features.

@@ -4,6 +4,7 @@ use super::{
     Admin,
     connection::{Client, is_denied, is_older},
     print_json,
+    recovery_key::KeyFile,
     status::size,
 };
 use anyhow::{Context, bail, ensure};
@@ -34,6 +35,12 @@ pub(super) enum Backup {
     ///
     /// Exit code 0: it is intact. 1: it is damaged, or is no backup.
     Verify(Verify),
+    /// Create the recovery key, which lets a restore from the drives bring back secret keys and passwords.
+    ///
+    /// It replaces the present key. Keep that one until `archive-window` has passed: earlier states need it.
+    NewKey(KeyFile),
+    /// Confirm that you have kept the recovery key.
+    ConfirmKey(KeyFile),
 }
 
 #[derive(Args)]
@@ -70,6 +77,8 @@ impl Backup {
         match self {
             Self::Metadata(metadata) => metadata.run().await,
             Self::Verify(verify) => verify.run(),
+            Self::NewKey(file) => file.create().await,
+            Self::ConfirmKey(file) => file.confirm().await,
         }
     }
 }

@@ -80,13 +80,14 @@ async fn of_drive(
             young: sum(&all.young, &page.young),
             unnamed: sum(&all.unnamed, &page.unnamed),
             before_restore: sum(&all.before_restore, &page.before_restore),
+            archive: sum(&all.archive, &page.archive),
             deleted: all.deleted + page.deleted,
             ..page
         };
         if all.next.is_empty() {
             return Ok(all);
         }
-        let parts = [&all.live, &all.young, &all.unnamed, &all.before_restore];
+        let parts = [&all.live, &all.young, &all.unnamed, &all.before_restore, &all.archive];
         let shards = all.deleted + parts.into_iter().map(|part| held(part).shards).sum::<u64>();
         if shards / 10_000 > looked_at {
             looked_at = shards / 10_000;
@@ -100,13 +101,16 @@ fn print(drive: u32, usage: &wire::CheckDriveReply) {
     let line = |name: &str, bytes: u64, note: &str| println!("  {name:<28} {:>10}  {note}", size(bytes));
     let shards = |of: &Option<wire::Held>| format!("{} shards", held(of).shards);
     line("referenced by objects", held(&usage.live).bytes, &shards(&usage.live));
+    if held(&usage.archive).shards > 0 {
+        line("metadata archive", held(&usage.archive).bytes, &shards(&usage.archive));
+    }
     line("too recent to check", held(&usage.young).bytes, &shards(&usage.young));
     line("orphans", held(&usage.unnamed).bytes, &shards(&usage.unnamed));
     if held(&usage.before_restore).shards > 0 {
         let note = format!("{}; kept until `--delete-before-restore`", shards(&usage.before_restore));
         line("orphans from before restore", held(&usage.before_restore).bytes, &note);
     }
-    let payload: u64 = [&usage.live, &usage.young, &usage.unnamed, &usage.before_restore]
+    let payload: u64 = [&usage.live, &usage.young, &usage.unnamed, &usage.before_restore, &usage.archive]
         .into_iter()
         .map(|part| held(part).bytes)
         .sum();

@@ -1,6 +1,6 @@
 //! `ashlar restore`.
 
-use super::{Admin, print_json, status::size};
+use super::{Admin, print_json, restore_drives, status::size};
 use crate::restore::{Home, Present, Restored, restore, restore_node};
 use ashlar_member::{backup::Manifest, config::Config, tls::Outlook};
 use ashlar_metadata::MetadataConfig;
@@ -14,12 +14,16 @@ const CONFIG: &str = "/etc/ashlar/node.toml";
 
 #[derive(Subcommand)]
 pub(super) enum Restore {
-    /// Restore a stopped node's metadata from a backup.
+    /// Restore a stopped node's metadata from a backup, or from the archive on the drives.
     ///
     /// The directory `metadata-copy` on one of the node's drives can serve as the backup. The cluster
     /// restarts from this node alone, and the other nodes get their metadata from it.
     Metadata(Metadata),
+    /// Copy the metadata archive from the drives of a stopped node, for `restore metadata --from-drives` on another one.
+    Collect(Collect),
     /// Restore the identity of a stopped node that has lost its data directory, from any node's backup.
+    ///
+    /// After `restore metadata --from-drives`, the directory that it names serves as the backup.
     Node(Node),
     /// Accept the result of a restore or of `group recover`.
     ///
@@ -31,7 +35,10 @@ pub(super) enum Restore {
 #[derive(Args)]
 pub(super) struct Metadata {
     /// Backup directory.
-    dir: PathBuf,
+    #[arg(required_unless_present = "from_drives")]
+    dir: Option<PathBuf>,
+    #[command(flatten)]
+    drives: restore_drives::Options,
     /// Read the node's data directory and drives from this configuration.
     #[arg(long, value_name = "FILE", default_value = CONFIG, conflicts_with = "data_dir")]
     config: PathBuf,
@@ -59,6 +66,18 @@ pub(super) struct Node {
 }
 
 #[derive(Args)]
+pub(super) struct Collect {
+    /// The directory to write to. Several nodes may share one.
+    dir: PathBuf,
+    /// Read the node's data directory and drives from this configuration.
+    #[arg(long, value_name = "FILE", default_value = CONFIG)]
+    config: PathBuf,
+    /// Print one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
 pub(super) struct Confirm {
     /// Confirm although some drives were not searched or some objects not checked.
     #[arg(long)]
@@ -74,6 +93,10 @@ impl Restore {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Metadata(metadata) => metadata.run().await,
+            Self::Collect(Collect { dir, config, json }) => {
+                let (data_dir, drives) = directories(&config)?;
+                restore_drives::run_collect(Home { data_dir: &data_dir, drives: &drives }, &dir, json)
+            }
             Self::Node(node) => node.run(),
             Self::Confirm(confirm) => confirm.run().await,
         }
@@ -87,13 +110,16 @@ fn directories(config: &Path) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
 
 impl Metadata {
     async fn run(self) -> anyhow::Result<()> {
-        let Self { dir, config, data_dir, replace, json } = self;
+        let Self { dir, drives: options, config, data_dir, replace, json } = self;
         let (data_dir, drives) =
             data_dir.map_or_else(|| directories(&config), |data_dir| Ok((data_dir, Vec::new())))?;
         let (home, present) = (
             Home { data_dir: &data_dir, drives: &drives },
             if replace { Present::SetAside } else { Present::Refuse },
         );
+        let Some(dir) = dir.clone().filter(|_| !options.from_drives) else {
+            return options.run(home, dir.as_deref(), json).await;
+        };
         let restored =
             restore(&Env::real(), home, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
         let Restored { cluster, node, groups, made, aside, is_held } = restored;

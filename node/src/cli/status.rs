@@ -222,6 +222,23 @@ pub(super) fn rounded(seconds: u64) -> Duration {
     Duration::from_secs(seconds.max(1).next_multiple_of(unit))
 }
 
+fn write_archive(out: &mut impl Write, archive: &wire::ArchiveStatus) -> io::Result<()> {
+    match (archive.is_complete, archive.age_ms.div_ceil(1000)) {
+        (false, _) => writeln!(out, "the first metadata archive is being written to the drives"),
+        (true, 0) => writeln!(out, "the metadata archive on the drives is up to date"),
+        (true, seconds) => writeln!(out, "the metadata archive on the drives is {seconds} s behind"),
+    }?;
+    match archive.recovery_key.as_str() {
+        "none" => {
+            writeln!(out, "warning: it has no secret keys or passwords: run `ashlar backup new-key FILE`")
+        }
+        "unconfirmed" => {
+            writeln!(out, "warning: its recovery key is not confirmed: run `ashlar backup confirm-key FILE`")
+        }
+        _ => Ok(()),
+    }
+}
+
 fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()> {
     write_verdict(out, status)?;
     if let Some(repairing) = repairing(status) {
@@ -238,6 +255,7 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if !status.metadata.is_empty() {
         writeln!(out, "{}", status.metadata)?;
     }
+    status.archive.iter().try_for_each(|archive| write_archive(out, archive))?;
     write_domains(out, status)?;
     writeln!(out, "\nNODE  STATE     CERTIFICATE EXPIRY  RACK/ZONE       S3")?;
     for node in &status.nodes {

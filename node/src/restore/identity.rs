@@ -51,12 +51,22 @@ pub(super) fn recover(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity
 
 pub(super) fn reissue(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity, BackupError> {
     let Recognised { identity, map } = recognise(env, &maker(&*env.disk, from)?, home, from)?;
+    certify(env, &identity, home, from)?;
+    Entry::Member(Box::new(map)).store(&identity, &*env.disk, home.data_dir)?;
+    Ok(identity)
+}
+
+/// Gives the node a new key, and a certificate from the authority in `from`.
+pub(super) fn certify(
+    env: &Env,
+    identity: &Identity,
+    home: Home<'_>,
+    from: &Path,
+) -> Result<(), BackupError> {
     let authority = Certificates::load(&*env.disk, from, identity.cluster)?.authority;
     let key = NodeKey::generate(&*env.rng)?;
     let issued = authority.issue(identity.node, key.public(), env.clock.wall(), LIFE)?;
-    Certificates { authority, key, issued }.store(&*env.disk, home.data_dir)?;
-    Entry::Member(Box::new(map)).store(&identity, &*env.disk, home.data_dir)?;
-    Ok(identity)
+    Ok(Certificates { authority, key, issued }.store(&*env.disk, home.data_dir)?)
 }
 
 fn maker(disk: &dyn Disk, from: &Path) -> Result<Identity, BackupError> {
