@@ -4,9 +4,11 @@
 
 mod devices;
 pub mod operator;
+mod restoring;
 pub mod shared;
 
 pub(crate) use devices::{CALLS, ail};
+pub use restoring::{AtBoot, recovery_key};
 
 use crate::{
     buckets::DAY,
@@ -26,10 +28,7 @@ use ashlar_member::{
     tls::Renewal,
 };
 use ashlar_metadata::{MetadataConfig, node::newest_map};
-use ashlar_node::{
-    compose::start::start,
-    restore::{Home, Present, restore},
-};
+use ashlar_node::compose::start::start;
 use ashlar_rpc::{Peers, RpcIdentity};
 use ashlar_runtime::{Disk, Env, SimDisk, Tasks, disk::sim::Survivors, sync::lock};
 use ashlar_sim::world::{
@@ -82,8 +81,9 @@ struct State {
     drives: Vec<Disks>,
     /// The paths in the node's configuration.
     configured: Vec<PathBuf>,
-    /// The backup that is restored before the node starts next.
-    to_restore: Option<PathBuf>,
+    /// The command that runs before the node starts next.
+    at_boot: Option<AtBoot>,
+    restored_until: Option<ashlar_types::Timestamp>,
     life: Option<Arc<Life>>,
     ended: Option<String>,
 }
@@ -125,7 +125,8 @@ impl Machine {
         let drives: Vec<Disks> = drives.collect();
         let state = State {
             configured: drives.iter().map(|drive| drive.path.clone()).collect(),
-            to_restore: None,
+            at_boot: None,
+            restored_until: None,
             drives,
             data: new_disk(Path::new(DATA), device(index, 999)),
             seed,
@@ -279,17 +280,8 @@ impl Machine {
 
     async fn live(self: Arc<Self>, env: Env, life: &Arc<Life>) -> Result<(), Failure> {
         let (config, data) = (self.config(), Path::new(DATA));
-        let to_restore = self.state().to_restore.take();
-        if let Some(backup) = to_restore {
-            let drives = self.state().configured.clone();
-            restore(
-                &env,
-                Home { data_dir: data, drives: &drives },
-                &backup,
-                Present::SetAside,
-                self.metadata(),
-            )
-            .await?;
+        if !Box::pin(self.run_offline_command(&env)).await? {
+            return Ok(());
         }
         let identity = match Identity::load(&*env.disk, data)? {
             Some(identity) => identity,

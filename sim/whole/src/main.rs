@@ -92,7 +92,10 @@ fn one(args: &Args) -> Option<ExitCode> {
     let ranges = args.has("--ranges");
     let operate = |plan: Plan| operations::run(seed, &plan.moving_ranges(ranges), echo);
     let mut report = match args.of("--case") {
-        Some(name) => operate(Plan::case(name)?),
+        Some(name) => Plan::archive_case(name).map_or_else(
+            || Some(operate(Plan::case(name)?)),
+            |plan| Some(operations::run(seed, &plan, echo)),
+        )?,
         None if args.has("--events") => {
             events::run(seed, Duration::from_secs(args.of("--events")?.parse().ok()?), ranges, echo)
         }

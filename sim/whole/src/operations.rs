@@ -18,7 +18,7 @@ mod swarm;
 mod truth;
 mod world;
 
-pub use plan::{CASES, GROWTH_CASES, Plan};
+pub use plan::{ARCHIVE_CASES, CASES, GROWTH_CASES, Plan};
 
 use crate::{Report, cluster::Cluster, machine::shared::Shared};
 use ashlar_sim::world::{Seed, trace::Echo};
@@ -100,6 +100,7 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::CheckedOutage(seconds) => world.checked_outage(&[world.focus], seconds)?,
             Step::GroupOutage => world.group_outage()?,
             Step::RecoverStale => world.recover_stale()?,
+            Step::Wipe(how) => world.wipe(how)?,
             Step::SlowDrive => world.write_past_slow_drive()?,
         };
         if was_possible {

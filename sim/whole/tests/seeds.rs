@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
 use ashlar_sim_whole::{
-    operations::{CASES, GROWTH_CASES},
+    operations::{ARCHIVE_CASES, CASES, GROWTH_CASES},
     slices,
     soak::{run, soak},
 };
@@ -48,7 +48,7 @@ fn every_pair_of_features_meets_in_the_swarm() {
 
 #[test]
 fn every_case_of_an_operator_passes() {
-    for case in CASES.into_iter().chain(GROWTH_CASES) {
+    for case in CASES.into_iter().chain(GROWTH_CASES).chain(ARCHIVE_CASES) {
         let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
         assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
     }
@@ -154,6 +154,7 @@ fn planted_bugs_of_moving_slices_are_caught() {
             Plant::ForeignHoldsIgnored => ("--slices slow-download", "breaks off"),
             Plant::DeleteChecksHomeOnly => ("--slices delete-bucket", "with an object"),
             Plant::DeletedKeysSentAgain => ("--slices delete-objects", "repeated"),
+            Plant::DropBeforeArchive => ("--operator --case wiped-in-split", "has lost a range"),
             Plant::DueNotRebuilt => ("--slices lifecycle", "expired versions remain"),
             Plant::PendingTimeLost => ("--slices recovery-point", "oldest pending"),
             Plant::MovesUnnoticed => ("--slices scan", "misses a key"),
@@ -193,6 +194,7 @@ fn planted_bugs_of_growth_are_caught() {
         ("GroupNumbersComeBack", "groups-restored", "were not searched"),
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
         ("CopiesLikeClients", "restripe-in-outage", "a new copy lowers"),
+        ("GarbageBeforeArchive", "wiped", "has a freed object"),
         ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
         assert_caught(&format!("--operator --case {case} --plant {plant}"), word);

@@ -7,10 +7,7 @@ use ashlar_runtime::{
 };
 use ashlar_sim::{check::replicas::Rows, world::disk::HostDisk};
 use ashlar_types::GroupId;
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
 /// The files of a data directory that the manual says to keep.
 const KEPT: [&str; 3] = ["node.json", "tls.json", "entry"];
@@ -83,8 +80,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Runs `ashlar restore metadata --replace` before the node starts next.
-    pub fn restore_at_boot(&self, backup: PathBuf) {
-        self.state().to_restore = Some(backup);
+    /// While the machine is down: its data directory is new and empty.
+    pub fn wipe_data_dir(&self) {
+        self.state().data = new_disk(Path::new(DATA), device(self.index, 999));
     }
 }

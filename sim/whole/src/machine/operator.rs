@@ -1,6 +1,7 @@
 //! How the cluster comes to be, as an operator has it: the first machine makes it, the others join, then it is bootstrapped.
 //! What travels between the operator and the nodes in production goes through memory here.
 
+use crate::features::Feature;
 use crate::{
     buckets::{BUCKETS, ENDING, OWNER, RULES},
     machine::{CAPACITY, DATA, Failure, Machine, shared::Shared},
@@ -144,6 +145,9 @@ impl Operator {
         running.bootstrap(&choices).await?;
         running.env.clock.timeout(Duration::from_secs(60), running.wait_until_ready()).await?;
         running.raise_feature_level().await?;
+        // The other runs compare the drives with the clients' objects alone.
+        let window = if shared.settings.has(Feature::Archive) { "40s" } else { "off" };
+        settings::set(running, "archive-window", window, Caution::Forced).await?;
         // As much parity as the others have, so that it bears the same losses.
         settings::set(running, "class.STANDARD_IA", "1+2", Caution::Careful).await?;
         settings::set(running, "backup-grace", "5s", Caution::Forced).await?;

@@ -61,7 +61,7 @@ impl World {
         self.objects.expect_only(&kept);
         self.added.buckets.retain(|bucket| self.added.backups[backup].contains(bucket));
         self.oracle.frozen.clear();
-        self.cluster.machines[self.focus].restore_at_boot(directory(backup));
+        self.cluster.machines[self.focus].at_boot(crate::machine::AtBoot::Restore(directory(backup)));
         self.boot(self.focus)?;
         self.wait(3)?;
         for machine in machines {
@@ -107,6 +107,7 @@ impl World {
                 }
             }
         }
+        self.swarm.ledger.deleted.clear();
         others.into_iter().try_for_each(|machine| self.boot(machine))?;
         Ok(true)
     }

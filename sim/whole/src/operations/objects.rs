@@ -90,6 +90,11 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn delete_one(&mut self) -> Result<(), Failed> {
+        let object = self.seed.pick(&Vec::from_iter(self.objects.expected())).copied();
+        object.map_or(Ok(()), |object| self.delete(vec![object]))
+    }
+
     fn put_some(&mut self) -> Result<(), Failed> {
         let (machine, bucket) = (self.any()?, self.bucket()?);
         let new: Vec<u64> = (self.objects.written as u64..).take(AT_ONCE).collect();
@@ -109,6 +114,7 @@ impl World {
 
     pub(super) fn delete(&mut self, objects: Vec<u64>) -> Result<(), Failed> {
         let (machine, bucket) = (self.any()?, self.bucket()?);
+        let readable = &self.objects.expected() & &BTreeSet::from_iter(objects.iter().copied());
         self.objects.forget(&objects);
         let named = |object: &u64| DeleteKey {
             key: key(*object),
@@ -121,6 +127,8 @@ impl World {
             matches!(running.env.clock.timeout(LIMIT, deleting).await, Ok(Ok(_)))
         })?;
         if is_deleted {
+            let now = self.true_time();
+            self.swarm.ledger.deleted.extend(readable.into_iter().map(|object| (object, now)));
             self.objects.doubtful.retain(|object| !objects.contains(object));
         }
         Ok(())

@@ -83,6 +83,17 @@ pub(super) enum Step {
     CheckedOutage(u64),
     GroupOutage,
     RecoverStale,
+    /// All data directories are lost while clients write, and the machine restores the cluster from the drives.
+    Wipe(Wiping),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wiping {
+    Newest,
+    /// The drives of another machine are not read.
+    WithoutNode,
+    /// With `--to` the beginning of the step.
+    ToEarlier,
 }
 
 use Step::{
@@ -137,6 +148,8 @@ pub const GROWTH_CASES: [&str; 16] = [
     "groups-restored",
     "demoted-voter-lost",
 ];
+/// Runs of the swarm with fixed features, in which the cluster is restored from its drives.
+pub const ARCHIVE_CASES: [&str; 4] = ["wiped", "wiped-in-split", "wiped-in-restripe", "wiped-in-growth"];
 /// Racks of three, two and two machines.
 const SEVEN: Shape = (7, 2, "2+2");
 /// Three racks that are full with two shards each.

@@ -1,13 +1,14 @@
 //! The swarm: a run with an operator in which a random subset of all features is switched on.
 //!
 //! This file switches the features on and has their commands. `plan` chooses the steps, `clients` writes, `outages`
-//! checks availability and progress, and `reports` checks the numbers that an operator is shown.
+//! checks availability and progress, `wipes` restores from the drives, and `reports` checks the numbers that an operator is shown.
 
 mod admin;
 mod clients;
 mod outages;
 mod plan;
 mod reports;
+mod wipes;
 
 use super::world::{Failed, World};
 use crate::{
@@ -43,6 +44,7 @@ pub(super) struct Swarm {
     receiver: Option<Receiver>,
     /// The objects that were acknowledged since the last restore or recovery.
     pub(super) recent: BTreeSet<u64>,
+    pub(super) ledger: wipes::Ledger,
 }
 
 impl World {
@@ -94,6 +96,14 @@ impl World {
         self.raise_quota()?;
         if self.has(Feature::Replication) {
             self.answer("ReplicateBucket", json!({ "bucket": BUCKET, "to": REPLICAS }))?;
+        }
+        if self.has(Feature::Archive) {
+            self.must("archive the configuration", async |node| {
+                for confirms in [false, true] {
+                    node.set_recovery_key(crate::machine::recovery_key().public(), confirms).await?;
+                }
+                Ok(node.wait_for_archive().await?)
+            })?;
         }
         Ok(())
     }

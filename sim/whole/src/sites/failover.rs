@@ -322,7 +322,7 @@ impl Pair<'_> {
         self.revoke(user)?;
         self.write(&[0, 1])?;
         self.stop()?;
-        self.run.cluster.machines[0].restore_at_boot(dir());
+        self.run.cluster.machines[0].at_boot(crate::machine::AtBoot::Restore(dir()));
         for machine in 0..3 {
             self.run.cluster.boot(machine);
             self.run.cluster.run_for(Duration::from_secs(3))?;

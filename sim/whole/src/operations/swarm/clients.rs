@@ -144,6 +144,7 @@ impl World {
             let Some(object) = object else { continue };
             if let Ok((_, Some((chunk, _)))) = outcome {
                 self.objects.acknowledged(object, chunk);
+                self.swarm.ledger.written.insert(object, self.true_time());
                 self.swarm.recent.extend(self.swarm.is_configured.then_some(object));
             } else {
                 self.objects.doubtful.insert(object);

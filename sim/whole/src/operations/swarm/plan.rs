@@ -3,10 +3,11 @@
 use crate::{
     features::{self, Feature, Features},
     machine::shared::Settings,
-    operations::plan::{Plan, SHORT_GRACE, Shape, Step, Step::*, settings},
+    operations::plan::{Plan, SHORT_GRACE, Shape, Step, Step::*, Wiping, settings},
 };
 use ashlar_sim::world::Seed;
 use ashlar_types::FailureDomain::Rack;
+use std::time::Duration;
 
 /// With one parity shard a group has three voters, so it can fail while the others work.
 const SHAPES: [Shape; 8] = [
@@ -24,7 +25,8 @@ impl Plan {
     pub fn swarm(seed: u64) -> Self {
         let mut random = Seed::new(seed ^ 0x5a2a_4d01);
         let shape = SHAPES[random.index(SHAPES.len())];
-        let mut on: Features = features::ALL.iter().copied().filter(|_| random.chance(65)).collect();
+        let others = features::ALL.iter().copied().filter(|feature| *feature != Feature::Archive);
+        let mut on: Features = others.filter(|_| random.chance(65)).collect();
         for (feature, needed) in [
             (Feature::Locks, Feature::Versions),
             (Feature::Replication, Feature::Versions),
@@ -50,6 +52,7 @@ impl Plan {
                 steps.push(Wait(random.between(0, 6)));
             }
         }
+        add_wipes(&mut on, &mut steps, &mut Seed::new(seed ^ 0x72a7_c41e));
         let settings = Settings {
             machines: (shape.0 + 1).min(7),
             groups: 3,
@@ -60,6 +63,44 @@ impl Plan {
             ..settings(shape, SHORT_GRACE)
         };
         Self { settings, steps, is_case: false }
+    }
+
+    pub fn archive_case(name: &str) -> Option<Self> {
+        let [newest, without_node, to_earlier] = WIPINGS.map(Wipe);
+        let (feature, steps) = match name {
+            "wiped" => {
+                (Feature::Encryption, vec![newest, Focus(1), newest, Rest, without_node, Rest, to_earlier])
+            }
+            "wiped-in-split" => (Feature::Splits, vec![newest, Rest, newest, Rest, newest]),
+            "wiped-in-restripe" => {
+                (Feature::Restripe, vec![Restripe("2+1"), newest, Rest, Restripe("2+2"), Wait(9), newest])
+            }
+            "wiped-in-growth" => {
+                (Feature::Versions, vec![AddDrive, DrainDrive, newest, Rest, AddGroups, newest, Join, newest])
+            }
+            _ => return None,
+        };
+        let settings = Settings {
+            machines: 4,
+            groups: 3,
+            moves_ranges: feature == Feature::Splits,
+            swarm: Some([Feature::Archive, feature].into()),
+            // Shorter than the archive's lag.
+            ..settings((3, 2, "2+2"), Duration::from_secs(1))
+        };
+        Some(Self { settings, steps, is_case: true })
+    }
+}
+
+const WIPINGS: [Wiping; 3] = [Wiping::Newest, Wiping::WithoutNode, Wiping::ToEarlier];
+
+/// Wipes come between any two steps, so also in the middle of a split, a drain or a restore.
+fn add_wipes(on: &mut Features, steps: &mut Vec<Step>, random: &mut Seed) {
+    if random.chance(65) {
+        on.insert(Feature::Archive);
+        for _ in 0..random.between(1, 3) {
+            steps.insert(random.index(steps.len() + 1), Wipe(WIPINGS[random.index(WIPINGS.len())]));
+        }
     }
 }
 

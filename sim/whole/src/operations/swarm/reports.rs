@@ -33,7 +33,8 @@ fn name(Listed { bucket, info, .. }: &Listed) -> Name {
 impl World {
     /// Waits for the report of a restore while no client writes, compares it, and usually confirms it.
     pub(in crate::operations) fn review_restore(&mut self) -> Result<(), Failed> {
-        self.swarm.used.insert(Feature::Restores);
+        self.swarm.used.extend(self.has(Feature::Restores).then_some(Feature::Restores));
+        self.swarm.ledger.deleted.clear();
         for _ in 0..CHECKED_WITHIN_SECONDS {
             self.wait(1)?;
             let sample = self.sample()?;
