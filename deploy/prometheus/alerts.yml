@@ -175,6 +175,15 @@ groups:
           description: Run `ashlar site status`.
           runbook_url: docs/operations/alerts.md#ashlarsitebehind
 
+      - alert: AshlarArchiveBehind
+        expr: max(ashlar_job_oldest_age_seconds{name=~"metadata-archive|archive-heads"}) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The metadata archive on the drives is behind
+          description: Run `ashlar status` and `ashlar jobs`.
+          runbook_url: docs/operations/alerts.md#ashlararchivebehind
+
       - alert: AshlarEventsLost
         expr: increase(ashlar_events_lost_total[15m]) > 0
         labels: { severity: warning }

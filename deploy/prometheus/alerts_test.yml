@@ -309,6 +309,22 @@ tests:
               description: Run `ashlar site status`.
               runbook_url: docs/operations/alerts.md#ashlarsitebehind
 
+  - name: metadata archive behind
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_job_oldest_age_seconds{instance="n1:9200",node="1",name="metadata-archive"}', values: 5x10 70+60x20 }
+      - { series: 'ashlar_job_oldest_age_seconds{instance="n1:9200",node="1",name="lifecycle"}', values: 500x31 }
+    alert_rule_test:
+      - { alertname: AshlarArchiveBehind, eval_time: 10m }
+      - alertname: AshlarArchiveBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: The metadata archive on the drives is behind
+              description: Run `ashlar status` and `ashlar jobs`.
+              runbook_url: docs/operations/alerts.md#ashlararchivebehind
+
   - name: lost events
     interval: 1m
     input_series:

@@ -35,6 +35,11 @@ ashlar_keys_file: "{{ inventory_dir }}/ashlar-keys.txt"
 # Where a copy of the metadata goes on the machine where Ansible runs; empty: nowhere.
 ashlar_backup_to: ""
 
+# For restore.yml: the file of `ashlar backup new-key`, an earlier time, and whether newer metadata or the secrets may be lost.
+ashlar_recovery_key: ""
+ashlar_restore_to: ""
+ashlar_accept_loss: false
+
 # How long a node may take to answer, and the cluster to be able to do without one.
 ashlar_wait_seconds: 900
 

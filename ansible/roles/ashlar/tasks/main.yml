@@ -34,10 +34,12 @@
 
 - name: Check the build of a new node
   ansible.builtin.import_tasks: running.yml
-  when: not ashlar_binary.stat.exists and not ansible_check_mode
+  when: not (ashlar_binary.stat.exists or ansible_check_mode or ashlar_restoring)
 
 - name: Form the cluster
   ansible.builtin.import_tasks: cluster.yml
+  when: not ashlar_restoring
 
 - name: Check whether the node needs a restart
   ansible.builtin.import_tasks: outdated.yml
+  when: not ashlar_restoring

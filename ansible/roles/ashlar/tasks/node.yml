@@ -55,7 +55,7 @@
 
 - name: Check a new machine
   ansible.builtin.import_tasks: machine.yml
-  when: not (ashlar_identity.stat.exists or ashlar_was_running or ansible_check_mode)
+  when: not (ashlar_identity.stat.exists or ashlar_was_running or ansible_check_mode or ashlar_restoring)
 
 - name: Start the node
   ansible.builtin.systemd_service:
@@ -64,4 +64,4 @@
     enabled: true
     daemon_reload: "{{ ashlar_mounts is changed }}" # It reads /etc/fstab then.
   # A check finds no service before the package is there.
-  when: ashlar_binary.stat.exists or not ansible_check_mode
+  when: (ashlar_binary.stat.exists or not ansible_check_mode) and not ashlar_restoring

@@ -142,6 +142,7 @@
 - name: Require what a new cluster needs
   ansible.builtin.include_tasks: keys.yml
   when:
+    - not ashlar_restoring
     - not (ansible_play_hosts | map("extract", hostvars, ["ashlar_identity", "stat", "exists"]) is any)
     - inventory_hostname == ansible_play_hosts | first
 

@@ -25,6 +25,8 @@ ashlar_capacity_flag: >-
 # Set by replace-drive.yml and add-drive.yml.
 ashlar_replacing: false
 ashlar_adding: false
+# Set by restore.yml.
+ashlar_restoring: false
 # Set by what replaces the package of hosts that have one.
 ashlar_upgrading: false
 ashlar_package_is_url: "{{ ashlar_package is match('https?://') }}"
