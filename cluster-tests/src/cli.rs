@@ -69,6 +69,21 @@ pub async fn admin(socket: &Path, args: &[&str]) -> Result<Value> {
     })
 }
 
+/// The shards on a node's drives, without those of the metadata archive.
+pub async fn object_shards(socket: &Path) -> Result<u64> {
+    let output =
+        run([OsStr::new("check"), OsStr::new("--json"), OsStr::new("--admin"), socket.as_os_str()]).await?;
+    ensure!(!output.stdout.is_empty(), "ashlar check failed: {}", String::from_utf8_lossy(&output.stderr));
+    let mut shards = 0;
+    for drive in serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>() {
+        let drive = drive?;
+        for kind in ["live", "young", "unnamed", "before_restore"] {
+            shards += number(&drive[kind], "shards")?;
+        }
+    }
+    Ok(shards)
+}
+
 /// A text field of a reply.
 pub fn text(reply: &Value, field: &str) -> Result<String> {
     Ok(reply[field].as_str().with_context(|| format!("no text `{field}` in {reply}"))?.to_owned())

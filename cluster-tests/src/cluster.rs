@@ -209,6 +209,15 @@ impl Cluster {
         self.node(id).status().await
     }
 
+    /// On the drives of all living nodes, without those of the metadata archive.
+    pub async fn object_shards(&self) -> Result<u64> {
+        let mut shards = 0;
+        for id in self.living() {
+            shards += cli::object_shards(&self.node(id).admin()).await?;
+        }
+        Ok(shards)
+    }
+
     pub async fn explain(&self, id: u32, bucket: &str, key: &str) -> Result<Explain> {
         self.node(id).explain(bucket, key).await
     }

@@ -120,6 +120,15 @@ impl RunningDev {
         Ok(serde_json::from_value(cli::admin(&self.node()?.admin, &["status"]).await?)?)
     }
 
+    /// On all drives, without those of the metadata archive.
+    pub async fn object_shards(&self) -> Result<u64> {
+        let mut shards = 0;
+        for node in &self.ready.nodes {
+            shards += cli::object_shards(&node.admin).await?;
+        }
+        Ok(shards)
+    }
+
     pub fn client(&self) -> Result<Client> {
         Ok(Access::new(ACCESS_KEY, SECRET_KEY).patient(&self.node()?.s3))
     }

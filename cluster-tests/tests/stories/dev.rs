@@ -3,9 +3,10 @@
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
+    cli,
     client::{self, Answer, check_whole, get},
     content::Content,
-    dev::{Dev, RunningDev, inspect},
+    dev::{Dev, inspect},
     process::Signal,
     random::Random,
     story::Story,
@@ -61,7 +62,7 @@ async fn one_node_keeps_what_is_there_and_nothing_else(story: &Story, random: &m
     }
     let drives = running.node()?.drives.clone();
     ensure!(drives.len() == 6, "one node has six drives: {drives:?}");
-    let before = shards(&running).await?;
+    let before = running.object_shards().await?;
     ensure!(before == 5 * SHARDS_PER_OBJECT, "five objects are on the drives, with {before} shards");
     for key in ["deleted", "deleted-small"] {
         client.delete_object().bucket(BUCKET).key(key).send().await.map_err(client::told)?;
@@ -71,8 +72,14 @@ async fn one_node_keeps_what_is_there_and_nothing_else(story: &Story, random: &m
     // the shard neither reads nor lists them.
     let left = 3 * SHARDS_PER_OBJECT;
     until("deleted shards to leave the drives", GONE_WITHIN, async || {
-        let shards = shards(&running).await?;
+        let shards = running.object_shards().await?;
         ensure!(shards >= left, "shards of living objects are gone: {shards} of {left}");
+        Ok(if shards == left { Probe::Done(()) } else { Probe::NotYet(format!("{shards} shards")) })
+    })
+    .await?;
+    cli::admin(&running.node()?.admin, &["cluster", "set", "archive-window", "off", "--force"]).await?;
+    until("the archive to leave the drives", GONE_WITHIN, async || {
+        let shards: u64 = running.status().await?.drives.iter().map(|drive| drive.shards).sum();
         Ok(if shards == left { Probe::Done(()) } else { Probe::NotYet(format!("{shards} shards")) })
     })
     .await?;
@@ -91,11 +98,6 @@ async fn one_node_keeps_what_is_there_and_nothing_else(story: &Story, random: &m
         ensure!(answer == Answer::Absent, "a deleted object came back: {answer:?}");
     }
     running.stop(Signal::Term).await
-}
-
-/// On all drives.
-async fn shards(running: &RunningDev) -> Result<u64> {
-    Ok(running.status().await?.drives.iter().map(|drive| drive.shards).sum())
 }
 
 async fn several_nodes_take_the_first_write(story: &Story, random: &mut Random) -> Result<()> {

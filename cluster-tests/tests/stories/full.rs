@@ -40,7 +40,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         }
         until("the drives to take shards again", EMPTY_WITHIN, async || {
             let drives = cluster.status(1).await?.drives;
-            let left: u64 = drives.iter().map(|drive| drive.shards).sum();
+            let left = cluster.object_shards().await?;
             let full = drives.iter().filter(|drive| drive.condition != "ok").count();
             let empty = left == 0 && full == 0;
             Ok(if empty {

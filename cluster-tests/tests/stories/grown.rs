@@ -36,7 +36,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     }
     break_off(&cluster).await?;
     until("broken uploads to leave nothing", MOVED_WITHIN, async || {
-        let now: u64 = shards(&cluster).await?.values().sum();
+        let now = cluster.object_shards().await?;
         let wanted = OBJECTS * SHARDS;
         Ok(if now == wanted { Probe::Done(()) } else { Probe::NotYet(format!("{now} shards, not {wanted}")) })
     })

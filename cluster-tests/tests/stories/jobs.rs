@@ -53,7 +53,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     admin(&cluster, 3, &["jobs", "run", "scrub"]).await?;
     let scrub = job_when(&cluster, "scrub", |job| job["last_pass_ms"].is_u64()).await?;
     ensure!(
-        scrub["instances"] == 6 && scrub["done"] == 8,
+        scrub["instances"] == 6 && scrub["done"].as_u64() >= Some(8) && cluster.object_shards().await? == 8,
         "the 2+2 shards of both objects are still there: {scrub}"
     );
     admin(&cluster, 3, &["jobs", "resume", GARBAGE]).await?;

@@ -47,11 +47,11 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     running.stop(Signal::Term).await
 }
 
-/// Waits until the drives hold so many shards, as the first node hears of them. Fewer of what is deleted are an error.
+/// Waits until the drives hold so many shards. Fewer of what is deleted are an error.
 async fn until_shards(running: &RunningDev, wanted: u64) -> Result<()> {
     let mut most = 0;
     until(&format!("{wanted} shards on the drives"), WITHIN, async || {
-        let found: u64 = running.status().await?.drives.iter().map(|drive| drive.shards).sum();
+        let found = running.object_shards().await?;
         most = found.max(most);
         ensure!(found >= wanted || most < wanted, "{found} shards are left of {wanted} that are needed");
         Ok(if found == wanted { Probe::Done(()) } else { Probe::NotYet(format!("{found} shards")) })

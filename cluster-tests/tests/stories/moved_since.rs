@@ -52,7 +52,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     ensure!(format!("{refused:#}").contains("--force"), "{refused:#}");
     say("cluster set backup-grace 1ms --force").await?;
     until("the space of one object to come back", WITHIN, async || {
-        let shards: u64 = running.status().await?.drives.iter().map(|drive| drive.shards).sum();
+        let shards = running.object_shards().await?;
         Ok(if shards == SHARDS_LEFT { Probe::Done(()) } else { Probe::NotYet(format!("{shards} shards")) })
     })
     .await?;

@@ -39,10 +39,10 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     client::create_bucket(&client, BUCKET).await?;
     client::put_now(&client, BUCKET, "gone", Content::new(story.random().next(), LEN)).await?;
     judge(client.delete_object().bucket(BUCKET).key("gone").send().await)?.acked()?;
-    ensure!(shards(&cluster).await? > 0, "the object had no shards");
+    ensure!(cluster.object_shards().await? > 0, "the object had no shards");
     set(&cluster, 2, &["1s"]).await?;
     until("the deleted object's shards to go", FOLLOWS_WITHIN, async || {
-        let left = shards(&cluster).await?;
+        let left = cluster.object_shards().await?;
         Ok(if left == 0 { Probe::Done(()) } else { Probe::NotYet(format!("{left} are left")) })
     })
     .await?;
@@ -97,8 +97,4 @@ async fn all_have(cluster: &Cluster, value: &str) -> Result<()> {
         Ok(Probe::Done(()))
     })
     .await
-}
-
-async fn shards(cluster: &Cluster) -> Result<u64> {
-    Ok(cluster.status(1).await?.drives.iter().map(|drive| drive.shards).sum())
 }

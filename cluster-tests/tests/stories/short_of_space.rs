@@ -45,8 +45,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     }
     until("all but the download to be freed", WITHIN, async || {
         let status = status(&cluster).await?;
-        let drives = status["drives"].as_array().context("no drives")?;
-        let shards: u64 = drives.iter().filter_map(|drive| drive["shards"].as_u64()).sum();
+        let shards = cluster.object_shards().await?;
         ensure!(shards >= READ_SHARDS, "{shards} shards are left of the object that is being read");
         let waiting = status["verdict"]["work"]["garbage_bytes"].as_u64();
         let has_room = status["free_bytes"].as_u64() >= Some(8 * FILLER_LEN);

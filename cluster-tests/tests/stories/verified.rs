@@ -52,7 +52,8 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     })
     .await?;
     let again = verify(&cluster).await?;
-    ensure!(again["damaged"] == 0 && again["shards"] == OBJECTS, "it is not whole: {again}");
+    ensure!(again["damaged"] == 0 && again["shards"].as_u64() >= Some(OBJECTS), "it is not whole: {again}");
+    ensure!(cluster.object_shards().await? == 4 * OBJECTS, "shards are missing");
     for number in 0..OBJECTS {
         check_whole(&cluster.client(1), BUCKET, &number.to_string(), content).await?;
     }

@@ -1,0 +1,80 @@
+"""What the metadata archive costs small writes: two clusters, one of them without an archive, take turns."""
+
+import re
+import statistics
+import threading
+from pathlib import Path
+
+import pytest
+from bench.goals import Figure
+from harness.metrics import cpu_seconds
+from harness.wait import until
+
+pytestmark = pytest.mark.release(part="backups")
+
+ROUNDS = 10
+OBJECT_BYTES = 4096
+LOAD = ("--mix", "put", "--size", "4KiB", "--time", "15s", "--warm-up", "0s", "--bucket", "small", "--keep")
+
+
+def written_bytes(cluster):
+    texts = [Path(f"/proc/{node.process.pid}/io").read_text() for node in cluster.nodes]
+    return sum(int(re.search(r"^write_bytes: (\d+)", text, re.MULTILINE)[1]) for text in texts)
+
+
+def age(cluster):
+    return (cluster.cli("status").get("archive") or {"age_ms": 0})["age_ms"] / 1000
+
+
+class Load:
+    """The totals of one cluster."""
+
+    def __init__(self, cluster):
+        self.cluster, self.rates, self.objects, self.oldest = cluster, [], 0, 0
+        cluster.s3().create_bucket(Bucket="small")
+        self.before = written_bytes(cluster), self.cpu()
+
+    def cpu(self):
+        return cpu_seconds(*(node.process for node in self.cluster.nodes))
+
+    def round(self):
+        done = threading.Event()
+
+        def watch():
+            while not done.wait(1):
+                self.oldest = max(self.oldest, age(self.cluster))
+
+        watcher = threading.Thread(target=watch)
+        watcher.start()
+        try:
+            [puts] = self.cluster.load(*LOAD)
+        finally:
+            done.set()
+            watcher.join()
+        until("the archive to catch up", lambda: age(self.cluster), equals=0, interval=0.5)
+        self.rates.append(puts["rate"])
+        self.objects += puts["requests"]
+
+    def bytes_a_byte(self):
+        return (written_bytes(self.cluster) - self.before[0]) / self.objects / OBJECT_BYTES
+
+    def cpu_a_put(self):
+        return (self.cpu() - self.before[1]) / self.objects
+
+
+def test_the_archive_is_cheap_and_current_at_ten_times_the_size(new_cluster, check_figures):
+    on, off = (Load(new_cluster(capacity="4 GiB", bootstrap=("--profile", "4+2"))) for _ in range(2))
+    off.cluster.cli("cluster", "set", "archive-window", "off", "--force")
+    extra = []
+    for _ in range(ROUNDS):
+        on.round()
+        off.round()
+        extra.append(on.bytes_a_byte() - off.bytes_a_byte())
+    rate = statistics.median(ours / theirs for ours, theirs in zip(on.rates, off.rates, strict=True))
+    check_figures(
+        Figure("small_puts_with_archive", rate, ">=", 0.95, 0.85),
+        Figure("cpu_a_put_with_archive", on.cpu_a_put() / off.cpu_a_put(), "<=", 1.05, 1.2),
+        Figure("archive_device_bytes_a_byte", extra[0], "<=", 4),
+        Figure("archive_device_bytes_a_byte_tenfold", extra[-1], "<=", 4),
+        Figure("archive_age_seconds", on.oldest, "<=", 10),
+    )
