@@ -18,3 +18,5 @@
       The new configuration of {{ inventory_hostname }} is invalid, and none was written on any host. Check the inventory.
       {{ ashlar_validated.stderr | replace('/dev/stdin', ashlar_config) | replace(ashlar_staged ~ '/', 'the new ') }}
     quiet: true
+  # Until the restore, the check refuses drives that the node does not know. The restore reads the configuration itself.
+  when: not ashlar_restoring
