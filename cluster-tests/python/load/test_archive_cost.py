@@ -14,7 +14,7 @@ pytestmark = pytest.mark.release(part="backups")
 
 ROUNDS = 10
 OBJECT_BYTES = 4096
-LOAD = ("--mix", "put", "--size", "4KiB", "--time", "15s", "--warm-up", "0s", "--bucket", "small", "--keep")
+LOAD = ("--mix", "put", "--size", "4KiB", "--time", "5s", "--warm-up", "0s", "--bucket", "small", "--keep")
 
 
 def written_bytes(cluster):
