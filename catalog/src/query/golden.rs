@@ -317,7 +317,7 @@ fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
     assert_eq!(tags, (0..=65).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 65]);
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 66]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }
