@@ -27,7 +27,8 @@ WITHOUT_ROW = {
     "the target's policy must allow the logging service": r"PutBucketLogging|access-logs",
     "it moves or checks stored data, and clients read the same": r"repair|rebalance|placement|scrub|orphans"
     r"|reconcile|drive-(watch|reconcile|upgrade)|garbage-collection|transitions|restores|releases|restripe|rewrap"
-    r"|profile-retirement|bucket-(split|cleanup)|range-upkeep|metadata-(groups|copy)|restore-(search|check)",
+    r"|profile-retirement|bucket-(split|cleanup)|range-upkeep|metadata-(groups|copy)|restore-(search|check)"
+    r"|metadata-archive|archive-heads",
     "only root pairs sites, and no policy may keep a version from the standby": r"site",
     "it touches no version": r"upgrade|policy-count|ldap-binding|size-count|sizes|keys|counts|monitor|metrics"
     r"|usage|rate-limits",
