@@ -7,9 +7,10 @@ mod ages;
 mod chain;
 mod expiry;
 mod head;
+mod waiting;
 
-pub(crate) use ages::Ages;
 pub(crate) use expiry::{delete_other_lineages, superseded};
+pub(crate) use waiting::Ages;
 
 use crate::{
     context::Context,

@@ -5,6 +5,7 @@
 pub mod freed;
 pub mod recovery_key;
 
+pub use crate::shards::health::ArchiveHealth;
 use crate::{
     cluster::{error::ChangeError, settings::duration::parse_duration},
     member::Member,
@@ -46,15 +47,6 @@ pub enum ArchiveError {
     KeyUnused,
     #[error(transparent)]
     Change(#[from] ChangeError),
-}
-
-/// The state of the archives of the groups that one node leads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ArchiveHealth {
-    /// Of the oldest change that a restore would lose.
-    pub age: Duration,
-    /// Garbage was freed that the archive may still need.
-    pub is_overtaken: bool,
 }
 
 impl Member {

@@ -1,30 +1,11 @@
 //! How long the oldest change of each group that this node leads has waited for a head.
 
+use super::waiting::{Ages, Waiting};
 use crate::{context::Context, runner::Backlog};
 use ashlar_catalog::archive::{ArchiveState, LATE, Position};
 use ashlar_member::archive::{ArchiveHealth, freed};
 use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, Timestamp};
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
-
-#[derive(Debug, Default)]
-pub(crate) struct Ages(Mutex<BTreeMap<GroupId, Waiting>>);
-
-#[derive(Clone, Copy, Debug)]
-struct Waiting {
-    /// The changes that the head had when this was seen.
-    listed: Option<u64>,
-    /// Its age then by the group's clock, and that time by the monotonic one.
-    age: Duration,
-    at: Duration,
-    is_overtaken: bool,
-}
-
-impl Waiting {
-    fn age(&self, now: Duration) -> Duration {
-        self.age + now.saturating_sub(self.at)
-    }
-}
 
 /// The group's position in the committed head, by this node's replicas. They may lag, which only makes it older.
 fn listed(context: &Context, group: GroupId, state: &ArchiveState) -> Option<Position> {

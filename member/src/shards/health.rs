@@ -4,7 +4,6 @@
 //! answers again. Reads and writes consult it before they try a drive. It never decides what exists.
 
 use crate::{
-    archive::ArchiveHealth,
     cluster::removed::is_removed,
     shards::{
         device::Location,
@@ -85,6 +84,15 @@ struct State {
 pub struct Health {
     this: NodeId,
     state: Arc<RwLock<State>>,
+}
+
+/// The state of the archives of the groups that one node leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ArchiveHealth {
+    /// Of the oldest change that a restore would lose.
+    pub age: Duration,
+    /// Garbage was freed that the archive may still need.
+    pub is_overtaken: bool,
 }
 
 impl Health {
