@@ -104,7 +104,7 @@ pub struct Archive {
     pub head: Option<Head>,
 }
 
-/// Of one group, in bytes.
+/// The sizes of one group, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     /// An estimate of the rows of clients' objects.

@@ -76,7 +76,7 @@ impl Member {
         Ok(*self.metadata.ask(group, ask::Archive, DEADLINE).await?)
     }
 
-    /// From this node's replica, which may lag.
+    /// The state at this node's replica, which may lag.
     pub fn local_archive_of(&self, group: GroupId) -> Option<ArchiveState> {
         Some(self.metadata_node.tables(group)?.archive())
     }

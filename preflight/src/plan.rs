@@ -67,7 +67,7 @@ pub struct Plan {
     /// The three above, and the system.
     pub node_memory_bytes: u64,
     pub node_metadata_disk_bytes: u64,
-    /// Of the metadata archive on the drives, with parity, without the changes of its window.
+    /// The size of the metadata archive on the drives, with parity, without the changes of its window.
     pub archive_bytes: u64,
     /// `None` if no parity or no other drive or node is left.
     pub drive_rebuild: Option<Rebuild>,

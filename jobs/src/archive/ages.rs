@@ -1,4 +1,4 @@
-//! How long the oldest change of each group that this node leads has waited for a head.
+//! The age of the archive: the time that the oldest change of each group that this node leads has waited for a head.
 
 use super::waiting::{Ages, Waiting};
 use crate::{context::Context, runner::Backlog};

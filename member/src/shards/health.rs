@@ -89,7 +89,7 @@ pub struct Health {
 /// The state of the archives of the groups that one node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchiveHealth {
-    /// Of the oldest change that a restore would lose.
+    /// The age of the oldest change that a restore would lose.
     pub age: Duration,
     /// Garbage was freed that the archive may still need.
     pub is_overtaken: bool,

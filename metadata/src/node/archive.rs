@@ -1,4 +1,4 @@
-//! What the metadata archive reads from this node's replicas, and how a restore replays it.
+//! Reads bases and entries from this node's replicas for the metadata archive, and replays them in a restore.
 
 use super::{
     MetadataConfig, MetadataNode,

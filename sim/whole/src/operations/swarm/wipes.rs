@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[derive(Default)]
 pub(in crate::operations) struct Ledger {
     pub(in crate::operations) written: BTreeMap<u64, Timestamp>,
-    /// Of objects that were readable until then, since the last restore or recovery.
+    /// The deletes of objects that were readable until then, since the last restore or recovery.
     pub(in crate::operations) deleted: BTreeMap<u64, Timestamp>,
     wipes: u32,
 }
