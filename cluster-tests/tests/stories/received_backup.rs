@@ -15,12 +15,10 @@ use tokio::process::Command;
 pub(crate) async fn run(story: &Story) -> Result<()> {
     let store = Dev::prepare(story.dir().join("data"), &story.dir().join("dev"), 1, &[])?.start().await?;
     let operator = Operator::at_socket(&store)?;
-    // Every group changes when it is raised, shortly after the start.
-    until("the three groups to reach the feature level", Duration::from_secs(60), async || {
-        let jobs = operator.json(&["jobs"]).await?;
-        let job = jobs["jobs"].as_array().and_then(|jobs| jobs.iter().find(|job| job["name"] == "upgrade"));
-        let is_done = job.is_some_and(|job| job["done"].as_u64() >= Some(3) && job["backlog"] == 0);
-        Ok(if is_done { Probe::Done(()) } else { Probe::NotYet(format!("{job:?}")) })
+    // Every group changes shortly after the start, until its first base is in the archive.
+    until("the first metadata archive", Duration::from_secs(60), async || {
+        let archive = operator.json(&["status"]).await?["archive"].take();
+        Ok(if archive["is_complete"] == true { Probe::Done(()) } else { Probe::NotYet(archive.to_string()) })
     })
     .await?;
     // As with a private /tmp, this path means another directory to the node than to the command.
