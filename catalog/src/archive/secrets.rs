@@ -30,10 +30,11 @@ fn replace(secret: &mut String, by: Replacement<'_>) {
     }
 }
 
-/// The query or fragment of a webhook's URL may have a token. It ends with its JSON string.
+/// The path, query or fragment of a webhook's URL may have a token. The URL ends with its JSON string.
 fn in_target(config: &mut String, secret: &mut Secret, by: Replacement<'_>) {
     fn cut(text: &str) -> &str {
-        text.split_once(['?', '#']).filter(|(kept, _)| kept.contains("://")).map_or(text, |(kept, _)| kept)
+        let Some((_, rest)) = text.split_once("://") else { return text };
+        rest.find(['/', '?', '#']).map_or(text, |at| &text[..text.len() - rest.len() + at])
     }
     *config = Vec::from_iter(config.split('"').map(cut)).join("\"");
     replace(&mut secret.0, by);

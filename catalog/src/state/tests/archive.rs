@@ -65,7 +65,7 @@ fn the_public_form_has_no_secret_and_installs_with_new_ones() {
     group.raise();
     run(&mut group, create("ann", "k", false)).unwrap();
     let (name, config) =
-        ("n".to_owned(), r#"{"address":"https://host/path?token=HIDDEN","topic":""}"#.to_owned());
+        ("n".to_owned(), r#"{"address":"https://host/HIDDEN?token=HIDDEN","topic":""}"#.to_owned());
     let device = Some(MfaDevice { serial: "1".into(), secret: hidden() });
     let has_secret = |bytes: &[u8]| bytes.windows(6).any(|bytes| bytes == b"HIDDEN");
     for mut command in [
