@@ -303,3 +303,24 @@ def test_ansible_pairs_once_and_overwrites_nothing(sites, tmp_path):
     b.cli("site", "promote")
     until("the new role", lambda: status(a)["is_primary"], equals=False)
     assert "changed=0" in apply()
+
+
+def test_a_primary_that_has_lost_its_secrets_does_not_overwrite_those_of_the_standby(sites):
+    a, b = sites
+    ann = keys_of(a.cli("user", "create", "ann"))
+    a.cli("site", "add", "b", "--yes")
+    settled(a)
+    # The confirmation waits until the archive has all earlier changes.
+    for command in ("new-key", "confirm-key"):
+        a.cli("backup", command, a.folder / "recovery-key")
+    kill(a)
+    run(a.program, "restore", "metadata", "--from-drives", "--yes", "--config", a.nodes[0].folder / "node.toml")
+    revive(a)
+    confirm(a)
+    a.refused("without its recovery key", "site", "promote")
+    assert [works(a, ann), works(b, ann)] == [False, True]
+
+    connect(a, "b", b, None, "--replace")
+    connect(b, "a", a, None, "--replace")
+    b.cli("site", "promote")
+    until("the secret", lambda: works(a, ann))

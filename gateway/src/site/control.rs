@@ -224,6 +224,12 @@ impl Gateway {
         if own.is_held {
             return refuse(HELD);
         }
+        if own.is_unconfirmed() && self.member.has_lost_secrets() && !force {
+            return refuse(format!(
+                "this site was restored without its recovery key, and {0} would lose the users' secret keys too. Run `ashlar site promote` on {0}, or add --force to accept that",
+                site.remote
+            ));
+        }
         let theirs = async { self.there(&site.remote).await?.head().await }.await.ok();
         let other = theirs.as_ref().and_then(|theirs| Some((theirs, partner(&own, site, theirs).ok()?)));
         // A primary that gets no answer cannot know whether it still is one, so it takes a new number, but only once.

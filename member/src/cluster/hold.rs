@@ -90,6 +90,13 @@ impl Member {
         self.history() << 32 | self.result::<u64>(&confirmed_setting()).unwrap_or(0)
     }
 
+    /// Whether the last confirmed restore came from the drives without the recovery key.
+    pub fn has_lost_secrets(&self) -> bool {
+        let confirmed = self.result::<u64>(&confirmed_setting());
+        let archive = self.result::<(u64, FromArchive)>(&archive_setting());
+        archive.is_some_and(|(hold, facts)| Some(hold) == confirmed && facts.has_lost_secrets)
+    }
+
     pub fn restore_hold(&self) -> Hold {
         let map = self.map.borrow();
         if !map.has(Feature::RestoreHold) {

@@ -13,7 +13,7 @@ pub(super) enum Site {
     Status(Admin),
     /// Make this site the primary for users and settings. The other one follows when it answers.
     Promote {
-        /// Promote it even if it lacks users or settings of the primary, which are then lost.
+        /// Promote it even if it lacks users, secrets or settings of the other site, which are then lost.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
