@@ -69,7 +69,7 @@ impl EarlierPolicies {
         }
     }
 
-    /// Called when this node forms or joins a cluster.
+    /// Called when this node forms or joins a cluster, or gets its identity back.
     pub fn enter(&self) {
         if self.state() == State::Counting(0) {
             self.set(State::Counted(0));

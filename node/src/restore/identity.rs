@@ -7,6 +7,7 @@ use super::Home;
 use ashlar_member::{
     backup::{BackupError, IDENTITY, copy_file},
     cluster::{
+        earlier_policies::EarlierPolicies,
         entry::Entry,
         identity::{Identity, IdentityDrive},
         roster::Roster,
@@ -52,6 +53,7 @@ pub(super) fn recover(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity
 pub(super) fn reissue(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity, BackupError> {
     let Recognised { identity, map } = recognise(env, &maker(&*env.disk, from)?, home, from)?;
     certify(env, &identity, home, from)?;
+    EarlierPolicies::load(&env.disk, home.data_dir).enter();
     Entry::Member(Box::new(map)).store(&identity, &*env.disk, home.data_dir)?;
     Ok(identity)
 }
