@@ -33,11 +33,12 @@ impl RecoveryKey {
         Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(*self.0)))
     }
 
-    /// Finds the key in a text, whatever stands around it.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (_, rest) = text.split_once(PREFIX)?;
-        let digits = rest.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).next()?;
-        parse_public(digits).map(|bytes| Self(Zeroizing::new(bytes)))
+    /// Finds the keys in a text, whatever stands around them.
+    pub fn find_all(text: &str) -> impl Iterator<Item = Self> {
+        text.split(PREFIX).skip(1).filter_map(|rest| {
+            let digits = rest.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).next()?;
+            parse_public(digits).map(|bytes| Self(Zeroizing::new(bytes)))
+        })
     }
 
     /// `None`: the box is damaged, or was sealed for another key.
@@ -99,9 +100,11 @@ mod tests {
     fn a_key_is_found_in_a_file_as_people_save_it() {
         let key = RecoveryKey::generate(&RealRng);
         let line = key.to_text();
+        let found = |text: &str| Vec::from_iter(RecoveryKey::find_all(text).map(|key| key.public()));
         for text in [line.to_string(), format!("\u{feff}# mine\r\n  \"{}\" \r\n", *line)] {
-            assert_eq!(RecoveryKey::parse(&text).unwrap().public(), key.public());
+            assert_eq!(found(&text), [key.public()]);
         }
-        assert!(RecoveryKey::parse(&line[..line.len() - 1]).is_none());
+        assert_eq!(found(&format!("{0}\n{0}", *line)).len(), 2);
+        assert!(found(&line[..line.len() - 1]).is_empty());
     }
 }

@@ -43,9 +43,15 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
 
 pub(super) fn read_key(path: &Path) -> anyhow::Result<RecoveryKey> {
     let text = text_file::read_secret(path).with_context(|| format!("cannot read {}", path.display()))?;
-    RecoveryKey::parse(&text).with_context(|| {
-        format!("{} has no whole recovery key, as `ashlar backup new-key` writes it", path.display())
-    })
+    let (mut keys, path) = (RecoveryKey::find_all(&text), path.display());
+    let key = keys
+        .next()
+        .with_context(|| format!("{path} has no whole recovery key, as `ashlar backup new-key` writes it"))?;
+    ensure!(
+        keys.all(|other| other.public() == key.public()),
+        "{path} has several recovery keys; name a file with only one of them"
+    );
+    Ok(key)
 }
 
 pub(super) fn run_collect(home: Home<'_>, dir: &Path, json: bool) -> anyhow::Result<()> {

@@ -12,7 +12,9 @@ use ashlar_types::Timestamp;
 use std::path::{Path, PathBuf};
 
 pub fn recovery_key() -> RecoveryKey {
-    RecoveryKey::parse(&format!("ashlar-recovery-key-1:{}", "E".repeat(43))).expect("these are 32 bytes")
+    RecoveryKey::find_all(&format!("ashlar-recovery-key-1:{}", "E".repeat(43)))
+        .next()
+        .expect("these are 32 bytes")
 }
 
 /// Each has a directory on the disk that all machines share.
