@@ -7,6 +7,7 @@ use ashlar_admin::verdict::Level;
 use ashlar_member::{cluster::settings::duration::show_duration, tls::Outlook};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
+use ashlar_types::Feature;
 use clap::Args;
 use std::{
     io::{self, IsTerminal, Write},
@@ -255,7 +256,11 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if !status.metadata.is_empty() {
         writeln!(out, "{}", status.metadata)?;
     }
-    status.archive.iter().try_for_each(|archive| write_archive(out, archive))?;
+    if let Some(archive) = &status.archive {
+        write_archive(out, archive)?;
+    } else if Feature::MetadataArchive.is_enabled_at(status.feature_level) {
+        writeln!(out, "the metadata archive is off: the drives alone cannot restore the cluster")?;
+    }
     write_domains(out, status)?;
     writeln!(out, "\nNODE  STATE     CERTIFICATE EXPIRY  RACK/ZONE       S3")?;
     for node in &status.nodes {
