@@ -46,3 +46,23 @@ impl LogStore {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{slots::Slot, tests::id};
+
+    /// The last entry that is purged when Raft asks for all of a log, and the archive has ten entries.
+    fn purged(entries: usize, len: u32) -> Option<u64> {
+        let slot = |index| Slot { id: id(1, index), place: None, cached: None, len };
+        let (slots, mut kept) = (Slots::found((1..).map(slot).take(entries)), Kept::default());
+        kept.after = Some(10);
+        kept.limit(&slots, id(1, entries as u64)).map(|purge| purge.index)
+    }
+
+    #[test]
+    fn a_stalled_archive_delays_a_purge_only_while_the_log_is_short() {
+        assert_eq!([purged(150_000, 100), purged(150_001, 100)], [Some(10), Some(150_001)]);
+        assert_eq!([purged(1024, 1 << 20), purged(1025, 1 << 20)], [Some(10), Some(1025)]);
+    }
+}
