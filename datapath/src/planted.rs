@@ -17,16 +17,19 @@ pub enum Plant {
     CopiesLikeClients,
     /// Garbage is collected although the metadata archive lacks the delete.
     GarbageBeforeArchive,
+    /// The orphan sweep, the retirement of a profile and `key erase` do not wait for the metadata archive.
+    ArchiveNotAwaited,
 }
 
 #[cfg(debug_assertions)]
 impl Plant {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::AckAtK,
         Self::SharedNames,
         Self::MovedUnseen,
         Self::CopiesLikeClients,
         Self::GarbageBeforeArchive,
+        Self::ArchiveNotAwaited,
     ];
 }
 

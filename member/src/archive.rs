@@ -16,6 +16,7 @@ use ashlar_catalog::{
     archive::{ArchiveState, PublicKey},
     ask,
 };
+use ashlar_datapath::planted::{Plant, planted};
 pub use ashlar_metadata::node::archive::{BaseReader, rewrite_entry};
 use ashlar_proto::admin as wire;
 use ashlar_types::{Feature, GroupId, NodeId};
@@ -85,7 +86,7 @@ impl Member {
     #[ashlar_runtime::boxed]
     pub async fn wait_for_archive(&self) -> Result<(), ArchiveError> {
         let is_off = || self.archive_window().is_none();
-        if is_off() {
+        if is_off() || planted(Plant::ArchiveNotAwaited) {
             return Ok(());
         }
         let (map, clock) = (self.map.borrow().clone(), &self.env.clock);

@@ -195,6 +195,8 @@ fn planted_bugs_of_growth_are_caught() {
         ("NewGroupWaitsForAll", "new-voter-lost", "do not open"),
         ("CopiesLikeClients", "restripe-in-outage", "a new copy lowers"),
         ("GarbageBeforeArchive", "wiped", "has a freed object"),
+        ("ArchiveNotAwaited", "wiped-after-sweep", "has a freed object"),
+        ("ArchiveNotAwaited", "wiped-after-erase", "a key that this node does not have"),
         ("LostLearnerReturns", "demoted-voter-lost", "under its old id"),
     ] {
         assert_caught(&format!("--operator --case {case} --plant {plant}"), word);

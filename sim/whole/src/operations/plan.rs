@@ -94,6 +94,12 @@ pub(super) enum Wiping {
     WithoutNode,
     /// With `--to` the beginning of the step.
     ToEarlier,
+    /// As soon as the archive has the `Drop` of a slice.
+    AfterDrop,
+    /// Right after `check --delete-orphans`.
+    AfterSweep,
+    /// Right after the store key was replaced and erased.
+    AfterErase,
 }
 
 use Step::{
@@ -149,7 +155,14 @@ pub const GROWTH_CASES: [&str; 16] = [
     "demoted-voter-lost",
 ];
 /// Runs of the swarm with fixed features, in which the cluster is restored from its drives.
-pub const ARCHIVE_CASES: [&str; 4] = ["wiped", "wiped-in-split", "wiped-in-restripe", "wiped-in-growth"];
+pub const ARCHIVE_CASES: [&str; 6] = [
+    "wiped",
+    "wiped-in-split",
+    "wiped-in-restripe",
+    "wiped-in-growth",
+    "wiped-after-sweep",
+    "wiped-after-erase",
+];
 /// Racks of three, two and two machines.
 const SEVEN: Shape = (7, 2, "2+2");
 /// Three racks that are full with two shards each.

@@ -4,6 +4,7 @@
 //! checks availability and progress, `wipes` restores from the drives, and `reports` checks the numbers that an operator is shown.
 
 mod admin;
+mod before_wipes;
 mod clients;
 mod outages;
 mod plan;

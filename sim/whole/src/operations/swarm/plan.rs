@@ -67,11 +67,15 @@ impl Plan {
 
     pub fn archive_case(name: &str) -> Option<Self> {
         let [newest, without_node, to_earlier] = WIPINGS.map(Wipe);
+        let after_drop = Wipe(Wiping::AfterDrop);
         let (feature, steps) = match name {
             "wiped" => {
                 (Feature::Encryption, vec![newest, Focus(1), newest, Rest, without_node, Rest, to_earlier])
             }
-            "wiped-in-split" => (Feature::Splits, vec![newest, Rest, newest, Rest, newest]),
+            "wiped-in-split" => (Feature::Splits, vec![newest, Rest, after_drop, Rest, after_drop]),
+            // Younger shards are never orphans.
+            "wiped-after-sweep" => (Feature::Quota, vec![Rest, Wait(150), Wipe(Wiping::AfterSweep)]),
+            "wiped-after-erase" => (Feature::Encryption, vec![Rest, Wipe(Wiping::AfterErase)]),
             "wiped-in-restripe" => {
                 (Feature::Restripe, vec![Restripe("2+1"), newest, Rest, Restripe("2+2"), Wait(9), newest])
             }

@@ -56,6 +56,12 @@ impl World {
             self.delete_one()?;
             self.tick_for(400)?;
         }
+        match how {
+            Wiping::AfterDrop => self.until_drop_is_archived()?,
+            Wiping::AfterSweep => self.sweep_deleted_objects()?,
+            Wiping::AfterErase => self.erase_store_key()?,
+            Wiping::Newest | Wiping::WithoutNode | Wiping::ToEarlier => {}
+        }
         let (archive, now) = (self.answer("Status", json!({}))?["archive"].clone(), self.true_time());
         let age = Duration::from_millis(archive["age_ms"].as_u64().unwrap_or(0));
         let promised = (archive["is_complete"] == true && to.is_none()).then_some(age + AGE_LAG);
