@@ -262,10 +262,15 @@ impl FanOut {
     }
 
     fn check_quorum(&self, refused: &Refused) -> Result<(), ObjectError> {
-        if self.streaming() < self.quorum {
-            return Err(shortage(&self.core, self.profile_id, refused));
+        if self.streaming() >= self.quorum {
+            return Ok(());
         }
-        Ok(())
+        // Without the kept rows, drives that this write has not tried cannot help.
+        let full = refused.values().filter(|error| **error == ShardError::Full).count();
+        if self.kept.is_none() && self.streaming() + full < self.quorum {
+            return Err(ObjectError::TooFewDrives);
+        }
+        Err(shortage(&self.core, self.profile_id, refused))
     }
 
     /// Takes slots out, and opens them elsewhere if the units they got are still there.

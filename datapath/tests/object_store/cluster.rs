@@ -34,6 +34,8 @@ pub struct Faults {
     pub busy: bool,
     /// The append of this unit of a shard fails, and all after it.
     pub fails_at_unit: Option<usize>,
+    /// That failure is for lack of space.
+    pub fills: bool,
     pub fails_commit: bool,
     pub fails_delete: bool,
     /// The append of this unit of a shard waits until the fault is lifted.
@@ -366,7 +368,7 @@ impl ShardSink for Sink {
         let faults = self.drives.faults(self.drive);
         faults.check()?;
         if faults.fails_at_unit.is_some_and(|at| self.shard.units.len() >= at) {
-            return Err(ShardError::Failed);
+            return Err(if faults.fills { ShardError::Full } else { ShardError::Failed });
         }
         assert_eq!(unit.sum.len as usize, unit.bytes.len());
         self.shard.units.push(unit);

@@ -149,6 +149,20 @@ async fn a_full_store_and_too_few_drives_are_two_answers() {
 }
 
 #[tokio::test]
+async fn drives_that_fill_up_in_a_long_chunk_are_full_and_not_missing() {
+    for (fills, error) in [(true, ObjectError::StoreFull), (false, ObjectError::TooFewDrives)] {
+        let world = world_of(profile(4, 2, 100, 0));
+        for drive in [1, 2, 3] {
+            world
+                .drives
+                .fault(DriveId(drive), |faults| (faults.fails_at_unit, faults.fills) = (Some(10), fills));
+        }
+        assert_eq!(world.put("k", &world.bytes(100_000)).await, Err(error));
+        world.until_nothing_is_left().await;
+    }
+}
+
+#[tokio::test]
 async fn a_drive_that_takes_no_unit_is_replaced_however_long_the_chunk() {
     let world = World::new(Choice { drives: 8, seed: 5, ..Choice::of(profile(4, 2, 100, 0)) });
     for drive in [1, 4] {

@@ -57,9 +57,8 @@ impl FanOut {
                 let deadline = self.core.settings.request_deadline.saturating_sub(elapsed);
                 let limit = match judge(&progress, self.quorum, self.patience()) {
                     Verdict::Settled => break,
-                    Verdict::TooFew if self.kept.is_none() => {
-                        return Err(ObjectError::TooFewDrives);
-                    }
+                    // The caller finds out why they have failed.
+                    Verdict::TooFew if self.kept.is_none() => break,
                     // Those that failed may be replaced, once the others are done.
                     Verdict::TooFew | Verdict::Wait(None) => deadline,
                     Verdict::Wait(Some(limit)) => limit,
