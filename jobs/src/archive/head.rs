@@ -68,10 +68,11 @@ fn join(
     [first, second]: [&Round; 2],
     began: Timestamp,
 ) -> Option<BTreeMap<GroupId, Listed>> {
-    // Then every drop was archived before the second round, and so was its take.
+    // Then every drop was archived before the second round, and so was its take. A group that has lost its position
+    // is listed with an earlier one, which may lack takes.
     let has_all_takes = second.iter().all(|(group, seen)| match (first.get(group), seen) {
         (Some(Seen::Answered { position: before, .. }), Seen::Answered { position, .. }) => {
-            drops(*before) == drops(*position)
+            position.is_some() && drops(*before) == drops(*position)
         }
         (_, seen) => *seen == Seen::Unopened,
     });
@@ -180,6 +181,8 @@ mod tests {
         assert_eq!(next(dropped, dropped), [(5, 20); 3]);
         assert_eq!(next([at(4, 0); 3], dropped), [(1, 10), (5, 20), (5, 20)]);
         assert_eq!(next(dropped, [at(5, 1), Seen::Silent, at(5, 0)]), [(1, 10), (1, 10), (5, 20)]);
+        let cleared = [at(5, 1), Seen::Answered { position: None, lacks_from: None }, at(5, 0)];
+        assert_eq!(next(cleared, cleared), [(1, 10), (1, 10), (5, 20)]);
     }
 
     #[test]
