@@ -38,9 +38,9 @@ impl BackupGrace {
         upkeep.is_known().then(|| {
             let grace = upkeep.get(BACKUP_GRACE).and_then(|text| parse_duration(&text).ok());
             // Without backups, only the archive on the drives can reference old copies.
-            let grace = grace.or(archive_window.filter(|_| upkeep.get(NEWEST).is_none()));
+            let for_backups = upkeep.get(NEWEST).map(|_| BACKUP_GRACE_DEFAULT);
             Self::new(
-                grace.unwrap_or(BACKUP_GRACE_DEFAULT),
+                grace.or(archive_window.max(for_backups)).unwrap_or(BACKUP_GRACE_DEFAULT),
                 upkeep.get(NEWEST).and_then(|text| text.parse().ok()).map(Timestamp),
             )
         })
@@ -123,6 +123,25 @@ mod tests {
             BackupGrace::from_settings(&Upkeep::default(), None).is_none(),
             "a node that has just started releases nothing"
         );
+    }
+
+    #[test]
+    fn old_copies_stay_for_backups_and_for_the_archive() {
+        let days = |count: u64| Duration::from_millis(count * DAY_MS);
+        for (settings, window, grace) in [
+            (&[][..], None, 2),
+            (&[], Some(1), 1),
+            (&[(NEWEST, "1")], Some(1), 2),
+            (&[(NEWEST, "1")], Some(7), 7),
+            (&[(NEWEST, "1"), (BACKUP_GRACE, "3d")], Some(7), 3),
+        ] {
+            let upkeep = Upkeep::default();
+            upkeep.replace(
+                settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+                0,
+            );
+            assert_eq!(BackupGrace::from_settings(&upkeep, window.map(days)).unwrap().grace(), days(grace));
+        }
     }
 
     #[test]
