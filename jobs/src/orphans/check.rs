@@ -5,9 +5,12 @@ use ashlar_datapath::{Floors, ShardError, Standing};
 use ashlar_member::{archive::ArchiveError, cluster::hold::UNTIL_CONFIRMED};
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
 use ashlar_types::{BucketId, DriveId, ObjectError, ShardId, ShardMeta, Timestamp};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 const PAGE: usize = 256;
+/// One request that deletes checks pages for so long, and at most so many.
+const GATHERING: Duration = Duration::from_secs(3);
+const PAGES_MAX: usize = 256;
 /// A compaction that moves a shard between its check and its delete saves it, so the page is checked again.
 const DELETES_MAX: usize = 8;
 
@@ -21,6 +24,15 @@ pub struct Tally {
     pub archive: (u64, u64),
 }
 
+impl Tally {
+    fn plus(mut self, other: Self) -> Self {
+        for (sums, counts) in [(&mut self.shards, other.shards), (&mut self.bytes, other.bytes)] {
+            counts.into_iter().for_each(|(standing, count)| *sums.entry(standing).or_default() += count);
+        }
+        Self { archive: (self.archive.0 + other.archive.0, self.archive.1 + other.archive.1), ..self }
+    }
+}
+
 /// A page of shards that was checked.
 pub struct Page {
     pub books: Tally,
@@ -30,6 +42,15 @@ pub struct Page {
     /// Unreferenced shards of metadata archives from before a restore.
     pub(crate) archives: Vec<(ShardMeta, ShardCopy)>,
     pub next: Option<ShardId>,
+}
+
+impl Page {
+    /// The copies that the operator wants deleted.
+    fn take(&mut self, deleting: Deleting) -> Vec<(ShardId, ShardCopy)> {
+        let unnamed =
+            self.unnamed.drain(..).filter(|_| deleting.unnamed).map(|(shard, copy, _)| (shard, copy));
+        unnamed.chain(self.before_restore.drain(..).filter(|_| deleting.before_restore)).collect()
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -77,20 +98,28 @@ impl Context {
             return Err(CheckError::Held);
         }
         let floors = self.member.store.floors().await?;
-        let mut page = self.judge_page(drive, &store, (after, None), &floors).await?;
-        let (next, mut deleted) = (page.next, 0);
+        // Deletes wait some seconds for the archive, so many pages share that wait.
+        let end = self.now() + if deleting == Deleting::default() { Duration::ZERO } else { GATHERING };
+        let (mut pages, mut next, mut deleted) = (Vec::new(), after, 0);
+        loop {
+            let page = self.judge_page(drive, &store, (next, None), &floors).await?;
+            let range = (std::mem::replace(&mut next, page.next), page.next);
+            pages.push((range, page));
+            if next.is_none() || pages.len() == PAGES_MAX || self.now() >= end {
+                break;
+            }
+        }
         for _ in 0..DELETES_MAX {
-            let unnamed =
-                page.unnamed.drain(..).filter(|_| deleting.unnamed).map(|(shard, copy, _)| (shard, copy));
-            let copies = Vec::from_iter(
-                unnamed.chain(page.before_restore.drain(..).filter(|_| deleting.before_restore)),
-            );
-            if copies.is_empty() {
+            let doomed = pages.iter_mut().map(|(range, page)| (page.take(deleting), *range, page));
+            let doomed = Vec::from_iter(doomed.filter(|(copies, ..)| !copies.is_empty()));
+            if doomed.is_empty() {
                 break;
             }
             self.member.wait_for_archive().await?;
-            deleted += store.delete_copies(copies).await?;
-            page = self.judge_page(drive, &store, (after, next), &floors).await?;
+            for (copies, range, page) in doomed {
+                deleted += store.delete_copies(copies).await?;
+                *page = self.judge_page(drive, &store, range, &floors).await?;
+            }
         }
         if deleted > 0 {
             tracing::info!(%drive, shards = deleted, "orphan shards were deleted by an operator");
@@ -98,7 +127,8 @@ impl Context {
         if deleting.unnamed && next.is_none() {
             self.member.drives.note(drive, None);
         }
-        Ok(Checked { books: page.books, next, usage: store.usage(), deleted })
+        let books = pages.into_iter().fold(Tally::default(), |all, (_, page)| all.plus(page.books));
+        Ok(Checked { books, next, usage: store.usage(), deleted })
     }
 
     /// Checks the next page of shards against the metadata, up to `through` at most.
