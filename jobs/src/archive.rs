@@ -76,6 +76,10 @@ impl Job<Context> for Archiver {
             return Ok(idle);
         };
         context.archive_ages.observe(context, group, &state);
+        // After a start, group 0 may have its leader before the others. `status` reports groups that stay without one.
+        if group == GroupId::SYSTEM && chain::host(context).is_err() {
+            return Ok(idle);
+        }
         let again = self.interval(context, &state);
         let written = match member.archive_window() {
             None => self.chain.end(context, group, state).await,
@@ -84,6 +88,7 @@ impl Job<Context> for Archiver {
             }
             Some(_) => Box::pin(self.chain.step(context, group, state)).await.map(drop),
         };
+        context.archive_ages.note_space(group, self.chain.is_full);
         batch.done = self.chain.take_written();
         // Full drives fail the write, and only expiry makes room.
         let expiry = self.expiry.step(context, group, self.chain.sizes.archive);

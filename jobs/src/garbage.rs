@@ -151,7 +151,7 @@ impl Job<Context> for Garbage {
             None => self.begin(context, interval).await?,
         };
         let Some(mut pass) = pass else { return Ok(Step::Idle { again }) };
-        let limit = context.archive_ages.garbage_limit(context, self.group, is_short(context));
+        let limit = context.archive_ages.garbage_limit(context, self.group);
         let Some(limit) = planted(Plant::GarbageBeforeArchive).then_some(u64::MAX).or(limit) else {
             return Ok(Step::Idle { again });
         };

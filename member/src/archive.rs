@@ -143,6 +143,7 @@ impl Member {
         up.map(|node| self.health.archive(node)).fold(ArchiveHealth::default(), |all, one| ArchiveHealth {
             age: all.age.max(one.age),
             is_overtaken: all.is_overtaken || one.is_overtaken,
+            lacks_space: all.lacks_space || one.lacks_space,
         })
     }
 
@@ -162,7 +163,7 @@ impl Member {
     }
 
     pub fn archive_warning(&self) -> Option<Warning> {
-        let ArchiveHealth { age, is_overtaken } = self.archive_window().map(|_| self.archive_health())?;
+        let ArchiveHealth { age, is_overtaken, .. } = self.archive_window().map(|_| self.archive_health())?;
         let what = format!("the metadata archive on the drives is {} s behind", age.as_secs());
         if is_overtaken {
             let what =

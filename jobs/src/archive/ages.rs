@@ -15,7 +15,7 @@ fn listed(context: &Context, group: GroupId, state: &ArchiveState) -> Option<Pos
 impl Ages {
     /// Must be called before the group's position advances.
     pub(super) fn observe(&self, context: &Context, group: GroupId, state: &ArchiveState) {
-        let (position, mut ages) = (listed(context, group, state), lock(&self.0));
+        let (position, mut ages) = (listed(context, group, state), lock(&self.waiting));
         let listed = position.map(|position| position.cut.changes);
         if listed == Some(state.changes.count) || context.member.archive_window().is_none() {
             ages.remove(&group);
@@ -32,8 +32,17 @@ impl Ages {
         }
     }
 
+    pub(super) fn note_space(&self, group: GroupId, is_refused: bool) {
+        let mut refused = lock(&self.refused);
+        if is_refused {
+            refused.insert(group)
+        } else {
+            refused.remove(&group)
+        };
+    }
+
     pub(super) fn backlog(&self, context: &Context, group: GroupId) -> Backlog {
-        let Some(waiting) = lock(&self.0).get(&group).copied() else { return Backlog::default() };
+        let Some(waiting) = lock(&self.waiting).get(&group).copied() else { return Backlog::default() };
         let age = u64::try_from(waiting.age(context.now()).as_millis()).unwrap_or(u64::MAX);
         let oldest = Some(Timestamp(context.member.env.clock.wall().0.saturating_sub(age)));
         Backlog { oldest, ..Backlog::at_least(1) }
@@ -41,17 +50,19 @@ impl Ages {
 
     /// For the monitor.
     pub(crate) fn health(&self, context: &Context) -> ArchiveHealth {
-        let mut ages = lock(&self.0);
+        let (mut ages, mut refused) = (lock(&self.waiting), lock(&self.refused));
         ages.retain(|group, _| context.member.leads(*group));
+        refused.retain(|group| context.member.leads(*group));
         ArchiveHealth {
             age: ages.values().map(|waiting| waiting.age(context.now())).max().unwrap_or_default(),
             is_overtaken: ages.values().any(|waiting| waiting.is_overtaken),
+            lacks_space: !refused.is_empty(),
         }
     }
 
     /// The number of the first garbage row that the archive may still need. `None`: it may need all, also its own.
-    /// While space is short, an archive that is behind holds nothing back.
-    pub(crate) fn garbage_limit(&self, context: &Context, group: GroupId, is_short: bool) -> Option<u64> {
+    /// An archive that is behind for lack of space holds nothing back.
+    pub(crate) fn garbage_limit(&self, context: &Context, group: GroupId) -> Option<u64> {
         let member = &context.member;
         if member.archive_window().is_none() {
             return Some(u64::MAX);
@@ -60,8 +71,9 @@ impl Ages {
         let listed = listed(context, group, &state);
         let has_garbage = member.health.work(group).is_some_and(|work| work.oldest_garbage.is_some())
             && listed.is_none_or(|position| position.cut.changes < state.changes.last_garbage);
-        let mut ages = lock(&self.0);
-        let is_late = |waiting: &&mut Waiting| is_short && has_garbage && waiting.age(context.now()) > LATE;
+        let (lacks_space, mut ages) = (member.archive_health().lacks_space, lock(&self.waiting));
+        let is_late =
+            |waiting: &&mut Waiting| lacks_space && has_garbage && waiting.age(context.now()) > LATE;
         let Some(late) = ages.get_mut(&group).filter(is_late) else {
             return listed.map(|position| position.cut.garbage);
         };

@@ -28,6 +28,10 @@ const BASE_AFTER_FACTOR: u64 = 2;
 const BASE_AFTER_MIN: u64 = 256 << 10;
 /// It also begins when the last base and its entries are so many times the estimated tables, which deletes have halved.
 const SHRUNK_FACTOR: u64 = 6;
+/// A restore keeps the name of every object in memory. Beside a large base, objects weigh so much that at most this many follow it.
+const OBJECTS_MAX: u64 = 100_000;
+/// A base that has failed is begun again after this time, unless the archive cannot continue without it.
+const BASE_RETRY: Duration = Duration::from_secs(600);
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// Beside busy clients, the pause after a part of a base is so many times its duration.
 const PAUSE_FACTOR: u32 = 4;
@@ -37,12 +41,13 @@ const DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Chain {
     base: Option<Attempt>,
+    base_at: Option<Duration>,
     entries_at: Option<Duration>,
     /// The next step begins a base.
     pub(super) wants_base: bool,
     written: u64,
     /// The drives refused the last object for lack of space.
-    is_full: bool,
+    pub(super) is_full: bool,
     pub(super) sizes: Sizes,
     /// When they were read, and the last entry then.
     sized: Option<(Duration, u64)>,
@@ -91,7 +96,7 @@ impl Chain {
         group: GroupId,
         state: ArchiveState,
     ) -> Result<(), JobError> {
-        self.base = None;
+        (self.base, self.is_full) = (None, false);
         if state.archive.lineage == 0 {
             Ok(())
         } else {
@@ -116,7 +121,10 @@ impl Chain {
         let is_broken = archive.lineage == 0 || archive.key != key || is_stuck;
         let is_outweighed =
             base.is_none_or(|base| archive.weight > BASE_AFTER_MIN.max(BASE_AFTER_FACTOR * base.bytes));
-        if is_broken || self.base.is_none() && (is_outweighed || has_shrunk || self.wants_base) {
+        let is_retried = base.is_some_and(|base| base.index < archive.attempt)
+            && self.base_at.is_none_or(|at| context.now() >= at + BASE_RETRY);
+        if is_broken || self.base.is_none() && (is_outweighed || has_shrunk || is_retried || self.wants_base)
+        {
             let restart = (is_broken || base.is_none()).then_some(key);
             self.begin_base(context, group, &mut archive, restart).await?;
         }
@@ -164,7 +172,7 @@ impl Chain {
         archive: &mut Archive,
         restart: Option<Option<PublicKey>>,
     ) -> Result<(), JobError> {
-        self.base = None;
+        (self.base, self.base_at) = (None, Some(context.now()));
         // The snapshot must come after the last attempt, so that its parts have other names.
         context.member.archive_of(group).await?;
         let reader = context.member.metadata_node.begin_base(group).await?;
@@ -237,7 +245,7 @@ impl Chain {
             let object =
                 object(context, group, archive, entries, |entry| rewrite_entry(entry, &placeholder))?;
             let name = Name { group, lineage: archive.lineage, item: Item::Entries { last, first } };
-            archive.weight += self.put(context, name, object).await?.max(OBJECT_WEIGHT_MIN);
+            archive.weight += weight(self.put(context, name, object).await?, archive);
             first = last + 1;
         }
         if cut.index <= archive.tip.index {
@@ -278,8 +286,13 @@ impl Chain {
     }
 }
 
+fn weight(bytes: u64, archive: &Archive) -> u64 {
+    let base = archive.position.map_or(0, |position| position.base.bytes);
+    bytes.max(OBJECT_WEIGHT_MIN).max(BASE_AFTER_FACTOR * base / OBJECTS_MAX)
+}
+
 /// The group whose bucket takes group 0's objects.
-fn host(context: &Context) -> Result<GroupId, JobError> {
+pub(super) fn host(context: &Context) -> Result<GroupId, JobError> {
     let (member, map) = (&context.member, context.member.map.borrow().clone());
     let open = map
         .groups
@@ -305,4 +318,20 @@ fn object(
     let public = whole.iter().map(|part| public(part).map(Bytes::from)).collect::<io::Result<Vec<_>>>()?;
     let sealed = if public == whole { None } else { seal(context, archive.key, &whole) };
     Ok(Object { public, sealed })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ashlar_catalog::archive::Position;
+
+    #[test]
+    fn small_objects_outweigh_even_a_large_base() {
+        let objects_after = |bytes| {
+            let position = Position { base: Base { bytes, ..Base::default() }, ..Position::default() };
+            BASE_AFTER_FACTOR * bytes
+                / weight(300, &Archive { position: Some(position), ..Archive::default() })
+        };
+        assert_eq!([1 << 20, 8 << 30].map(objects_after), [128, 100_000]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::chain::commit;
 use crate::{context::Context, runner::JobError};
-use ashlar_catalog::archive::{Archive, ArchiveState, Item, LATE, Name};
+use ashlar_catalog::archive::{Archive, ArchiveState, Item, Name};
 use ashlar_datapath::archive::bucket;
 use ashlar_member::{
     census::{Census, Position, Wanted},
@@ -103,7 +103,7 @@ fn needs_space(context: &Context, bytes: u64) -> bool {
             drives().filter_map(|id| map.drives.get(&id)).map(|drive| drive.capacity_bytes / 100);
         capacities.sum::<u64>() / map.groups.len() as u64
     };
-    drives().any(is_full) && (member.archive_health().age > LATE || bytes > share())
+    drives().any(is_full) && (member.archive_health().lacks_space || bytes > share())
 }
 
 /// Whether the newest state needs the object.

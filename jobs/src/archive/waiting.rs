@@ -1,10 +1,18 @@
 //! The groups whose changes wait for a head. `ages` keeps this up to date.
 
 use ashlar_types::GroupId;
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
+    time::Duration,
+};
 
 #[derive(Debug, Default)]
-pub(crate) struct Ages(pub(super) Mutex<BTreeMap<GroupId, Waiting>>);
+pub(crate) struct Ages {
+    pub(super) waiting: Mutex<BTreeMap<GroupId, Waiting>>,
+    /// The groups whose last write the drives have refused for lack of space.
+    pub(super) refused: Mutex<BTreeSet<GroupId>>,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {

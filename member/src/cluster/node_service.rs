@@ -89,6 +89,7 @@ impl NodeServiceTrait for NodeService {
             damaged_groups: self.metadata.damaged_groups().iter().map(|group| group.0).collect(),
             archive_age_ms: u64::try_from(archive.age.as_millis()).unwrap_or(u64::MAX),
             archive_is_overtaken: archive.is_overtaken,
+            archive_lacks_space: archive.lacks_space,
             start: self.start.number(),
             background_share: self.health.share(self.node),
             slow_drives: self.health.slow().iter().map(|drive| drive.0).collect(),

@@ -93,6 +93,8 @@ pub struct ArchiveHealth {
     pub age: Duration,
     /// Garbage was freed that the archive may still need.
     pub is_overtaken: bool,
+    /// The drives have refused the last write of a group's archive, even into their reserve.
+    pub lacks_space: bool,
 }
 
 impl Health {
@@ -244,7 +246,14 @@ impl Health {
         self.set_filling(node, reply.metadata_is_filling);
         self.set_damaged_groups(node, reply.damaged_groups.iter().copied().map(GroupId).collect());
         let age = Duration::from_millis(reply.archive_age_ms);
-        self.set_archive(node, ArchiveHealth { age, is_overtaken: reply.archive_is_overtaken });
+        self.set_archive(
+            node,
+            ArchiveHealth {
+                age,
+                is_overtaken: reply.archive_is_overtaken,
+                lacks_space: reply.archive_lacks_space,
+            },
+        );
         self.set_share(node, reply.background_share);
         self.set_up(node, true);
     }
