@@ -170,10 +170,11 @@ enum Source {
 }
 
 struct Chunk {
+    id: ChunkId,
     profile: Profile,
     len: u64,
     /// The slot, the index of the source, and the shard's units on a drive or its offset in a file.
-    shards: Vec<(SlotIndex, usize, u64)>,
+    shards: Vec<(SlotIndex, u32, u64)>,
 }
 
 /// All shards of the archive that a restore has, by object. Re-striping leaves two blobs of one object.
@@ -182,7 +183,8 @@ pub(super) struct Shards {
     sources: Vec<Source>,
     pub(super) headers: Vec<Header>,
     pub(super) problems: Vec<String>,
-    objects: BTreeMap<Name, BTreeMap<BlobId, BTreeMap<u32, Chunk>>>,
+    /// The chunks are in the order of their ids. There may be millions of objects, most with one chunk.
+    objects: BTreeMap<Name, Vec<Chunk>>,
 }
 
 impl Shards {
@@ -235,10 +237,13 @@ impl Shards {
 
     /// A shard of the source that is added next.
     fn add(&mut self, meta: &ShardMeta, place: u64) {
-        let (Some(name), ShardId { chunk, slot }) = (Name::parse(&meta.key), meta.id) else { return };
-        let chunks = self.objects.entry(name).or_default().entry(chunk.blob).or_default();
-        let new = Chunk { profile: meta.profile, len: meta.chunk_len, shards: Vec::new() };
-        chunks.entry(chunk.index).or_insert(new).shards.push((slot, self.sources.len(), place));
+        let (Some(name), ShardId { chunk: id, slot }) = (Name::parse(&meta.key), meta.id) else { return };
+        let chunks = self.objects.entry(name).or_insert_with(|| Vec::with_capacity(1));
+        let at = chunks.binary_search_by_key(&id, |chunk| chunk.id).unwrap_or_else(|at| {
+            chunks.insert(at, Chunk { id, profile: meta.profile, len: meta.chunk_len, shards: Vec::new() });
+            at
+        });
+        chunks[at].shards.extend(u32::try_from(self.sources.len()).map(|source| (slot, source, place)));
     }
 
     /// The objects of which any shard was found, each with whether there are enough.
@@ -249,26 +254,26 @@ impl Shards {
         };
         self.objects
             .iter()
-            .map(move |(name, blobs)| (*name, blobs.values().any(|blob| blob.values().all(has_enough))))
+            .map(move |(name, chunks)| (*name, blobs(chunks).any(|blob| blob.iter().all(has_enough))))
     }
 
     pub(super) fn read(&self, name: &Name) -> io::Result<Object> {
-        let read = |(blob, chunks): (&BlobId, &BTreeMap<u32, Chunk>)| {
-            let chunks = chunks
-                .iter()
-                .map(|(index, chunk)| self.read_chunk(ChunkId { blob: *blob, index: *index }, chunk));
+        let read = |blob: &[Chunk]| {
+            let chunks = blob.iter().map(|chunk| self.read_chunk(chunk));
             Object::from_bytes(&chunks.collect::<Option<Vec<_>>>()?.concat())
         };
-        let object = self.objects.get(name).into_iter().flatten().find_map(read);
+        let object = self.objects.get(name).and_then(|chunks| blobs(chunks).find_map(read));
         object.ok_or_else(|| io::Error::other(format!("too many shards of {} are damaged", name.key())))
     }
 
-    fn read_chunk(&self, id: ChunkId, chunk: &Chunk) -> Option<Vec<u8>> {
+    fn read_chunk(&self, chunk: &Chunk) -> Option<Vec<u8>> {
         let mut shards = BTreeMap::new();
         for (slot, source, place) in chunk.shards.iter().copied() {
-            let bytes = match &self.sources[source] {
+            let bytes = match &self.sources[source as usize] {
                 _ if shards.len() == usize::from(chunk.profile.k()) => break,
-                Source::Drive(drive) => payload(drive, ShardId { chunk: id, slot }, place.try_into().ok()?),
+                Source::Drive(drive) => {
+                    payload(drive, ShardId { chunk: chunk.id, slot }, place.try_into().ok()?)
+                }
                 Source::File(path) => self
                     .disk
                     .open(path, OpenMode::Read)
@@ -279,6 +284,10 @@ impl Shards {
         }
         decode_chunk(chunk.profile, chunk.len, &shards)
     }
+}
+
+fn blobs(chunks: &[Chunk]) -> impl Iterator<Item = &[Chunk]> {
+    chunks.chunk_by(|one, next| one.id.blob == next.id.blob)
 }
 
 /// `scp -r` and Ansible put each node's files into a directory of their own.
