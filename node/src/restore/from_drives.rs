@@ -12,7 +12,7 @@ use super::{
 };
 use anyhow::{Context, bail, ensure};
 use ashlar_catalog::{
-    archive::{Name, Object, Position},
+    archive::{LATE, Name, Object, Position},
     command::SystemCommand,
     encoding::decode,
     state::PieceRewriter,
@@ -228,9 +228,14 @@ impl Prepared {
 
     /// Other reasons why the operator may get less than is possible.
     pub fn doubts(&self) -> Vec<String> {
-        let skipped = self.chosen.skipped.zip(missing(&self.roster, &self.reader.shards));
-        let skipped = skipped.map(|(time, missing)| {
-            format!("the newer state of {} is incomplete: {missing}; {COLLECT}", time.rfc3339())
+        let skipped = self.chosen.skipped.and_then(|time| {
+            let cause = match missing(&self.roster, &self.reader.shards) {
+                Some(missing) => format!("{missing}; {COLLECT}"),
+                // The last head may have been cut off by the loss itself.
+                None if time.since(self.chosen.head.time) <= LATE => return None,
+                None => format!("the restore goes back to {}", self.chosen.head.time.rfc3339()),
+            };
+            Some(format!("the newer state of {} is incomplete: {cause}", time.rfc3339()))
         });
         let keyless = self.reader.key.is_none().then(|| match sealed_for(&self.chosen) {
             Some(_) => "without --recovery-key FILE, all secret keys and passwords are lost".to_owned(),
