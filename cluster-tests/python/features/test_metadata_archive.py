@@ -2,17 +2,18 @@
 
 import json
 import os
-import shutil
 import time
 from datetime import UTC, datetime
 
+from features import transfers
+from features.archive import collect, kill, offline
 from harness.metrics import metric
 from harness.processes import run
-from harness.s3 import ROOT_KEYS, error, keys_of
+from harness.s3 import ROOT_KEYS, error, keys_of, policy
 from harness.wait import until
 
 BODIES = {"small": os.urandom(4096), "medium": os.urandom(100_000), "large": os.urandom(3 << 20)}
-LIMITS = ("--bucket", "small", "--keep", "--write-limit", "8MiB")
+KEPT = ("--warm-up", "0s", "--bucket", "small", "--keep")
 
 
 def status(cluster, node=0):
@@ -50,28 +51,6 @@ def new_key(cluster):
     return key
 
 
-def kill(cluster, wipe=True):
-    for node in cluster.nodes:
-        node.process.kill()
-    for node in cluster.nodes:
-        node.process.wait()
-        if wipe:
-            shutil.rmtree(node.folder / "data", ignore_errors=True)
-
-
-def offline(cluster, node, *words, check=True):
-    config = cluster.nodes[node].folder / "node.toml"
-    return run(cluster.program, "restore", *words, "--config", config, "--json", check=check, input="")
-
-
-def collect(cluster, others):
-    shards = cluster.folder / "shards"
-    shutil.rmtree(shards, ignore_errors=True)
-    for node in others:
-        offline(cluster, node, "collect", shards)
-    return shards
-
-
 def restore(cluster, *flags, others=(1, 2)):
     report = json.loads(offline(cluster, 0, "metadata", collect(cluster, others), "--from-drives", *flags).stdout)
     for node in others:
@@ -93,7 +72,11 @@ def test_with_the_recovery_key_everything_comes_back_and_a_wrong_time_is_not_fin
     cluster = new_cluster(capacity="256 MiB")
     assert status(cluster)["archive"]["recovery_key"] == "none"
     ann = keys_of(cluster.cli("user", "create", "--id", "ann"))
+    cluster.cli("backup", "new-key", cluster.folder / "old-key")
     key = new_key(cluster)
+    both = cluster.file("both", (cluster.folder / "old-key").read_text() + key.read_text())
+    cluster.refused("several recovery keys", "backup", "confirm-key", both)
+    cluster.cli("policy", "put", "read", cluster.file("policy", policy(("Allow", "s3:GetObject", "photos/*"))))
     bob = keys_of(cluster.cli("user", "create", "--id", "bob"))
     fill(cluster)
     catch_up(cluster)
@@ -153,7 +136,7 @@ def test_a_store_that_small_objects_have_filled_through_the_archive_recovers_whe
     client.create_bucket(Bucket="small")
 
     def write():
-        cluster.load("--mix", "put", "--size", "16000", "--time", "1s", "--warm-up", "0s", *LIMITS)
+        cluster.load("--mix", "put", "--size", "16000", "--time", "1s", "--write-limit", "8MiB", *KEPT)
         return status(cluster)["archive"]["age_ms"]
 
     until("the archive to stall", write, 120, accept=lambda age: age > 12_000)
@@ -161,3 +144,20 @@ def test_a_store_that_small_objects_have_filled_through_the_archive_recovers_whe
         client.delete_objects(Bucket="small", Delete={"Objects": [{"Key": it["Key"]} for it in page["Contents"]]})
     until("the archive to catch up", lambda: status(cluster)["archive"]["age_ms"], 90, equals=0, interval=0.5)
     until("room", lambda: error(client.put_object, Bucket="small", Key="large", Body=bytes(20 << 20)), 90, equals=None)
+
+
+def test_orphans_of_several_pages_are_deleted_and_counted(new_cluster):
+    cluster = new_cluster(nodes=1, bootstrap=("--profile", "1+1", "--groups", "1"))
+    cluster.s3().create_bucket(Bucket="small")
+
+    def write(objects):
+        cluster.load("--mix", "head", "--size", "20KiB", "--objects", str(objects), "--time", "1s", *KEPT)
+
+    write(300)
+    cluster.cli("backup", "metadata", cluster.folder / "backup")
+    write(400)
+    transfers.restore(cluster, cluster.folder / "backup")
+    transfers.confirm(cluster)
+    for deleted in (400, 0):
+        reply = cluster.cli("check", "1", "--delete-before-restore", "--yes")
+        assert (reply["deleted"], reply["live"]["shards"], reply["before_restore"]["shards"]) == (deleted, 300, 0)

@@ -1,20 +1,24 @@
-"""What the metadata archive costs small writes: two clusters, one of them without an archive, take turns."""
+"""The cost of the metadata archive: for small writes, against a cluster without one, and for a restore."""
 
 import re
 import statistics
 import threading
+import time
 from pathlib import Path
 
 import pytest
 from bench.goals import Figure
+from features.archive import collect, kill
 from harness.metrics import cpu_seconds
+from harness.processes import run
 from harness.wait import until
 
 pytestmark = pytest.mark.release(part="backups")
 
 ROUNDS = 10
 OBJECT_BYTES = 4096
-LOAD = ("--mix", "put", "--size", "4KiB", "--time", "5s", "--warm-up", "0s", "--bucket", "small", "--keep")
+KEPT = ("--warm-up", "0s", "--bucket", "small", "--keep")
+LOAD = ("--mix", "put", "--size", "4KiB", "--time", "5s", *KEPT)
 
 
 def written_bytes(cluster):
@@ -77,4 +81,30 @@ def test_the_archive_is_cheap_and_current_at_ten_times_the_size(new_cluster, che
         Figure("archive_device_bytes_a_byte", extra[0], "<=", 4),
         Figure("archive_device_bytes_a_byte_tenfold", extra[-1], "<=", 4),
         Figure("archive_age_seconds", on.oldest, "<=", 10),
+    )
+
+
+def restore_cost(cluster, objects):
+    """Seconds and peak MiB of the restore of so many objects."""
+    cluster.s3().create_bucket(Bucket="small")
+    cluster.load("--mix", "head", "--size", "4KiB", "--objects", str(objects), "--time", "1s", *KEPT)
+    until("the archive to catch up", lambda: age(cluster), equals=0, interval=0.5)
+    kill(cluster)
+    shards, config = collect(cluster, [1, 2]), cluster.nodes[0].folder / "node.toml"
+    began = time.monotonic()
+    restore = ("restore", "metadata", shards, "--from-drives", "--yes", "--config", config)
+    peak_kib = run("/usr/bin/time", "-f", "%M", cluster.program, *restore).stderr.split()[-1]
+    seconds = time.monotonic() - began
+    cluster.restart(0)
+    until("the objects", lambda: cluster.run("bucket", "list").stdout, 60, accept=lambda text: str(objects) in text)
+    cluster.stop()
+    return seconds, int(peak_kib) / 1024
+
+
+def test_a_restore_grows_no_faster_than_the_metadata(new_cluster, check_figures):
+    small, large = (restore_cost(new_cluster(capacity="4 GiB"), objects) for objects in (20_000, 200_000))
+    print(f"seconds and MiB: {small}, {large}")
+    check_figures(
+        Figure("restore_time_tenfold", large[0] / small[0], "<=", 10, 12),
+        Figure("restore_memory_tenfold", large[1] / small[1], "<=", 10),
     )
