@@ -34,7 +34,7 @@ pub struct Faults {
     pub busy: bool,
     /// The append of this unit of a shard fails, and all after it.
     pub fails_at_unit: Option<usize>,
-    /// That failure is for lack of space.
+    /// The error of `fails_at_unit` is that of a full drive.
     pub fills: bool,
     pub fails_commit: bool,
     pub fails_delete: bool,
