@@ -9,9 +9,10 @@ from dataclasses import dataclass
 import pytest
 import urllib3
 
+from features.sites import connect
 from harness.dev import PORTS, running_dev
 from harness.processes import server
-from harness.s3 import error
+from harness.s3 import error, keys_of
 from harness.tools import tool
 from harness.wait import until
 from monitoring import BOARDS, PROMETHEUS
@@ -67,6 +68,14 @@ def replicate_and_notify(store, s3, webhook_port):
     s3.put_object(Bucket="copied", Key="key", Body=b"")
 
 
+def pair(store, standby):
+    """The metrics of a site exist only while it is paired."""
+    keys = keys_of(standby.cli("service-account", "create", "--user", "root"))
+    store.cli("remote", "add", "b", standby.url(), "--access-key", keys[0], "--secret-file", standby.file("b", keys[1]))
+    connect(standby, "a", store, None, "--ca-file", store.certificate)
+    store.cli("site", "add", "b", "--yes")
+
+
 class Prometheus:
     """Uses the example configuration, made quick: it scrapes each second, and alerts do not wait."""
 
@@ -112,7 +121,7 @@ class Prometheus:
         return {(labels["alertname"], labels.get("drive")) for labels in alerts}
 
 
-def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, free_ports):
+def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, free_ports, new_cluster):
     port = free_ports(PORTS)
     prometheus = Prometheus(folder, free_ports(), port)
 
@@ -124,6 +133,7 @@ def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, f
     with prometheus.running():
         with running_store() as (store, clients):
             replicate_and_notify(store, clients[0], free_ports())
+            pair(store, new_cluster(nodes=1, drives=4))
             left = [*board_queries(), *prometheus.alert_queries()]
 
             def queries_without_data():
@@ -132,6 +142,7 @@ def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, f
                 return left
 
             until("every query to find something", queries_without_data, SECONDS, equals=[], interval=0.2)
+            store.cli("site", "remove", "--yes")
             until("no alert for a healthy store", prometheus.firing, SECONDS, equals=set(), interval=0.2)
             broken = store.cli("status")["drives"][0]["uuid"]
 
