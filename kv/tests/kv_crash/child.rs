@@ -1,11 +1,14 @@
 //! The process that is killed: this program again, told by its environment to run nothing but `run`.
 
 use super::history::{Life, Step, position};
-use ashlar_kv::{FjallKv, FjallOptions, Kv, KvError};
+use ashlar_kv::{Failure, FjallKv, FjallOptions, Kv, KvError};
+use ashlar_runtime::{Clock, RealClock};
 use std::{
+    convert::Infallible,
     ffi::OsString,
     io::{self, Write},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 const DIR: &str = "ASHLAR_KV_CRASH_DIR";
@@ -64,16 +67,28 @@ fn run() {
     let seed = std::env::var(SEED).unwrap().parse().unwrap();
     let honesty = if std::env::var(HONEST).unwrap() == "1" { Honesty::Flushes } else { Honesty::OnlySaysSo };
     say(PROCESS, std::process::id());
-    if let Err(error) = write(&dir, Life { seed }, honesty) {
-        say(FAILED, format_args!("{error:?}"));
+    let options = if honesty == Honesty::Flushes { OPTIONS } else { UNFLUSHED };
+    match FjallKv::open(&dir, options) {
+        Ok(kv) => {
+            let Err(error) = write(&kv, Life { seed }, honesty);
+            say(FAILED, format_args!("{error:?}, cause {:?}", cause(&kv, &error)));
+        }
+        Err(error) => say(FAILED, format_args!("{error:?}")),
     }
 }
 
+/// `Failed` means that a background thread met the error first. That thread may still be about to record it.
+fn cause(kv: &FjallKv, error: &KvError) -> Option<Failure> {
+    let (clock, deadline) = (RealClock::new(), Duration::from_secs(10));
+    while matches!(error, KvError::Failed) && kv.failure().is_none() && clock.monotonic() < deadline {
+        std::thread::yield_now();
+    }
+    kv.failure()
+}
+
 /// Until it is killed, or the engine fails.
-fn write(dir: &Path, life: Life, honesty: Honesty) -> Result<(), KvError> {
-    let options = if honesty == Honesty::Flushes { OPTIONS } else { UNFLUSHED };
-    let kv = FjallKv::open(dir, options)?;
-    let mut number = position(&kv);
+fn write(kv: &FjallKv, life: Life, honesty: Honesty) -> Result<Infallible, KvError> {
+    let mut number = position(kv);
     loop {
         number += 1;
         say(TRYING, number);

@@ -40,7 +40,10 @@ fn a_full_file_system_stops_the_store_and_loses_nothing_that_was_flushed() {
         }
         let said = story.hear(&mut running, u64::MAX);
         let failed = said.failed.expect("the engine says so");
-        assert!(failed.contains("StorageFull") || failed.contains("Poisoned"), "{failed}");
+        assert!(
+            ["Starved", "StorageFull", "Poisoned"].iter().any(|cause| failed.contains(cause)),
+            "{failed}"
+        );
         drop(running);
         drop(file);
         fs::remove_file(&ballast).unwrap();
