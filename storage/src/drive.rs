@@ -36,7 +36,8 @@ const WATERMARK_PERCENT: u64 = 95;
 const ARCHIVE_PERCENT: u64 = 2;
 /// Whole segments that new shards never take: one for the log, so that deletes go on, and two for what compaction
 /// moves, so that their space can come back.
-const RESERVED_SEGMENTS: u64 = 3;
+const RESERVED_SEGMENTS: u64 = LOG_RESERVE + 2;
+pub(crate) const LOG_RESERVE: u64 = 1;
 /// Shards of at most this payload travel in the log.
 const SMALL_MAX: u64 = 128 * KIB;
 /// Memory of finished reads that is kept for the next.
@@ -143,7 +144,9 @@ pub(crate) struct Parts {
 pub(crate) enum Purpose {
     /// New shards, which leave the reserve alone.
     NewShards,
-    /// Deletes and moves, which give space back in the end.
+    /// Compaction, which leaves a segment for the log.
+    MovedExtents,
+    /// The records of deletes and moves, which give space back in the end.
     Reclaiming,
 }
 
@@ -250,13 +253,17 @@ impl Drive {
         self.kept.load(Ordering::Relaxed)
     }
 
-    fn fill(&self) -> Fill {
+    pub(crate) fn free_segments(&self, fill: &Fill) -> u64 {
+        self.affordable(fill) + fill.spares
+    }
+
+    pub(crate) fn fill(&self) -> Fill {
         self.read_tables(|tables| tables.fill(self.segment_bytes))
     }
 
     /// Bytes that could still be written, reserve included.
     fn writable(&self, fill: &Fill) -> u64 {
-        (self.affordable(fill) + fill.spares) * self.segment_bytes + fill.open_room
+        self.free_segments(fill) * self.segment_bytes + fill.open_room
     }
 
     /// It is full only because its device is: by its capacity it would take shards.
@@ -343,9 +350,14 @@ impl Drive {
         let epoch = self.new_epoch();
         self.change_segments(|tables| {
             let fill = tables.fill(self.segment_bytes);
-            let free = self.affordable(&fill) + fill.spares;
-            if purpose == Purpose::NewShards && free < RESERVED_SEGMENTS {
+            if purpose == Purpose::NewShards && self.free_segments(&fill) < RESERVED_SEGMENTS {
                 return Err(self.refuse_shard());
+            }
+            // The room for a merge of the index is only kept from new shards.
+            if purpose == Purpose::MovedExtents
+                && self.unmade(&Fill { runs: 0, ..fill }) + fill.spares <= LOG_RESERVE
+            {
+                return Err(StoreError::Full);
             }
             Ok(tables.take_spare(kind, epoch).map(|file| (file, epoch)))
         })

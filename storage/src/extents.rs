@@ -16,6 +16,7 @@ use crate::{
 use ashlar_runtime::buf::ALIGN;
 use ashlar_types::ShardId;
 use bytes::Bytes;
+use std::collections::VecDeque;
 
 /// Writes one piece of a shard to an extent and returns the claim on it. Only the last piece of a shard may have a
 /// length that is not a multiple of a block. Blocks.
@@ -48,6 +49,21 @@ pub(crate) fn write_piece(
     };
     written.map_err(|error| failed(FileOperation::Write, error))?;
     Ok(claim)
+}
+
+/// Removes the first `len` bytes.
+pub(crate) fn take_front(from: &mut VecDeque<Bytes>, len: u64) -> Vec<Bytes> {
+    let mut parts = Vec::new();
+    let mut missing = width::memory(len);
+    while missing > 0 {
+        let Some(mut part) = from.pop_front() else { break };
+        if part.len() > missing {
+            from.push_front(part.split_off(missing));
+        }
+        missing -= part.len();
+        parts.push(part);
+    }
+    parts
 }
 
 fn is_aligned(part: &Bytes) -> bool {

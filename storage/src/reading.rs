@@ -7,6 +7,7 @@ use crate::{
     answers::UnitRead,
     drive::Drive,
     error::{DriveFailure, FileOperation, Severity, StoreError, severity},
+    extents::take_front,
     format::{BLOCK, Body, Entry, Epoch, Extent, RecordHeader, RecordKind},
     planted::{Plant, planted},
     segment_file::{Access, SegmentFile},
@@ -16,7 +17,7 @@ use crate::{
 use ashlar_hashing::crc64nvme;
 use ashlar_types::{ShardId, ShardStat, UnitSum};
 use bytes::Bytes;
-use std::{io, ops::Range};
+use std::{collections::VecDeque, io, ops::Range};
 
 /// Records up to this length are read whole.
 const WHOLE_RECORD_MAX: u64 = 32 * 1024;
@@ -113,6 +114,31 @@ impl Drive {
         let record = record_at(shard, entry, &file, epoch, Wanted::Units(0..entry.units), Access::Device)?;
         let read = self.units_of(&record, entry, 0..entry.units, Access::Device)?;
         Ok((Arc::unwrap_or_clone(record.body), read.into_iter().map(|unit| unit.bytes).collect()))
+    }
+
+    /// These bytes of the payload of a large shard, verified from the device. `body` is its record's.
+    pub(crate) fn read_span(
+        &self,
+        shard: ShardId,
+        entry: &Entry,
+        body: &Body,
+        span: &Range<u64>,
+    ) -> Result<VecDeque<Bytes>, ReadFault> {
+        let (mut units, mut skipped, mut at) = (0..0, 0, 0);
+        for unit in &body.units {
+            units.end += u32::from(at < span.end);
+            at += u64::from(unit.len);
+            if at <= span.start {
+                (units.start, skipped) = (units.start + 1, at);
+            }
+        }
+        let (file, epoch) =
+            self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
+        let record = record_at(shard, entry, &file, epoch, Wanted::Units(units.clone()), Access::Device)?;
+        let read = self.units_of(&record, entry, units, Access::Device)?;
+        let mut bytes = read.into_iter().map(|unit| unit.bytes).collect();
+        take_front(&mut bytes, span.start - skipped);
+        Ok(bytes)
     }
 
     /// The body of a shard's record alone.

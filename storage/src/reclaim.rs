@@ -5,10 +5,10 @@
 
 use crate::{
     checkpoint,
-    drive::{Drive, Purpose},
+    drive::{Drive, LOG_RESERVE, Purpose},
     error::{FileOperation, StoreError},
-    extents,
-    format::{BLOCK, Body, Entry, RecordKind, SegmentId, SegmentKind},
+    extents::{self, take_front},
+    format::{BLOCK, Body, Entry, Extent, RecordKind, SegmentId, SegmentKind},
     lookup::Holder,
     queue::{NewShard, Queue, Work, new_shard},
     reading::ReadFault,
@@ -17,7 +17,6 @@ use crate::{
     width,
 };
 use ashlar_types::{ShardId, limits::GIB};
-use bytes::Bytes;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -35,8 +34,8 @@ const SEARCH_SHARE: u64 = 64;
 const SPARE_BYTES: u64 = 4 * GIB;
 const SPARE_SHARE: u64 = 16;
 const SPARES_MIN: u64 = 2;
-/// Segments emptied in one pass.
-const VICTIMS_MAX: usize = 8;
+/// Segments emptied in one pass, if the free ones can take their contents.
+const VICTIMS_MAX: u64 = 8;
 /// Bytes moved between two looks at whether the drive is being closed, all of them on their way at once.
 const MOVE_BYTES: u64 = 1 << 20;
 
@@ -142,18 +141,19 @@ fn is_victim(segment: &Segment, short: bool) -> bool {
     segment.using == Use::Sealed && segment.pending == 0 && segment.live > 0 && !segment.stuck && worth
 }
 
-/// Segments to empty, those with the least in them first.
+/// Segments to empty, those with the least in them first. Without room for extents, the log's come first.
 fn victims(drive: &Drive) -> BTreeSet<SegmentId> {
     let short = drive.is_short();
+    let room = drive.free_segments(&drive.fill()).saturating_sub(LOG_RESERVE);
     drive.read_tables(|tables| {
-        let mut victims: Vec<(u64, SegmentId)> = tables
+        let mut victims: Vec<(bool, u64, SegmentId)> = tables
             .segments
             .iter()
             .filter(|(_, segment)| is_victim(segment, short))
-            .map(|(id, segment)| (segment.live, *id))
+            .map(|(id, segment)| (room == 0 && segment.kind == SegmentKind::Extents, segment.live, *id))
             .collect();
         victims.sort_unstable();
-        victims.into_iter().take(VICTIMS_MAX).map(|(_, id)| id).collect()
+        victims.into_iter().take(width::memory(room.clamp(1, VICTIMS_MAX))).map(|(.., id)| id).collect()
     })
 }
 
@@ -211,7 +211,8 @@ fn empty(
             }
             Err(CopyFault::Store(error)) => return Err(error),
         };
-        let len = new.header.stored_len() + entry.extents.iter().map(extent_weight).sum::<u64>();
+        let len = new.header.stored_len()
+            + new.claims.iter().map(|claim| extent_weight(&claim.extent)).sum::<u64>();
         waiting.push(queue.push(Work::Move { new, from: entry.record }, None)?);
         bytes += len;
         reclaimed.moved_shards += 1;
@@ -259,7 +260,7 @@ impl From<ReadFault> for CopyFault {
     }
 }
 
-/// A new record of the shard, verified, its extents written elsewhere if they have to move.
+/// A new record of the shard, verified, with its extents in the victims written elsewhere.
 fn copy(
     drive: &Arc<Drive>,
     victims: &BTreeSet<SegmentId>,
@@ -275,42 +276,29 @@ fn copy(
         new.payload = payload;
         return Ok(new);
     }
-    let moves = entry.extents.iter().any(|extent| victims.contains(&extent.segment));
-    if !moves {
-        let body = drive.read_body(shard, entry)?;
-        return Ok(new_shard(drive, RecordKind::Large, entry.payload_len, &body)?);
+    let body = drive.read_body(shard, entry)?;
+    let (mut claims, mut placed, mut at) = (Vec::new(), Vec::new(), 0);
+    let is_moved = |extent: &Extent| victims.contains(&extent.segment);
+    for run in entry.extents.chunk_by(|one, next| is_moved(one) == is_moved(next)) {
+        let span = at..at + run.iter().map(|extent| extent.len).sum::<u64>();
+        at = span.end;
+        // Moving the others would leave dead bytes that make the next victim, without end.
+        if !run.iter().any(is_moved) {
+            placed.extend(run);
+            continue;
+        }
+        let mut payload = drive.read_span(shard, entry, &body, &span)?;
+        for from in span.clone().step_by(width::memory(drive.piece_max())) {
+            let piece = take_front(&mut payload, drive.piece_max().min(span.end - from));
+            let claim = extents::write_piece(drive, shard, &piece, Purpose::MovedExtents)?;
+            placed.push(claim.extent);
+            claims.push(claim);
+        }
     }
-    let (body, payload) = drive.read_whole(shard, entry)?;
-    let mut claims = Vec::new();
-    for piece in pieces(payload, drive.piece_max()) {
-        claims.push(extents::write_piece(drive, shard, &piece, Purpose::Reclaiming)?);
-    }
-    let extents = extents::merge(claims.iter().map(|claim| claim.extent));
-    let body = Body { extents: extents.to_vec(), ..body };
+    let body = Body { extents: extents::merge(placed.into_iter()).to_vec(), ..body };
     let mut new = new_shard(drive, RecordKind::Large, entry.payload_len, &body)?;
     new.claims = claims;
     Ok(new)
-}
-
-/// Cuts a payload into pieces of `len` bytes.
-fn pieces(payload: Vec<Bytes>, len: u64) -> Vec<Vec<Bytes>> {
-    let len = width::memory(len);
-    let mut pieces: Vec<Vec<Bytes>> = Vec::new();
-    let mut room = 0;
-    for mut part in payload {
-        while !part.is_empty() {
-            if room == 0 {
-                pieces.push(Vec::new());
-                room = len;
-            }
-            let taken = part.split_to(part.len().min(room));
-            room -= taken.len();
-            if let Some(piece) = pieces.last_mut() {
-                piece.push(taken);
-            }
-        }
-    }
-    pieces
 }
 
 /// What cannot be read stays where it is until it is repaired from other drives; its segments are not tried again.
@@ -440,14 +428,5 @@ mod tests {
         assert_eq!(dead_runs(Vec::new(), 67 * K), vec![]);
         let live = vec![300 * K + 1..301 * K, 100 * K..101 * K + 7];
         assert_eq!(dead_runs(live, 340 * K), vec![4 * K..100 * K, 104 * K..300 * K]);
-    }
-
-    #[test]
-    fn a_payload_is_cut_at_multiples_of_the_piece() {
-        let payload =
-            vec![Bytes::from(vec![1; 10]), Bytes::from(vec![2; 3]), Bytes::new(), Bytes::from(vec![3; 5])];
-        let lens: Vec<Vec<usize>> =
-            pieces(payload, 4).into_iter().map(|piece| piece.iter().map(Bytes::len).collect()).collect();
-        assert_eq!(lens, [vec![4], vec![4], vec![2, 2], vec![1, 3], vec![2]]);
     }
 }

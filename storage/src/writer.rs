@@ -186,7 +186,8 @@ impl ShardWriter {
             self.await_piece().await?;
         }
         let memory = self.store.memory.reserve(len).await.map_err(|_| StoreError::TooLarge)?;
-        let parts = self.take_gathered(len);
+        let parts = extents::take_front(&mut self.gathered, len);
+        self.gathered_len -= len;
         let (drive, shard) = (Arc::clone(&self.store.drive), self.meta.id);
         let work = move || {
             let _memory = memory;
@@ -211,21 +212,6 @@ impl ShardWriter {
         }
         self.claims.push(claim);
         Ok(())
-    }
-
-    fn take_gathered(&mut self, len: u64) -> Vec<Bytes> {
-        let mut parts = Vec::new();
-        let mut missing = width::memory(len);
-        while missing > 0 {
-            let Some(mut part) = self.gathered.pop_front() else { break };
-            if part.len() > missing {
-                self.gathered.push_front(part.split_off(missing));
-            }
-            missing -= part.len();
-            parts.push(part);
-        }
-        self.gathered_len -= len;
-        parts
     }
 
     fn describe(&mut self, large: bool) -> Result<NewShard, StoreError> {

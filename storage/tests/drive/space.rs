@@ -11,7 +11,7 @@ use ashlar_runtime::{
 use ashlar_storage::{
     DriveOptions, DriveStore, DriveUsage, FormatOptions, Housekeeping, ShardUnit, StoreError,
 };
-use ashlar_types::ShardId;
+use ashlar_types::{BlobId, ChunkId, ShardId};
 use futures_util::future::join_all;
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path, sync::mpsc, time::Duration};
 
@@ -120,6 +120,38 @@ async fn a_full_drive_takes_deletes_and_then_shards_again_round_after_round() {
     let usage = store.usage();
     assert!(usage.shards == 0 && usage.live == 0 && usage.dead <= 2 * SEGMENT, "{usage:?}");
     assert!(usage.free > 48 * SEGMENT * 3 / 4, "{usage:?}");
+}
+
+/// Most shards take half a segment, so that many lie in two.
+#[tokio::test]
+async fn compaction_of_a_full_drive_ends_with_its_space_returned() {
+    const SEGMENT: u64 = 1 << 20;
+    for seed in 0..40 {
+        let drive = SimDrive::new(SEGMENT).with_capacity(16 * SEGMENT);
+        let (store, random, mut kept) = (drive.open().await, Seeded::new(seed), Vec::new());
+        for index in 0.. {
+            // The metadata archive takes a part of the reserve.
+            let id = ShardId { chunk: ChunkId { blob: BlobId(u128::MAX), index }, ..shard_id(0) };
+            let len = usize::try_from(SEGMENT / 16 + below(&random, SEGMENT / 256)).unwrap();
+            let count =
+                if below(&random, 4) == 0 { 1 + usize::try_from(below(&random, 7)).unwrap() } else { 8 };
+            if put(&store, id, &units(seed, &vec![len; count])).await.is_err() {
+                break;
+            } else if count < 8 && below(&random, 2) == 0 {
+                store.delete(vec![id]).await.unwrap();
+            } else {
+                kept.push(id);
+            }
+        }
+        let mut passes = 0;
+        while store.reclaim().await.unwrap().segments > 0 {
+            passes += 1;
+            assert!(passes < 100, "seed {seed}: {:?}", store.usage());
+        }
+        let usage = store.usage();
+        assert!(usage.dead < SEGMENT, "seed {seed}: {usage:?}");
+        store.delete(kept).await.unwrap();
+    }
 }
 
 #[tokio::test]
