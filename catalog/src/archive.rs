@@ -93,8 +93,9 @@ pub struct Archive {
     pub start: u64,
     pub tip: Cut,
     pub key: Option<PublicKey>,
-    /// Their bytes since the last base began.
+    /// Their bytes since the last base began, and the objects that hold them.
     pub weight: u64,
+    pub objects: u64,
     /// The index of the only base that may still become the position's.
     pub attempt: u64,
     pub position: Option<Position>,

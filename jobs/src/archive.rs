@@ -1,9 +1,11 @@
 //! Writes the metadata archive: one instance for each group that this node leads, and one for group 0 and the heads.
 //!
 //! `chain` stores a group's bases and entries, `head` joins the groups' positions, `expiry` deletes what no restore can
-//! need, and `ages` measures how far behind all that is. Decision 0026 has the design.
+//! need, `blocking` replaces an archive that has filled the drives, and `ages` measures how far behind all that is.
+//! Decision 0026 has the design.
 
 mod ages;
+mod blocking;
 mod chain;
 mod expiry;
 mod head;
@@ -19,6 +21,7 @@ use crate::{
 use ashlar_catalog::archive::ArchiveState;
 use ashlar_placement::Phase;
 use ashlar_types::{Feature, GroupId};
+use blocking::Blocking;
 use chain::Chain;
 use expiry::Expiry;
 use head::Heads;
@@ -57,6 +60,7 @@ struct Archiver {
     chain: Chain,
     heads: Heads,
     expiry: Expiry,
+    blocking: Blocking,
     /// The count of the last `Take`, and when it was first seen.
     last_take: Option<(u64, Duration)>,
 }
@@ -91,8 +95,7 @@ impl Job<Context> for Archiver {
         context.archive_ages.note_space(group, self.chain.is_full);
         batch.done = self.chain.take_written();
         // Full drives fail the write, and only expiry makes room.
-        let expiry = self.expiry.step(context, group, self.chain.sizes.archive);
-        let expired = if group == GroupId::SYSTEM { Ok(()) } else { Box::pin(expiry).await };
+        let expired = if group == GroupId::SYSTEM { Ok(()) } else { Box::pin(self.expire(context)).await };
         written.and(expired)?;
         Ok(match self.chain.next_part_in(context) {
             Some(pause) => Step::Idle { again: pause.min(again) },
@@ -110,6 +113,13 @@ impl Job<Context> for Archiver {
 }
 
 impl Archiver {
+    async fn expire(&mut self, context: &Context) -> Result<(), JobError> {
+        let (group, chain) = (self.group, &self.chain);
+        let (sizes, is_idle) = (chain.sizes, chain.is_full || chain.next_part_in(context).is_none());
+        self.expiry.step(context, group, sizes.archive).await?;
+        self.blocking.step(context, group, sizes, self.expiry.is_trimmed && is_idle).await
+    }
+
     fn interval(&mut self, context: &Context, state: &ArchiveState) -> Duration {
         let (now, take) = (context.now(), state.changes.last_take);
         if take > 0 && self.last_take.is_none_or(|(known, _)| known != take) {

@@ -102,6 +102,7 @@ fn archive() -> crate::archive::Archive {
         tip,
         key: None,
         weight: 9,
+        objects: 18,
         attempt: 10,
         position,
         bases,
@@ -117,7 +118,7 @@ fn any_group() -> Vec<(Command, &'static str)> {
         (Command::SetFeatureLevel { level: 2 }, "030502"),
         (
             Command::SetArchive(Box::new(archive())),
-            "0306 01 02 03 0405060708 00 09 0a 01 020b0c0d00 0405060708 01 0b0e 01 0f10 01 01 00 11",
+            "0306 01 02 03 0405060708 00 09 12 0a 01 020b0c0d00 0405060708 01 0b0e 01 0f10 01 01 00 11",
         ),
     ]
 }

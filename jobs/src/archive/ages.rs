@@ -41,6 +41,10 @@ impl Ages {
         };
     }
 
+    pub(super) fn is_late(&self, context: &Context, group: GroupId) -> bool {
+        lock(&self.waiting).get(&group).is_some_and(|waiting| waiting.age(context.now()) > LATE)
+    }
+
     pub(super) fn backlog(&self, context: &Context, group: GroupId) -> Backlog {
         let Some(waiting) = lock(&self.waiting).get(&group).copied() else { return Backlog::default() };
         let age = u64::try_from(waiting.age(context.now()).as_millis()).unwrap_or(u64::MAX);

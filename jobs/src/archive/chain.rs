@@ -19,19 +19,19 @@ use std::{io, time::Duration};
 const GATHERING: Duration = Duration::from_secs(3);
 /// So many entries are stored at once, so that the log need not keep more.
 const ENTRIES_MAX: u64 = 10_000;
-const OBJECT_BYTES: usize = 2 << 20;
+pub(super) const OBJECT_BYTES: usize = 2 << 20;
 /// An object weighs at least as much as its shards take on the drives.
 const OBJECT_WEIGHT_MIN: u64 = 16 << 10;
-/// A new base begins when the entries since the last one weigh so many times as much, and at least the minimum. All
-/// bases of growing tables together are then at most one and a half times the entries.
+/// A new base begins when the entries since the last one weigh so many times as much as that base and as the estimated
+/// tables, and at least the minimum. Tables that only grow get none, because it would repeat the entries.
 const BASE_AFTER_FACTOR: u64 = 2;
 const BASE_AFTER_MIN: u64 = 256 << 10;
 /// It also begins when the last base and its entries are so many times the estimated tables, which deletes have halved.
 const SHRUNK_FACTOR: u64 = 6;
-/// A restore keeps the name of every object in memory. Beside a large base, objects weigh so much that at most this many follow it.
+/// A restore keeps the name of every object in memory. A new base begins when so many follow the last one.
 const OBJECTS_MAX: u64 = 100_000;
 /// A base that has failed is begun again after this time, unless the archive cannot continue without it.
-const BASE_RETRY: Duration = Duration::from_secs(600);
+pub(super) const BASE_RETRY: Duration = Duration::from_secs(600);
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// Beside busy clients, the pause after a part of a base is so many times its duration.
 const PAUSE_FACTOR: u32 = 4;
@@ -117,13 +117,15 @@ impl Chain {
         let base = archive.position.map(|position| position.base).filter(|base| base.index >= archive.start);
         let has_shrunk = self.base.is_none() && self.has_shrunk(context, group, &archive).await?;
         // Full drives may take a small base, but not the entries that lead to it.
-        let is_stuck = self.is_full && base.is_some() && self.is_oversized(context, group).await?;
+        let is_stuck = self.is_full && is_oversized(self.read_sizes(context, group).await?);
         let is_broken = archive.lineage == 0 || archive.key != key || is_stuck;
-        let is_outweighed =
-            base.is_none_or(|base| archive.weight > BASE_AFTER_MIN.max(BASE_AFTER_FACTOR * base.bytes));
+        // The tables may have grown since they were estimated.
+        let is_outweighed = self.base.is_none()
+            && needs_base(&archive, self.sizes)
+            && needs_base(&archive, self.read_sizes(context, group).await?);
         let is_retried = base.is_some_and(|base| base.index < archive.attempt)
             && self.base_at.is_none_or(|at| context.now() >= at + BASE_RETRY);
-        if is_broken || self.base.is_none() && (is_outweighed || has_shrunk || is_retried || self.wants_base)
+        if is_broken || is_outweighed || has_shrunk || self.base.is_none() && (is_retried || self.wants_base)
         {
             let restart = (is_broken || base.is_none()).then_some(key);
             self.begin_base(context, group, &mut archive, restart).await?;
@@ -159,9 +161,9 @@ impl Chain {
         Ok(has_shrunk)
     }
 
-    async fn is_oversized(&mut self, context: &Context, group: GroupId) -> io::Result<bool> {
+    async fn read_sizes(&mut self, context: &Context, group: GroupId) -> io::Result<Sizes> {
         self.sizes = context.member.metadata_node.archive_sizes(group).await?;
-        Ok(self.sizes.archive > BASE_AFTER_MIN + SHRUNK_FACTOR * self.sizes.tables)
+        Ok(self.sizes)
     }
 
     /// With `restart`, the entries begin again too, sealed for that key.
@@ -183,7 +185,7 @@ impl Chain {
         if let Some(key) = restart {
             (archive.start, archive.tip, archive.key) = (index, Cut { index, ..Cut::default() }, key);
         }
-        (archive.attempt, archive.weight) = (index, 0);
+        (archive.attempt, archive.weight, archive.objects) = (index, 0, 0);
         commit(context, group, archive).await?;
         let (base, reader) = (Base { index, key: archive.key, ..Base::default() }, Some(reader));
         let (lineage, rewriter, next_part_at) = (archive.lineage, PieceRewriter::default(), Duration::ZERO);
@@ -245,7 +247,8 @@ impl Chain {
             let object =
                 object(context, group, archive, entries, |entry| rewrite_entry(entry, &placeholder))?;
             let name = Name { group, lineage: archive.lineage, item: Item::Entries { last, first } };
-            archive.weight += weight(self.put(context, name, object).await?, archive);
+            archive.weight += self.put(context, name, object).await?.max(OBJECT_WEIGHT_MIN);
+            archive.objects += 1;
             first = last + 1;
         }
         if cut.index <= archive.tip.index {
@@ -286,9 +289,15 @@ impl Chain {
     }
 }
 
-fn weight(bytes: u64, archive: &Archive) -> u64 {
-    let base = archive.position.map_or(0, |position| position.base.bytes);
-    bytes.max(OBJECT_WEIGHT_MIN).max(BASE_AFTER_FACTOR * base / OBJECTS_MAX)
+fn needs_base(archive: &Archive, sizes: Sizes) -> bool {
+    let base = archive.position.map(|position| position.base).filter(|base| base.index >= archive.start);
+    let limit = |base: Base| BASE_AFTER_MIN.max(BASE_AFTER_FACTOR * base.bytes.max(sizes.tables));
+    base.is_none_or(|base| archive.weight > limit(base)) || archive.objects >= OBJECTS_MAX
+}
+
+/// Whether a new base would be much smaller than the archive.
+pub(super) fn is_oversized(sizes: Sizes) -> bool {
+    sizes.archive > BASE_AFTER_MIN + SHRUNK_FACTOR * sizes.tables
 }
 
 /// The group whose bucket takes group 0's objects.
@@ -326,12 +335,19 @@ mod tests {
     use ashlar_catalog::archive::Position;
 
     #[test]
-    fn small_objects_outweigh_even_a_large_base() {
-        let objects_after = |bytes| {
-            let position = Position { base: Base { bytes, ..Base::default() }, ..Position::default() };
-            BASE_AFTER_FACTOR * bytes
-                / weight(300, &Archive { position: Some(position), ..Archive::default() })
+    fn a_base_follows_overwrites_or_many_objects_but_not_growth() {
+        const MIB: u64 = 1 << 20;
+        let needs = |weight, objects, tables| {
+            let position =
+                Some(Position { base: Base { bytes: MIB, ..Base::default() }, ..Position::default() });
+            needs_base(
+                &Archive { position, weight, objects, ..Archive::default() },
+                Sizes { tables, archive: 0 },
+            )
         };
-        assert_eq!([1 << 20, 8 << 30].map(objects_after), [128, 100_000]);
+        assert!(!needs(1000 * MIB, 500, 900 * MIB));
+        assert!(needs(1000 * MIB, 500, 400 * MIB));
+        assert!(needs(1000 * MIB, 100_000, 900 * MIB));
+        assert!(!needs(MIB, 1, 0) && needs(3 * MIB, 2, 0));
     }
 }

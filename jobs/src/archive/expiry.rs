@@ -9,7 +9,7 @@ use ashlar_member::{
     shards::fill::DriveSeen,
 };
 use ashlar_types::{
-    BucketId, Bypass, GroupId, ListEntry, ListQuery, ObjectError, ObjectKey, ShardMeta, Timestamp,
+    BucketId, Bypass, DriveId, GroupId, ListEntry, ListQuery, ObjectError, ObjectKey, ShardMeta, Timestamp,
     WriteCondition, service::DeleteKey,
 };
 use std::{collections::BTreeSet, time::Duration};
@@ -29,6 +29,10 @@ pub(super) struct Expiry {
     /// The group's lost chunks when the last search among them began, and its position.
     lost: (u64, Option<Position>),
     is_pressed: bool,
+    /// A pass has deleted all earlier states since space ran short.
+    pub(super) is_trimmed: bool,
+    /// The shards that this node's drives have refused, and when that count last rose.
+    refusals: Option<(u64, Option<Duration>)>,
 }
 
 impl Expiry {
@@ -40,8 +44,10 @@ impl Expiry {
         bytes: u64,
     ) -> Result<(), JobError> {
         self.replace_lost(context, group).await?;
-        let is_pressed = needs_space(context, bytes);
+        let is_pressed = self.needs_space(context, bytes);
+        self.is_trimmed &= is_pressed;
         if !std::mem::replace(&mut self.is_pressed, is_pressed) && is_pressed {
+            (self.passed, self.after) = Default::default();
             tracing::warn!(
                 group = group.0,
                 "drives are full: the metadata archive keeps only its newest state"
@@ -54,15 +60,32 @@ impl Expiry {
         let lineages =
             lineage.map(|(own, system)| [own.archive.lineage, system.archive.lineage]).unwrap_or_default();
         if std::mem::replace(&mut self.lineages, lineages) != lineages {
-            (self.passed, self.after) = Default::default();
+            (self.passed, self.after, self.is_trimmed) = Default::default();
         }
         if self.passed.is_none_or(|at| context.now() >= at + interval) {
             let window = window.unwrap_or_default();
             let next = expire_page(context, group, &self.after, window).await?;
             self.passed = next.is_none().then(|| context.now());
+            self.is_trimmed |= is_pressed && next.is_none();
             self.after = next.unwrap_or_default();
         }
         Ok(())
+    }
+
+    /// Whether the drives refuse the archive, or one refuses other shards and the archive is large.
+    fn needs_space(&mut self, context: &Context, bytes: u64) -> bool {
+        let (member, map, now) = (&context.member, context.member.map.borrow().clone(), context.now());
+        let drives = BTreeSet::from_iter(map.default_profile.into_iter().flat_map(|it| map.drives_of(it)));
+        let is_full = |drive: &DriveId| {
+            member.health.drive(*drive).is_some_and(|drive| DriveSeen::of(drive) == DriveSeen::Full)
+        };
+        // A drive that has refused a large upload is no longer full.
+        let count =
+            member.drives.iter().filter(|(id, _)| drives.contains(id)).map(|(_, it)| it.refusals()).sum();
+        let refused = self.refusals.and_then(|(known, at)| if count > known { Some(now) } else { at });
+        self.refusals = Some((count, refused));
+        let refuses = refused.is_some_and(|at| now < at + INTERVAL_MAX) || drives.iter().any(is_full);
+        member.archive_health().lacks_space || refuses && is_large(context, bytes)
     }
 
     /// No operator can upload a lost object of the archive again, so its row goes, and the archive begins again if it needs it.
@@ -92,18 +115,12 @@ impl Expiry {
     }
 }
 
-/// Whether a drive is full, and the earlier states either stall the archive or take a hundredth of the drives.
-fn needs_space(context: &Context, bytes: u64) -> bool {
-    let (member, map) = (&context.member, context.member.map.borrow().clone());
-    let drives = || map.default_profile.into_iter().flat_map(|profile| map.drives_of(profile));
-    let is_full =
-        |drive| member.health.drive(drive).is_some_and(|drive| DriveSeen::of(drive) == DriveSeen::Full);
-    let share = || {
-        let capacities =
-            drives().filter_map(|id| map.drives.get(&id)).map(|drive| drive.capacity_bytes / 100);
-        capacities.sum::<u64>() / map.groups.len() as u64
-    };
-    drives().any(is_full) && (member.archive_health().lacks_space || bytes > share())
+/// Whether the archives take a hundredth of the drives, if every group has so many bytes.
+pub(super) fn is_large(context: &Context, bytes: u64) -> bool {
+    let map = context.member.map.borrow().clone();
+    let drives = map.default_profile.into_iter().flat_map(|profile| map.drives_of(profile));
+    let capacities = drives.filter_map(|id| map.drives.get(&id)).map(|drive| drive.capacity_bytes / 100);
+    bytes > capacities.sum::<u64>() / map.groups.len() as u64
 }
 
 /// Whether the newest state needs the object.
