@@ -199,7 +199,7 @@ impl FanOut {
         if self.slots[slot].handoffs == HANDOFFS_MAX {
             return None;
         }
-        let drive = self.placement.handoff(&self.core, refused)?;
+        let drive = self.placement.handoff(&self.core, slot, refused)?;
         self.slots[slot].handoffs += 1;
         self.core.metrics.handoffs.increment(1);
         Some(drive)

@@ -122,11 +122,15 @@ impl Placement {
     }
 
     /// Another drive for a slot whose own is down, full or failing.
-    pub(crate) fn handoff(&mut self, core: &Core, refused: &Refused) -> Option<DriveId> {
+    pub(crate) fn handoff(&mut self, core: &Core, slot: usize, refused: &Refused) -> Option<DriveId> {
         if matches!(self.writer, Writer::Replacing { .. }) {
             return None;
         }
-        let usable = |drive| is_usable(core, self.writer, refused, drive);
+        // A drive that another slot is leaving refuses this one, and would then be lost for that slot too.
+        let slots = &self.map.pgs.get(&self.pg)?.slots;
+        let fits =
+            |drive| slots.iter().position(|other| other.current == Some(drive)).is_none_or(|own| own == slot);
+        let usable = |drive| fits(drive) && is_usable(core, self.writer, refused, drive);
         // A drive that has failed leaves room in its node and rack.
         self.taken.retain(|drive| !refused.contains_key(drive) || planted(Plant::HandoffLeavesRack));
         let drive = ashlar_placement::handoff(&self.map, self.pg, &self.taken, usable, core.env.rng.u64())?;
