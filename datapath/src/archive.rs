@@ -28,6 +28,7 @@ pub fn bucket(group: GroupId) -> BucketInfo {
         group,
         etags: ETagPolicy::Opaque,
         settings: Revision(0),
+        past: None,
     }
 }
 

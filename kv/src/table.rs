@@ -60,10 +60,14 @@ pub enum Table {
     Holds = 25,
     /// Shards that a slot has left, whose deletion waits in `Gc`.
     Left = 26,
+    /// The history of buckets: when each version was deleted or overwritten.
+    Changes = 27,
+    /// Versions that only history has.
+    Hidden = 28,
 }
 
 impl Table {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::Meta,
         Self::Current,
         Self::Versions,
@@ -90,6 +94,8 @@ impl Table {
         Self::Purged,
         Self::Holds,
         Self::Left,
+        Self::Changes,
+        Self::Hidden,
     ];
 
     pub fn number(self) -> u8 {
@@ -131,6 +137,6 @@ mod tests {
         }
         assert!(Table::ALL.is_sorted_by_key(|table| table.number()));
         assert_eq!(Table::from_number(0), None);
-        assert_eq!(Table::from_number(27), None);
+        assert_eq!(Table::from_number(29), None);
     }
 }

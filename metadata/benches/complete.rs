@@ -96,6 +96,7 @@ fn main() -> Result<()> {
         group: GROUP,
         etags: Default::default(),
         settings: Revision(0),
+        past: None,
     };
     apply(&state, Command::Partition(PartitionCommand::CreateBucket { bucket }))?;
     let (small, large) = (complete(&state, 1000)?, complete(&state, 10_000)?);

@@ -68,7 +68,7 @@ impl StorageClass {
 /// ```text
 /// Stored -RestoreObject-> Restoring -(every blob has its copy)-> Restored -(its time is over)-> Stored
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Archived {
     Stored,
     Restoring(RestoreTime),

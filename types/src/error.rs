@@ -104,6 +104,8 @@ pub enum ObjectError {
     /// Nodes of the release before could not read what this would write.
     #[error(transparent)]
     NotBeforeFinalized(#[from] MissingFeature),
+    #[error(transparent)]
+    History(#[from] crate::history::HistoryError),
     #[error("the requested range is outside the object")]
     InvalidRange,
     #[error("part {part_number} is not a part of the object")]

@@ -162,6 +162,7 @@ features! {
     MinioAdmin = 6, "users that begin without rights, disabled groups and changing service accounts";
     FanOutAction = 6, "the action s3:PutObjectFanOut";
     MetadataArchive = 6, "the metadata archive";
+    History = 6, "bucket history and snapshots";
 }
 
 impl Feature {

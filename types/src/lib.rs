@@ -12,6 +12,7 @@ pub mod error;
 pub mod etag;
 pub mod event;
 mod feature;
+pub mod history;
 pub mod identity;
 pub mod ids;
 pub mod key;

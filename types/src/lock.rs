@@ -20,7 +20,7 @@ pub struct Retention {
 }
 
 /// How long a bucket keeps versions whose writers say nothing of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionPeriod {
     pub mode: LockMode,
     pub millis: u64,
@@ -35,7 +35,7 @@ pub enum Bypass {
 }
 
 /// What protects a version.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
     pub retention: Option<Retention>,
     /// Of a version that is being written without a retention of its own: becomes one when it is committed.

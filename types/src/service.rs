@@ -42,6 +42,9 @@ pub struct BucketInfo {
     pub etags: ETagPolicy,
     /// Of its settings, in the directory as it is now; 0: nothing was ever set.
     pub settings: Revision,
+    /// The moment that reads show, if a request has named the bucket by an alias.
+    #[serde(skip)]
+    pub past: Option<crate::history::Past>,
 }
 
 /// What was set for a bucket, as the directory keeps it: a document for each subresource of S3 (`policy`, `cors`), by the

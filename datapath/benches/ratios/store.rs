@@ -50,6 +50,7 @@ impl Bench {
             group: GROUP,
             etags: ETagPolicy::Md5,
             settings: ashlar_types::Revision(0),
+            past: None,
         };
         let create = Command::Partition(PartitionCommand::CreateBucket { bucket: bucket.clone() });
         let made = metadata.propose(GROUP, None, create, Duration::MAX).await?;

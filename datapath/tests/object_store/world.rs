@@ -242,6 +242,7 @@ pub fn bucket() -> Arc<BucketInfo> {
         group: GROUP,
         etags: ETagPolicy::default(),
         settings: ashlar_types::Revision(0),
+        past: None,
     })
 }
 

@@ -27,7 +27,7 @@ const ESCAPE: &[u8] = &[0, 1];
 
 /// Whether removed rows of the table are marked.
 pub(super) fn is_marking(table: Table) -> bool {
-    matches!(table, Table::Current | Table::Versions | Table::Uploads)
+    matches!(table, Table::Current | Table::Versions | Table::Uploads | Table::Changes | Table::Hidden)
 }
 
 pub(super) fn mark() -> UserValue {

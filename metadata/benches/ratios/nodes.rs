@@ -88,6 +88,7 @@ impl Nodes {
             group: GROUP,
             etags: ETagPolicy::default(),
             settings: ashlar_types::Revision(0),
+            past: None,
         };
         propose(&first.client, Command::Partition(PartitionCommand::CreateBucket { bucket })).await
     }

@@ -75,6 +75,7 @@ pub(crate) fn bucket(group: GroupId, created: Timestamp) -> Result<Command> {
         group,
         etags: ETagPolicy::default(),
         settings: ashlar_types::Revision(0),
+        past: None,
     };
     Ok(Command::Partition(PartitionCommand::CreateBucket { bucket }))
 }

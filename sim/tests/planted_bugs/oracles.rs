@@ -76,6 +76,7 @@ fn skewed_leader() -> Result<u64, String> {
         group: GroupId(1),
         etags: ETagPolicy::default(),
         settings: ashlar_types::Revision(0),
+        past: None,
     };
     let key = ObjectKey::parse("key").expect("a key");
     let retention = Some(Retention { mode: LockMode::Compliance, until });

@@ -328,6 +328,7 @@ pub(crate) async fn make_bucket(client: &MetadataClient) {
         group: GROUP,
         etags: ETagPolicy::default(),
         settings: ashlar_types::Revision(0),
+        past: None,
     };
     partition(client, PartitionCommand::CreateBucket { bucket }).await.unwrap();
     let versioning = PartitionCommand::SetVersioning { bucket: BUCKET, versioning: Versioning::Enabled };

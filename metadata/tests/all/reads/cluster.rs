@@ -212,6 +212,7 @@ impl Cluster {
             group: GROUP,
             etags: ETagPolicy::default(),
             settings: ashlar_types::Revision(0),
+            past: None,
         };
         let request = first.client.begin(GROUP).await.unwrap();
         let create = Command::Partition(PartitionCommand::CreateBucket { bucket });

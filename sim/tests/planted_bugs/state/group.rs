@@ -116,6 +116,7 @@ impl Group {
                 group: GROUP,
                 etags: ETagPolicy::default(),
                 settings: ashlar_types::Revision(0),
+                past: None,
             };
             group.run(Command::Partition(PartitionCommand::CreateBucket { bucket: info })).unwrap();
         }
