@@ -160,8 +160,8 @@ impl Archive {
     /// Makes a complete base the position's. `bases` keeps about 24 entries for a window, which is enough for expiry.
     pub fn adopt(&mut self, base: Base, now: Timestamp, window: Duration) {
         self.position = Some(Position { lineage: self.lineage, base, cut: self.tip });
-        if let [.., (_, before), (_, last)] = self.bases[..]
-            && last.since(before) < window / 24
+        if let [.., (_, before), _] = self.bases[..]
+            && now.since(before) < window / 24
         {
             self.bases.pop();
         }

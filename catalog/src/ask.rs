@@ -153,6 +153,12 @@ questions! {
         => Transfers(Vec<Transfer>);
 }
 
+// History.
+questions! {
+    History { bucket: BucketId, query: crate::history::HistoryQuery } => History(crate::history::HistoryAnswer);
+    Histories { from: BucketId, limit: u32 } => Histories(Vec<crate::history::Summary>);
+}
+
 // Event notifications.
 questions! {
     Targets => Targets(Vec<crate::notify::Target>);

@@ -24,6 +24,7 @@ pub use upkeep::{
     WalkReverse, WrittenSlot,
 };
 
+use crate::history::{DirectoryCommand, HistoryCommand, Undelete};
 use crate::{
     notify::NotifyCommand,
     ranges::{HomeCommand, ShareCommand},
@@ -92,6 +93,7 @@ impl Command {
                         | PartitionCommand::CompleteUpload(_)
                         | PartitionCommand::CrowdedWrite(_)
                         | PartitionCommand::TransferBlob(_)
+                        | PartitionCommand::Undelete(_)
                 );
         }
         matches!(self, Self::System(SystemCommand::ReserveBucket { .. }))
@@ -118,6 +120,7 @@ impl PartitionCommand {
             Self::PutPart(part) => ContentWrite::PutPart(part),
             Self::AppendVersion(append) => ContentWrite::AppendVersion(append),
             Self::TransferBlob(blob) => ContentWrite::TransferBlob(blob),
+            Self::Undelete(undelete) => ContentWrite::Undelete(undelete),
             other => return other,
         };
         Self::CrowdedWrite(Box::new(CrowdedWrite { write, slots }))
@@ -131,6 +134,7 @@ impl ContentWrite {
             Self::PutPart(part) => &part.content,
             Self::AppendVersion(append) => &append.content,
             Self::TransferBlob(blob) => &blob.content,
+            Self::Undelete(undelete) => &undelete.content,
         }
     }
 }
@@ -318,6 +322,10 @@ pub enum SystemCommand {
         command: Box<Self>,
     },
     AddUsage(Timestamp, Vec<(crate::tenants::UsedBy, crate::tenants::Used)>),
+    History {
+        bucket: BucketId,
+        command: DirectoryCommand,
+    },
 }
 
 impl SystemCommand {
@@ -503,6 +511,11 @@ pub enum PartitionCommand {
         for_ms: u64,
     },
     FencePgs(Vec<FencePg>),
+    History {
+        bucket: BucketId,
+        command: Box<HistoryCommand>,
+    },
+    Undelete(Box<Undelete>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ pub mod ask;
 pub mod command;
 pub mod encoding;
 pub mod error;
+pub mod history;
 pub mod import;
 pub mod notify;
 #[doc(hidden)]

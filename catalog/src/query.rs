@@ -10,6 +10,7 @@ pub use crate::values::{
     AgingVersion, BucketPhase, BucketRow, Counters, PgSize, RepairReason, ReversePosition,
 };
 
+use crate::history::HistoryQuery;
 use crate::{
     command::{GarbageId, Scope, Transfer, TransferKind},
     import::ImportQuery,
@@ -300,6 +301,20 @@ pub enum Query {
     },
     /// Any group: the state of its metadata archive.
     Archive,
+    History {
+        bucket: BucketId,
+        query: HistoryQuery,
+    },
+    /// `Version`, `Excerpt` or `List` as of a moment. Answers `History` if that cannot be read.
+    Past {
+        at: ashlar_types::history::Past,
+        query: Box<Self>,
+    },
+    /// Partition group: its buckets that have or had history, by id.
+    Histories {
+        from: BucketId,
+        limit: u32,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -335,6 +350,10 @@ impl Query {
             | Self::BucketStats { bucket }
             | Self::NotificationDocument { bucket }
             | Self::Replication { query: ReplicationQuery::Document(bucket) } => Scope::Bucket(*bucket),
+            Self::Past { query, .. } => query.scope(),
+            Self::History { bucket, query: HistoryQuery::Version { key, .. } } => Scope::Key(*bucket, key),
+            Self::History { bucket, query: HistoryQuery::Page { .. } } => Scope::Keys(*bucket),
+            Self::History { bucket, query: HistoryQuery::Status } => Scope::Bucket(*bucket),
             _ => Scope::Group,
         }
     }
@@ -370,10 +389,12 @@ impl Query {
             Self::Site { query } => *query != crate::site::SiteQuery::Record,
             Self::Rights { query } => !query.names_one(),
             Self::Ranges { query } => !matches!(query, RangeQuery::Share(_)),
-            Self::OfShare { query, .. } => query.scans(),
+            Self::OfShare { query, .. } | Self::Past { query, .. } => query.scans(),
+            Self::History { query, .. } => matches!(query, HistoryQuery::Page { .. }),
             Self::Buckets { .. }
             | Self::AllBucketsPage { .. }
             | Self::Targets
+            | Self::Histories { .. }
             | Self::Usage { .. }
             | Self::Remotes
             | Self::Replication { .. }

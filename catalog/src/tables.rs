@@ -5,6 +5,7 @@
 //! something follows an object key, the key is escaped (00 becomes 00 FF) and ended by 00 00: rows then sort by the
 //! bytes of the key first, and no key's rows lie between another's.
 
+pub mod history;
 mod parse;
 pub mod record;
 pub mod replication;

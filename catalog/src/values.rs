@@ -19,6 +19,8 @@ pub enum BucketPhase {
     /// The name is taken, the group may not know the bucket yet.
     Reserved,
     Active,
+    /// Its name is free, and it can be recovered with its history. From feature level 6 on.
+    Deleted,
 }
 
 /// The chunks of a placement group in one metadata group.

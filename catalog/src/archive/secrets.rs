@@ -89,6 +89,7 @@ pub fn in_command(command: &mut SystemCommand, by: Replacement<'_>) {
         | SystemCommand::DeleteRemote { .. }
         | SystemCommand::ChangeRemote { .. }
         | SystemCommand::ChangeMap(_)
+        | SystemCommand::History { .. }
         | SystemCommand::AddUsage(..) => {}
     }
 }

@@ -85,6 +85,7 @@ fn of_system(command: &SystemCommand) -> Gate {
         | SystemCommand::ChangeRemote { .. } => Gate::Group(Feature::Remotes),
         SystemCommand::ReplaceRemote { .. } => Gate::Group(Feature::VerifiedReplication),
         SystemCommand::Site(_) | SystemCommand::Following { .. } => Gate::Group(Feature::Sites),
+        SystemCommand::History { .. } => Gate::Group(Feature::History),
         SystemCommand::AddUsage(..) => Gate::Group(Feature::Tenants),
         SystemCommand::ChangeMap(..) => Gate::Map(Feature::MapDifferences),
     }
@@ -132,6 +133,7 @@ fn of_partition(command: &PartitionCommand) -> Gate {
         PartitionCommand::Caused { command, .. } => of_partition(command),
         PartitionCommand::Replication { command, .. } => of_replication(command),
         PartitionCommand::FencePgs(..) => Gate::Group(Feature::FenceBatches),
+        PartitionCommand::History { .. } | PartitionCommand::Undelete(_) => Gate::Group(Feature::History),
         PartitionCommand::CountSizes => Gate::Group(Feature::PgSizes),
         PartitionCommand::RefuseProfile(..) => Gate::Group(Feature::Restripe),
         PartitionCommand::Home { command, .. } => of_home(command),
@@ -256,6 +258,7 @@ fn of_home(command: &HomeCommand) -> Gate {
 
 fn of_share(command: &ShareCommand) -> Gate {
     match command {
+        ShareCommand::UpdateWithHistory(..) => Gate::Group(Feature::History),
         ShareCommand::Update(..)
         | ShareCommand::AddFences(..)
         | ShareCommand::Seal { .. }

@@ -5,6 +5,7 @@ mod outbox;
 mod system;
 
 use super::*;
+use crate::history::{ChangeId, Edit, HistoryCommand, NewSnapshot, Undelete};
 use crate::{
     encoding::{DecodeError, FORMAT_VERSION, decode, encode},
     query::ReversePosition,
@@ -133,6 +134,7 @@ fn buckets() -> Vec<(PartitionCommand, &'static str)> {
         group: GroupId(3),
         etags: ETagPolicy::default(),
         settings: Revision(0),
+        past: None,
     };
     vec![
         (PartitionCommand::CreateBucket { bucket: info }, "030100ac02036162 63016f0100030000"),
@@ -456,6 +458,34 @@ fn guards() -> Vec<(PartitionCommand, &'static str)> {
     ]
 }
 
+fn history() -> Vec<(PartitionCommand, &'static str)> {
+    let of = |command| PartitionCommand::History { bucket: BUCKET, command: Box::new(command) };
+    let (key, change) = (ObjectKey::parse("k").unwrap(), ChangeId { time: Timestamp(2), number: 3 });
+    let (lock, seal, archived, content) = Default::default();
+    let undelete = Undelete {
+        bucket: BUCKET,
+        job: 1,
+        key,
+        change,
+        uid: VersionUid(4),
+        salt: 5,
+        lock,
+        seal,
+        archived,
+        content,
+    };
+    vec![
+        (of(HistoryCommand::Edit { edit: Edit::Keep(5), user: "u".into() }), "03012c ac02 00 0005 0175"),
+        (of(HistoryCommand::Snapshot(NewSnapshot::Named("s".into()))), "03012c ac02 05 00 0173"),
+        (of(HistoryCommand::Expire), "03012c ac02 0e"),
+        (of(HistoryCommand::Abandon { deletion: 7 }), "03012c ac02 11 07"),
+        (
+            PartitionCommand::Undelete(Box::new(undelete)),
+            "03012d ac02 01 016b 0203 04 05 00000000 00 00 0000",
+        ),
+    ]
+}
+
 /// At least one command of each kind, with its bytes.
 pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
     let partition = [
@@ -468,6 +498,7 @@ pub(crate) fn all() -> impl Iterator<Item = (Command, &'static str)> {
         guards(),
         outbox::notifications(),
         outbox::replication(),
+        history(),
         vec![
             (PartitionCommand::CountSizes, "030125"),
             (PartitionCommand::RefuseProfile(ProfileId(2)), "030126 02"),
@@ -510,7 +541,7 @@ fn every_command_has_its_bytes() {
         assert!(tags.insert((1, Some(retired))), "the number {retired} is reserved");
     }
     // One of each: the tags have no gaps, and nothing comes after the last.
-    for (kind, last) in [(0, 37), (1, 43)] {
+    for (kind, last) in [(0, 38), (1, 45)] {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);

@@ -56,6 +56,7 @@ impl SystemCommand {
             | Self::ChangeRemote { .. }
             | Self::ReplaceRemote { .. }
             | Self::AddUsage(..)
+            | Self::History { .. }
             | Self::Site(_) => Ok(()),
             Self::Following { command, .. } => command.check_lengths(),
             Self::JoinNode(join) => check_node(&join.rpc, &join.s3, &join.labels),

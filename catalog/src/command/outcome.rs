@@ -41,6 +41,7 @@ pub enum Done {
     LastEvent(u64),
     Presence(ashlar_types::replication::Presence),
     Range(crate::ranges::RangeDone),
+    History(Box<crate::history::HistoryDone>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,4 +141,5 @@ pub enum Refusal {
     AllowanceExceeded(crate::ranges::Usage),
     /// Only the primary site, to which this remote leads, may make the change.
     Standby(String),
+    History(ashlar_types::history::HistoryError),
 }

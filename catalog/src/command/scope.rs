@@ -1,6 +1,7 @@
 //! The keys that a command is about, which decide the group that may apply it.
 
 use super::{ContentWrite, PartitionCommand};
+use crate::history::HistoryCommand;
 use crate::{import::ImportCommand, notify::NotifyCommand, replication::ReplicationCommand};
 use ashlar_types::{BucketId, ObjectKey};
 
@@ -25,6 +26,12 @@ impl Scope<'_> {
 }
 
 impl PartitionCommand {
+    /// The key at which a step of a purge begins, whose owner applies it.
+    pub fn first_erased(&self) -> Option<&str> {
+        let Self::History { command, .. } = self.without_cause() else { return None };
+        if let HistoryCommand::Erase { keys, from, .. } = &**command { Some(keys.first(from)) } else { None }
+    }
+
     pub fn scope(&self) -> Scope<'_> {
         match self {
             Self::Caused { command, .. } => command.scope(),
@@ -34,10 +41,13 @@ impl PartitionCommand {
             Self::TransferBlob(blob) => Scope::Key(blob.transfer.bucket, &blob.transfer.key),
             Self::CrowdedWrite(crowded) => match &crowded.write {
                 ContentWrite::PutVersion(put) => Scope::Key(put.bucket, &put.key),
+                ContentWrite::Undelete(undelete) => Scope::Key(undelete.bucket, &undelete.key),
                 ContentWrite::PutPart(part) => Scope::Key(part.bucket, &part.key),
                 ContentWrite::AppendVersion(append) => Scope::Key(append.bucket, &append.key),
                 ContentWrite::TransferBlob(blob) => Scope::Key(blob.transfer.bucket, &blob.transfer.key),
             },
+            Self::Undelete(undelete) => Scope::Key(undelete.bucket, &undelete.key),
+            Self::History { bucket, command } => of_history(*bucket, command),
             Self::CreateUpload(create) => Scope::Key(create.bucket, &create.key),
             Self::BeginUpload(begin) => Scope::Key(begin.create.bucket, &begin.create.key),
             Self::CompleteUpload(complete) => Scope::Key(complete.bucket, &complete.key),
@@ -118,5 +128,25 @@ fn of_replication(bucket: BucketId, command: &ReplicationCommand) -> Scope<'_> {
             | ImportCommand::Finish => Scope::Bucket(bucket),
             ImportCommand::Purge => Scope::Group,
         },
+    }
+}
+
+fn of_history(bucket: BucketId, command: &HistoryCommand) -> Scope<'_> {
+    match command {
+        HistoryCommand::Remove { key, .. } | HistoryCommand::Reseal { key, .. } => Scope::Key(bucket, key),
+        HistoryCommand::Erase { .. } => Scope::Keys(bucket),
+        HistoryCommand::Hold { .. } | HistoryCommand::Release { .. } | HistoryCommand::Expire => Scope::Group,
+        HistoryCommand::Edit { .. }
+        | HistoryCommand::CancelRequest(_)
+        | HistoryCommand::Default { .. }
+        | HistoryCommand::SetBudget(_)
+        | HistoryCommand::Advance
+        | HistoryCommand::Snapshot(_)
+        | HistoryCommand::EndSnapshot { .. }
+        | HistoryCommand::Start { .. }
+        | HistoryCommand::Report { .. }
+        | HistoryCommand::CancelJob(_)
+        | HistoryCommand::Reopen { .. }
+        | HistoryCommand::Abandon { .. } => Scope::Bucket(bucket),
     }
 }

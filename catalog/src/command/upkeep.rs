@@ -26,6 +26,7 @@ pub enum ContentWrite {
     PutPart(Box<PutPart>),
     AppendVersion(Box<AppendVersion>),
     TransferBlob(Box<TransferBlob>),
+    Undelete(Box<crate::history::Undelete>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -89,6 +89,8 @@ pub enum Answer {
     Limits(ashlar_types::tenant::Limits),
     Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>),
     Archive(Box<crate::archive::ArchiveState>),
+    History(crate::history::HistoryAnswer),
+    Histories(Vec<crate::history::Summary>),
 }
 
 /// The version, upload or old copy that holds a chunk.
@@ -100,6 +102,8 @@ pub enum Holder {
     Upload,
     /// It is kept only for metadata backups.
     OldCopy,
+    /// Only the bucket's history has it. The id may be another version's by now.
+    Hidden(VersionId),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

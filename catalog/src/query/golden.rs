@@ -158,6 +158,15 @@ fn questions() -> Vec<(Query, &'static str)> {
             "0340 01 016e 010175 00",
         ),
         (Query::Archive, "0341"),
+        (Query::History { bucket: BUCKET, query: crate::history::HistoryQuery::GroupStatus }, "0342 ac02 01"),
+        (
+            Query::Past {
+                at: ashlar_types::history::Past { time: Timestamp(5), snapshot: Some(6) },
+                query: Box::new(Query::Map),
+            },
+            "0343 05 0106 00",
+        ),
+        (Query::Histories { from: BUCKET, limit: 9 }, "0344 ac02 09"),
     ]
 }
 
@@ -316,8 +325,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=65).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 66]);
+    assert_eq!(tags, (0..=68).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 69]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }

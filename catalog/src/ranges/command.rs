@@ -97,6 +97,8 @@ pub enum ShareCommand {
     Purge {
         limit: u32,
     },
+    /// `Update` for a bucket that has or had history.
+    UpdateWithHistory(Box<Update>, Box<crate::history::Settings>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -53,6 +53,9 @@ pub enum Plant {
     DeletedKeysSentAgain,
     /// The source drops a slice before the target's archive has it.
     DropBeforeArchive,
+    SnapshotHoldsNothing,
+    HistoryStaysBehind,
+    ExpiryIgnoresSnapshots,
 }
 
 #[cfg(debug_assertions)]
@@ -82,6 +85,9 @@ impl Plant {
         Self::DeleteChecksHomeOnly,
         Self::DeletedKeysSentAgain,
         Self::DropBeforeArchive,
+        Self::SnapshotHoldsNothing,
+        Self::HistoryStaysBehind,
+        Self::ExpiryIgnoresSnapshots,
     ];
 }
 

@@ -67,6 +67,8 @@ pub enum RangeAnswer {
     Held(BTreeSet<BlobId>),
     Writes(WriteSamples),
     Heavy(Vec<BucketInfo>),
+    /// In place of `Update` for a bucket that has or had history.
+    UpdateWithHistory(Box<Update>, Box<crate::history::Settings>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

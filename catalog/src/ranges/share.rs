@@ -57,6 +57,11 @@ impl Share {
         !self.is_unchecked && self.keys.get(key) == Holding::Owned
     }
 
+    /// Whether all its rows belong to keys that it owns.
+    pub fn is_settled(&self) -> bool {
+        !self.is_unchecked && self.keys.iter().all(|(_, is)| matches!(is, Holding::Absent | Holding::Owned))
+    }
+
     /// Whether the key has rows here that may become, or have just been, the valid ones.
     pub fn is_in_transit(&self, key: &str) -> bool {
         self.is_unchecked || matches!(self.keys.get(key), Holding::Incoming | Holding::Sealed)

@@ -17,10 +17,15 @@ pub enum Section {
     Completed,
     Placed,
     Changed,
+    /// This and the following exist from feature level 6 on.
+    Hidden,
+    Changes,
+    /// No row: the last page has one such item if the bucket has history.
+    History,
 }
 
 impl Section {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Versions,
         Self::Current,
         Self::Uploads,
@@ -28,6 +33,8 @@ impl Section {
         Self::Completed,
         Self::Placed,
         Self::Changed,
+        Self::Hidden,
+        Self::Changes,
     ];
 }
 

@@ -146,6 +146,7 @@ fn info() -> BucketInfo {
         group: GroupId(3),
         etags: ETagPolicy::default(),
         settings: Revision(0),
+        past: None,
     }
 }
 
@@ -358,4 +359,30 @@ fn system() {
     );
     let used = Some(TokenUse { node: NodeId(2), drives: vec![DriveUuid(0xd1)] });
     value_is(&TokenRecord { expires: Timestamp(300), used, kept: Extensions::default() }, "03ac02010201d101");
+}
+
+#[test]
+fn history() {
+    use super::history::{ChangeRecord, HistoryRecord, Was, change, due};
+    use crate::history::{Actor, ChangeId, ChangeKind};
+    let id = ChangeId { time: Timestamp(3), number: 4 };
+    key_is(
+        &change(BucketId(1), &ObjectKey::parse("k").unwrap(), Was::Noncurrent, id),
+        "0000000000000001 6b0000 01 0000000000000003 0000000000000004",
+    );
+    key_is(&due(BucketId(1), 2, id.time, b"k"), "09 0000000000000001 0000000000000002 0000000000000003 6b");
+    let record = ChangeRecord {
+        from: Timestamp(1),
+        uid: VersionUid(2),
+        sequence: Sequence(3),
+        kind: ChangeKind::Overwritten,
+        by: Actor::User("u".into()),
+        is_hiding: true,
+        before_append: None,
+        holder: 4,
+        kept: Default::default(),
+    };
+    value_is(&record, "03 01 02 03 01 000175 01 00 04");
+    let history = HistoryRecord { floor: Timestamp(7), expired_to: Timestamp(8), ..Default::default() };
+    value_is(&history, "03 00000000000000000000 000000 07 00 08 00 0000000000000000000000 00");
 }

@@ -148,5 +148,12 @@ pub(super) fn commands() -> Vec<(SystemCommand, &'static str)> {
             SystemCommand::AddUsage(ashlar_types::Timestamp(9), vec![Default::default()]),
             "030025 09 01 0000 0000000000",
         ),
+        (
+            SystemCommand::History {
+                bucket: ashlar_types::BucketId(7),
+                command: crate::history::DirectoryCommand::Forget { deletion: 9 },
+            },
+            "030026 07 02 09",
+        ),
     ]
 }
