@@ -36,6 +36,7 @@ mod directory;
 mod fence;
 mod gaps;
 mod garbage;
+mod history;
 mod hold;
 mod identities;
 mod import;

@@ -15,7 +15,6 @@ use super::{
     decode, for_each,
     put::KeyContext,
     query::{Reader, rows_max},
-    ranges::may_write,
     transfers::Located,
 };
 use crate::{
@@ -287,7 +286,7 @@ impl Apply<'_> {
         expiry: &Expiry,
         salt: u128,
     ) -> Applied<Result<Deleted, Refusal>> {
-        if let Some(share) = record.share()?.filter(|share| !may_write(share, &expiry.key)) {
+        if let Some(share) = record.share()?.filter(|share| !self.may_write(record, share, &expiry.key)) {
             if share.keys.get(expiry.key.as_str()) != Holding::Absent && record.keeps_ages()? {
                 self.look_again(bucket, self.now(), &expiry.key);
             }
@@ -348,7 +347,9 @@ impl Apply<'_> {
     fn set_class(&mut self, place: &KeyContext<'_>, expiry: &Expiry, class: &str) -> Applied<Deleted> {
         let (bucket, key, sequence) = (place.bucket, expiry.key.clone(), expiry.sequence);
         let found = Located::find(&self.tables, bucket, &key, sequence)?;
-        let mut found = found.filter(|_| expiry.due <= self.now()).ok_or(Refusal::NoSuchVersion)?;
+        let mut found = found
+            .filter(|found| !found.is_hidden() && expiry.due <= self.now())
+            .ok_or(Refusal::NoSuchVersion)?;
         let deleted =
             Deleted { key: key.clone(), version_id: Some(found.record.version_id), delete_marker: None };
         let metadata = &mut found.object.metadata;
@@ -380,6 +381,7 @@ impl Apply<'_> {
             return Err(Refusal::Locked.into());
         }
         self.check_unlocked(found, Bypass::Nothing)?;
+        place.change = crate::history::ChangeKind::VersionDeleted;
         self.drop_noncurrent(place, found)?;
         self.notify_of(place, EventName::Delete, found)?;
         let delete_marker = found.is_delete_marker().then_some(found.version_id);

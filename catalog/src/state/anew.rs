@@ -51,6 +51,7 @@ impl StateMachine {
                 apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
             apply.end_archive();
+            apply.open_gap()?;
             apply.suspend_shares(&restart.split)?;
             // The group reaches the level of its map a moment after the map, and a backup may lie in between.
             let level =

@@ -9,6 +9,7 @@ use super::{
     put::{kept_len, stored},
     quota::Growth,
 };
+use crate::history::ChangeKind;
 use crate::{
     command::{AppendVersion, Done, Refusal, WrittenVersion},
     tables::{
@@ -36,7 +37,7 @@ impl Apply<'_> {
         self.check_condition(&place, current.as_ref(), &append.condition)?;
         // An older state of the object than the writer has seen, another object, or a bucket that has versions now.
         let Some(mut record) = current else { return Err(Refusal::Conflict.into()) };
-        let before = record.clone();
+        let mut before = record.clone();
         let VersionBody::Object(object) = &mut record.body else { return Err(Refusal::Conflict.into()) };
         if place.versioning != Versioning::Unversioned
             || object.uid != append.seen
@@ -88,6 +89,10 @@ impl Apply<'_> {
             size,
             checksum: object.checksum.clone(),
         };
+        place.change = ChangeKind::Appended;
+        self.record_end(&mut place, &mut before);
+        record.set_trace(before.trace());
+        self.stamp(&place, &mut record);
         self.remove_age(&place, &before);
         record.last_modified = self.now();
         self.put_age(&place, &record);

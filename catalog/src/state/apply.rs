@@ -131,6 +131,7 @@ impl<'a> Apply<'a> {
     }
 
     pub(super) fn entry(&mut self, entry: &Entry) -> Result<Outcome, StateError> {
+        self.close_gap(entry.stamp)?;
         self.group.clock = self.group.clock.max(entry.stamp);
         if let Some(request) = entry.request {
             if request.write_epoch < self.group.floor() && !planted(Plant::ExpiredCommandApplied) {
@@ -235,6 +236,7 @@ impl<'a> Apply<'a> {
             SystemCommand::Site(command) => self.site_command(command),
             SystemCommand::Following { .. } => Err(Refusal::NotUnderstood.into()),
             SystemCommand::AddUsage(time, rows) => self.add_usage(*time, rows),
+            SystemCommand::History { bucket, command } => self.directory_command(*bucket, command),
             SystemCommand::Form { map } => self.form(map),
             SystemCommand::UpdateMap { expected, map } => self.update_map(*expected, map),
             SystemCommand::ChangeMap(difference) => self.change_map(difference),
@@ -304,6 +306,8 @@ impl<'a> Apply<'a> {
                 applied
             }
             PartitionCommand::Replication { bucket, command } => self.replication_command(*bucket, command),
+            PartitionCommand::History { bucket, command } => self.history_command(*bucket, command),
+            PartitionCommand::Undelete(undelete) => self.undelete(undelete),
             PartitionCommand::Notify(command) => self.notify_command(command),
             PartitionCommand::CreateBucket { bucket } => self.create_bucket(bucket),
             PartitionCommand::SealBucket { bucket } => self.seal_bucket(*bucket),
@@ -480,12 +484,18 @@ impl<'a> Apply<'a> {
 
     /// One that takes writes.
     pub(super) fn open_bucket(&self, bucket: BucketId) -> Applied<BucketRecord> {
+        let record = self.unsealed_bucket(bucket)?;
+        if record.is_deleted() { Err(Refusal::NoSuchBucket.into()) } else { Ok(record) }
+    }
+
+    /// The same, or a deleted one that can be recovered.
+    pub(super) fn unsealed_bucket(&self, bucket: BucketId) -> Applied<BucketRecord> {
         let record = self.bucket(bucket)?;
         if record.sealed { Err(Refusal::BucketSealed.into()) } else { Ok(record) }
     }
 
     pub(super) fn counters(&self, bucket: BucketId) -> Result<CounterRecord, StateError> {
-        Ok(self.record(Table::Counters, &tables::bucket(bucket))?.unwrap_or_default())
+        self.reader().counter_record(bucket)
     }
 
     pub(super) fn put_counters(&mut self, bucket: BucketId, record: &CounterRecord) {
@@ -507,6 +517,7 @@ pub(super) fn blobs_of(command: &Command) -> impl Iterator<Item = &Blob> {
         PartitionCommand::PutPart(part) => Some(&part.content),
         PartitionCommand::AppendVersion(append) => Some(&append.content),
         PartitionCommand::TransferBlob(blob) => Some(&blob.content),
+        PartitionCommand::Undelete(undelete) => Some(&undelete.content),
         PartitionCommand::CrowdedWrite(write) => Some(write.write.content()),
         _ => None,
     });

@@ -7,6 +7,7 @@ use super::{
     overlay::Overlay,
     query::Reader,
 };
+use crate::history::Deletion;
 use crate::{
     archive::{Archive, ArchiveState, Changes, Cut, Sizes},
     command::{Command, Done, PartitionCommand, Refusal, SystemCommand},
@@ -37,9 +38,10 @@ impl Apply<'_> {
             Command::System(SystemCommand::PutSetting { name, .. }) => !name.starts_with(JOB_RECORD),
             Command::System(command) => !matches!(command, SystemCommand::AddUsage(..)),
             // The home repeats it with each write epoch.
-            Command::Partition(PartitionCommand::Share { bucket, command: ShareCommand::Update(update) }) => {
-                self.share(*bucket)?.is_none_or(|share| share.revision != update.revision)
-            }
+            Command::Partition(PartitionCommand::Share {
+                bucket,
+                command: ShareCommand::Update(update) | ShareCommand::UpdateWithHistory(update, _),
+            }) => self.share(*bucket)?.is_none_or(|share| share.revision != update.revision),
             Command::Partition(
                 PartitionCommand::HoldBlobs { .. }
                 | PartitionCommand::GarbageDone { .. }
@@ -102,7 +104,15 @@ impl Apply<'_> {
     }
 
     /// Deletes a page of versions, and seals the bucket after the last one. Returns the next page.
-    fn empty_bucket(&mut self, bucket: BucketId, query: &VersionQuery) -> Applied<Option<VersionQuery>> {
+    fn empty_bucket(
+        &mut self,
+        bucket: BucketId,
+        query: &VersionQuery,
+        retained: Option<Deletion>,
+    ) -> Applied<Option<VersionQuery>> {
+        if retained.is_none() || self.bucket(bucket)?.is_deleted() {
+            self.force_deletion(bucket, retained)?;
+        }
         let page = listing::versions(&self.tables, bucket, query)?;
         let keys = page.entries.into_iter().filter_map(|entry| {
             let ListEntry::Object(info) = entry else { return None };
@@ -114,7 +124,9 @@ impl Apply<'_> {
         });
         self.delete_versions(bucket, &Vec::from_iter(keys), "", 0, Bypass::Governance)?;
         self.flush_garbage();
-        if page.next.is_none() && !self.bucket(bucket)?.is_split() {
+        if page.next.is_none() && retained.is_some() {
+            self.force_deletion(bucket, retained)?;
+        } else if page.next.is_none() && !self.bucket(bucket)?.is_split() {
             self.seal_bucket(bucket)?;
         }
         Ok(page.next.map(|(key_after, version_after)| VersionQuery {
@@ -178,11 +190,11 @@ impl StateMachine {
     pub fn archive_sizes(&self) -> Result<Sizes, StateError> {
         let mut sizes = Sizes::default();
         super::for_each(&*self.kv, Table::Counters, &KeyRange::all(), |key, value| {
-            let CounterRecord { counters, .. } = super::decode(Table::Counters, value)?;
+            let counts: CounterRecord = super::decode(Table::Counters, value)?;
             if key == tables::bucket(BucketId::ARCHIVE) {
-                sizes.archive = counters.bytes;
+                sizes.archive = counts.counters.bytes;
             } else {
-                sizes.tables += counters.metadata_bytes();
+                sizes.tables += counts.metadata_bytes();
             }
             Ok(ControlFlow::Continue(()))
         })?;
@@ -191,12 +203,21 @@ impl StateMachine {
 
     /// For a restore: completes the delete of a bucket whose name group 0 has removed.
     pub fn empty_bucket(&self, bucket: BucketId) -> Result<(), StateError> {
+        self.finish_delete(bucket, None)
+    }
+
+    /// The same for a bucket that group 0 keeps for recovery. Its versions are hidden.
+    pub fn retain_bucket(&self, bucket: BucketId, deletion: Deletion) -> Result<(), StateError> {
+        self.finish_delete(bucket, Some(deletion))
+    }
+
+    fn finish_delete(&self, bucket: BucketId, retained: Option<Deletion>) -> Result<(), StateError> {
         let position = self.position()?.unwrap_or_default();
         let mut next = Some(VersionQuery { max_entries: DELETED_AT_ONCE, ..VersionQuery::default() });
         while let Some(query) = next {
             next = self.change(|cached, recent| {
                 let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
-                let next = match apply.empty_bucket(bucket, &query) {
+                let next = match apply.empty_bucket(bucket, &query, retained) {
                     Ok(next) => next,
                     Err(Halt::Refused(_)) => None,
                     Err(Halt::Failed(error)) => return Err(error),

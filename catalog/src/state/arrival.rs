@@ -271,10 +271,13 @@ impl Apply<'_> {
     /// Moves the versions that are in the way. Returns the row of `Current` as it is then.
     pub(super) fn clear_slot(
         &mut self,
-        place: &KeyContext<'_>,
+        place: &mut KeyContext<'_>,
         current: Option<VersionRecord>,
         slot: &Slot,
     ) -> Applied<Option<VersionRecord>> {
+        for sequence in slot.moves.iter().map(|(_, sequence)| *sequence).chain([slot.sequence]) {
+            self.vacate(place, sequence)?;
+        }
         let null = self.other_null(place, slot)?;
         if slot.moves.is_empty() && null.is_none() {
             return Ok(current);
@@ -291,12 +294,12 @@ impl Apply<'_> {
             self.remove(table, row);
             self.remove_age(place, version);
             self.move_content(place, version, *sequence)?;
-            self.put_placed(place, &VersionRecord { sequence: *sequence, ..version.clone() });
+            self.put_placed(place, &version.moved_to(*sequence));
         }
         self.current(place.bucket, place.key)
     }
 
-    fn move_content(
+    pub(super) fn move_content(
         &mut self,
         place: &KeyContext<'_>,
         version: &VersionRecord,
@@ -487,7 +490,7 @@ impl Apply<'_> {
             ((Presence::Absent, _), Some(owner)) => {
                 let current = self.current(bucket, key)?;
                 let slot = self.slot(&mut place, current.as_ref(), 0, Some(origin))?;
-                let current = self.clear_slot(&place, current, &slot)?;
+                let current = self.clear_slot(&mut place, current, &slot)?;
                 self.insert_marker(&mut place, current, &slot, owner)?;
                 self.put_counters(bucket, &place.counts);
             }

@@ -51,7 +51,7 @@ impl Apply<'_> {
         }
         let row = tables::bucket(info.id);
         if let Some(known) = self.record::<BucketRecord>(Table::Buckets, &row)? {
-            return if known.sealed {
+            return if known.sealed || known.is_deleted() {
                 Err(Refusal::BucketSealed.into())
             } else {
                 Ok(Done::Bucket(known.info))
@@ -80,7 +80,11 @@ impl Apply<'_> {
         if counters.objects + counters.noncurrent + counters.delete_markers > 0 {
             return Err(Refusal::BucketNotEmpty.into());
         }
-        self.put_sealed(record, true)
+        if !record.sealed && self.retain_bucket(bucket)? {
+            Ok(Done::Nothing)
+        } else {
+            self.put_sealed(record, true)
+        }
     }
 
     pub(super) fn unseal_bucket(&mut self, bucket: BucketId) -> Applied {
@@ -104,6 +108,29 @@ impl Apply<'_> {
             return Err(Refusal::BucketNotEmpty.into());
         }
         let limit = usize::try_from(limit.max(1)).unwrap_or(usize::MAX);
+        if self.drop_uploads(bucket, limit)?
+            || self.drop_ages(bucket, limit)?
+            || self.drop_replication(bucket)?
+            || self.drop_import(bucket)?
+            || self.drop_history(&record)?
+        {
+            return Ok(Done::Purged { more: true });
+        }
+        self.remove_counters(bucket);
+        self.drop_rules(&record)?;
+        if record.is_split() {
+            self.remove(Table::Meta, tables::of_split(tables::DIRECTORIES, bucket));
+            self.remove(Table::Meta, tables::of_split(tables::SHARES, bucket));
+        }
+        self.remove(Table::Buckets, tables::bucket(bucket));
+        let purged = self.now();
+        self.put(Table::Purged, tables::bucket(bucket), &PurgedRecord { purged });
+        self.tables.put(Table::Due, tables::due_purged(purged, bucket), Bytes::new());
+        Ok(Done::Purged { more: false })
+    }
+
+    /// Removes some rows of uploads. Returns whether there were any.
+    pub(super) fn drop_uploads(&mut self, bucket: BucketId, limit: usize) -> Applied<bool> {
         let range = KeyRange::prefix(&tables::bucket(bucket));
         let mut counts = self.counters(bucket)?;
         let parts = self.keys(Table::Parts, &range, limit)?;
@@ -123,27 +150,8 @@ impl Apply<'_> {
             gone = completed.len();
             self.remove_all(Table::Completed, completed);
         }
-        if gone == 0 && self.drop_ages(bucket, limit)? {
-            gone = limit;
-        }
-        if gone == 0 && (self.drop_replication(bucket)? || self.drop_import(bucket)?) {
-            gone = limit;
-        }
-        if gone > 0 {
-            self.put_counters(bucket, &counts);
-            return Ok(Done::Purged { more: true });
-        }
-        self.remove_counters(bucket);
-        self.drop_rules(&record)?;
-        if record.is_split() {
-            self.remove(Table::Meta, tables::of_split(tables::DIRECTORIES, bucket));
-            self.remove(Table::Meta, tables::of_split(tables::SHARES, bucket));
-        }
-        self.remove(Table::Buckets, tables::bucket(bucket));
-        let purged = self.now();
-        self.put(Table::Purged, tables::bucket(bucket), &PurgedRecord { purged });
-        self.tables.put(Table::Due, tables::due_purged(purged, bucket), Bytes::new());
-        Ok(Done::Purged { more: false })
+        self.put_counters(bucket, &counts);
+        Ok(gone > 0)
     }
 
     /// After a while nobody can make the bucket again anyway.

@@ -57,7 +57,7 @@ impl Apply<'_> {
                 Some(_) | None => Err(Refusal::NoSuchUpload.into()),
             };
         };
-        if record.sealed {
+        if record.sealed || record.is_deleted() {
             return Err(Refusal::BucketSealed.into());
         }
         let parts = self.parts(&place, *upload)?;
@@ -115,7 +115,7 @@ impl Apply<'_> {
         if !planted(Plant::CompleteNotAtomic) {
             self.end_upload(&mut place, complete, parts)?;
         }
-        let current = self.clear_slot(&place, current, &slot)?;
+        let current = self.clear_slot(&mut place, current, &slot)?;
         let content = ManifestRecord { manifest, parts: infos, ..ManifestRecord::default() };
         self.put_content(&place, slot.sequence, &object, content, &inline.freeze())?;
         let written = self.put_object(&mut place, current, &slot, object, EventName::CompleteUpload)?;

@@ -10,6 +10,7 @@ use super::{
     repair::named,
     work::COUNTED_AT_ONCE,
 };
+use crate::history::Undelete;
 use crate::{
     command::{ContentWrite, CrowdedChunk, CrowdedWrite, Done, FillSlot, Walk, WalkReverse, WrittenSlot},
     encoding::Extensions,
@@ -19,6 +20,7 @@ use crate::{
 };
 use ashlar_kv::Table;
 use ashlar_types::{BucketId, Chunk, ChunkId, DriveId, Feature, ObjectKey, ShardOwner, SlotIndex};
+use std::collections::BTreeMap;
 
 /// A slot to be moved, and what its chunk is a part of.
 struct Crowded<'a> {
@@ -44,6 +46,9 @@ impl Apply<'_> {
             ContentWrite::TransferBlob(blob) => {
                 (self.transfer_blob(blob)?, blob.transfer.bucket, &blob.transfer.key, blob.owner)
             }
+            ContentWrite::Undelete(undelete) => {
+                (self.undelete(undelete)?, undelete.bucket, &undelete.key, ShardOwner::Version(undelete.uid))
+            }
             ContentWrite::AppendVersion(append) => {
                 (self.append_version(append)?, append.bucket, &append.key, ShardOwner::Version(append.seen))
             }
@@ -52,12 +57,17 @@ impl Apply<'_> {
         if self.work.is_none() && !planted(Plant::RowsBeforeLevel) {
             return Ok(done);
         }
-        let content = command.write.content();
+        let entries = command.write.content().manifest.entries.iter();
+        let blobs = BTreeMap::from_iter(
+            entries.rev().filter_map(|entry| entry.blob().map(|blob| (blob.id, (blob, entry.part_number)))),
+        );
         for shard in &command.slots {
-            let blob = content.manifest.blobs().find(|blob| blob.id == shard.chunk.blob);
-            let Some(chunk) = blob.and_then(|blob| blob.chunks.get(usize::try_from(shard.chunk.index).ok()?))
-            else {
-                continue;
+            let Some(&(blob, part_number)) = blobs.get(&shard.chunk.blob) else { continue };
+            let Some(chunk) = blob.chunks.get(shard.chunk.index as usize) else { continue };
+            let owner = if let ContentWrite::Undelete(undelete) = &command.write {
+                Undelete::owner(undelete.uid, part_number)
+            } else {
+                owner
             };
             let Some(drive) = drive_of(chunk, shard.slot) else { continue };
             self.queue_crowded(&Crowded {

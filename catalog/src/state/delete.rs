@@ -4,8 +4,8 @@ use super::{
     apply::{Applied, Apply, Halt},
     put::{KeyContext, existing},
     query,
-    ranges::may_write,
 };
+use crate::history::ChangeKind;
 use crate::{
     command::{Done, Refusal},
     planted::{Plant, planted},
@@ -31,7 +31,7 @@ impl Apply<'_> {
         let record = self.open_bucket(bucket)?;
         let (mut results, share) = (Vec::with_capacity(keys.len()), record.share()?);
         for delete in keys {
-            if share.as_ref().is_some_and(|share| !may_write(share, &delete.key)) {
+            if share.as_ref().is_some_and(|share| !self.may_write(&record, share, &delete.key)) {
                 results.push(Err(Refusal::NotOwner));
                 continue;
             }
@@ -116,6 +116,7 @@ impl Apply<'_> {
             return Ok(deleted);
         };
         self.check_unlocked(&found, bypass)?;
+        place.change = ChangeKind::VersionDeleted;
         if found.is_delete_marker() {
             deleted.delete_marker = Some(version);
         }

@@ -58,6 +58,7 @@ impl Apply<'_> {
             group,
             etags: ETagPolicy::default(),
             settings,
+            past: None,
         };
         self.group.next_bucket += 1;
         self.put(
@@ -80,12 +81,18 @@ impl Apply<'_> {
 
     /// A name that is gone stays gone.
     pub(super) fn remove_bucket(&mut self, bucket: BucketId) -> Applied {
+        self.free_name(bucket)?;
+        self.remove(Table::Directory, tables::directory_settings(bucket));
+        self.remove(Table::Directory, tables::history::deleted_bucket(bucket));
+        Ok(Done::Nothing)
+    }
+
+    pub(super) fn free_name(&mut self, bucket: BucketId) -> Result<(), StateError> {
         if let Some(name) = self.bucket_name(bucket)? {
             self.remove(Table::Directory, tables::directory_name(&name));
             self.remove(Table::Directory, tables::directory_id(bucket));
-            self.remove(Table::Directory, tables::directory_settings(bucket));
         }
-        Ok(Done::Nothing)
+        Ok(())
     }
 
     /// Only if it was never activated: its group has not made it, and refuses to from now on.
@@ -93,7 +100,7 @@ impl Apply<'_> {
         let Some(name) = self.bucket_name(bucket)? else { return Ok(Done::Nothing) };
         let row: BucketRow = self.promised(Table::Directory, &tables::directory_name(&name))?;
         match row.phase {
-            BucketPhase::Active => Ok(Done::Nothing),
+            BucketPhase::Active | BucketPhase::Deleted => Ok(Done::Nothing),
             BucketPhase::Reserved => self.remove_bucket(bucket),
         }
     }

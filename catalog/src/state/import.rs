@@ -46,7 +46,11 @@ impl BucketRecord {
 
 impl Apply<'_> {
     pub(super) fn import_command(&mut self, bucket: BucketId, command: &ImportCommand) -> Applied {
-        let mut record = self.open_bucket(bucket)?;
+        let record = if *command == ImportCommand::Purge {
+            self.unsealed_bucket(bucket)?
+        } else {
+            self.open_bucket(bucket)?
+        };
         match command {
             ImportCommand::Start(options) => self.start_import(record, options)?,
             ImportCommand::Advance { run, from, progress } => {
@@ -70,7 +74,7 @@ impl Apply<'_> {
                     return Err(Refusal::Replication(ImportEnded).into());
                 }
                 let slot = self.slot(&mut place, current.as_ref(), 0, lineage.origin.as_ref())?;
-                let current = self.clear_slot(&place, current, &slot)?;
+                let current = self.clear_slot(&mut place, current, &slot)?;
                 self.insert_marker(&mut place, current, &slot, owner)?;
                 self.put_counters(bucket, &place.counts);
             }
@@ -87,18 +91,16 @@ impl Apply<'_> {
                 if let Some(to) = to {
                     self.update_imported(&record, key, found, to, import.options.deletes)?;
                 } else {
-                    place.marks_changes = false;
+                    (place.imported, place.marks_changes) =
+                        (found.lineage().map(|lineage| lineage.source), false);
                     self.delete_version(&mut place, *version, &Default::default(), Bypass::Nothing)?;
                     self.put_counters(bucket, &place.counts);
                 }
             }
             ImportCommand::Finish => {
-                let mut import =
+                let import =
                     self.import(bucket)?.filter(|import| !import.is_running()).ok_or(Refusal::Conflict)?;
-                import.position.phase = Phase::Finished;
-                self.put_import(bucket, import);
-                record.kept.remove(IMPORTS);
-                self.put(Table::Buckets, tables::bucket(bucket), &record);
+                self.finish_import(record, import);
             }
             ImportCommand::Purge => {
                 return Ok(Done::Purged { more: !record.imports() && self.drop_import(bucket)? });
@@ -109,6 +111,13 @@ impl Apply<'_> {
 
     pub(super) fn import(&self, bucket: BucketId) -> Result<Option<Import>, StateError> {
         self.record(Outbox, &rows::of_bucket(rows::IMPORTS, bucket))
+    }
+
+    pub(super) fn finish_import(&mut self, mut record: BucketRecord, mut import: Import) {
+        import.position.phase = Phase::Finished;
+        self.put_import(record.info.id, import);
+        record.kept.remove(IMPORTS);
+        self.put(Table::Buckets, tables::bucket(record.info.id), &record);
     }
 
     fn running(&self, bucket: BucketId, run: u64) -> Applied<Import> {

@@ -24,7 +24,7 @@ use ashlar_types::{
 /// Ends a marker in a group that is still to be shown. A character that means nothing, and that XML can carry.
 pub const NOT_SHOWN: char = '\u{1FFFF}';
 
-fn page_len(max_entries: u32) -> usize {
+pub(super) fn page_len(max_entries: u32) -> usize {
     usize::try_from(max_entries.min(PAGE_MAX)).expect("a page is small")
 }
 
@@ -35,15 +35,15 @@ fn held(kv: &dyn KvRead, bucket: BucketId) -> Result<Counters, StateError> {
 }
 
 /// Prefix, delimiter and marker of a listing.
-struct Scope<'q> {
-    prefix: &'q str,
-    delimiter: &'q str,
-    after: &'q str,
+pub(super) struct Scope<'q> {
+    pub(super) prefix: &'q str,
+    pub(super) delimiter: &'q str,
+    pub(super) after: &'q str,
 }
 
 impl Scope<'_> {
     /// The common prefix that a key (which begins with the prefix) belongs to.
-    fn group<'k>(&self, key: &'k str) -> Option<&'k str> {
+    pub(super) fn group<'k>(&self, key: &'k str) -> Option<&'k str> {
         if self.delimiter.is_empty() {
             return None;
         }
@@ -53,7 +53,7 @@ impl Scope<'_> {
     }
 
     /// The group that the marker is the text of, or lies in.
-    fn group_passed(&self) -> Option<&str> {
+    pub(super) fn group_passed(&self) -> Option<&str> {
         self.after.starts_with(self.prefix).then(|| self.group(self.after))?
     }
 }
@@ -111,7 +111,7 @@ pub(super) fn objects(kv: &dyn KvRead, bucket: BucketId, query: &ListQuery) -> R
     Ok(page)
 }
 
-fn text_of(entry: &ListEntry) -> String {
+pub(super) fn text_of(entry: &ListEntry) -> String {
     match entry {
         ListEntry::Object(info) => info.key.as_str().to_owned(),
         ListEntry::CommonPrefix(prefix) => prefix.clone(),

@@ -151,7 +151,11 @@ impl Apply<'_> {
         let mut queues = self.queues()?;
         let done = match command {
             NotifyCommand::SetRules { bucket, rules, document } => {
-                let mut record = self.open_bucket(*bucket)?;
+                let mut record = if rules.is_empty() {
+                    self.unsealed_bucket(*bucket)?
+                } else {
+                    self.open_bucket(*bucket)?
+                };
                 if rules.iter().any(|rule| !(1..=TARGET_NAME_LEN_MAX).contains(&rule.target.len())) {
                     return Err(Refusal::EntityTooLarge.into());
                 }

@@ -21,6 +21,7 @@ use crate::{
         },
     },
 };
+use crate::{history::ChangeKind, tables::history::Recording};
 use ashlar_kv::Table;
 use ashlar_types::{
     BucketId, Bypass, Content, Existing, ExtentSource, ManifestEntry, ObjectKey, ObjectMetadata, Sequence,
@@ -59,6 +60,11 @@ pub(super) struct KeyContext<'a> {
     pub(super) imported: Option<Source>,
     /// Another bucket has sent the change, with these details.
     pub(super) sent: Option<Details>,
+    /// `None`: the bucket has never had history.
+    pub(super) recording: Option<Recording>,
+    pub(super) is_history_full: bool,
+    /// What history records for the versions that are replaced or removed.
+    pub(super) change: ChangeKind,
 }
 
 impl KeyContext<'_> {
@@ -94,7 +100,12 @@ impl Apply<'_> {
         let BucketRecord { versioning, .. } = *record;
         let keeps_ages = record.keeps_ages()?;
         let (counts, notifies) = (self.counters(bucket)?, self.notifies(record));
+        let recording = record.recording();
         Ok(KeyContext {
+            recording,
+            is_history_full: recording
+                .is_some_and(|recording| recording.is_full(counts.history(), record.quota.bytes)),
+            change: ChangeKind::Deleted,
             bucket,
             versioning,
             key,
@@ -145,13 +156,7 @@ impl Apply<'_> {
         self.check_lock(&put.metadata)?;
         place.note_sender(&put.metadata);
         self.admit_import(&mut place, current.as_ref(), put.metadata.lineage.as_deref())?;
-        let replaced = self.replaced(&place, current.as_ref())?;
-        place.check_quota(Growth {
-            bytes_added: put.size,
-            bytes_freed: replaced.as_ref().map_or(0, VersionRecord::size),
-            objects_added: 1,
-            objects_freed: replaced.map_or(0, |replaced| u64::from(!replaced.is_delete_marker())),
-        })?;
+        self.check_room(&place, current.as_ref(), put.size)?;
         let slot = self.slot(&mut place, current.as_ref(), put.salt, origin(&put.metadata))?;
         let fenced = self.fenced(&put.content)?;
         let object = ObjectRecord {
@@ -164,7 +169,7 @@ impl Apply<'_> {
             upload: None,
             stored: stored(&put.content, put.crc64),
         };
-        let current = self.clear_slot(&place, current, &slot)?;
+        let current = self.clear_slot(&mut place, current, &slot)?;
         self.name_content(&place, ShardOwner::Version(put.uid), &fenced)?;
         let Content { manifest, inline } = fenced.content.into_owned();
         self.put_content(
@@ -177,6 +182,22 @@ impl Apply<'_> {
         let written = self.put_object(&mut place, current, &slot, object, EventName::Put)?;
         self.put_counters(place.bucket, &place.counts);
         Ok(Done::Written(Box::new(written)))
+    }
+
+    /// Refuses a new version of this size that the quota has no room for, or that would replace a locked one.
+    pub(super) fn check_room(
+        &self,
+        place: &KeyContext<'_>,
+        current: Option<&VersionRecord>,
+        size: u64,
+    ) -> Applied<()> {
+        let replaced = self.replaced(place, current)?;
+        place.check_quota(Growth {
+            bytes_added: size,
+            bytes_freed: replaced.as_ref().map_or(0, VersionRecord::size),
+            objects_added: 1,
+            objects_freed: replaced.map_or(0, |replaced| u64::from(!replaced.is_delete_marker())),
+        })
     }
 
     /// Makes an object a version of its key. Its content is in the tables already.
@@ -245,6 +266,11 @@ impl Apply<'_> {
         body: VersionBody,
         changed: Changed,
     ) -> Applied<VersionRecord> {
+        place.change = if matches!(body, VersionBody::Object(_)) {
+            ChangeKind::Overwritten
+        } else {
+            ChangeKind::Deleted
+        };
         let may_be_hidden = slot.is_latest && place.replicates && place.is_of_pair();
         let copy = if may_be_hidden { self.newest_copy(place, current.as_ref())? } else { None };
         if slot.is_latest {
@@ -261,6 +287,7 @@ impl Apply<'_> {
             body,
             kept: Extensions::default(),
         };
+        self.stamp(place, &mut record);
         let counters = &mut place.counts.counters;
         counters.bytes += record.size();
         match (record.is_delete_marker(), slot.is_latest) {
@@ -302,6 +329,7 @@ impl Apply<'_> {
         self.put(table, row, record);
         self.put_age(place, record);
         self.index_timed(place, record);
+        self.index_moved(place, record);
     }
 
     /// The version that a new latest one takes the place of: the null version, if the new one is to be that.
@@ -350,6 +378,7 @@ impl Apply<'_> {
 
     /// `Current` to `Versions`.
     fn step_back(&mut self, place: &mut KeyContext<'_>, mut current: VersionRecord, now: Timestamp) {
+        self.record_end(place, &mut current);
         self.remove_age(place, &current);
         current.noncurrent_since = Some(now);
         self.put_age(place, &current);
@@ -401,6 +430,7 @@ impl Apply<'_> {
             self.remove(Table::Null, object.clone());
         }
         self.remove(Table::Versions, version);
+        self.stamp(place, &mut newest);
         self.put(Table::Current, object, &newest);
         Ok(())
     }
@@ -436,7 +466,7 @@ impl Apply<'_> {
         self.remember_deleted(place, record)?;
         self.mark_changed(place);
         place.counts.counters.bytes -= record.size();
-        self.remove_content(place, record)
+        if self.hide(place, record) { Ok(()) } else { self.remove_content(place, record) }
     }
 
     pub(super) fn current(&self, bucket: BucketId, key: &ObjectKey) -> Applied<Option<VersionRecord>> {

@@ -45,6 +45,9 @@ impl<'a> Reader<'a> {
         Ok(match query {
             Query::Ranges { query } => Answer::Ranges(self.ranges(&state.sampler, query)?),
             Query::OfShare { bucket, from, query } => self.of_share(state, *bucket, from, query)?,
+            Query::History { bucket, query } => self.history(*bucket, query)?,
+            Query::Past { at, query } => self.past(*at, query)?,
+            Query::Histories { from, limit } => Answer::Histories(self.histories(*from, *limit)?),
             Query::Map => Answer::Map(self.record(Table::Map, tables::MAP)?.map(Box::new)),
             Query::Bucket { name } => {
                 Answer::Bucket(self.record(Table::Directory, &tables::directory_name(name))?)
@@ -89,15 +92,15 @@ impl<'a> Reader<'a> {
                 *version,
                 (ContentWanted::Yes, Some(*span)),
             )?)),
-            Query::List { bucket, query } => match self.bucket(*bucket)? {
+            Query::List { bucket, query } => match self.present_bucket(*bucket)? {
                 Some(_) => Answer::List(listing::objects(self.kv, *bucket, query)?),
                 None => Answer::NoSuchBucket,
             },
-            Query::Versions { bucket, query } => match self.bucket(*bucket)? {
+            Query::Versions { bucket, query } => match self.present_bucket(*bucket)? {
                 Some(_) => Answer::Versions(listing::versions(self.kv, *bucket, query)?),
                 None => Answer::NoSuchBucket,
             },
-            Query::Uploads { bucket, query } => match self.bucket(*bucket)? {
+            Query::Uploads { bucket, query } => match self.present_bucket(*bucket)? {
                 Some(_) => Answer::Uploads(listing::uploads(self.kv, *bucket, query)?),
                 None => Answer::NoSuchBucket,
             },
@@ -200,29 +203,39 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn counters(&self, bucket: BucketId) -> Result<Counters, StateError> {
-        let record: Option<CounterRecord> = self.record(Table::Counters, &tables::bucket(bucket))?;
-        Ok(record.unwrap_or_default().counters)
+        Ok(self.counter_record(bucket)?.counters)
+    }
+
+    pub(super) fn counter_record(&self, bucket: BucketId) -> Result<CounterRecord, StateError> {
+        Ok(self.record(Table::Counters, &tables::bucket(bucket))?.unwrap_or_default())
+    }
+
+    /// `None` also if only its past is left, so that a gateway looks its name up again.
+    fn present_bucket(&self, bucket: BucketId) -> Result<Option<BucketRecord>, StateError> {
+        Ok(self.bucket(bucket)?.filter(|record| !record.is_deleted()))
     }
 
     fn bucket_state(&self, bucket: BucketId) -> Result<Option<BucketState>, StateError> {
-        let Some(record) = self.bucket(bucket)? else { return Ok(None) };
+        let Some(record) = self.present_bucket(bucket)? else { return Ok(None) };
         let write_epoch = self.group()?.write_epoch;
         Ok(Some(BucketState { versioning: record.versioning, sealed: record.sealed, write_epoch }))
     }
 
     fn directory(&self, wanted: impl Fn(&BucketRow) -> bool) -> Result<Vec<BucketRow>, StateError> {
         let mut rows: Vec<BucketRow> = Vec::new();
-        for_each(self.kv, Table::Directory, &KeyRange::prefix(tables::DIRECTORY_NAMES), |_, value| {
-            rows.push(decode(Table::Directory, value)?);
-            Ok(ControlFlow::Continue(()))
-        })?;
+        for prefix in [tables::DIRECTORY_NAMES, tables::history::DELETED_BUCKETS] {
+            for_each(self.kv, Table::Directory, &KeyRange::prefix(prefix), |_, value| {
+                rows.push(decode(Table::Directory, value)?);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
         rows.retain(wanted);
         Ok(rows)
     }
 
-    fn bucket_by_id(&self, bucket: BucketId) -> Result<Option<BucketRow>, StateError> {
+    pub(super) fn bucket_by_id(&self, bucket: BucketId) -> Result<Option<BucketRow>, StateError> {
         let Some(name) = self.record(Table::Directory, &tables::directory_id(bucket))? else {
-            return Ok(None);
+            return self.record(Table::Directory, &tables::history::deleted_bucket(bucket));
         };
         self.record(Table::Directory, &tables::directory_name(&name))
     }
@@ -235,7 +248,7 @@ impl<'a> Reader<'a> {
         (wanted, span): (ContentWanted, Option<Span>),
     ) -> Result<Excerpt, StateError> {
         let absent = |version| Ok(Excerpt { version, origin: None });
-        let Some(BucketRecord { versioning, .. }) = self.bucket(bucket)? else {
+        let Some(BucketRecord { versioning, .. }) = self.present_bucket(bucket)? else {
             return absent(VersionAnswer::NoSuchBucket);
         };
         let current: Option<VersionRecord> = self.record(Table::Current, &tables::object(bucket, key))?;
@@ -270,7 +283,7 @@ impl<'a> Reader<'a> {
     }
 
     /// With its parts, and its [origin](Excerpt::origin).
-    fn content(
+    pub(super) fn content(
         &self,
         row: &[u8],
         object: &ObjectRecord,
@@ -352,7 +365,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The inline bytes of these entries, whose offsets are changed to match.
-fn needed_inline(record: &mut ManifestRecord, inline: &Bytes) -> Bytes {
+pub(super) fn needed_inline(record: &mut ManifestRecord, inline: &Bytes) -> Bytes {
     // Offsets are not in the order of the entries: a salt is stored after the inline bytes that it precedes.
     let places = record.manifest.entries.iter_mut().filter_map(|entry| match &mut entry.source {
         ExtentSource::Inline { offset } => Some((offset, entry.len)),

@@ -6,6 +6,7 @@
 
 use super::{apply::Applied, put::KeyContext};
 use crate::{command::Refusal, ranges::Usage};
+use ashlar_types::history::HistoryError;
 
 /// What a write adds to the counters of its bucket, and what it takes away.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,6 +20,9 @@ pub(super) struct Growth {
 impl KeyContext<'_> {
     /// To be asked before anything is changed.
     pub(super) fn check_quota(&self, growth: Growth) -> Applied<()> {
+        if self.is_history_full && !self.is_of_pair() {
+            return Err(HistoryError::Full.into());
+        }
         let needed = Usage { bytes: growth.bytes_added, objects: growth.objects_added }
             .minus(Usage { bytes: growth.bytes_freed, objects: growth.objects_freed });
         match Usage::from(self.counts.counters).may_grow(needed, self.quota) {

@@ -15,4 +15,4 @@ mod sampler;
 mod settings;
 mod share;
 
-pub(super) use self::{owner::may_write, sampler::Sampler};
+pub(super) use sampler::Sampler;

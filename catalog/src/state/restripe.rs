@@ -131,7 +131,7 @@ impl Reader<'_> {
             for row in self.reverse(pg, after.take(), u32::try_from(left).unwrap_or(limit))? {
                 page.next = Walk::At { pg, after: Some(row.position) };
                 match self.holder(&row)? {
-                    Some((Holder::Version(_), Some(found)))
+                    Some((Holder::Version(_) | Holder::Hidden(_), Some(found)))
                         if seen.insert((row.bucket, row.key.clone(), found.record.sequence)) =>
                     {
                         let (sequence, size) = (found.record.sequence, found.object.size);
@@ -146,7 +146,7 @@ impl Reader<'_> {
                         bytes = bytes.saturating_sub(size);
                     }
                     Some((Holder::Upload | Holder::RestoredCopy(_), _)) => page.temporary = Some(row),
-                    Some((Holder::Version(_) | Holder::OldCopy, _)) | None => {}
+                    Some((Holder::Version(_) | Holder::Hidden(_) | Holder::OldCopy, _)) | None => {}
                 }
                 left -= 1;
                 if left == 0 || bytes == 0 {
@@ -192,6 +192,10 @@ impl Reader<'_> {
             key,
             sequence.ok_or(StateError::MissingRow { table: Table::Owners })?,
         )?;
-        Ok(found.map(|found| (holder(found.record.version_id), Some(found))))
+        Ok(found.map(|found| {
+            let id = found.record.version_id;
+            let is_hidden = found.is_hidden() && holder(id) == Holder::Version(id);
+            (if is_hidden { Holder::Hidden(id) } else { holder(id) }, Some(found))
+        }))
     }
 }

@@ -35,7 +35,7 @@ use ashlar_types::{
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// A version with bytes, the latest or not, and the row that it was found in.
+/// A version with bytes, current, noncurrent or hidden, and the row that it was found in.
 pub(super) struct Located {
     table: Table,
     row: Vec<u8>,
@@ -51,8 +51,12 @@ impl Located {
         key: &ObjectKey,
         sequence: Sequence,
     ) -> Result<Option<Self>, StateError> {
-        let current = (Table::Current, tables::object(bucket, key));
-        for (table, row) in [current, (Table::Versions, tables::version(bucket, key, sequence))] {
+        for table in [Table::Current, Table::Versions, Table::Hidden] {
+            let row = if table == Table::Current {
+                tables::object(bucket, key)
+            } else {
+                tables::version(bucket, key, sequence)
+            };
             if let Some(record) = record::<VersionRecord>(kv, table, &row)?
                 && record.sequence == sequence
                 && let VersionBody::Object(object) = record.body.clone()
@@ -67,6 +71,10 @@ impl Located {
         let record = VersionRecord { body: VersionBody::Object(self.object), ..self.record };
         tables.put_record(self.table, self.row, &record);
         record
+    }
+
+    pub(super) fn is_hidden(&self) -> bool {
+        self.table == Table::Hidden
     }
 
     fn is_restoring(&self) -> bool {
@@ -237,9 +245,11 @@ impl Apply<'_> {
         }
         found.object.metadata.archived =
             Some(until.map_or(Archived::Stored, |until| Archived::Restored { until }));
-        let changed = found.write(&mut self.tables);
+        let (is_hidden, changed) = (found.is_hidden(), found.write(&mut self.tables));
         let name = if until.is_some() { EventName::RestoreCompleted } else { EventName::RestoreEnded };
-        self.notify(transfer.bucket, name, transfer.key.as_str(), Some(&changed))?;
+        if !is_hidden {
+            self.notify(transfer.bucket, name, transfer.key.as_str(), Some(&changed))?;
+        }
         Ok(until)
     }
 }

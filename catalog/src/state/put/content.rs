@@ -28,6 +28,9 @@ impl Apply<'_> {
         record: &VersionRecord,
     ) -> Applied<()> {
         let Some(object) = record.object() else { return Ok(()) };
+        if let Some(row) = record.moved_row(place.bucket, place.key) {
+            self.remove(Table::Owners, row);
+        }
         let row = tables::version(place.bucket, place.key, record.sequence);
         match object.stored {
             Stored::Nothing => {}
@@ -100,7 +103,18 @@ impl Apply<'_> {
         owner: ShardOwner,
         fenced: &Fenced<'_>,
     ) -> Applied<()> {
-        for blob in fenced.content.manifest.blobs() {
+        self.name_parts(place, |_| owner, fenced)
+    }
+
+    /// The same with an owner for each part number.
+    pub(in crate::state) fn name_parts(
+        &mut self,
+        place: &KeyContext<'_>,
+        owner_of: impl Fn(u16) -> ShardOwner,
+        fenced: &Fenced<'_>,
+    ) -> Applied<()> {
+        for entry in &fenced.content.manifest.entries {
+            let (Some(blob), owner) = (entry.blob(), owner_of(entry.part_number)) else { continue };
             self.index_blob(place, owner, blob)?;
             for missing in blob.missing() {
                 // A late shard under an older interval does not fill a slot that was fenced.

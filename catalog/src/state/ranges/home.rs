@@ -34,7 +34,7 @@ impl Row for SlicesRecord {}
 
 impl Apply<'_> {
     pub(in crate::state) fn home_command(&mut self, bucket: BucketId, command: &HomeCommand) -> Applied {
-        ensure(self.open_bucket(bucket)?.info.group == self.id)?;
+        ensure(self.unsealed_bucket(bucket)?.info.group == self.id)?;
         let mut directory = match (self.reader().range_directory(bucket)?, command) {
             (Some(directory), _) => directory,
             (None, HomeCommand::Plan { move_number: 0, .. }) => self.new_directory(bucket)?,
@@ -65,6 +65,9 @@ impl Apply<'_> {
                 directory.members.entry(group).or_default();
                 self.revise(bucket, directory, false)?;
                 self.count_change()?;
+            }
+            HomeCommand::BeginSlice { .. } if self.is_taking_snapshot(bucket)? => {
+                return Err(Refusal::Retry.into());
             }
             HomeCommand::BeginSlice { after, ref slice } => self.begin_slice(directory, after, slice)?,
             HomeCommand::EndSlice { generation, has_moved } => {
@@ -97,6 +100,9 @@ impl Apply<'_> {
                 if is_empty {
                     ensure(directory.synced_revision == revision && directory.is_settled())?;
                     self.seal_bucket(bucket)?;
+                }
+                // A bucket with a past is not sealed, and keeps its ranges.
+                if self.bucket(bucket)?.sealed {
                     directory.is_deleted = true;
                     self.count_change()?;
                 } else {

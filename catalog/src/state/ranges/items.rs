@@ -30,6 +30,8 @@ pub(super) fn table_of(section: Section) -> Table {
         Section::Uploads => Table::Uploads,
         Section::Parts => Table::Parts,
         Section::Completed => Table::Completed,
+        Section::Hidden => Table::Hidden,
+        Section::Changes | Section::History => Table::Changes,
         Section::Placed | Section::Changed => Table::Outbox,
     }
 }
@@ -37,9 +39,13 @@ pub(super) fn table_of(section: Section) -> Table {
 pub(super) fn rows_in(section: Section, bucket: BucketId, span: &KeySpan) -> KeyRange {
     let bound = |key: &str| match section {
         Section::Current => tables::object_text(bucket, key),
-        Section::Versions | Section::Uploads | Section::Parts | Section::Completed => {
-            tables::escaped_text(bucket, key)
-        }
+        Section::Versions
+        | Section::Uploads
+        | Section::Parts
+        | Section::Completed
+        | Section::Hidden
+        | Section::Changes
+        | Section::History => tables::escaped_text(bucket, key),
         Section::Placed => {
             [&[rows::REPLICATION, rows::PLACED][..], &tables::escaped_text(bucket, key)].concat()
         }
@@ -61,7 +67,7 @@ pub(super) fn key_of(item: &Item) -> Result<ObjectKey, StateError> {
 }
 
 pub(super) fn version_of(item: &Item) -> Result<Option<VersionRecord>, StateError> {
-    let is_version = matches!(item.section, Section::Current | Section::Versions);
+    let is_version = matches!(item.section, Section::Current | Section::Versions | Section::Hidden);
     is_version.then(|| decode(table_of(item.section), &item.value)).transpose()
 }
 
@@ -163,7 +169,14 @@ impl Reader<'_> {
         bytes_max: u64,
     ) -> Result<(KeySpan, u64), StateError> {
         let (mut rows, limit) = (Vec::new(), rows_max(limit).max(1));
-        for section in [Section::Current, Section::Versions, Section::Uploads, Section::Parts] {
+        for section in [
+            Section::Current,
+            Section::Versions,
+            Section::Uploads,
+            Section::Parts,
+            Section::Hidden,
+            Section::Changes,
+        ] {
             for item in self.bare_items(section, &rows_in(section, bucket, span), limit + 1)? {
                 let version = version_of(&item)?;
                 let object = version.as_ref().and_then(VersionRecord::object);
@@ -174,7 +187,11 @@ impl Reader<'_> {
                         (is.size >> 20) + is.upload.map_or(0, |(_, parts)| u64::from(parts) * PART_BYTES)
                     }
                 });
-                rows.push((key_of(&item)?, item.value.len() as u64 + content, version.is_some()));
+                rows.push((
+                    key_of(&item)?,
+                    item.value.len() as u64 + content,
+                    matches!(section, Section::Current | Section::Versions | Section::Changes),
+                ));
             }
         }
         rows.sort();

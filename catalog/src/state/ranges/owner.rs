@@ -1,6 +1,7 @@
 //! Ownership checks: in the apply of every command, and in the snapshot of every query.
 
 use super::items::rows_in;
+use crate::history::HistoryAnswer;
 use crate::{
     command::{Command, PartitionCommand, Refusal, Scope},
     encoding::{decode, encode},
@@ -44,11 +45,13 @@ impl BucketRecord {
     }
 }
 
-pub(in crate::state) fn may_write(share: &Share, key: &ObjectKey) -> bool {
-    share.owns(key.as_str()) && !share.is_closing || planted(Plant::WriteWithoutOwner)
-}
-
 impl Apply<'_> {
+    pub(in crate::state) fn may_write(&self, bucket: &BucketRecord, share: &Share, key: &ObjectKey) -> bool {
+        let is_held = bucket.recording().is_some_and(|recording| self.now() < recording.held_until)
+            && !planted(Plant::SnapshotHoldsNothing);
+        share.owns(key.as_str()) && !share.is_closing && !is_held || planted(Plant::WriteWithoutOwner)
+    }
+
     pub(in crate::state) fn reader(&self) -> Reader<'_> {
         Reader::new(self.id, &self.tables)
     }
@@ -100,7 +103,10 @@ impl Apply<'_> {
             (_, PartitionCommand::DeleteVersions { .. } | PartitionCommand::DeleteBypassing { .. })
             | (Scope::Group, _) => {}
             (Scope::Keys(bucket) | Scope::Bucket(bucket), _) => {
-                if self.share(bucket)?.is_some() {
+                if self
+                    .share(bucket)?
+                    .is_some_and(|share| command.first_erased().is_none_or(|key| !share.owns(key)))
+                {
                     return Err(Refusal::NotOwner.into());
                 }
             }
@@ -111,7 +117,7 @@ impl Apply<'_> {
     /// Returns the floor that the home has sent, or 0 if the group's own applies.
     fn check_key(&self, bucket: BucketId, key: &ObjectKey) -> Applied<WriteEpoch> {
         match self.split_bucket(bucket)? {
-            Some((record, share)) if !record.sealed && !may_write(&share, key) => {
+            Some((record, share)) if !record.sealed && !self.may_write(&record, &share, key) => {
                 Err(Refusal::NotOwner.into())
             }
             found => Ok(found.map(|(_, share)| share.floor).unwrap_or_default()),
@@ -163,7 +169,13 @@ impl Reader<'_> {
             Scope::Keys(_) if share.owns(from) => {
                 let clipped = Clipped { below: self.kv, bucket, span: share.keys.rest(from) };
                 let page = Reader::new(self.id, &clipped).answer_here(state, query)?;
-                Ok(Answer::Clipped(Box::new(page), clipped.span.end))
+                // Without a page, the listing must not continue in the next range.
+                let is_refusal = matches!(
+                    page,
+                    Answer::NoSuchBucket
+                        | Answer::History(HistoryAnswer::Refused(_) | HistoryAnswer::NotYet(..))
+                );
+                Ok(if is_refusal { page } else { Answer::Clipped(Box::new(page), clipped.span.end) })
             }
             Scope::Key(_, key) if share.owns(key.as_str()) => self.answer_here(state, query),
             Scope::Bucket(_) => self.answer_here(state, query),
@@ -181,7 +193,7 @@ struct Clipped<'a> {
 
 impl Clipped<'_> {
     fn clip(&self, table: Table, range: &KeyRange) -> Option<KeyRange> {
-        // The keys of `Uploads` begin like those of `Versions`.
+        // The keys of `Uploads`, `Changes` and `Hidden` begin like those of `Versions`.
         let section = if table == Table::Current { Section::Current } else { Section::Versions };
         let KeyRange { from, to } = rows_in(section, self.bucket, &self.span);
         let clipped =

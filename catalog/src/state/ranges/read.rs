@@ -31,8 +31,16 @@ impl Reader<'_> {
                 self.range_directory(bucket)?.map(Box::new).map(RangeAnswer::Directory)
             }
             RangeQuery::Update(bucket) => {
+                let history = self.history_record(bucket)?;
                 self.update(bucket)?.zip(self.range_directory(bucket)?).map(|(update, directory)| {
-                    RangeAnswer::Update(Box::new(update), directory.members.into_keys().collect())
+                    match history {
+                        Some(history) => {
+                            RangeAnswer::UpdateWithHistory(Box::new(update), Box::new(history.settings))
+                        }
+                        None => {
+                            RangeAnswer::Update(Box::new(update), directory.members.into_keys().collect())
+                        }
+                    }
                 })
             }
             RangeQuery::Share(bucket) => self.share_state(bucket)?.map(Box::new).map(RangeAnswer::Share),
@@ -57,7 +65,7 @@ impl Reader<'_> {
             RangeQuery::Heavy { bytes, rate } => {
                 let writes = sampler.by_bucket();
                 Some(RangeAnswer::Heavy(self.buckets_in(Table::Counters, &[], |bucket, value| {
-                    let size = decode::<CounterRecord>(Table::Counters, value)?.counters.metadata_bytes();
+                    let size = decode::<CounterRecord>(Table::Counters, value)?.metadata_bytes();
                     let is_busy = writes.get(&bucket).is_some_and(|writes| writes.rate >= rate);
                     Ok((size >= bytes || is_busy) && bucket != BucketId::ARCHIVE)
                 })?))
@@ -66,7 +74,10 @@ impl Reader<'_> {
         Ok(found.unwrap_or(RangeAnswer::Absent))
     }
 
-    pub(super) fn range_directory(&self, bucket: BucketId) -> Result<Option<Directory>, StateError> {
+    pub(in crate::state) fn range_directory(
+        &self,
+        bucket: BucketId,
+    ) -> Result<Option<Directory>, StateError> {
         self.record(Table::Meta, &tables::of_split(tables::DIRECTORIES, bucket))
     }
 
@@ -113,6 +124,7 @@ impl Reader<'_> {
         if self.work_record()?.is_none_or(|work| !work.chunks.is_empty()) {
             items.iter_mut().try_for_each(|item| self.add_repairs(item))?;
         }
+        items.extend(self.history_handover(bucket)?.filter(|_| next.is_none()));
         let record = self.bucket(bucket)?.ok_or(StateError::MissingRow { table: Table::Buckets })?;
         let counts: Option<CounterRecord> = self.record(Table::Counters, &tables::bucket(bucket))?;
         let handover = Handover {

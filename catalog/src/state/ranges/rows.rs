@@ -64,6 +64,15 @@ impl Apply<'_> {
                 }
                 return Ok(counts_of(item, &version));
             }
+            Section::Hidden => {
+                let (key, version) = (key_of(item)?, decode(Table::Hidden, &item.value)?);
+                let place = self.place(bucket.info.id, bucket, &key)?;
+                self.put_hidden(&place, &version);
+                self.take_content(&place, item, &version, from)?;
+                return Ok(counts);
+            }
+            // These are taken for a whole page.
+            Section::Changes | Section::History => return Ok(counts),
             Section::Uploads => counts.uploads = 1,
             Section::Parts => {
                 let (key, part): (_, PartRecord) = (key_of(item)?, decode(Table::Parts, &item.value)?);
@@ -172,10 +181,14 @@ impl Apply<'_> {
             if version.is_null() && item.section == Section::Versions {
                 self.remove(Table::Null, tables::object(place.bucket, &key));
             }
-            self.remove_age(&place, &version);
-            self.drop_pending(place.bucket, &version, false)?;
+            if item.section != Section::Hidden {
+                self.remove_age(&place, &version);
+                self.drop_pending(place.bucket, &version, false)?;
+                counts = counts_of(item, &version);
+            }
             self.remove_content(&place, &version)?;
-            counts = counts_of(item, &version);
+        } else if item.section == Section::Changes {
+            self.drop_change(bucket.info.id, item)?;
         } else if item.section == Section::Placed {
             self.drop_deletes(bucket.info.id, &item.row)?;
         } else if item.section == Section::Parts {

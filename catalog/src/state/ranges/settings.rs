@@ -79,9 +79,12 @@ impl Apply<'_> {
             return self.partition(command);
         };
         let before = self.reader().bucket_settings(&self.bucket(bucket)?)?;
+        let history_of =
+            |apply: &Self| apply.reader().history_record(bucket).map(|found| Some(found?.settings));
+        let history = history_of(self)?;
         let done = self.partition(command)?;
         let after = self.reader().bucket_settings(&self.bucket(bucket)?)?;
-        if after != before {
+        if after != before || history_of(self)? != history {
             self.revise(bucket, &mut directory, after.quota != before.quota)?;
             self.put_directory(bucket, &directory);
         }
@@ -102,7 +105,11 @@ impl Apply<'_> {
         self.put_share(bucket, &share)
     }
 
-    pub(super) fn update_share(&mut self, update: &Update) -> Applied {
+    pub(super) fn update_share(
+        &mut self,
+        update: &Update,
+        history: Option<&crate::history::Settings>,
+    ) -> Applied {
         let Settings { info, versioning, quota, recording: events, .. } = update.settings.clone();
         let (bucket, row) = (info.id, tables::bucket(info.id));
         ensure(info.group != self.id && self.record::<PurgedRecord>(Table::Purged, &row)?.is_none())?;
@@ -117,6 +124,7 @@ impl Apply<'_> {
         if update.revision > share.revision {
             more = self.adopt_settings(record, &update.settings)?;
             if !more {
+                self.adopt_history(bucket, history)?;
                 set_revision(&mut share, (update.revision, update.quota_revision), update.is_closing);
             }
         }
@@ -145,6 +153,8 @@ impl Apply<'_> {
             (_, versioning) => versioning,
         };
         (record.quota, record.events) = (settings.quota, settings.recording);
+        // A deleted bucket can be recovered under another name.
+        record.info.name = settings.info.name.clone();
         // Only the home keeps the documents.
         let configuration = settings.replication.clone().map(|rules| (rules, String::new()));
         self.configure(record, configuration.as_ref(), Some(&settings.lanes))?;

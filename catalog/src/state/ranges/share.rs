@@ -34,16 +34,12 @@ fn is_current(share: &Share, generation: u64) -> bool {
 impl Apply<'_> {
     pub(in crate::state) fn share_command(&mut self, bucket: BucketId, command: &ShareCommand) -> Applied {
         match *command {
-            ShareCommand::Update(ref update) => self.update_share(update),
-            ShareCommand::AddFences(ref fences) => self.add_fences(fences),
-            ShareCommand::Purge { limit } => {
-                if let Some(record) = self.reader().bucket(bucket)? {
-                    // A recovered home may not know of versions that are here.
-                    ensure(record.info.group != self.id && self.counters(bucket)?.counters.versions() == 0)?;
-                    self.put_sealed(record, true)?;
-                }
-                self.purge_bucket(bucket, limit)
+            ShareCommand::Update(ref update) => self.update_share(update, None),
+            ShareCommand::UpdateWithHistory(ref update, ref history) => {
+                self.update_share(update, Some(history))
             }
+            ShareCommand::AddFences(ref fences) => self.add_fences(fences),
+            ShareCommand::Purge { limit } => self.purge_share(bucket, limit),
             ShareCommand::Seal { generation, ref span, not_after } => {
                 self.with_share(bucket, |apply, _, share| {
                     ensure(is_current(share, generation))?;
@@ -89,9 +85,10 @@ impl Apply<'_> {
                 share.check = generation;
                 Ok(Done::Range(RangeDone::Share(Box::new(share.clone()))))
             }),
-            ShareCommand::Assign { generation, ref owned } => self.with_share(bucket, |_, _, share| {
+            ShareCommand::Assign { generation, ref owned } => self.with_share(bucket, |apply, _, share| {
                 ensure(generation == share.check)?;
                 if generation > share.generation {
+                    apply.limit_history(bucket, share, owned)?;
                     assign(share, generation, owned);
                 }
                 Ok(Done::Nothing)
@@ -104,11 +101,53 @@ impl Apply<'_> {
         bucket: BucketId,
         change: impl FnOnce(&mut Self, &BucketRecord, &mut Share) -> Applied,
     ) -> Applied {
-        let record = self.open_bucket(bucket)?;
+        let record = self.unsealed_bucket(bucket)?;
         let mut share = record.share()?.ok_or(Refusal::NoSuchBucket)?;
         let done = change(self, &record, &mut share)?;
         self.put_share(bucket, &share)?;
         Ok(done)
+    }
+
+    /// Before a check gives the share these keys.
+    fn limit_history(
+        &mut self,
+        bucket: BucketId,
+        share: &Share,
+        owned: &[KeySpan],
+    ) -> Result<(), StateError> {
+        let is_assigned = |span| owned.iter().any(|owned| !owned.intersection(&span).is_empty());
+        // A lost range that continues empty has no past.
+        if share
+            .keys
+            .iter()
+            .any(|(span, is)| !matches!(is, Holding::Owned | Holding::Sealed) && is_assigned(span))
+        {
+            self.take_coverage(bucket, share, &[])?;
+        }
+        if share.keys.spans_of(Holding::Sealed).any(is_assigned) {
+            self.add_gap(bucket, share.sealed_at)?;
+        }
+        Ok(())
+    }
+
+    fn purge_share(&mut self, bucket: BucketId, limit: u32) -> Applied {
+        if let Some(record) = self.reader().bucket(bucket)? {
+            // A recovered home may not know of versions that are here.
+            ensure(record.info.group != self.id && self.counters(bucket)?.counters.versions() == 0)?;
+            // A recovered member may have half a slice of history, whose blobs belong to another group.
+            if let Some(mut share) =
+                record.share()?.filter(|share| record.recording().is_some() && !share.is_settled())
+            {
+                let (owned, generation) =
+                    (Vec::from_iter(share.keys.spans_of(Holding::Owned)), share.generation);
+                assign(&mut share, generation, &owned);
+                self.drop_stale(&record, &mut share, limit)?;
+                self.put_share(bucket, &share)?;
+                return Ok(Done::Purged { more: true });
+            }
+            self.put_sealed(record, true)?;
+        }
+        self.purge_bucket(bucket, limit)
     }
 
     fn obstacle(
@@ -167,6 +206,7 @@ impl Apply<'_> {
             let mut counts = self.counters(bucket)?;
             for item in &page.items {
                 let added = self.take_item(record, item, from)?;
+                counts.count_history(item.history_usage()?, u64::saturating_add);
                 if !planted(Plant::CountersStayBehind) {
                     counts.counters = counts.counters.combine(added, u64::saturating_add);
                 }
@@ -177,7 +217,9 @@ impl Apply<'_> {
             }
             self.put_counters(bucket, &counts);
             share.cursor = page.next.clone().unwrap_or_default();
+            self.take_changes(bucket, &page.items)?;
             if page.next.is_none() {
+                self.take_coverage(bucket, share, &page.items)?;
                 share.keys.set(&from.span, Holding::Owned);
                 self.add_barriers(&from.barriers)?;
             }
@@ -222,6 +264,7 @@ impl Apply<'_> {
             let mut counts = self.counters(bucket)?;
             for item in &items {
                 let removed = self.drop_item(record, item)?;
+                counts.count_history(item.history_usage()?, u64::saturating_sub);
                 counts.counters = counts.counters.combine(removed, u64::saturating_sub);
                 share.allowance.release(removed.into());
             }

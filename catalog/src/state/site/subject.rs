@@ -1,5 +1,6 @@
 //! The effect of each command of group 0 on a pair of sites. No match has a default arm, so a new command must say it.
 
+use crate::history::DirectoryCommand;
 use crate::{
     command::SystemCommand as C,
     query::BucketRow,
@@ -103,8 +104,14 @@ impl Apply<'_> {
             C::ActivateBucket { bucket } if self.active_bucket(*bucket).is_ok() => None,
             C::ActivateBucket { bucket } => local(true, self.of_bucket(*bucket, "creation")?),
             // The gateway asks before it changes the bucket's own group.
-            C::RemoveBucket { bucket } => local(true, self.of_bucket(*bucket, "deletion")?),
+            C::RemoveBucket { bucket } | C::History { bucket, command: DirectoryCommand::Retain(_) } => {
+                local(true, self.of_bucket(*bucket, "deletion")?)
+            }
             C::Site(SiteCommand::Changed(bucket, setting)) => local(true, self.of_bucket(*bucket, setting)?),
+            // On a standby it becomes a bucket that only this site has.
+            C::History { command: DirectoryCommand::Recover { name, .. }, .. } => {
+                Some(Subject { text: format!("recovery of bucket {name}"), is_local: true, keys: Vec::new() })
+            }
             C::SetETagPolicy { bucket, .. } => self.of_bucket(*bucket, "ETag policy")?,
             C::SetBucketDocument { name, .. } if name == FOREIGN_IDS => None,
             C::SetBucketDocument { bucket, name, .. } | C::ReplaceBucketDocument { bucket, name, .. } => {
@@ -115,6 +122,7 @@ impl Apply<'_> {
             | C::ChangeMap(_)
             | C::JoinNode(_)
             | C::AddUsage(..)
+            | C::History { command: DirectoryCommand::Forget { .. }, .. }
             | C::PutJoinToken { .. }
             | C::AbandonBucket { .. }
             | C::PutSetting { .. }
