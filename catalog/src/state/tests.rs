@@ -11,6 +11,7 @@ mod extremes;
 mod fences;
 mod fixture;
 mod garbage;
+mod history;
 mod identities;
 mod import;
 mod inspect;

@@ -363,6 +363,7 @@ pub(super) fn bucket_info(id: BucketId) -> BucketInfo {
         group: GROUP,
         etags: ETagPolicy::default(),
         settings: ashlar_types::Revision(0),
+        past: None,
     }
 }
 

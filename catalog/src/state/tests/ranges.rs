@@ -22,13 +22,17 @@ fn ask(group: &Group, query: RangeQuery) -> RangeAnswer {
     answer
 }
 
-fn tell(group: &mut Group, command: ShareCommand) -> Outcome {
+pub(super) fn tell(group: &mut Group, command: ShareCommand) -> Outcome {
     group.run(PartitionCommand::Share { bucket: BUCKET, command })
 }
 
 fn update(home: &Group, member: &mut Group) {
-    let RangeAnswer::Update(update, _) = ask(home, RangeQuery::Update(BUCKET)) else { panic!("not split") };
-    assert_eq!(tell(member, ShareCommand::Update(update)), Ok(Done::Purged { more: false }));
+    let update = match ask(home, RangeQuery::Update(BUCKET)) {
+        RangeAnswer::Update(update, _) => ShareCommand::Update(update),
+        RangeAnswer::UpdateWithHistory(update, history) => ShareCommand::UpdateWithHistory(update, history),
+        _ => panic!("not split"),
+    };
+    assert_eq!(tell(member, update), Ok(Done::Purged { more: false }));
 }
 
 fn home(versioning: Versioning) -> Group {
@@ -38,7 +42,7 @@ fn home(versioning: Versioning) -> Group {
 }
 
 /// Splits the bucket, and returns a second member without keys.
-fn split(home: &mut Group) -> Group {
+pub(super) fn split(home: &mut Group) -> Group {
     let command = HomeCommand::Plan { move_number: 0, moves: Vec::new(), is_manual: true };
     home.run(PartitionCommand::Home { bucket: BUCKET, command }).unwrap();
     let mut member = Group::empty(GroupId(2));
@@ -49,7 +53,7 @@ fn split(home: &mut Group) -> Group {
 }
 
 /// Seals all keys, and returns the command that takes them.
-fn seal(source: &mut Group, generation: u64) -> Result<ShareCommand, Obstacle> {
+pub(super) fn seal(source: &mut Group, generation: u64) -> Result<ShareCommand, Obstacle> {
     let seal = ShareCommand::Seal { generation, span: KeySpan::default(), not_after: Timestamp(u64::MAX) };
     let Ok(Done::Range(RangeDone::Sealed(sealed))) = tell(source, seal) else { panic!("refused") };
     sealed?;
@@ -58,7 +62,7 @@ fn seal(source: &mut Group, generation: u64) -> Result<ShareCommand, Obstacle> {
     Ok(ShareCommand::Take { generation, page })
 }
 
-fn move_all(source: &mut Group, target: &mut Group, generation: u64) -> ShareCommand {
+pub(super) fn move_all(source: &mut Group, target: &mut Group, generation: u64) -> ShareCommand {
     let take = seal(source, generation).unwrap();
     target.now = target.now.max(source.now);
     assert_eq!(tell(target, take.clone()), Ok(Done::Range(RangeDone::Taken(None))));

@@ -1,5 +1,7 @@
 //! The invariants of the tables, checked from nothing but the rows.
 
+mod history;
+
 use super::fixture::{Dump, dump};
 use crate::{
     encoding::{Extensions, Row, decode_row as decode},
@@ -42,6 +44,7 @@ pub(super) fn verify(kv: &dyn KvRead) {
     let mut derived = Derived::default();
     versions(&dump, &mut derived);
     uploads(&dump, &mut derived);
+    history::verify(kv, &dump, &mut derived);
     let mut left = BTreeSet::new();
     for (_, blobs) in rows::<GarbageRecord>(&dump, Table::Gc) {
         for blob in blobs {
