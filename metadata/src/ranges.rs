@@ -8,6 +8,7 @@ mod bucket;
 mod check;
 mod commands;
 mod delete;
+mod history;
 mod lease;
 mod listing;
 mod moves;

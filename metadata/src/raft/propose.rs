@@ -97,14 +97,16 @@ impl Replica {
     }
 
     /// What the group clock shows at this leader. A group without any stamp has nothing to run on from: its leader waits
-    /// until it knows a majority's clocks.
+    /// until it knows a majority's clocks. So does that of a restored group with history, whose first stamp ends the gap.
     fn stamp(&self) -> Result<Timestamp, Refused> {
         let now = self.shared.env.clock.monotonic();
         let applied = self.state.group_state().clock;
         let median = self.voter_clocks().deciding(self.id.node);
         let term = self.raft.metrics().borrow_watched().current_term;
         let mut clock = lock(&self.clock);
-        if median.is_none() && (applied == Timestamp(0) || clock.awaits_median(term, now)) {
+        if median.is_none()
+            && (applied == Timestamp(0) || self.state.is_in_gap() || clock.awaits_median(term, now))
+        {
             return Err(Refused::Busy);
         }
         Ok(clock.stamp(term, now, applied, median))

@@ -262,7 +262,7 @@ impl SplitBucket<'_> {
     /// Sends the home's settings and floor to all other members. One that is down keeps them from no other.
     #[ashlar_runtime::boxed]
     pub async fn update_members(&self) -> Result<(), RangeError> {
-        let RangeAnswer::Update(update, _) = self.ask(self.home, RangeQuery::Update(self.id)).await? else {
+        let Some((Update { revision, floor, .. }, update)) = self.read_update().await? else {
             return Ok(());
         };
         let (mut updated, brief) = (vec![self.home], self.briefly());
@@ -280,13 +280,26 @@ impl SplitBucket<'_> {
             }
             updated.extend(members);
         }
-        let Update { revision, floor, .. } = *update;
+
         self.tell_home(HomeCommand::Synced { revision, floor }).await.map(drop)
     }
 
-    pub(super) async fn send_update(&self, groups: &[GroupId], update: &Update) -> Result<(), RangeError> {
-        let sending =
-            groups.iter().map(|group| self.repeat(*group, ShareCommand::Update(Box::new(update.clone()))));
+    /// The home's state, and the command that gives it to a member.
+    pub(super) async fn read_update(&self) -> Result<Option<(Update, ShareCommand)>, MetadataError> {
+        let answer = self.ask(self.home, RangeQuery::Update(self.id)).await?;
+        if let RangeAnswer::UpdateWithHistory(update, history) = answer {
+            return Ok(Some((*update.clone(), ShareCommand::UpdateWithHistory(update, history))));
+        }
+        let RangeAnswer::Update(update, _) = answer else { return Ok(None) };
+        Ok(Some((*update.clone(), ShareCommand::Update(update))))
+    }
+
+    pub(super) async fn send_update(
+        &self,
+        groups: &[GroupId],
+        update: &ShareCommand,
+    ) -> Result<(), RangeError> {
+        let sending = groups.iter().map(|group| self.repeat(*group, update.clone()));
         join_all(Vec::from_iter(sending)).await.into_iter().collect()
     }
 

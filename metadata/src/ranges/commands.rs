@@ -2,6 +2,7 @@
 //! surely was not applied, never after silence.
 
 use super::{RangeError, SplitBucket};
+use ashlar_catalog::history::HistoryCommand;
 use ashlar_catalog::{
     MetadataError,
     command::{Done, Outcome, PartitionCommand, Refusal, Scope},
@@ -20,6 +21,9 @@ type Proposed = Result<Outcome, MetadataError>;
 impl SplitBucket<'_> {
     /// `first`: the outcome of an attempt that was made without routing.
     pub(super) async fn propose(&self, command: PartitionCommand, first: Option<Outcome>) -> Proposed {
+        if let Some(key) = command.first_erased() {
+            return Box::pin(self.propose_for_key(key, &command)).await;
+        }
         match (command.scope(), command.without_cause()) {
             (Scope::Key(_, key), _) => self.propose_for_key(key.as_str(), &command).await,
             (
@@ -53,6 +57,11 @@ impl SplitBucket<'_> {
                     }
                 }
                 Ok(Ok(Done::Filled(queued)))
+            }
+            (_, PartitionCommand::History { command: step, .. })
+                if matches!(**step, HistoryCommand::Snapshot(_)) =>
+            {
+                Box::pin(self.take_snapshot(&command)).await
             }
             (_, PartitionCommand::SealBucket { .. }) => Box::pin(self.seal()).await,
             (_, PartitionCommand::PurgeBucket { limit, .. }) => Box::pin(self.purge(*limit)).await,

@@ -39,7 +39,8 @@ impl SplitBucket<'_> {
                 Err(error) => Err(error),
             };
             match decided {
-                Ok(true) | Err(RangeError::Refused(..)) => {}
+                Ok(true) => break,
+                Err(RangeError::Refused(..)) => {}
                 Ok(false) => return Ok(Err(Refusal::BucketNotEmpty)),
                 Err(RangeError::Metadata(_)) => return Err(MetadataError::Ambiguous { group: self.home }),
             }

@@ -19,6 +19,7 @@ fn fields(query: &mut Query) -> Result<(&str, &str, &mut u32), MetadataError> {
         | Query::Uploads { query: UploadQuery { prefix, key_after: after, max_entries, .. }, .. } => {
             Ok((prefix, after, max_entries))
         }
+        Query::Past { query, .. } => fields(query),
         _ => Err(MetadataError::WrongAnswer),
     }
 }
@@ -61,6 +62,7 @@ fn advance(query: &mut Query, page: &Answer) -> Option<bool> {
         ListEntry::CommonPrefix(prefix) => (prefix.clone(), None),
     };
     match (query, page) {
+        (Query::Past { query, .. }, _) => advance(query, page),
         (Query::List { query, .. }, Answer::List(page)) => {
             let (after, version) = marker(page.entries.last()?);
             query.after = after;
@@ -84,6 +86,7 @@ fn advance(query: &mut Query, page: &Answer) -> Option<bool> {
 /// Truncates the page at the query's marker.
 fn truncate(page: &mut Answer, query: Query) {
     match (page, query) {
+        (page, Query::Past { query, .. }) => truncate(page, *query),
         (Answer::List(page), Query::List { query, .. }) => page.next = Some(query.after),
         (Answer::Versions(page), Query::Versions { query, .. }) => {
             page.next = Some((query.key_after, query.version_after))
@@ -102,7 +105,7 @@ impl SplitBucket<'_> {
         let (wanted, mut page) = (PAGE_MAX.min(*wanted), Answer::NoSuchBucket);
         loop {
             let answer = self.ask_owner(&from, &query).await?;
-            // Any other answer is the home's, about a bucket that was deleted meanwhile.
+            // Any other answer is about a bucket that was deleted meanwhile, or a moment that cannot be read.
             let Answer::Clipped(more, end) = answer else { return Ok(answer) };
             // A full page only looks for a further entry.
             if wanted > 0 && extent(&page).0 == wanted && extent(&more) != (0, false) {

@@ -201,10 +201,10 @@ impl SplitBucket<'_> {
 
     /// Returns the revision of the quota.
     async fn update_target(&self, target: GroupId) -> Result<u64, RangeError> {
-        let RangeAnswer::Update(update, _) = self.ask(self.home, RangeQuery::Update(self.id)).await? else {
+        let Some((update, command)) = self.read_update().await? else {
             return Err(RangeError::Refused(self.home, Refusal::NoSuchBucket));
         };
-        self.send_update(&[target], &update).await.map(|()| update.quota_revision)
+        self.send_update(&[target], &command).await.map(|()| update.quota_revision)
     }
 
     /// Returns when the target owns the slice, or the source no longer has it sealed.

@@ -1,6 +1,7 @@
 //! Answers the queries about a split bucket from the groups that own its keys.
 
 use super::{RangeError, Router, SplitBucket};
+use ashlar_catalog::history::HistoryQuery;
 use ashlar_catalog::{
     MetadataApi, MetadataError,
     ask::{self, Question},
@@ -14,7 +15,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 impl SplitBucket<'_> {
     pub(super) async fn query(&self, query: Query) -> Result<Answer, MetadataError> {
+        if let Query::History { query: HistoryQuery::Page { keys, from, .. }, .. } = &query {
+            return Box::pin(self.history_page(&query, keys, from)).await;
+        }
         match query.scope() {
+            Scope::Bucket(_) if matches!(query, Query::History { .. }) => {
+                Box::pin(self.history_status()).await
+            }
             Scope::Key(_, key) => self.ask_owner(key.as_str(), &query).await,
             Scope::Keys(_) => Box::pin(self.list(query)).await,
             Scope::Bucket(_) | Scope::Group => Box::pin(self.ask_all(query)).await,

@@ -4,6 +4,7 @@
 
 mod client;
 mod groups;
+mod history;
 
 use ashlar_catalog::{
     MetadataApi, MetadataError,

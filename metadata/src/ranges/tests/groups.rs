@@ -73,6 +73,7 @@ pub(super) fn bucket() -> BucketInfo {
         group: HOME,
         etags: Default::default(),
         settings: Default::default(),
+        past: None,
     }
 }
 
