@@ -99,7 +99,7 @@ impl ObjectStore {
 
     pub async fn list_objects(&self, bucket: &BucketInfo, query: ListQuery) -> Result<ListPage, ObjectError> {
         let query = ask::List { bucket: bucket.id, query };
-        self.0.ask(bucket.group, query).await
+        self.0.ask_objects(bucket, query).await
     }
 
     pub async fn list_versions(
@@ -107,6 +107,14 @@ impl ObjectStore {
         bucket: &BucketInfo,
         query: VersionQuery,
     ) -> Result<VersionPage, ObjectError> {
+        // A moment has one version of each key.
+        if bucket.past.is_some() {
+            let VersionQuery { prefix, delimiter, key_after: after, max_entries, .. } = query;
+            let page =
+                Box::pin(self.list_objects(bucket, ListQuery { prefix, delimiter, after, max_entries }))
+                    .await?;
+            return Ok(VersionPage { entries: page.entries, next: page.next.map(|key| (key, None)) });
+        }
         let query = ask::Versions { bucket: bucket.id, query };
         self.0.ask(bucket.group, query).await
     }

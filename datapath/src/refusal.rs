@@ -5,7 +5,8 @@ use ashlar_types::ObjectError;
 
 /// The result of work on a group's own rows whose keys have moved, and of a delete whose owner did not respond.
 pub const NOT_OWNER: ObjectError = ObjectError::Unavailable("no metadata group serves the key at the moment");
-const WRONG_ANSWER: ObjectError = ObjectError::Internal("metadata returned an answer of the wrong type");
+pub(crate) const WRONG_ANSWER: ObjectError =
+    ObjectError::Internal("metadata returned an answer of the wrong type");
 
 /// What the S3 front end is told of a refused command.
 pub fn object_error(refusal: Refusal) -> ObjectError {
@@ -41,6 +42,7 @@ pub fn object_error(refusal: Refusal) -> ObjectError {
         Refusal::Conflict => ObjectError::ConditionalConflict,
         Refusal::NoSuchUser => ObjectError::NoSuchUser,
         Refusal::Standby(primary) => ObjectError::Standby(primary),
+        Refusal::History(error) => ObjectError::History(error),
         Refusal::Locked => ObjectError::Locked,
         Refusal::RetentionInPast => ObjectError::RetentionInPast,
         Refusal::NotArchived => ObjectError::NotArchived,

@@ -29,7 +29,7 @@ pub(crate) async fn find_version(
     content: ContentWanted,
 ) -> Result<FoundVersion, ObjectError> {
     let query = ask::Version { bucket: bucket.id, key, version, content };
-    found(Excerpt { version: *core.ask(bucket.group, query).await?, origin: None })
+    found(Excerpt { version: *core.ask_objects(bucket, query).await?, origin: None })
 }
 
 /// The version with content that covers the span, or with all of it.
@@ -42,7 +42,7 @@ pub(crate) async fn find_span(
 ) -> Result<FoundVersion, ObjectError> {
     match span.filter(|_| core.map().has(Feature::PagedManifests)) {
         Some(span) => {
-            found(*core.ask(bucket.group, ask::Excerpt { bucket: bucket.id, key, version, span }).await?)
+            found(*core.ask_objects(bucket, ask::Excerpt { bucket: bucket.id, key, version, span }).await?)
         }
         None => find_version(core, bucket, key, version, ContentWanted::Yes).await,
     }
