@@ -67,6 +67,10 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         "ListServiceAccountsRequest.all_users",
         "ListServiceAccountsRequest.access_key",
         "UserGroup.disabled",
+        "BucketStatsReply.history_bytes",
+        "BucketStatsReply.history_limit_bytes",
+        "UsageRow.history_bytes",
+        "StatusReply.history",
     ]
     .map(str::to_owned);
     fields.chain(others).map(|field| format!(".{ADMIN}.{field}")).collect()
