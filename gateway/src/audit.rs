@@ -6,6 +6,7 @@
 
 mod api;
 mod copy;
+mod history;
 mod line;
 mod log;
 mod map;
@@ -17,6 +18,7 @@ mod unsent;
 mod verify;
 
 pub use api::Audited;
+pub use history::history_command;
 pub use log::AuditLog;
 pub use operator::{ByOperator, OPERATOR};
 pub use verify::Chain;

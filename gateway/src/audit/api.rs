@@ -1,9 +1,9 @@
 //! A metadata client that writes every requested change to the audit log.
 
-use super::{AuditLog, map, redact};
+use super::{AuditLog, history, map, redact};
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,
-    command::{Command, Outcome, SystemCommand},
+    command::{Command, Done, Outcome, PartitionCommand, SystemCommand},
     query::{Answer, Query},
 };
 use ashlar_metadata::ranges::Router;
@@ -93,9 +93,21 @@ impl MetadataApi for Audited {
                     map::difference(&before, &difference.apply(ClusterMap::clone(&before)));
             }
         }
+        let of_history = if let Command::Partition(PartitionCommand::History { bucket, command }) = &command {
+            Some((*bucket, command.clone()))
+        } else {
+            None
+        };
         let outcome = crate::standby::propose(&*self.inner, (group, request), command, deadline).await;
         // A change with an unknown outcome is logged too.
         if !matches!(outcome, Ok(Err(_))) {
+            if let Some((bucket, command)) = of_history {
+                let done = if let Ok(Ok(Done::History(done))) = &outcome { Some(&**done) } else { None };
+                changes = history::changes(bucket, &command, done);
+                for change in &mut changes {
+                    self.name_bucket(change).await;
+                }
+            }
             changes.into_iter().for_each(|change| self.log.write(by.as_deref().unwrap_or(NODE), change));
         }
         outcome

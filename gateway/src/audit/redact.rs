@@ -137,6 +137,9 @@ fn of_system(command: &SystemCommand, is_requested: bool) -> Option<Value> {
     if matches!(command, SystemCommand::PutSetting { name, .. } if name.starts_with(JOB_RECORD)) {
         return None;
     }
+    if let SystemCommand::History { bucket, command } = command {
+        return Some(super::history::of_directory(*bucket, command));
+    }
     if let SystemCommand::Site(command) = command {
         return of_site(command);
     }
