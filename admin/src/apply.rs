@@ -1,13 +1,14 @@
 //! `ashlar apply`: makes settings, policies, groups, users and buckets match a document.
 //!
 //! The whole document is checked and planned before the first change. Each step is an ordinary admin call, so an
-//! interrupted run is completed by the next one. Nothing is deleted.
+//! interrupted run is completed by the next one. Nothing is deleted, except history that the document shortens.
 
 mod access;
 mod document;
 
 use crate::{
     Admin, bucket, buckets,
+    history::settings,
     running::Running,
     tenants::{self, Subject},
 };
@@ -159,6 +160,23 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    async fn history(&mut self, request: wire::ShortenHistoryRequest, exists: bool) -> Result<(), Status> {
+        self.admin.check_rule(&<wire::ShortenHistoryRequest as wire::Call>::RULE)?;
+        let entry = format!("bucket {}", request.bucket);
+        let now = if exists { self.admin.history(&request.bucket).await?.status } else { Default::default() };
+        let edits = settings::edits(&now.settings, &request).map_err(|problem| invalid(&entry, problem))?;
+        let mut plan = settings::plan(&now, &edits);
+        // A new bucket begins with the cluster's default, which `off` must override.
+        if !exists && edits.is_empty() && request.keep.is_some() {
+            plan.changes.push("keep no history".into());
+        }
+        self.warnings.extend(plan.warnings.iter().map(|warning| format!("{entry}: {warning}")));
+        if !plan.changes.is_empty() {
+            self.step(format!("{entry}: {}", plan.changes.join(", ")), self.admin.call(request));
+        }
+        Ok(())
+    }
+
     async fn buckets(
         &mut self,
         wanted: BTreeMap<String, Bucket>,
@@ -170,6 +188,7 @@ impl<'a> Plan<'a> {
             let entry = format!("bucket {name}");
             bucket(&name).map_err(|error| invalid(&entry, error.message()))?;
             let mut stats = wire::BucketStatsReply::default();
+            let history = wanted.history(&name);
             require(&entry, "user", &wanted.owner, users)?;
             if let Some(now) = owners.get(&name) {
                 stats = self.admin.call(wire::BucketStatsRequest { bucket: name.clone() }).await?;
@@ -191,6 +210,9 @@ impl<'a> Plan<'a> {
                 let limit = quota.limit.map_or_else(|| "none".into(), |limit| limit.to_string());
                 let request = wire::ChangeBucketQuotaRequest { bucket: name.clone(), bytes, objects };
                 self.step(format!("{entry}: set {key} to {limit}"), self.admin.call(request));
+            }
+            if let Some(request) = history {
+                self.history(request, owners.contains_key(&name)).await?;
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! `ashlar bucket`: listing, creation, exact counters, quotas and the ETag policy.
 
-use crate::{Admin, bucket, refused, running::Running};
+use crate::{Admin, bucket, history::space, refused, running::Running};
 use ashlar_catalog::{
     Ask, ask,
     command::{Command, PartitionCommand},
@@ -34,9 +34,12 @@ pub(crate) async fn bucket_stats(
     admin: &Admin,
     request: wire::BucketStatsRequest,
 ) -> Result<wire::BucketStatsReply, Status> {
-    let name = bucket(&request.bucket)?;
-    let stats = stats(admin.running()?, &name).await;
-    stats.map_err(|error| refused(&name, &error))
+    let (name, running) = (bucket(&request.bucket)?, admin.running()?);
+    let mut stats = stats(running, &name).await.map_err(|error| refused(&name, &error))?;
+    if let Some(history) = space::of_bucket(running, &name).await.map_err(|error| refused(&name, &error))? {
+        (stats.history_bytes, stats.history_limit_bytes) = (Some(history.usage.bytes()), history.limit_bytes);
+    }
+    Ok(stats)
 }
 
 pub(crate) async fn set_bucket_quota(
@@ -143,6 +146,8 @@ pub(crate) fn stats_to_wire(
         quota_bytes: quota.bytes,
         quota_objects: quota.objects,
         etags: info.etags.name().to_owned(),
+        history_bytes: None,
+        history_limit_bytes: None,
     }
 }
 

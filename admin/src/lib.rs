@@ -11,6 +11,7 @@ mod domains;
 mod drives;
 pub mod explain;
 mod groups;
+mod history;
 pub mod host;
 mod import;
 mod jobs;

@@ -94,6 +94,7 @@ fn of(running: &Running) -> wire::StatusReply {
         feature_level: map.feature_level,
         metadata: running.jobs.copies.told(running.env.clock.monotonic()),
         archive: running.archive_status(),
+        history: crate::history::space::totals(running),
         verdict: Some(verdict_to_wire(running, verdict)),
         free_bytes: free_space::estimate(running, &map),
         restripe: super::restripe::progress(running, &map),

@@ -7,6 +7,7 @@ use crate::{
     Admin, apply, buckets, cluster, domains, drives, explain, groups, jobs, key_use, limits, objects,
     pages::Paged, plan, ranges, refused, remotes::unusable, restripe, settings, status::status, upgrade,
 };
+use ashlar_catalog::ask;
 use ashlar_gateway::policy_check;
 use ashlar_jobs::history;
 use ashlar_member::{cluster::error::ChangeError, key_state};
@@ -14,8 +15,8 @@ use ashlar_proto::{
     admin::{self as wire, Call, Encoding, Method},
     admin_server::Dispatch,
 };
-use ashlar_s3api::administration::Work;
-use ashlar_types::{BucketName, ObjectError};
+use ashlar_s3api::administration::{Signer, Work};
+use ashlar_types::{BucketName, ObjectError, service::BucketInfo};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tonic::Status;
@@ -75,17 +76,31 @@ impl Admin {
             Err(ObjectError::NoSuchBucket) => Default::default(),
             found => found.map_err(|error| refused(bucket, &error))?,
         };
-        let Some(action) = signer.denied(work, bucket, owner.as_deref(), &settings) else { return Ok(()) };
-        Err(Status::permission_denied(format!(
-            "a policy denies {} {action} for {bucket} or some of its objects; change that policy, or use root's own key",
-            signer.user
-        )))
+        refuse_denied(signer, bucket, signer.denied(work, bucket, owner.as_deref(), &settings))
+    }
+
+    /// The same for a bucket that may be deleted, so that another one may have its name.
+    pub(crate) async fn check_denies_by_id(&self, work: &[Work], info: &BucketInfo) -> Result<(), Status> {
+        let Some(signer) = &self.signer else { return Ok(()) };
+        let settings = self.running()?.system_query(ask::BucketSettings { bucket: info.id }).await?;
+        let documents = settings.map(|settings| settings.documents).unwrap_or_default();
+        let denied =
+            work.iter().find_map(|work| signer.denied(*work, &info.name, Some(&info.owner), &documents));
+        refuse_denied(signer, &info.name, denied)
     }
 
     fn answer<C: Handle>(&self, encoding: Encoding, request: &[u8]) -> Pending<'_, Vec<u8>> {
         let call = C::decode(encoding, request).map(|request| self.call(request));
         Box::pin(async move { C::encode_reply(encoding, &call?.await?) })
     }
+}
+
+fn refuse_denied(signer: &Signer, bucket: &BucketName, action: Option<&str>) -> Result<(), Status> {
+    let Some(action) = action else { return Ok(()) };
+    Err(Status::permission_denied(format!(
+        "a policy denies {} {action} for {bucket} or some of its objects; change that policy, or use root's own key",
+        signer.user
+    )))
 }
 
 macro_rules! dispatch {
@@ -175,6 +190,19 @@ handlers! { |admin, request|
     BucketRangesRequest => ranges::show(admin.running()?, &request.bucket).await,
     SplitBucketRequest => ranges::split(admin.running()?, request).await,
     SetBucketETagsRequest => buckets::set_bucket_e_tags(admin, request).await,
+    ShowHistoryRequest => Ok(admin.history(&request.bucket).await?.show()),
+    ShowChangesRequest => admin.history(&request.bucket).await?.changes(request).await,
+    KeepHistoryRequest => admin.history(&request.bucket).await?.keep(request).await,
+    ShortenHistoryRequest => admin.history(&request.bucket).await?.shorten(request).await,
+    TakeSnapshotRequest => admin.history(&request.bucket).await?.take_snapshot(request.name).await,
+    DropSnapshotRequest => admin.history(&request.bucket).await?.drop_snapshot(request).await,
+    UndeleteRequest => admin.history(&request.bucket).await?.undelete(request).await,
+    RollBackRequest => admin.history(&request.bucket).await?.roll_back(request).await,
+    PurgeHistoryRequest => admin.history(&request.bucket).await?.purge(request).await,
+    CancelHistoryJobRequest => admin.history(&request.bucket).await?.cancel_job(request.job).await,
+    CancelHistoryEditRequest => admin.history(&request.bucket).await?.cancel_edit(request.request).await,
+    ListDeletedBucketsRequest => admin.list_deleted_buckets(request).await,
+    RecoverBucketRequest => admin.recover_bucket(request).await,
     CreateUserRequest => admin.create_user(request).await,
     AddAccessKeyRequest => admin.add_access_key(request).await,
     ListUsersRequest => request.page(admin.users().await?),

@@ -1,6 +1,6 @@
 //! `ashlar usage` and `ashlar limits`.
 
-use crate::{Admin, bucket, pages, refused};
+use crate::{Admin, bucket, history::space, pages, refused};
 use ashlar_catalog::{
     ask,
     ranges::Usage,
@@ -15,6 +15,7 @@ use ashlar_types::{
     BucketName, Timestamp,
     tenant::{Limit, Limits},
 };
+use futures_util::future::OptionFuture;
 use tonic::Status;
 
 /// Below this rate, clients time out while their socket buffers drain.
@@ -143,8 +144,17 @@ impl Admin {
             requests: used.requests,
             received_bytes: used.received_bytes,
             sent_bytes: used.sent_bytes,
+            history_bytes: None,
         });
-        Ok(wire::UsageReply { period: name, rows: rows.collect(), missing_nodes, next })
+        let mut rows = Vec::from_iter(rows);
+        if name == period.name(now) {
+            // As in `limits`, a tenant's calls take turns.
+            let _turn = OptionFuture::from(own.map(|own| running.store.exclude_creation(own))).await;
+            let added = space::add_to_usage(running, &mut rows).await;
+            missing_nodes
+                .extend(added.err().map(|error| format!("some sizes of history are missing: {error}")));
+        }
+        Ok(wire::UsageReply { period: name, rows, missing_nodes, next })
     }
 
     /// The limits in group 0, by a linearizable read.

@@ -2,7 +2,7 @@
 
 use super::invalid;
 use ashlar_member::size::parse_size;
-use ashlar_proto::admin::{QuotaLimit, SetLimitsRequest};
+use ashlar_proto::admin::{QuotaLimit, SetLimitsRequest, ShortenHistoryRequest};
 use ashlar_types::tenant::Limit;
 use serde::{
     Deserialize, Deserializer,
@@ -62,6 +62,27 @@ pub(super) struct Bucket {
     pub(super) quota_bytes: Option<QuotaLimit>,
     #[serde(deserialize_with = "objects")]
     pub(super) quota_objects: Option<QuotaLimit>,
+    history: Option<Value>,
+    history_limit: Option<Value>,
+    history_lock: Option<bool>,
+    snapshot_every: Option<Value>,
+    snapshot_keep: Option<u32>,
+}
+
+impl Bucket {
+    /// `None` if the entry says nothing about history.
+    pub(super) fn history(&self, name: &str) -> Option<ShortenHistoryRequest> {
+        let request = ShortenHistoryRequest {
+            keep: self.history.as_ref().map(text),
+            limit: self.history_limit.as_ref().map(text),
+            lock: self.history_lock,
+            snapshot_every: self.snapshot_every.as_ref().map(text),
+            snapshot_keep: self.snapshot_keep,
+            ..Default::default()
+        };
+        (request != ShortenHistoryRequest::default())
+            .then(|| ShortenHistoryRequest { bucket: name.into(), ..request })
+    }
 }
 
 impl Document {

@@ -5,7 +5,7 @@
 
 use super::calls::Failure;
 use ashlar_s3api::{
-    action::{Action, FAN_OUT},
+    action::{Action, FAN_OUT, HISTORY},
     policy::minio::{Holder, translate},
 };
 use http::StatusCode;
@@ -119,7 +119,7 @@ fn translated(policy: &Value, holder: Holder) -> Result<(Vec<Value>, BTreeSet<St
     for mut statement in listed(&policy["Statement"]) {
         check(&statement)?;
         statements.extend(take_admin_actions(&mut statement));
-        statements.extend(take_fan_out(&mut statement));
+        statements.extend(take_named_actions(&mut statement));
         if !listed(&statement["Action"]).is_empty() || !listed(&statement["NotAction"]).is_empty() {
             rest.push(statement);
         }
@@ -201,9 +201,9 @@ fn take_admin_actions(statement: &mut Value) -> Option<Value> {
 
 /// The translation knows only the actions that a wildcard can give. A condition may mean something else here, so an Allow
 /// with one is left out, and a Deny always applies.
-fn take_fan_out(statement: &mut Value) -> Option<Value> {
+fn take_named_actions(statement: &mut Value) -> Option<Value> {
     let (named, others): (Vec<_>, Vec<_>) =
-        listed(&statement["Action"]).into_iter().partition(|it| *it == FAN_OUT);
+        listed(&statement["Action"]).into_iter().partition(|it| *it == FAN_OUT || *it == HISTORY);
     if named.is_empty() {
         return None;
     }

@@ -50,6 +50,9 @@ impl Admin {
                 method.name
             )));
         }
+        if policy.names_history() {
+            running.require(Feature::History).map_err(ChangeError::from)?;
+        }
         if policy.names_fan_out() {
             running.require(Feature::FanOutAction).map_err(ChangeError::from)?;
         }

@@ -91,6 +91,7 @@ impl Seen {
             map: Arc::clone(&map),
         };
         map.groups.iter().for_each(|(id, listed)| seen.add_group(health, *id, listed));
+        seen.others.extend(crate::history::space::warnings(running, &seen));
         seen
     }
 

@@ -2,7 +2,10 @@
 
 use super::{Availability, Seen, Warning};
 use ashlar_member::{
-    cluster::inline::{FILLING_PERCENT, RELIEVED_PERCENT},
+    cluster::{
+        hold::HISTORY_AFTER_RESTORE,
+        inline::{FILLING_PERCENT, RELIEVED_PERCENT},
+    },
     shards::fill::DriveSeen,
     size::show_size,
     text::{counted, listed},
@@ -46,6 +49,17 @@ fn restore(seen: &Seen, warnings: &mut Vec<Warning>) {
             "restore-time",
             what,
             "repeat later changes after you have confirmed the restore",
+        ));
+    }
+    if report.has_history {
+        let unreadable = match report.unreadable_hidden_versions {
+            0 => String::new(),
+            count => format!("; unreadable versions in it: {count}"),
+        };
+        warnings.push(Warning::new(
+            "restore-history",
+            format!("{HISTORY_AFTER_RESTORE}{unreadable}"),
+            "repeat the purges after you have confirmed the restore; `ashlar audit show` lists them",
         ));
     }
     if report.secrets_were_lost {
@@ -98,7 +112,7 @@ fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {
         warnings.push(Warning::new(
             "objects-unreadable",
             format!("chunks of objects that have too few shards to be read: {chunks}"),
-            "`ashlar objects --unreadable` lists the objects; upload them again or delete them, and abort incomplete uploads",
+            "`ashlar objects --unreadable` lists the objects; upload them again or delete them, and abort incomplete uploads; in a bucket with history, `ashlar purge` them too",
         ));
     }
 }

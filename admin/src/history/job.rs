@@ -1,0 +1,199 @@
+//! Previews, starts and cancels an undelete, a rollback or a purge.
+
+use super::{
+    History,
+    changes::{PAGE, parse_cursor, parse_keys, show_cursor},
+    settings::plan,
+    show::delayed,
+    time, wrong_outcome,
+};
+use ashlar_catalog::history::{
+    Action, ChangeId, Cursor, Edit, HistoryCommand, HistoryDone, Job, JobEnd, Keys, NewSnapshot, Progress,
+    Task, Usage,
+};
+use ashlar_proto::admin::{self as wire, HistoryJobReply, HistoryPreview};
+use ashlar_s3api::administration::Work;
+use ashlar_types::{
+    ObjectError, ObjectKey, Timestamp,
+    history::{HistoryError, Moment},
+};
+use tonic::Status;
+
+/// The queries of one page of a preview.
+const QUERIES_MAX: usize = 20;
+const EXAMPLES_MAX: usize = 10;
+
+impl History<'_> {
+    pub(crate) async fn undelete(self, request: wire::UndeleteRequest) -> Result<HistoryJobReply, Status> {
+        self.admit_restore().await?;
+        let (keys, since) = (parse_keys(request.key, request.prefix)?, self.since(request.since.as_deref())?);
+        let task = match (request.change, &keys, since) {
+            (None, ..) => Task::Undelete { since: since.unwrap_or(Timestamp(0)) },
+            (Some(id), Keys::One(_), None) => {
+                Task::Version(ChangeId::parse(&id).ok_or_else(|| self.refused(HistoryError::NoSuchChange))?)
+            }
+            (Some(_), ..) => {
+                return Err(Status::invalid_argument("a change needs its exact key, and no prefix or time"));
+            }
+        };
+        let (moment, warnings) = (since.map(time::fixed), self.blind_spots(since));
+        let preview = HistoryPreview { moment, warnings, ..self.preview(task, &keys, &request.after).await? };
+        if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
+    }
+
+    pub(crate) async fn roll_back(self, request: wire::RollBackRequest) -> Result<HistoryJobReply, Status> {
+        self.admit_restore().await?;
+        let (keys, moment) = (parse_keys(request.key, request.prefix)?, self.moment(&request.to)?);
+        let to = self.running.store.resolve_moment(&self.info, moment.clone()).await;
+        let task = Task::Rollback { to: to.map_err(|error| self.refused(error))? };
+        let moment = Some(match moment {
+            Moment::Time(time) => time::fixed(time),
+            Moment::Snapshot(name) => name,
+        });
+        let preview = HistoryPreview { moment, ..self.preview(task, &keys, &request.after).await? };
+        if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
+    }
+
+    pub(crate) async fn purge(self, request: wire::PurgeHistoryRequest) -> Result<HistoryJobReply, Status> {
+        self.admin.check_denies_by_id(&[Work::DeleteVersions], &self.info).await?;
+        self.require_history()?;
+        let (keys, task) = (parse_keys(request.key, request.prefix)?, Task::Purge { until: self.now() });
+        let warnings = plan(&self.status, &[Edit::Purge(keys.clone())]).warnings;
+        let preview = HistoryPreview { warnings, ..self.preview(task, &keys, &request.after).await? };
+        if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
+    }
+
+    pub(crate) async fn cancel_job(mut self, id: u64) -> Result<wire::HistoryJob, Status> {
+        let running =
+            self.status.job.clone().filter(|(job, progress)| job.id == id && progress.end.is_none());
+        let (job, progress) = running.ok_or_else(|| self.refused(HistoryError::NoSuchJob))?;
+        self.propose(HistoryCommand::CancelJob(id)).await?;
+        Ok(self.latest(&job, &Progress { end: Some(JobEnd::Cancelled), ..progress }).await)
+    }
+
+    async fn admit_restore(&self) -> Result<(), Status> {
+        self.admin.check_denies_by_id(&[Work::Read, Work::Write], &self.info).await?;
+        match self.status.settings.deleted {
+            Some(_) => Err(self.refused(HistoryError::BucketDeleted)),
+            None => self.require_history(),
+        }
+    }
+
+    async fn start(mut self, task: Task, keys: Keys) -> Result<HistoryJobReply, Status> {
+        let (user, is_purge) = (self.user(), matches!(task, Task::Purge { .. }));
+        let command = match is_purge {
+            true => HistoryCommand::Edit { edit: Edit::Purge(keys), user },
+            false => HistoryCommand::Start { task, keys, user },
+        };
+        let done = self.propose(command).await?;
+        if let HistoryDone::Delayed(request) = &done {
+            return Ok(HistoryJobReply { delayed: Some(delayed(request)), ..Default::default() });
+        }
+        let HistoryDone::Started(job) = done else { return Err(wrong_outcome()) };
+        if !is_purge {
+            // The job then skips whatever is written after this call. If the snapshot fails, the job takes it itself.
+            drop(self.propose(HistoryCommand::Snapshot(NewSnapshot::BeforeJob(job.id))).await);
+        }
+        Ok(HistoryJobReply { job: Some(self.latest(&job, &Progress::default()).await), ..Default::default() })
+    }
+
+    /// The job as it is now, or as given if that cannot be read.
+    async fn latest(&mut self, job: &Job, progress: &Progress) -> wire::HistoryJob {
+        match (self.refresh().await, &self.status.job) {
+            (true, Some((stored, progress))) if stored.id == job.id => self.show_job(stored, progress),
+            _ => self.show_job(job, progress),
+        }
+    }
+
+    /// Fails if the first page already shows that the job could not start, or would do nothing.
+    async fn preview(&self, task: Task, keys: &Keys, after: &str) -> Result<HistoryPreview, Status> {
+        if self.status.settings.job.is_some() {
+            return Err(self.refused(HistoryError::JobRunning));
+        }
+        let (mut preview, mut next) = (HistoryPreview::default(), Some(parse_cursor(after)?));
+        for _ in 0..QUERIES_MAX {
+            let Some(from) = next.take() else { break };
+            next = self
+                .count(task, keys.clone(), from, &mut preview)
+                .await
+                .map_err(|error| self.refused(error))?;
+        }
+        if after.is_empty() && next.is_none() && preview.examples.is_empty() {
+            return Err(Status::not_found(nothing_to_do(task, keys)));
+        }
+        Ok(HistoryPreview { next: next.as_ref().map(show_cursor).unwrap_or_default(), ..preview })
+    }
+
+    /// Adds the answer of one query to the preview.
+    async fn count(
+        &self,
+        task: Task,
+        keys: Keys,
+        from: Cursor,
+        preview: &mut HistoryPreview,
+    ) -> Result<Option<Cursor>, ObjectError> {
+        let HistoryPreview { restore, replace, remove, bytes, examples, .. } = preview;
+        let mut add = |count: &mut u64, size: u64, key: &ObjectKey, note: &str| {
+            (*count, *bytes) = (*count + 1, bytes.saturating_add(size));
+            if examples.len() < EXAMPLES_MAX {
+                examples.push(wire::KeyNote { key: key.as_str().into(), note: note.into() });
+            }
+        };
+        if let Task::Purge { .. } = task {
+            let page = self.running.store.changes(&self.info, keys, Timestamp(0), from, PAGE).await?;
+            for change in page.entries {
+                let hidden_bytes = if change.is_hiding { change.size } else { 0 };
+                add(
+                    remove,
+                    Usage { changes: 1, hidden_bytes, ..Usage::default() }.bytes(),
+                    &change.key,
+                    "purge",
+                );
+            }
+            return Ok(page.next);
+        }
+        let page = self.running.store.differences(&self.info, keys, (task, None), from, PAGE).await?;
+        for difference in page.entries {
+            match difference.action {
+                Action::Restore { size, replaces: false, .. } => {
+                    add(restore, size, &difference.key, "restore")
+                }
+                Action::Restore { size, replaces: true, .. } => {
+                    add(replace, size, &difference.key, "replace")
+                }
+                Action::Remove => add(remove, 0, &difference.key, "delete"),
+                Action::Skip => {}
+            }
+        }
+        Ok(page.next)
+    }
+}
+
+fn previewed(preview: HistoryPreview) -> HistoryJobReply {
+    HistoryJobReply { preview: Some(preview), ..Default::default() }
+}
+
+fn nothing_to_do(task: Task, keys: &Keys) -> String {
+    let (place, hint) = match keys {
+        Keys::One(key) => {
+            (format!("the key {:?}", key.as_str()), ". For a prefix, end it with / or add --prefix")
+        }
+        Keys::Prefix(prefix) if prefix.is_empty() => ("the bucket".into(), ""),
+        Keys::Prefix(prefix) => (format!("the prefix {prefix:?}"), ""),
+    };
+    match task {
+        Task::Undelete { since } => format!(
+            "nothing to undelete: {place} has no deleted object{}{hint}. An overwritten one needs --change, with an id from `ashlar deleted`",
+            if since.0 == 0 { String::new() } else { format!(" since {}", since.rfc3339()) }
+        ),
+        Task::Version(id) => {
+            format!("nothing to undelete: {place} has no change {id}, or has that version now")
+        }
+        Task::Rollback { to } => {
+            format!("nothing to roll back: {place} is as it was at {}{hint}", to.time.rfc3339())
+        }
+        Task::Purge { .. } => format!(
+            "nothing to purge: {place} has no history{hint}. Delete present objects and versions first"
+        ),
+    }
+}
