@@ -40,6 +40,7 @@ mod dev;
 mod drive;
 mod escape;
 mod group;
+mod history;
 mod idp;
 mod import;
 mod inventory;
@@ -169,9 +170,20 @@ enum Command {
     /// Guide a rolling upgrade and enable the new features.
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
-    /// Manage buckets, their quotas and their lifecycle rules.
+    /// Manage buckets, their quotas, history, snapshots and lifecycle rules.
     #[command(subcommand)]
     Bucket(bucket::Bucket),
+    /// List what was deleted or overwritten in a bucket with history, when and by whom.
+    Deleted(history::Deleted),
+    /// Bring back deleted objects, or an overwritten one, from the bucket's history.
+    ///
+    /// Shows a preview and asks first. Without --change, keys that have an object stay as they are. Exit code 1 if there
+    /// is nothing to restore, or a key fails.
+    Undelete(history::Undelete),
+    /// Destroy the history of a key, a prefix or a bucket, also in snapshots.
+    ///
+    /// Shows what that frees and asks first. Present objects and versions stay. It cannot be undone.
+    Purge(history::Purge),
     /// Manage encryption keys. For S3 access keys, see `ashlar user`.
     #[command(subcommand)]
     Key(key::Key),
@@ -280,6 +292,9 @@ fn run(command: Command) -> Running {
         }
         Command::Node(node) => succeeding(node.run()),
         Command::Bucket(bucket) => succeeding(bucket.run()),
+        Command::Deleted(deleted) => succeeding(deleted.run()),
+        Command::Undelete(undelete) => succeeding(undelete.run()),
+        Command::Purge(purge) => succeeding(purge.run()),
         Command::Key(key) => succeeding(key.run()),
         Command::Audit(audit) => succeeding(audit.run()),
         Command::User(user) => succeeding(user.run()),

@@ -3,6 +3,7 @@
 use super::{
     Admin,
     connection::{is_denied, is_older, is_refusal},
+    history,
     lifecycle::Lifecycle,
     print_json, print_removed, print_updated, ranges, replication, s3_uri, service_account,
     status::size,
@@ -28,9 +29,21 @@ pub(super) enum Bucket {
     /// Delete an empty bucket.
     ///
     /// The bucket must have no objects, noncurrent versions or delete markers. Its incomplete multipart uploads
-    /// are discarded.
+    /// are discarded. A bucket with history stays recoverable.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete(Delete),
+    /// Bring back a deleted bucket that has history. Then restore its objects with `ashlar undelete`.
+    Recover(history::Recover),
+    /// Show or set how long deleted and overwritten objects are kept.
+    History(history::History),
+    /// Create, list, delete and schedule snapshots.
+    #[command(subcommand)]
+    Snapshot(history::Snapshot),
+    /// Return a bucket, a prefix or a key to an earlier time or a snapshot.
+    ///
+    /// Restores what was deleted or overwritten since, and deletes newer objects. Shows a preview and asks first, and
+    /// can be undone. Exit code 1 if nothing differs, or a key fails.
+    Rollback(history::Rollback),
     /// Show the exact number of objects, versions and bytes in a bucket.
     Stats(Stats),
     /// Show or set the quotas of a bucket.
@@ -65,6 +78,9 @@ pub(super) enum Bucket {
 
 #[derive(Args)]
 pub(super) struct List {
+    /// List the deleted buckets that can be recovered.
+    #[arg(long)]
+    deleted: bool,
     #[command(flatten)]
     admin: Admin,
 }
@@ -190,6 +206,11 @@ impl Bucket {
             Self::Replicate(replicate) => replicate.run().await,
             Self::Replication(replication) => replication.run().await,
             Self::Compare(compare) => compare.run().await,
+            Self::Recover(recover) => Box::pin(recover.run()).await,
+            Self::History(history) => Box::pin(history.run()).await,
+            Self::Snapshot(snapshot) => Box::pin(snapshot.run()).await,
+            Self::Rollback(rollback) => Box::pin(rollback.run()).await,
+            Self::List(List { deleted: true, admin }) => history::list_deleted(&admin).await,
             Self::List(list) => list.run().await,
             Self::Create(create) => create.run().await,
             Self::Info(info) => info.run().await,
@@ -399,6 +420,10 @@ fn print(stats: &wire::BucketStatsReply) {
     println!("delete markers       {}", stats.delete_markers);
     println!("bytes                {} ({})", size(stats.bytes), stats.bytes);
     println!("incomplete uploads   {}, {}", stats.uploads, size(stats.upload_bytes));
+    if let Some(bytes) = stats.history_bytes {
+        let limit = stats.history_limit_bytes.map(|limit| format!("limit {}", size(limit)));
+        println!("history              {}, {}", size(bytes), of(limit));
+    }
     println!("size quota           {}", of(stats.quota_bytes.map(size)));
     println!("object quota         {}", of(stats.quota_objects.map(|limit| limit.to_string())));
     println!("ETags                {}", stats.etags);

@@ -5,7 +5,7 @@
 const SCHEME: &str = "s3://";
 
 /// The bucket, and the key unless it is empty.
-fn split(text: &str) -> (&str, Option<&str>) {
+pub(super) fn split(text: &str) -> (&str, Option<&str>) {
     let rest = match text.split_at_checked(SCHEME.len()) {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case(SCHEME) => rest,
         Some(_) | None => text,

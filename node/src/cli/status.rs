@@ -324,6 +324,14 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if let Some(free) = status.free_bytes {
         writeln!(out, "room for about {} of objects", size(free))?;
     }
+    if let Some(wire::HistoryTotals { bytes, deleted_buckets, complete }) = status.history {
+        let bound = if complete { "" } else { "at least " };
+        writeln!(
+            out,
+            "bucket history takes {bound}{}; recoverable deleted buckets: {deleted_buckets}",
+            size(bytes)
+        )?;
+    }
     if let Some(garbage) = garbage(status) {
         writeln!(out, "{garbage}")?;
     }

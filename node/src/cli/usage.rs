@@ -36,6 +36,7 @@ impl Usage {
             let (period, after) = (report.period.clone(), Some(report.next));
             let page = client.call(wire::UsageRequest { period, after, ..request.clone() }).await?;
             report.rows.extend(page.rows);
+            report.missing_nodes.extend(page.missing_nodes);
             report.next = page.next;
         }
         report.rows = self.grouped(report.rows);
@@ -48,17 +49,27 @@ impl Usage {
             if row.user.is_empty() && !is_by("bucket") { ANONYMOUS.to_owned() } else { row.user.clone() }
         };
         if self.csv {
-            println!("period,user,bucket,stored_bytes,stored_objects,requests,received_bytes,sent_bytes");
+            println!(
+                "period,user,bucket,stored_bytes,stored_objects,requests,received_bytes,sent_bytes,history_bytes"
+            );
             for row in &report.rows {
-                let numbers =
-                    [row.stored_bytes, row.stored_objects, row.requests, row.received_bytes, row.sent_bytes];
+                let numbers = [
+                    row.stored_bytes,
+                    row.stored_objects,
+                    row.requests,
+                    row.received_bytes,
+                    row.sent_bytes,
+                    row.history_bytes(),
+                ];
                 let numbers = numbers.map(|number| number.to_string()).join(",");
                 println!("{},{},{},{numbers}", report.period, text_cell(&user(row)), text_cell(&row.bucket));
             }
             return Ok(());
         }
         let mut rows = vec![
-            ["USER", "BUCKET", "STORED", "OBJECTS", "REQUESTS", "IN", "OUT"].map(str::to_owned).to_vec(),
+            ["USER", "BUCKET", "STORED", "OBJECTS", "REQUESTS", "IN", "OUT", "HISTORY"]
+                .map(str::to_owned)
+                .to_vec(),
         ];
         rows.extend(report.rows.iter().map(|row| {
             let bucket = if row.bucket.is_empty() { "-".to_owned() } else { row.bucket.clone() };
@@ -70,6 +81,7 @@ impl Usage {
                 row.requests.to_string(),
                 size(row.received_bytes),
                 size(row.sent_bytes),
+                row.history_bytes.map_or("-".into(), size),
             ]
         }));
         rows.iter_mut().filter(|_| self.by.is_some()).for_each(|row| drop(row.remove(is_by("user").into())));
@@ -96,6 +108,8 @@ impl Usage {
             });
             sum.stored_bytes = join(sum.stored_bytes, row.stored_bytes);
             sum.stored_objects = join(sum.stored_objects, row.stored_objects);
+            sum.history_bytes =
+                sum.history_bytes.into_iter().chain(row.history_bytes).reduce(u64::saturating_add);
             sum.requests += row.requests;
             sum.received_bytes += row.received_bytes;
             sum.sent_bytes += row.sent_bytes;
