@@ -27,7 +27,8 @@ mod segments;
 mod slot_stream;
 mod target;
 
-pub(crate) use commit::commit;
+pub(crate) use blob::BlobWriter;
+pub(crate) use commit::{commit, commit_all};
 pub(crate) use digester::{Digester, Digests};
 pub(crate) use digests::{Expected, check_kept};
 pub(crate) use intake::Intake;
@@ -40,7 +41,6 @@ pub(crate) use target::{Target, Writer};
 use crate::{coding::Coding, rows::CodedRow, store::Core};
 use ashlar_runtime::{ClockExt, request};
 use ashlar_types::{Content, ExtentSource, Manifest, ManifestEntry, ObjectError};
-use blob::BlobWriter;
 use bytes::Bytes;
 use filling::fill;
 use std::sync::Arc;

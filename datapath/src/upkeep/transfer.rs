@@ -24,7 +24,7 @@ use ashlar_catalog::{
 use ashlar_placement::{ClusterMap, is_safe_place, margin, safe_pgs};
 use ashlar_types::{
     Blob, BodyFrame, ByteRange, Content, GroupId, Manifest, ManifestEntry, ObjectError, ProfileId,
-    StorageClass,
+    ShardOwner, StorageClass,
 };
 use futures_util::TryStreamExt;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ impl ObjectStore {
             let (bucket, key, request) = (transfer.bucket, transfer.key.clone(), core.begin(group).await?);
             let target =
                 Target { bucket, group, key, owner, profile, writer, inline_max: 0, quota: None, request };
-            let Body { content, digests, blob } = rewrite(core, &target, entry).await?;
+            let Body { content, digests, blob } = rewrite(core, &target, Some(owner), entry).await?;
             // A client waits for a restore, so only transitions are throttled. The pause precedes the commit,
             // which fails for a deleted version: the next read would report its collected shards as lost.
             if !is_restore {
@@ -123,14 +123,20 @@ fn is_safe(core: &Core, map: &ClusterMap, blob: &Blob, margin: i32) -> bool {
     })
 }
 
-async fn rewrite(core: &Arc<Core>, target: &Target, entry: ManifestEntry) -> Result<Body, ObjectError> {
+/// Copies an entry as stored. `source`: the owner of its shards, if that is known.
+pub(crate) async fn rewrite(
+    core: &Arc<Core>,
+    target: &Target,
+    source: Option<ShardOwner>,
+    entry: ManifestEntry,
+) -> Result<Body, ObjectError> {
     let (part_number, len) = (entry.part_number, entry.len);
     let plan = ReadPlan {
         subject: Subject {
             group: target.group,
             bucket: target.bucket,
             key: target.key.clone(),
-            owner: Some(target.owner),
+            owner: source,
         },
         range: ByteRange::whole(len),
         has_client: false,
