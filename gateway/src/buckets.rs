@@ -6,6 +6,7 @@
 //! group that no longer knows the bucket. Group 0 is then queried, the request is refused as busy, and the
 //! retry sees a fresh copy. A negative answer always comes from group 0.
 
+mod history;
 mod lightest;
 #[cfg(test)]
 mod tests;
@@ -40,11 +41,13 @@ pub struct Buckets {
     env: Env,
     health: Health,
     counts: Arc<Mutex<lightest::Counts>>,
+    /// See [`Self::set_full_owners`].
+    full_owners: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
 impl Buckets {
     pub fn new(metadata: Arc<dyn MetadataApi>, env: Env, health: Health) -> Self {
-        Self { metadata, env, health, counts: Arc::default() }
+        Self { metadata, env, health, counts: Arc::default(), full_owners: Arc::default() }
     }
 
     /// An active bucket, perhaps from this node's copy of the directory.
@@ -134,13 +137,16 @@ impl Buckets {
     pub async fn finish_create(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         let create = PartitionCommand::CreateBucket { bucket: info.clone() };
         self.propose(info.group, Command::Partition(create)).await?;
+        if self.metadata.map().has(Feature::History) {
+            self.begin_history(info).await?;
+        }
         let activate = SystemCommand::ActivateBucket { bucket: info.id };
         self.propose(GroupId::SYSTEM, Command::System(activate)).await?;
         Ok(())
     }
 
     /// Seals the bucket, frees the name, purges the rows. Once it is sealed, a background job finishes the
-    /// rest if this call does not.
+    /// rest if this call does not. A bucket with a past only loses its name.
     #[ashlar_runtime::boxed]
     pub async fn delete(&self, info: &BucketInfo) -> Result<(), ObjectError> {
         // Sealing is idempotent. Without this check, deleting an already deleted bucket would succeed
@@ -153,6 +159,15 @@ impl Buckets {
             // A concurrent delete has freed the name and purged the bucket.
             Ok(_) | Err(ObjectError::NoSuchBucket) => {}
             Err(error) => return Err(error),
+        }
+        if self.metadata.map().has(Feature::History)
+            && let Some(status) = self.home_history(info).await?
+        {
+            return match status.settings.deleted {
+                Some(deletion) if self.retain(info, deletion).await? => Ok(()),
+                // The delete has raced with a recovery.
+                Some(_) | None => Err(ObjectError::BucketBusy),
+            };
         }
         self.free_name(info).await?;
         // The name is gone, as the client asked; only unreachable rows are left.

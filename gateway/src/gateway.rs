@@ -51,7 +51,7 @@ impl Gateway {
     }
 
     /// Adds a line to the bucket's access log, if it has one. `user` is empty for an operator's work.
-    pub(crate) async fn log_version(&self, bucket: &BucketInfo, user: &str, line: VersionLine<'_>) {
+    pub async fn log_version(&self, bucket: &BucketInfo, user: &str, line: VersionLine<'_>) {
         if let Some(s3) = self.s3.get().and_then(Weak::upgrade) {
             // Only the directory has the current revision of the bucket's settings.
             let current = self.buckets.get(&bucket.name).await.ok().filter(|found| found.id == bucket.id);

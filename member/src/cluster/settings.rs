@@ -14,8 +14,8 @@ use crate::{
         group_count, inline, split_limits,
         upkeep::{
             AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
-            EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NO_BUCKET, NewBuckets, OUT_AFTER, OWNED, Pace,
-            USABLE, Upkeep,
+            EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NEW_BUCKET_HISTORY, NO_BUCKET, NewBuckets,
+            OUT_AFTER, OWNED, Pace, USABLE, Upkeep,
         },
     },
     config::Times,
@@ -127,6 +127,18 @@ const SETTINGS: &[Spec] = &[
                     SettingError::Refused(format!("invalid value `{value}`: use open or blocked"))
                 })?;
                 Ok(access.name().to_owned())
+            },
+        },
+    },
+    Spec {
+        key: NEW_BUCKET_HISTORY,
+        meaning: "how long a new bucket keeps deleted and overwritten objects, or off",
+        default: || OFF.to_owned(),
+        storage: Storage::AsText {
+            check: |value, _| {
+                let is_off = value.trim().eq_ignore_ascii_case(OFF);
+                let keep = if is_off { Duration::ZERO } else { parse_duration(value)? };
+                Ok(if keep.is_zero() { OFF.to_owned() } else { show_duration(keep) })
             },
         },
     },
@@ -499,6 +511,9 @@ fn check_supported(member: &Member, spec: &Spec, value: &str, caution: Caution) 
     }
     if StoreSetting::ALL.iter().any(|setting| setting.key() == spec.key) {
         member.require(Feature::ClientSettings).map_err(ChangeError::from)?;
+    }
+    if spec.key == NEW_BUCKET_HISTORY {
+        member.require(Feature::History).map_err(ChangeError::from)?;
     }
     if spec.key == LIST_BUCKETS {
         member.require(Feature::ListUsableBuckets).map_err(ChangeError::from)?;

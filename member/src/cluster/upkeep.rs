@@ -21,6 +21,8 @@ use std::{
 pub(crate) const OUT_AFTER: &str = "out-after";
 pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const NEW_BUCKET_ACCESS: &str = "new-bucket-access";
+/// A duration, or `off`.
+pub const NEW_BUCKET_HISTORY: &str = "new-bucket-history";
 pub(crate) const DEFAULT_ENCRYPTION: &str = "default-encryption";
 pub(crate) const LIST_BUCKETS: &str = "list-buckets";
 pub(crate) const EVENT_QUEUE: &str = "event-queue";
