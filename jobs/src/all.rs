@@ -1,7 +1,7 @@
 //! The list of all jobs, in the order in which `ashlar jobs` shows them.
 
 use crate::{
-    bucket_cleanup,
+    bucket_cleanup, bucket_history,
     context::Context,
     drive_reconcile, drive_upgrade, drive_watch, events, garbage, import, keys, ldap_binding, levels,
     lifecycle, log_delivery, metadata_copy, monitor, more_groups, orphans, placement, policies, ranges,
@@ -30,6 +30,9 @@ pub fn start(context: Arc<Context>, vault: &VaultConfig, more: Spec<Context>) ->
         orphans::spec(&times),
         garbage::spec(),
         lifecycle::spec(&times),
+        bucket_history::upkeep::spec(),
+        bucket_history::undelete::spec(),
+        bucket_history::limits::spec(),
         transfers::spec(TransferKind::Transition),
         transfers::spec(TransferKind::Restore),
         transfers::spec(TransferKind::Release),

@@ -1,8 +1,8 @@
 //! What background jobs work on, and the state that they share with each other and with `ashlar status`.
 
 use crate::{
-    copies::DriveCopies, progress::Progress, samples::Samples, scrub_file::ScrubFile, totals::Sizes,
-    waiting_rules::WaitingRules,
+    bucket_history_totals::Totals, copies::DriveCopies, progress::Progress, samples::Samples,
+    scrub_file::ScrubFile, totals::Sizes, waiting_rules::WaitingRules,
 };
 use ashlar_catalog::{
     query::{Answer, Query},
@@ -32,6 +32,9 @@ pub struct Context {
     pub(crate) sizes: Mutex<Option<Arc<Sizes>>>,
     /// Shared by the transitions of all groups that run on this node.
     pub(crate) transitions: Semaphore,
+    /// The same for the large objects of undeletes, which must not wait behind transitions.
+    pub(crate) undeletes: Semaphore,
+    pub(crate) bucket_history: Mutex<Option<Arc<Totals>>>,
     pub(crate) archive_ages: crate::archive::Ages,
     /// Limits the objects of the metadata archive that are in memory.
     pub(crate) archive_writes: Semaphore,
@@ -65,6 +68,8 @@ impl Context {
             tenants: Default::default(),
             sizes: Mutex::default(),
             transitions: Semaphore::new(TRANSFER_PERMITS),
+            undeletes: Semaphore::new(TRANSFER_PERMITS),
+            bucket_history: Mutex::default(),
             archive_ages: Default::default(),
             archive_writes: Semaphore::new(ARCHIVE_PERMITS),
         }
@@ -77,6 +82,11 @@ impl Context {
     /// As last collected; `None`: not known yet.
     pub fn sizes(&self) -> Option<Arc<Sizes>> {
         lock(&self.sizes).clone()
+    }
+
+    /// As last counted; `None`: not known yet, or no bucket has history.
+    pub fn bucket_history(&self) -> Option<Arc<Totals>> {
+        lock(&self.bucket_history).clone()
     }
 
     pub(crate) fn has(&self, feature: Feature) -> bool {

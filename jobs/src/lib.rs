@@ -8,6 +8,8 @@ pub mod all;
 mod archive;
 pub mod backup_grace;
 mod bucket_cleanup;
+pub mod bucket_history;
+mod bucket_history_totals;
 pub mod cluster;
 pub mod context;
 pub mod copies;

@@ -15,7 +15,7 @@ use std::time::Duration;
 const SETTING: &str = "job-pause/";
 /// The jobs that delete or replace what a newer backup may need, or add what it lacks. They wait for
 /// `ashlar restore confirm`.
-const HELD: [&str; 12] = [
+const HELD: [&str; 14] = [
     "bucket-split",
     "metadata-groups",
     "restripe",
@@ -23,6 +23,8 @@ const HELD: [&str; 12] = [
     "garbage-collection",
     "orphans",
     "lifecycle",
+    "history",
+    "undelete",
     "transitions",
     "releases",
     "rebalance",

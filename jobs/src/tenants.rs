@@ -5,6 +5,7 @@ pub mod stored;
 pub mod usage;
 
 use crate::{
+    bucket_history_totals::Totals,
     context::Context,
     history::{Question, ask_all},
 };
@@ -37,6 +38,8 @@ pub enum Message {
     StoreUsage,
     /// `()`.
     Demands(NodeId, Demands),
+    /// `()`.
+    History(Totals),
 }
 
 /// The answers of all nodes, and why each other node has given none.
@@ -66,6 +69,11 @@ pub(crate) async fn serve(context: &Context, request: TenantsRequest) -> Result<
                 .ok()
                 .and_then(Result::ok)
                 .ok_or_else(|| Status::unavailable("it has not stored its latest usage yet"))?;
+            encode(&node)
+        }
+        Message::History(totals) => {
+            context.gateway.buckets.set_full_owners(totals.full_owners.clone());
+            *lock(&context.bucket_history) = Some(Arc::new(totals));
             encode(&node)
         }
         Message::Demands(sender, demands) => {

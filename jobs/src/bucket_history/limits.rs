@@ -1,0 +1,158 @@
+//! The job `history-limits`: adds up the history in all groups, tells each bucket whether it is full, and all nodes the totals.
+
+use super::{
+    budgets::{Counted, decide},
+    scan::{DEADLINE, INTERVAL, pause, summaries},
+};
+use crate::{
+    context::Context,
+    runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step, Urgency},
+    tenants::{Message, broadcast},
+};
+use ashlar_catalog::{
+    Ask, ask,
+    history::{Budget, HistoryCommand, Summary},
+    query::BucketRow,
+};
+use ashlar_member::cluster::hold::Hold;
+use ashlar_types::{
+    BucketId, Feature,
+    history::BucketRef,
+    service::{BucketInfo, Quota},
+};
+use futures_util::{StreamExt, stream};
+use std::{collections::BTreeMap, time::Duration};
+
+const AT_ONCE: usize = 32;
+/// Between two counts while no bucket has history.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) fn spec() -> Spec<Context> {
+    let purpose = "adds up the history of buckets over all metadata groups, and enforces its limits";
+    Spec {
+        pausing: Pausing::Never,
+        retry_max: IDLE_INTERVAL,
+        ..Spec::new("history-limits", purpose, "buckets", Scope::SystemLeader, |_, _, _| Limits::default())
+    }
+}
+
+#[derive(Default)]
+struct Limits {
+    /// The last count found no history, and all nodes know that.
+    is_idle: bool,
+}
+
+/// The answers of all groups.
+#[derive(Default)]
+struct Survey {
+    bytes: BTreeMap<BucketId, u64>,
+    homes: BTreeMap<BucketId, Summary>,
+    failure: Option<String>,
+}
+
+impl Job<Context> for Limits {
+    async fn step(&mut self, context: &Context, batch: &mut Batch) -> Result<Step, JobError> {
+        if !context.has(Feature::History) {
+            return Ok(Step::Idle { again: INTERVAL });
+        }
+        let survey = Survey::take(context).await;
+        if survey.bytes.is_empty() && self.is_idle {
+            return Ok(Step::Passed { again: IDLE_INTERVAL });
+        }
+        let mut rows = context.member.system_query(ask::BucketRows).await?;
+        let again = INTERVAL + pause(rows.len());
+        let lost = Vec::from_iter(
+            rows.extract_if(.., |row| !survey.homes.contains_key(&row.info.id))
+                .filter_map(|row| row.deletion().zip(Some(row.info))),
+        );
+        let mut buckets = survey.count(context, &rows).await?;
+        let earlier = survey.failure.as_ref().map(|_| context.bucket_history().unwrap_or_default());
+        let totals = decide(&mut buckets, earlier.as_deref());
+        let (_, missing) = broadcast::<()>(context, &Message::History(totals)).await;
+        let budgets = rows.into_iter().zip(buckets).map(|(row, bucket)| (row.info, bucket.budget));
+        let changed =
+            Vec::from_iter(budgets.filter(|(info, budget)| survey.homes[&info.id].budget != *budget));
+        self.is_idle = false;
+        if let Some(failure) = set_budgets(context, changed, batch).await.or(survey.failure) {
+            return Err(failure.into());
+        }
+        self.is_idle = survey.bytes.is_empty() && lost.is_empty() && missing.is_empty();
+        for (deletion, info) in lost {
+            if context.member.restore_hold() == Hold::No && !context.member.is_held().await {
+                context.gateway.buckets.forget_if_lost(&info, deletion).await?;
+            }
+        }
+        Ok(Step::Passed { again })
+    }
+
+    fn urgency(&self, _: &Context) -> Urgency {
+        Urgency::Prompt
+    }
+}
+
+impl Survey {
+    async fn take(context: &Context) -> Self {
+        let asking = stream::iter(context.gateway.bucket_groups())
+            .map(|group| async move { (group, summaries(context, group).await) });
+        let (mut answers, mut survey) = (asking.buffer_unordered(AT_ONCE).boxed(), Self::default());
+        while let Some((group, answer)) = answers.next().await {
+            if let Err(error) = &answer {
+                survey.failure = Some(format!("cannot count the history in group {group}: {error}"));
+            }
+            for summary in answer.unwrap_or_default() {
+                *survey.bytes.entry(summary.info.id).or_default() += summary.usage.bytes();
+                survey.homes.extend((summary.info.group == group).then_some((summary.info.id, summary)));
+            }
+        }
+        survey
+    }
+
+    /// One for each row, whose home must have answered.
+    async fn count(&self, context: &Context, rows: &[BucketRow]) -> Result<Vec<Counted>, JobError> {
+        let (mut quotas, mut buckets) = (BTreeMap::new(), Vec::new());
+        for row in rows {
+            let BucketInfo { id, name, owner, .. } = &row.info;
+            if !quotas.contains_key(owner) {
+                let limits =
+                    context.member.metadata.ask_local(ask::Limits { user: owner.clone() }, DEADLINE).await?;
+                quotas.insert(owner, Quota::of(&limits).bytes);
+            }
+            let Summary { limit, bucket_quota, budget, .. } = self.homes[id];
+            buckets.push(Counted {
+                bucket: if row.deletion().is_some() {
+                    BucketRef::Id(*id)
+                } else {
+                    BucketRef::Name(name.clone())
+                },
+                owner: owner.clone(),
+                bytes: self.bytes[id],
+                limit,
+                bucket_quota,
+                budget: Budget { owner_quota: quotas[owner], ..budget },
+            });
+        }
+        Ok(buckets)
+    }
+}
+
+/// Leaves to the next pass what it has not begun in some seconds. Returns the last failure.
+async fn set_budgets(
+    context: &Context,
+    changed: Vec<(BucketInfo, Budget)>,
+    batch: &mut Batch,
+) -> Option<String> {
+    let (end, mut failure) = (context.now() + DEADLINE, None);
+    let setting = stream::iter(changed.into_iter().take_while(|_| context.now() < end)).map(
+        |(info, budget)| async move {
+            (context.gateway.buckets.tell_home(&info, HistoryCommand::SetBudget(budget)).await, info.name)
+        },
+    );
+    let mut results = setting.buffer_unordered(AT_ONCE).boxed();
+    while let Some((result, name)) = results.next().await {
+        match result {
+            Ok(_) => batch.done += 1,
+            Err(error) => failure = Some(format!("bucket {name}: {error}")),
+        }
+    }
+    failure
+}
