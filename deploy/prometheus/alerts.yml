@@ -200,3 +200,12 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.name }} has used over 90 % of a quota
           description: Run `ashlar limits` with `--{{ $labels.kind }}`.
           runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull
+
+      - alert: AshlarHistoryNearlyFull
+        expr: max without (instance, node) (ashlar_history_limit_ratio) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The history of bucket {{ $labels.name }} has used 80 % of its limit
+          description: Run `ashlar bucket history` for it.
+          runbook_url: docs/operations/alerts.md#ashlarhistorynearlyfull

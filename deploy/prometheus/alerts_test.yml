@@ -356,3 +356,19 @@ tests:
               summary: The user ann has used over 90 % of a quota
               description: Run `ashlar limits` with `--user`.
               runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull
+
+  - name: history nears its limit
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_history_limit_ratio{node="1",name="photos"}', values: 0.8x10 }
+      - { series: 'ashlar_history_limit_ratio{node="1",name="purged"}', values: 0.9x3 stale }
+    alert_rule_test:
+      - { alertname: AshlarHistoryNearlyFull, eval_time: 4m }
+      - alertname: AshlarHistoryNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, name: photos }
+            exp_annotations:
+              summary: The history of bucket photos has used 80 % of its limit
+              description: Run `ashlar bucket history` for it.
+              runbook_url: docs/operations/alerts.md#ashlarhistorynearlyfull

@@ -68,6 +68,14 @@ def replicate_and_notify(store, s3, webhook_port):
     s3.put_object(Bucket="copied", Key="key", Body=b"")
 
 
+def fill_history(store, s3):
+    """A limit of history has a metric only when it is nearly reached."""
+    s3.create_bucket(Bucket="kept")
+    store.cli("bucket", "history", "kept", "--keep", "1h", "--limit", "1 KiB")
+    for _ in range(2):
+        s3.put_object(Bucket="kept", Key="key", Body=bytes(400))
+
+
 def pair(store, standby):
     """The metrics of a site exist only while it is paired."""
     keys = keys_of(standby.cli("service-account", "create", "--user", "root"))
@@ -133,6 +141,7 @@ def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, f
     with prometheus.running():
         with running_store() as (store, clients):
             replicate_and_notify(store, clients[0], free_ports())
+            fill_history(store, clients[0])
             pair(store, new_cluster(nodes=1, drives=4))
             left = [*board_queries(), *prometheus.alert_queries()]
 
@@ -143,6 +152,7 @@ def test_queries_find_data_and_a_broken_drive_fires_its_alerts(ashlar, folder, f
 
             until("every query to find something", queries_without_data, SECONDS, equals=[], interval=0.2)
             store.cli("site", "remove", "--yes")
+            store.cli("bucket", "history", "kept", "--limit", "none")
             until("no alert for a healthy store", prometheus.firing, SECONDS, equals=set(), interval=0.2)
             broken = store.cli("status")["drives"][0]["uuid"]
 

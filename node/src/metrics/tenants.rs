@@ -3,6 +3,7 @@
 use super::{PREFIX, describe};
 use ashlar_admin::running::Running;
 use ashlar_runtime::sync::lock;
+use ashlar_types::GroupId;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
@@ -11,8 +12,28 @@ const KINDS: [&str; 2] = ["user", "bucket"];
 pub(crate) fn render(running: &Running) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
     describe(&recorder, PREFIX);
-    metrics::with_local_recorder(&recorder, || record(running));
+    metrics::with_local_recorder(&recorder, || {
+        record(running);
+        record_history(running);
+    });
     recorder.handle().render()
+}
+
+fn record_history(running: &Running) {
+    let Some(totals) = running.jobs.bucket_history().filter(|_| running.leads(GroupId::SYSTEM)) else {
+        return;
+    };
+    let node = || running.identity.node.to_string();
+    for (metric, value) in
+        [("history_bytes", totals.bytes), ("history_deleted_buckets", totals.deleted_buckets)]
+    {
+        gauge!([PREFIX, metric].concat(), "node" => node()).set(value as f64);
+    }
+    let sizes = totals.largest.iter().map(|used| ("history_bucket_bytes", used, used.bytes as f64));
+    let ratios = totals.near_limit.iter().map(|used| ("history_limit_ratio", used, used.ratio()));
+    for (metric, used, value) in sizes.chain(ratios) {
+        gauge!([PREFIX, metric].concat(), "node" => node(), "name" => used.bucket.to_string()).set(value);
+    }
 }
 
 fn record(running: &Running) {
