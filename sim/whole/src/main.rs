@@ -92,7 +92,7 @@ fn one(args: &Args) -> Option<ExitCode> {
     let ranges = args.has("--ranges");
     let operate = |plan: Plan| operations::run(seed, &plan.moving_ranges(ranges), echo);
     let mut report = match args.of("--case") {
-        Some(name) => Plan::archive_case(name).map_or_else(
+        Some(name) => Plan::archive_case(name).or_else(|| Plan::history_case(name)).map_or_else(
             || Some(operate(Plan::case(name)?)),
             |plan| Some(operations::run(seed, &plan, echo)),
         )?,

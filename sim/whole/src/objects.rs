@@ -4,7 +4,7 @@ use crate::buckets::OWNER;
 use ashlar_admin::running::Running;
 use ashlar_types::{
     BodyFrame, ObjectError, ObjectKey, ObjectMetadata, OpenWith, ReadCondition, ReadStream, VersionId,
-    WriteCondition,
+    VersionInfo, WriteCondition,
     service::{BucketInfo, GetObject, Payload, PutObject, Selection},
 };
 use bytes::Bytes;
@@ -61,6 +61,15 @@ pub(crate) async fn open_version(
     key: ObjectKey,
     version: Option<VersionId>,
 ) -> Result<ReadStream, ObjectError> {
+    Ok(open_with_info(running, bucket, key, version).await?.1)
+}
+
+pub(crate) async fn open_with_info(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    key: ObjectKey,
+    version: Option<VersionId>,
+) -> Result<(VersionInfo, ReadStream), ObjectError> {
     let get = GetObject {
         bucket: Arc::clone(bucket),
         key,
@@ -70,7 +79,8 @@ pub(crate) async fn open_version(
         head: false,
         key_of_bytes: OpenWith::Request(None),
     };
-    Ok(running.store.get_object(get).await?.body.expect("no head was asked for"))
+    let read = running.store.get_object(get).await?;
+    Ok((read.info, read.body.expect("no head was asked for")))
 }
 
 pub(crate) async fn read(mut body: ReadStream) -> Result<Vec<u8>, ObjectError> {

@@ -18,12 +18,13 @@ mod swarm;
 mod truth;
 mod world;
 
-pub use plan::{ARCHIVE_CASES, CASES, GROWTH_CASES, Plan};
+pub use plan::{ARCHIVE_CASES, CASES, GROWTH_CASES, HISTORY_CASES, Plan};
 
 use crate::{Report, cluster::Cluster, machine::shared::Shared};
 use ashlar_sim::world::{Seed, trace::Echo};
 use plan::Step;
 use std::sync::Arc;
+use swarm::history::Clients;
 use world::{Failed, World};
 
 /// Blocks; one run a process.
@@ -41,6 +42,7 @@ pub fn run(seed: u64, plan: &Plan, echo: Echo) -> Report {
     report.simulated_seconds = world.cluster.millis() as f64 / 1000.0;
     report.calls = world.objects.written;
     report.features.clone_from(&world.swarm.used);
+    report.trials.extend(world.history.counts());
     report.trace = shared.trace.hash();
     report
 }
@@ -49,6 +51,11 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
     world.note(format_args!("{} {:?}: {:?}", report.shape, plan.settings.swarm, plan.steps));
     world.form()?;
     for step in plan.steps.iter().chain([&Step::Rest]) {
+        let needs_calm = matches!(
+            step,
+            Step::Rest | Step::RollBack | Step::Undelete | Step::RecoverBucket | Step::EndHistory
+        );
+        world.history.clients = if needs_calm { Clients::Reading } else { Clients::Writing };
         world.write()?;
         if world.is_swarm() {
             // A claim may rest on a state that lasted only between two steps.
@@ -101,6 +108,11 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::GroupOutage => world.group_outage()?,
             Step::RecoverStale => world.recover_stale()?,
             Step::Wipe(how) => world.wipe(how)?,
+            Step::Snapshots(count) => world.take_snapshots(count)?,
+            Step::RollBack => world.roll_back()?,
+            Step::Undelete => world.undelete()?,
+            Step::RecoverBucket => world.recover_bucket()?,
+            Step::EndHistory => world.end_history()?,
             Step::SlowDrive => world.write_past_slow_drive()?,
         };
         if was_possible {

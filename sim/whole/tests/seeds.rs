@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
 use ashlar_sim_whole::{
-    operations::{ARCHIVE_CASES, CASES, GROWTH_CASES},
+    operations::{ARCHIVE_CASES, CASES, GROWTH_CASES, HISTORY_CASES},
     slices,
     soak::{run, soak},
 };
@@ -48,7 +48,7 @@ fn every_pair_of_features_meets_in_the_swarm() {
 
 #[test]
 fn every_case_of_an_operator_passes() {
-    for case in CASES.into_iter().chain(GROWTH_CASES).chain(ARCHIVE_CASES) {
+    for case in CASES.into_iter().chain(GROWTH_CASES).chain(ARCHIVE_CASES).chain(HISTORY_CASES) {
         let report = run(Path::new(PROGRAM), 1, &["--operator", "--case", case]).unwrap();
         assert!(report.violations.is_empty(), "{case}: {:?}", report.violations);
     }
@@ -165,6 +165,10 @@ fn planted_bugs_of_moving_slices_are_caught() {
             Plant::LateTakeApplied => ("--slices late-take", "whose owners are"),
             Plant::ForeignEpochAccepted => ("--slices late-commit", "deleted shards"),
             Plant::SettingsStayBehind => ("--slices late-settings", "stops applying"),
+            Plant::SnapshotHoldsNothing => ("--operator --case snapshots-in-split", "without an earlier one"),
+            Plant::HistoryStaysBehind | Plant::ExpiryIgnoresSnapshots => {
+                ("--operator --case history-moves", "is not as it was")
+            }
             Plant::EventsOvertake => ("--events 60 --ranges", "has the versions"),
             Plant::OldCopiesIgnored => (CANCELLED_DRAIN, "the margin is lower"),
         };

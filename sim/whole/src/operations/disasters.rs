@@ -1,6 +1,9 @@
 //! Backups, restores and `group recover`, as `docs/operations/disaster.md` describes them.
 
-use super::world::{Failed, World};
+use super::{
+    swarm::history::SECOND,
+    world::{Failed, World},
+};
 use crate::machine::shared::BACKUPS;
 use ashlar_jobs::backup_grace::note_backup;
 use ashlar_member::{backup::Kept, cluster::recovery::RecoveryError, text::with_causes};
@@ -20,6 +23,7 @@ impl World {
     pub(super) fn back_up(&mut self) -> Result<bool, Failed> {
         let (machine, dir, objects) = (self.any()?, directory(self.backups.len()), self.objects.expected());
         let is_growing = self.cluster.shared.settings.racks > 0 || self.is_swarm();
+        let began = self.history.journal.now();
         let made = self.on(machine, move |running| async move {
             let made = running.back_up(&dir, Kept::Verified).await.map_err(|error| with_causes(&error))?;
             if is_growing {
@@ -33,6 +37,7 @@ impl World {
         }
         self.note(format_args!("backup {} on machine {machine}: {made:?}", self.backups.len()));
         self.backups.extend(made.is_ok().then_some(objects));
+        self.history.backups.extend(made.is_ok().then_some(began));
         self.added.backups.extend(made.is_ok().then(|| self.added.buckets.clone()));
         Ok(made.is_ok())
     }
@@ -58,6 +63,8 @@ impl World {
         self.note(format_args!("backup {backup} is restored"));
         let machines = self.up();
         machines.iter().for_each(|machine| self.cluster.kill(*machine));
+        let now = self.history.pause();
+        self.history.lose(self.history.backups[backup], now);
         self.objects.expect_only(&kept);
         self.added.buckets.retain(|bucket| self.added.backups[backup].contains(bucket));
         self.oracle.frozen.clear();
@@ -79,6 +86,7 @@ impl World {
 
     pub(super) fn recover(&mut self) -> Result<bool, Failed> {
         // So that the survivor has every entry, and nothing may be lost.
+        self.history.pause();
         self.wait(3)?;
         let (sample, node) = (self.sample()?, self.members[&self.focus]);
         let Some(map) = sample.map.clone() else { return Ok(false) };
@@ -94,6 +102,8 @@ impl World {
         }
         let others: Vec<usize> = self.up().into_iter().filter(|machine| *machine != self.focus).collect();
         others.iter().for_each(|machine| self.cluster.cut_power(*machine));
+        let now = self.history.journal.now();
+        self.history.lose(now - SECOND, now);
         self.wait(6)?;
         for group in map.groups.keys().copied() {
             let recovered =

@@ -1,7 +1,7 @@
 //! The objects of a run with an operator. Each key is written once, so that what it holds is known without a history.
 
 use super::world::{Failed, World};
-use crate::{buckets::OWNER, content::bytes_of, objects};
+use crate::{content::bytes_of, objects};
 use ashlar_admin::running::Running;
 use ashlar_catalog::{
     Ask, ask,
@@ -31,6 +31,8 @@ pub(super) struct Objects {
     pub(super) written: usize,
     /// The only chunk of each object that was acknowledged, and that nobody has tried to delete.
     chunks: BTreeMap<u64, ChunkId>,
+    /// The same for those that were deleted since. A snapshot may keep them.
+    pub(super) deleted: BTreeMap<u64, ChunkId>,
     /// Objects that may or may not exist: their write failed, or their loss was announced.
     pub(super) doubtful: BTreeSet<u64>,
     /// The lengths that differ from `LEN`.
@@ -48,14 +50,24 @@ impl Objects {
 
     /// Returns whether an object has another chunk than before.
     pub(super) fn follow(&mut self, chunks: impl Iterator<Item = (u64, ChunkId)>) -> bool {
-        let changed: Vec<_> =
-            chunks.filter(|(object, id)| self.chunks.get(object).is_some_and(|known| known != id)).collect();
-        self.chunks.extend(changed.iter().copied());
-        !changed.is_empty()
+        let (chunks, mut has_changed) = (Vec::from_iter(chunks), false);
+        for known in [&mut self.chunks, &mut self.deleted] {
+            let changed = Vec::from_iter(
+                chunks
+                    .iter()
+                    .copied()
+                    .filter(|(object, id)| known.get(object).is_some_and(|known| known != id)),
+            );
+            has_changed |= !changed.is_empty();
+            known.extend(changed);
+        }
+        has_changed
     }
 
     /// Before they are deleted.
     pub(super) fn forget(&mut self, objects: &[u64]) {
+        let certain = objects.iter().filter(|object| !self.doubtful.contains(object));
+        self.deleted.extend(certain.filter_map(|object| Some((*object, *self.chunks.get(object)?))));
         self.chunks.retain(|object, _| !objects.contains(object));
         self.doubtful.extend(objects);
     }
@@ -121,9 +133,9 @@ impl World {
             version: None,
             condition: WriteCondition::default(),
         };
-        let keys = objects.iter().map(named).collect();
+        let (keys, journal) = (objects.iter().map(named).collect(), self.history.journal.clone());
         let is_deleted = self.on(machine, move |running| async move {
-            let deleting = running.store.delete_objects(&bucket, keys, OWNER, Bypass::Nothing);
+            let deleting = journal.delete(&running, &bucket, keys, Bypass::Nothing);
             matches!(running.env.clock.timeout(LIMIT, deleting).await, Ok(Ok(_)))
         })?;
         if is_deleted {

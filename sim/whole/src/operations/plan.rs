@@ -85,6 +85,14 @@ pub(super) enum Step {
     RecoverStale,
     /// All data directories are lost while clients write, and the machine restores the cluster from the drives.
     Wipe(Wiping),
+    /// So many in quick succession, while clients write.
+    Snapshots(u32),
+    /// This and the following need a cluster that has rested.
+    RollBack,
+    Undelete,
+    RecoverBucket,
+    /// Switches history off and deletes all snapshots.
+    EndHistory,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +171,8 @@ pub const ARCHIVE_CASES: [&str; 6] = [
     "wiped-after-sweep",
     "wiped-after-erase",
 ];
+/// Runs of the swarm with history and few other features.
+pub const HISTORY_CASES: [&str; 3] = ["snapshots-in-split", "history-moves", "history-undone"];
 /// Racks of three, two and two machines.
 const SEVEN: Shape = (7, 2, "2+2");
 /// Three racks that are full with two shards each.

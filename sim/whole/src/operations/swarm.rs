@@ -1,11 +1,13 @@
 //! The swarm: a run with an operator in which a random subset of all features is switched on.
 //!
 //! This file switches the features on and has their commands. `plan` chooses the steps, `clients` writes, `outages`
-//! checks availability and progress, `wipes` restores from the drives, and `reports` checks the numbers that an operator is shown.
+//! checks availability and progress, `wipes` restores from the drives, `history` reads the past, and `reports`
+//! checks the numbers that an operator is shown.
 
 mod admin;
 mod before_wipes;
 mod clients;
+pub(super) mod history;
 mod outages;
 mod plan;
 mod reports;
@@ -98,6 +100,9 @@ impl World {
         if self.has(Feature::Replication) {
             self.answer("ReplicateBucket", json!({ "bucket": BUCKET, "to": REPLICAS }))?;
         }
+        if self.has(Feature::History) {
+            self.switch_history_on()?;
+        }
         if self.has(Feature::Archive) {
             self.must("archive the configuration", async |node| {
                 for confirms in [false, true] {
@@ -167,6 +172,9 @@ impl World {
         }
         if codes.contains(&"objects-unreadable") {
             self.delete_unreadable()?;
+            if self.has(Feature::History) {
+                self.purge_unreadable()?;
+            }
         }
         self.abort_uploads(codes.contains(&"objects-unreadable"))
     }

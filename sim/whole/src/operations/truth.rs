@@ -15,7 +15,7 @@ use ashlar_catalog::{
 use ashlar_metadata::node::{Condition, GroupStatus, Role};
 use ashlar_placement::ClusterMap;
 use ashlar_types::{
-    Chunk, ChunkId, DriveId, FailureDomain, GroupId, NodeId, ReplicaId, ShardId, SlotIndex,
+    Chunk, ChunkId, DriveId, FailureDomain, GroupId, NodeId, ReplicaId, ShardId, SlotIndex, history::Past,
     service::BucketInfo,
 };
 use std::{
@@ -77,13 +77,13 @@ impl Sample {
         &mut self,
         running: &Running,
         bucket: Option<&BucketInfo>,
-        objects: &BTreeMap<u64, ChunkId>,
+        objects: &BTreeMap<u64, (ChunkId, Option<Past>)>,
         plugged: &BTreeSet<DriveId>,
     ) {
         let (node, map) = (running.identity.node, running.map.borrow().clone());
         running.report();
         self.claims.insert(node, verdict(running));
-        let shards = |chunk: &ChunkId| {
+        let shards = |(chunk, _): &(ChunkId, _)| {
             let chunk = *chunk;
             (0..SLOTS_MAX).map(move |slot| ShardId { chunk, slot: SlotIndex(slot) })
         };
@@ -104,8 +104,9 @@ impl Sample {
             if (has_share || group == bucket.group)
                 && self.manifests.get(&group).is_none_or(|(known, _)| *known < tenure)
             {
-                let manifest =
-                    |object: &u64| Some((*object, manifest(running, &map, (group, bucket), *object)?));
+                let manifest = |object: &u64| {
+                    Some((*object, manifest(running, &map, (group, bucket), *object, objects[object].1)?))
+                };
                 self.manifests.insert(group, (tenure, objects.keys().filter_map(manifest).collect()));
                 if group == bucket.group {
                     let answer = ask_ranges(running, group, RangeQuery::Directory(bucket.id));
@@ -193,9 +194,11 @@ fn manifest(
     map: &ClusterMap,
     (group, bucket): (GroupId, &BucketInfo),
     object: u64,
+    past: Option<Past>,
 ) -> Option<Manifest> {
     let query =
         Query::Version { bucket: bucket.id, key: key(object), version: None, content: ContentWanted::Yes };
+    let query = if let Some(at) = past { Query::Past { at, query: Box::new(query) } } else { query };
     let Answer::Version(answer) = running.metadata_node.tables(group)?.query(&query).ok()? else {
         return None;
     };

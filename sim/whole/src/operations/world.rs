@@ -3,7 +3,7 @@
 use super::{
     groups::Added,
     objects::Objects,
-    swarm::Swarm,
+    swarm::{Swarm, history::History},
     truth::{Oracle, Sample},
 };
 use crate::cluster::Cluster;
@@ -15,7 +15,7 @@ use ashlar_sim::{
     check::replicas,
     world::{Seed, cluster::Panicked},
 };
-use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId};
+use ashlar_types::{DriveId, GroupId, NodeId, ReplicaId, history::Past};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -53,6 +53,7 @@ pub(super) struct World {
     pub(super) added: Added,
     pub(super) oracle: Oracle,
     pub(super) swarm: Swarm,
+    pub(super) history: History,
     /// Machines that have joined and are neither lost nor removed.
     pub(super) members: BTreeMap<usize, NodeId>,
     pub(super) joined: usize,
@@ -77,6 +78,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(cluster: Cluster, seed: Seed) -> Self {
         Self {
+            history: History::new(cluster.shared.time.clone()),
             cluster,
             seed,
             objects: Objects::default(),
@@ -161,6 +163,7 @@ impl World {
 
     fn tick(&mut self) -> Result<(), Failed> {
         self.cluster.run_for(TICK)?;
+        self.tick_history()?;
         if self.cluster.millis() >= self.sampled_ms + SAMPLE_EVERY_MS {
             self.sample()?;
         }
@@ -169,10 +172,11 @@ impl World {
 
     /// Compares what every node claims now with the truth.
     pub(super) fn sample(&mut self) -> Result<Sample, Failed> {
-        let mut sample = self.look()?;
+        let hidden = self.history.keeping(self.objects.deleted.keys().copied());
+        let mut sample = self.look(&hidden)?;
         // The drives were asked for the chunks that the objects had before.
         while self.objects.follow(sample.chunks()) {
-            sample = self.look()?;
+            sample = self.look(&hidden)?;
         }
         sample.is_any_starting = self.is_any_starting;
         let mut open = sample.replicas.iter().filter(|is| is.condition == Condition::Sound);
@@ -181,7 +185,10 @@ impl World {
         }
         self.compare_replicas(&sample)?;
         self.added.check(&sample).map_err(Failed)?;
-        self.oracle.judge(self.sampled_ms, &mut sample, &self.objects.expected()).map_err(Failed)?;
+        let mut expected = self.objects.expected();
+        // A client may have deleted a snapshot meanwhile.
+        expected.extend(self.history.keeping(hidden.into_keys()).into_keys());
+        self.oracle.judge(self.sampled_ms, &mut sample, &expected).map_err(Failed)?;
         Ok(sample)
     }
 
@@ -206,10 +213,14 @@ impl World {
             .map_err(|wrong| Failed(wrong.to_string()))
     }
 
-    fn look(&mut self) -> Result<Sample, Failed> {
+    /// `hidden`: the deleted objects that count too, each with a snapshot that has it.
+    fn look(&mut self, hidden: &BTreeMap<u64, Past>) -> Result<Sample, Failed> {
         let (up, sample) = (self.up(), Arc::new(Mutex::new(Sample::default())));
+        let present = self.objects.chunks().into_iter().map(|(object, chunk)| (object, (chunk, None)));
+        let hidden =
+            hidden.iter().map(|(object, past)| (*object, (self.objects.deleted[object], Some(*past))));
         let (objects, plugged): (_, BTreeSet<DriveId>) =
-            (Arc::new(self.objects.chunks()), self.drives.keys().copied().collect());
+            (Arc::new(BTreeMap::from_iter(present.chain(hidden))), self.drives.keys().copied().collect());
         for machine in &up {
             let (sample, objects, plugged) = (Arc::clone(&sample), Arc::clone(&objects), plugged.clone());
             let bucket = self.cluster.shared.clients.plain();

@@ -10,7 +10,7 @@ const POLL_MILLIS: u64 = 100;
 const POLLS: u32 = 900;
 
 impl World {
-    fn poll(
+    pub(super) fn poll(
         &mut self,
         what: &str,
         mut is_done: impl FnMut(&mut Self) -> Result<bool, Failed>,

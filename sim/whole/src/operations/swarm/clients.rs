@@ -2,7 +2,10 @@
 //!
 //! An object that `truth` follows has one blob. The keys that begin with `3-` are overwritten, expire, and have several.
 
-use super::{BUCKET, REPLICAS};
+use super::{
+    BUCKET, REPLICAS,
+    history::{Effect, Journal},
+};
 use crate::{
     buckets::OWNER,
     content::bytes_of,
@@ -40,17 +43,19 @@ pub(super) struct Listed {
     pub(super) is_readable: bool,
 }
 
-struct Write {
+pub(super) struct Write {
+    journal: Journal,
     bucket: Arc<BucketInfo>,
-    key: ObjectKey,
+    pub(super) key: ObjectKey,
     /// Parts, or else a put and its appends.
-    pieces: Vec<Bytes>,
-    uses: Features,
+    pub(super) pieces: Vec<Bytes>,
+    pub(super) uses: Features,
 }
 
 impl Write {
-    async fn run(self, node: &Running) -> Result<Features, ObjectError> {
-        let Self { bucket, key, pieces, uses } = self;
+    pub(super) async fn run(self, node: &Running) -> Result<Features, ObjectError> {
+        let Self { journal, bucket, key, pieces, uses } = self;
+        let whole = Bytes::from(pieces.concat());
         let mut metadata = ObjectMetadata { owner: OWNER.to_owned(), ..ObjectMetadata::default() };
         let until = node.env.clock.wall().plus(LOCKED_FOR);
         metadata.lock.retention =
@@ -58,14 +63,20 @@ impl Write {
         let seal = if uses.contains(&Feature::Encryption) { SealWith::Store } else { SealWith::Nothing };
         let place = || (Arc::clone(&bucket), key.clone(), WriteCondition::default());
         if !uses.contains(&Feature::Multipart) {
-            let mut append_at = None;
-            for payload in pieces.into_iter().map(payload) {
+            let (mut append_at, mut len) = (None, 0);
+            for piece in pieces {
+                len += piece.len();
+                let (begun, payload) =
+                    (journal.begin(key.as_str(), Effect::Put(whole.slice(..len))), payload(piece));
                 let ((bucket, key, condition), metadata, seal) = (place(), metadata.clone(), seal.clone());
                 let put = PutObject { bucket, key, metadata, condition, append_at, seal, payload };
                 append_at = Some(node.store.put_object(put).await?.size);
+                journal.acknowledge(begun);
             }
             return Ok(uses);
         }
+        // Lifecycle may count from the beginning of an upload.
+        let begun = journal.begin(key.as_str(), Effect::Put(whole));
         let ((bucket, key, condition), initiator, mut parts) = (place(), OWNER.to_owned(), Vec::new());
         let create = CreateUpload { bucket, key, initiator, metadata, checksum: None, condition, seal };
         let upload = node.store.create_upload(create).await?.upload;
@@ -86,13 +97,15 @@ impl Write {
             checksum_kind: None,
             size: None,
         };
-        node.store.complete_upload(complete).await.map(|_| uses)
+        node.store.complete_upload(complete).await?;
+        journal.acknowledge(begun);
+        Ok(uses)
     }
 }
 
 impl World {
     /// `None`: of a key that `truth` does not follow.
-    fn draw_write(&mut self, object: Option<u64>) -> Result<Write, Failed> {
+    pub(super) fn draw_write(&mut self, object: Option<u64>) -> Result<Write, Failed> {
         use Feature::{Appends, Encryption, Locks, Multipart, Quota, Versions};
         let chances =
             [(Multipart, 35), (Appends, 30), (Locks, 20), (Encryption, 60), (Quota, 100), (Versions, 100)];
@@ -116,7 +129,13 @@ impl World {
             Some(_) | None => vec![bytes],
         };
         let other = || ObjectKey::parse(&format!("3-{}", self.seed.below(12))).expect("it is a key");
-        Ok(Write { key: object.map_or_else(other, key), bucket: self.bucket()?, pieces, uses })
+        Ok(Write {
+            key: object.map_or_else(other, key),
+            journal: self.history.journal.clone(),
+            bucket: self.bucket()?,
+            pieces,
+            uses,
+        })
     }
 
     /// Returns the new objects whose writes have failed, with the reasons.
@@ -222,13 +241,16 @@ impl World {
 
     /// Returns those that were deleted.
     fn delete_versions(&mut self, versions: Vec<Listed>, bypass: Bypass) -> Result<Vec<VersionInfo>, Failed> {
-        let machine = self.any()?;
+        let (machine, journal) = (self.any()?, self.history.journal.clone());
         self.on(machine, async move |node| {
-            let store = &node.store;
+            let (node, journal) = (&*node, &journal);
             let deleting = versions.into_iter().map(|Listed { bucket, info, .. }| async move {
                 let (key, version) = (info.key.clone(), Some(info.version_id));
                 let keys = vec![DeleteKey { key, version, condition: WriteCondition::default() }];
-                store.delete_objects(&bucket, keys, OWNER, bypass).await.ok()?.pop()?.ok().map(|_| info)
+                if bucket.name.as_str() == BUCKET {
+                    return journal.delete(node, &bucket, keys, bypass).await.ok()?.pop()?.then_some(info);
+                }
+                node.store.delete_objects(&bucket, keys, OWNER, bypass).await.ok()?.pop()?.ok().map(|_| info)
             });
             join_all(Vec::from_iter(deleting)).await.into_iter().flatten().collect()
         })
@@ -250,7 +272,7 @@ impl World {
     }
 }
 
-async fn buckets(node: &Running) -> Result<Vec<Arc<BucketInfo>>, Failure> {
+pub(super) async fn buckets(node: &Running) -> Result<Vec<Arc<BucketInfo>>, Failure> {
     let mut buckets = Vec::new();
     for name in [BUCKET, REPLICAS] {
         buckets.push(Arc::new(node.gateway.buckets.get_fresh(&BucketName::parse(name)?).await?));

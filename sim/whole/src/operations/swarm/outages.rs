@@ -164,6 +164,9 @@ impl World {
         let its = |object: &u64| directory.candidates(key(*object).as_str()).any(|owner| owner == group);
         self.objects.doubtful.extend(self.objects.expected().into_iter().filter(its));
         self.swarm.recent.clear();
+        // A range may be lost with all its history.
+        let now = self.history.pause();
+        self.history.lose(0, now);
         let others = self.up();
         others.iter().for_each(|machine| self.cluster.cut_power(*machine));
         self.boot(self.focus)?;

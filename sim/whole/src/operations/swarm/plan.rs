@@ -25,7 +25,11 @@ impl Plan {
     pub fn swarm(seed: u64) -> Self {
         let mut random = Seed::new(seed ^ 0x5a2a_4d01);
         let shape = SHAPES[random.index(SHAPES.len())];
-        let others = features::ALL.iter().copied().filter(|feature| *feature != Feature::Archive);
+        // These two have random streams of their own, so they do not change what a seed draws for the others.
+        let others = features::ALL
+            .iter()
+            .copied()
+            .filter(|feature| ![Feature::Archive, Feature::History].contains(feature));
         let mut on: Features = others.filter(|_| random.chance(65)).collect();
         for (feature, needed) in [
             (Feature::Locks, Feature::Versions),
@@ -53,6 +57,7 @@ impl Plan {
             }
         }
         add_wipes(&mut on, &mut steps, &mut Seed::new(seed ^ 0x72a7_c41e));
+        add_history(&mut on, &mut steps, &mut Seed::new(seed ^ 0x4157_0273));
         let settings = Settings {
             machines: (shape.0 + 1).min(7),
             groups: 3,
@@ -63,6 +68,26 @@ impl Plan {
             ..settings(shape, SHORT_GRACE)
         };
         Self { settings, steps, is_case: false }
+    }
+
+    pub fn history_case(name: &str) -> Option<Self> {
+        let (shape, steps) = match name {
+            // The groups have different voters, and therefore different clocks.
+            "snapshots-in-split" => ((6, 1, "2+1"), vec![Rest, Split(3), Moved, Snapshots(60)]),
+            "history-moves" => {
+                (SHAPES[2], vec![Snapshots(3), Rest, Split(3), Moved, Snapshots(2), Split(1), Moved])
+            }
+            "history-undone" => (
+                SHAPES[2],
+                vec![Snapshots(2), Rest, Split(3), Moved, Rest, RollBack, Undelete, RecoverBucket],
+            ),
+            _ => return None,
+        };
+        let on =
+            [Feature::History, Feature::Splits, Feature::Appends, Feature::Multipart, Feature::Encryption];
+        let settings =
+            Settings { machines: shape.0, groups: 3, swarm: Some(on.into()), ..settings(shape, SHORT_GRACE) };
+        Some(Self { settings, steps: [steps, vec![Rest, EndHistory]].concat(), is_case: true })
     }
 
     pub fn archive_case(name: &str) -> Option<Self> {
@@ -105,6 +130,17 @@ fn add_wipes(on: &mut Features, steps: &mut Vec<Step>, random: &mut Seed) {
         for _ in 0..random.between(1, 3) {
             steps.insert(random.index(steps.len() + 1), Wipe(WIPINGS[random.index(WIPINGS.len())]));
         }
+    }
+}
+
+/// Clients use history during all other steps.
+fn add_history(on: &mut Features, steps: &mut Vec<Step>, random: &mut Seed) {
+    if random.chance(65) {
+        on.insert(Feature::History);
+        steps.insert(0, Snapshots(1));
+        steps.push(Rest);
+        steps.extend([RollBack, Undelete, RecoverBucket].into_iter().filter(|_| random.chance(40)));
+        steps.push(EndHistory);
     }
 }
 

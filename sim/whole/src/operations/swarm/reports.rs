@@ -125,14 +125,15 @@ impl World {
             )));
         }
         let (bad, (shown, has_parts)) =
-            (BTreeSet::from_iter(bad.iter().map(name)), self.shown_as_unreadable()?);
+            (BTreeSet::from_iter(bad.iter().map(name)), self.shown_as_unreadable("objects")?);
         if shown != bad {
             return Err(Failed(format!(
                 "reports: `objects --unreadable` lists {shown:?}; clients cannot read {bad:?}"
             )));
         }
+        let has_hidden = self.has(Feature::History) && !self.shown_as_unreadable("hidden")?.0.is_empty();
         let claims = self.sample()?.claims;
-        match claims.values().find(|claim| claim.reads != (bad.is_empty() && !has_parts)) {
+        match claims.values().find(|claim| claim.reads != (bad.is_empty() && !has_parts && !has_hidden)) {
             Some(claim) => Err(Failed(format!(
                 "reports: {} objects are unreadable, and `status` has {claim:?}",
                 bad.len()
@@ -141,12 +142,12 @@ impl World {
         }
     }
 
-    /// The versions, and whether there are parts of unfinished uploads too.
-    fn shown_as_unreadable(&mut self) -> Result<(BTreeSet<Name>, bool), Failed> {
+    /// The versions in this list of the reply, and whether there are parts of unfinished uploads too.
+    pub(super) fn shown_as_unreadable(&mut self, list: &str) -> Result<(BTreeSet<Name>, bool), Failed> {
         let (mut shown, mut after) = (BTreeSet::<Name>::new(), String::new());
         loop {
             let page = self.answer("DamagedObjects", json!({ "after": after }))?;
-            for object in entries(&page["objects"]) {
+            for object in entries(&page[list]) {
                 shown.insert(["bucket", "key", "version_id"].map(|field| text(&object[field]).to_owned()));
             }
             text(&page["next"]).clone_into(&mut after);
@@ -166,6 +167,9 @@ impl World {
                 return Err(Failed(problem));
             }
             self.wait(5)?;
+        }
+        if self.has(Feature::History) {
+            self.check_past()?;
         }
         for job in entries(&self.answer("Jobs", json!({}))?["jobs"]).iter().filter(|job| job["done"] != 0) {
             let worked = [

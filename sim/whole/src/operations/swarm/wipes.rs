@@ -3,6 +3,7 @@
 //! Everything that was acknowledged before the reported time must read back, and nothing that was deleted before it may
 //! return. The newest state has no object whose shards were freed.
 
+use super::history::{SKEW as SKEW_TICKS, tick_of};
 use crate::{
     features::Feature,
     machine::{AtBoot, shared::BACKUPS},
@@ -65,8 +66,10 @@ impl World {
         let (archive, now) = (self.answer("Status", json!({}))?["archive"].clone(), self.true_time());
         let age = Duration::from_millis(archive["age_ms"].as_u64().unwrap_or(0));
         let promised = (archive["is_complete"] == true && to.is_none()).then_some(age + AGE_LAG);
+        let wiped = self.history.pause();
         let reported = self.restore_from_drives(to, how == Wiping::WithoutNode && is_safe)?;
         self.note(format_args!("restored from the drives as of {reported:?}; the true time was {now:?}"));
+        self.history.lose(tick_of(reported) - SKEW_TICKS, wiped);
         let (ledger, expected) = (&mut self.swarm.ledger, self.objects.expected());
         let is_before = |time: &Timestamp| time.plus(SKEW) < reported;
         let (kept, lost): (BTreeSet<u64>, _) =
