@@ -3,12 +3,16 @@
 use crate::{bucket, member, refused, running::Running};
 use ashlar_catalog::{Ask, ask, query::Holder};
 use ashlar_datapath::{CountedChunk, query_error};
+use ashlar_gateway::position::name_of;
 use ashlar_member::{
     census::{Affected, Census, Cursor, Page, Position, Wanted},
     ranges::ScanLease,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketId, BucketName, GroupId, ListEntry, ObjectError, ShardOwner, VersionQuery};
+use ashlar_types::{
+    BucketId, GroupId, ListEntry, ObjectError, ShardOwner, VersionQuery, history::BucketRef,
+    service::BucketInfo,
+};
 use std::{collections::BTreeMap, time::Duration};
 use tonic::Status;
 
@@ -21,10 +25,7 @@ pub(crate) async fn damaged(
 ) -> Result<wire::DamagedObjectsReply, Status> {
     let only = match request.bucket.as_str() {
         "" => None,
-        name => {
-            let name = bucket(name)?;
-            Some(running.gateway.buckets.get(&name).await.map_err(|error| refused(&name, &error))?)
-        }
+        name => Some(find_bucket(running, name).await?),
     };
     let wanted = if request.degraded { Wanted::Degraded } else { Wanted::Unreadable };
     let census =
@@ -44,19 +45,21 @@ pub(crate) async fn damaged(
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
     let old_copy_chunks = page.found.extract_if(.., |found| found.is_old_copy()).count() as u64;
-    let (names, mut objects) = (bucket_names(running, &page).await?, Vec::new());
+    let (names, mut objects, mut hidden) = (bucket_names(running, &page).await?, Vec::new(), Vec::new());
     for Affected { chunk, present, holder, .. } in &page.found {
         let Some(name) = names.get(&chunk.bucket) else { continue };
         let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        objects.push(wire::DamagedObject {
+        // Scripts delete the listed objects, and a hidden version can have the id of a live one.
+        let list = if matches!(holder, Some(Holder::Hidden(_))) { &mut hidden } else { &mut objects };
+        list.push(wire::DamagedObject {
             bucket: name.to_string(),
             key: chunk.key.to_string(),
             version_id: match holder {
-                Some(Holder::Version(id) | Holder::RestoredCopy(id)) => id.to_string(),
+                Some(Holder::Version(id) | Holder::Hidden(id) | Holder::RestoredCopy(id)) => id.to_string(),
                 Some(Holder::Upload | Holder::OldCopy) => String::new(),
-                None => {
-                    version_id(running, from.group, chunk).await.map_err(|error| refused(name, &error))?
-                }
+                None => version_id(running, from.group, chunk)
+                    .await
+                    .map_err(|error| not_checked(from.group, &error))?,
             },
             readable: *present >= chunk.needed,
             available_shards: number(*present),
@@ -67,7 +70,7 @@ pub(crate) async fn damaged(
     let later = groups.into_iter().find(|group| *group > from.group).map(Position::first);
     let next = page.next.filter(|next| only.is_none() || next.group == from.group).or(later);
     let incomplete = next.is_none() && !running.router.end_scan(lease).await;
-    Ok(wire::DamagedObjectsReply { objects, next: cursor(next, lease), incomplete, old_copy_chunks })
+    Ok(wire::DamagedObjectsReply { objects, hidden, next: cursor(next, lease), incomplete, old_copy_chunks })
 }
 
 pub(crate) async fn needing_node(
@@ -128,13 +131,26 @@ async fn page(
     Ok(Some((from, census.page(from).await.map_err(|error| not_checked(from.group, &error))?)))
 }
 
+/// By its name, or as `sthree-ID` also a deleted one.
+pub(crate) async fn find_bucket(running: &Running, text: &str) -> Result<BucketInfo, Status> {
+    let given = BucketRef::parse(text).map_or_else(|| bucket(text).map(BucketRef::Name), Ok)?;
+    running.gateway.buckets.find(&given).await.map(|row| row.info).map_err(|error| {
+        let text = format!("bucket {given}: {error}");
+        if matches!(error, ObjectError::NoSuchBucket) {
+            Status::not_found(text)
+        } else {
+            Status::unavailable(text)
+        }
+    })
+}
+
 fn not_checked(group: GroupId, error: &ObjectError) -> Status {
     Status::unavailable(format!("cannot check metadata group {group}: {error}; see `ashlar status`"))
 }
 
-async fn bucket_names(running: &Running, page: &Page) -> Result<BTreeMap<BucketId, BucketName>, Status> {
+async fn bucket_names(running: &Running, page: &Page) -> Result<BTreeMap<BucketId, BucketRef>, Status> {
     let rows = if page.found.is_empty() { Vec::new() } else { running.system_query(ask::BucketRows).await? };
-    Ok(rows.into_iter().map(|row| (row.info.id, row.info.name)).collect())
+    Ok(rows.into_iter().map(|row| (row.info.id, name_of(&row))).collect())
 }
 
 /// Below feature level 6. Empty for a part, and for a version that was deleted meanwhile.

@@ -81,20 +81,24 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
             .client
             .admin(wire::DamagedObjectsRequest { bucket: String::new(), degraded, after })
             .await?;
-        objects.extend(page.objects);
+        objects.extend(page.objects.into_iter().map(|object| (object, false)));
+        objects.extend(page.hidden.into_iter().map(|object| (object, true)));
         after = page.next;
         if after.is_empty() || objects.len() >= OBJECTS_MIN || visit.client.clock.monotonic() > end {
             break page.incomplete;
         }
     };
     objects.dedup();
-    let rows = objects.iter().map(|object| {
+    let rows = objects.iter().map(|(object, is_hidden)| {
         let link = link(
             "object",
             &[("bucket", &object.bucket), ("key", &object.key), ("version", &object.version_id)],
         );
         html! {
-            td.long { a href=(link) { (object.bucket) "/" (name(&object.key)) } }
+            td.long {
+                @if *is_hidden { (object.bucket) "/" (name(&object.key)) " (only in the bucket's history)" }
+                @else { a href=(link) { (object.bucket) "/" (name(&object.key)) } }
+            }
             td { (badge(if object.readable { "degraded" } else { "unreadable" })) }
             td.number { (object.available_shards) " of " (object.total_shards) }
             td.number { (object.needed_shards) }

@@ -57,7 +57,11 @@ pub(super) fn deletion(visit: &Visit, key: &str, entry: &Element) -> Markup {
             "Undelete",
             "Remove the delete marker? The version before it becomes current.",
         ),
-        _ => ("object-delete", "Delete version", "Delete this version permanently?"),
+        _ => (
+            "object-delete",
+            "Delete version",
+            "Delete this version? That is permanent unless the bucket keeps history.",
+        ),
     };
     Form::new(
         link(&visit.link(action, &["bucket"]), &[("key", key), ("version", version)]),
@@ -137,7 +141,7 @@ fn details(visit: &Visit, headers: &HeaderMap, tags: Markup) -> Markup {
         (view::facts([("Size", shown_len.as_str())].into_iter().chain(known)))
         div.actions {
             a.button.primary href=(download) { "Download" }
-            @if !visit.has("version") { (delete.small("Delete this object? You can undo that if versioning is on.")) }
+            @if !visit.has("version") { (delete.small("Delete this object? You can undo that if versioning or history is on.")) }
         }
     };
     let preview = match transfer::image_type(headers) {

@@ -128,9 +128,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let (mut add, mut effect) = (form("rule-add", "Add rule"), "");
     if of == "lifecycle" {
         effect = "All enabled rules then take effect, including imported ones that were waiting.";
-        add = add
-            .with_preview()
-            .confirm(format!("Add this rule? {effect} Deleted versions cannot be restored."));
+        add = add.with_preview().confirm(format!(
+            "Add this rule? {effect} Deleted versions cannot be restored unless the bucket keeps history."
+        ));
     }
     let rows = rules.iter().enumerate().map(|(index, rule)| html! {
         td.long { dl { @for part in rule.elements() { dt { (part.name()) } dd { (described(part)) } } } }

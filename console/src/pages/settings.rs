@@ -64,14 +64,17 @@ fn versioning(visit: &Visit, present: &Element) -> Markup {
             "Suspend versioning",
             "Suspended",
         ),
-        _ => ("Off: replaced and deleted objects cannot be restored.", "Enable versioning", "Enabled"),
+        _ => (
+            "Off: replaced and deleted objects are gone unless the bucket keeps history.",
+            "Enable versioning",
+            "Enabled",
+        ),
     };
     let command =
         format!("{} --versioning-configuration Status={next}", s3api(visit, "put-bucket-versioning"));
     let mut switch = form(visit, &format!("set-versioning?status={next}"), button, command);
     if next == "Suspended" {
-        switch = switch
-            .confirm("Suspend versioning? Objects written from now on cannot be restored after a change.");
+        switch = switch.confirm("Suspend versioning? Objects written from now on keep no older versions.");
     }
     html! { p { (state) } (switch) }
 }

@@ -40,9 +40,10 @@ impl Objects {
         let gap = restore.and_then(|report| gap(&report, bucket));
         let incomplete = loop {
             let page = admin.ask(request.clone()).await?;
-            for object in page.objects {
+            let hidden = page.hidden.into_iter().map(|object| (true, object));
+            for (is_hidden, object) in page.objects.into_iter().map(|object| (false, object)).chain(hidden) {
                 // An object is as damaged as its worst chunk.
-                let name = (object.bucket.clone(), object.key.clone(), object.version_id.clone());
+                let name = (is_hidden, object.bucket.clone(), object.key.clone(), object.version_id.clone());
                 let known = found.entry(name).or_insert_with(|| object.clone());
                 if object.available_shards < known.available_shards {
                     *known = object;
@@ -59,16 +60,25 @@ impl Objects {
             }
         };
         let more = found.len() > limit;
-        let objects: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
+        let visible = found.keys().take(limit).filter(|(is_hidden, ..)| !is_hidden).count();
+        let all: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
+        let (objects, hidden) = all.split_at(visible);
         if let Some(gap) = &gap {
             eprintln!("warning: objects can be missing from this list, because {gap}");
         }
         if admin.json {
             return print_json(&json!({
-                "objects": objects, "more": more, "incomplete": incomplete || gap.is_some(), "old_copy_chunks": old_copy_chunks
+                "objects": objects, "hidden": hidden,
+                "more": more, "incomplete": incomplete || gap.is_some(), "old_copy_chunks": old_copy_chunks
             }));
         }
-        print(&objects);
+        print(objects, hidden);
+        if hidden.iter().any(|object| !object.readable) {
+            eprintln!(
+                "note: (hidden) versions are only in a bucket's history, so do not delete their keys. They go when they \
+                 expire, or with all history of the key by `ashlar purge s3://BUCKET/KEY --exact`"
+            );
+        }
         let state = if degraded { "degraded" } else { "unreadable" };
         if old_copy_chunks > 0 {
             eprintln!(
@@ -84,7 +94,7 @@ impl Objects {
         }
         if more {
             eprintln!("there are more; raise --limit, or name a bucket");
-        } else if objects.is_empty() && !incomplete && gap.is_none() {
+        } else if all.is_empty() && !incomplete && gap.is_none() {
             println!(
                 "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
             );
@@ -101,23 +111,22 @@ fn gap(report: &wire::RestoreReport, bucket: &str) -> Option<String> {
     }
 }
 
-fn print(objects: &[wire::DamagedObject]) {
-    let version = |object: &wire::DamagedObject| {
-        if object.version_id.is_empty() { "(upload)".to_owned() } else { object.version_id.clone() }
-    };
-    let width = objects.iter().map(|object| version(object).len()).max().unwrap_or(0).max("VERSION".len());
-    if !objects.is_empty() {
+fn print(objects: &[wire::DamagedObject], hidden: &[wire::DamagedObject]) {
+    let visible = objects.iter().map(|object| {
+        (object, if object.version_id.is_empty() { "(upload)" } else { object.version_id.as_str() })
+    });
+    // An S3 delete with the id of a hidden version could remove a live one.
+    let rows = Vec::from_iter(visible.chain(hidden.iter().map(|object| (object, "(hidden)"))));
+    let width = rows.iter().map(|(_, version)| version.len()).max().unwrap_or(0).max("VERSION".len());
+    if !rows.is_empty() {
         println!("STATE       SHARDS  NEEDED  {:<width$}  OBJECT", "VERSION");
     }
-    for object in objects {
+    for (object, version) in rows {
         let state = if object.readable { "degraded" } else { "unreadable" };
         let shards = format!("{}/{}", object.available_shards, object.total_shards);
         println!(
             "{state:<11} {shards:<7} {:<7} {:<width$}  {}/{}",
-            object.needed_shards,
-            version(object),
-            object.bucket,
-            object.key
+            object.needed_shards, version, object.bucket, object.key
         );
     }
 }
