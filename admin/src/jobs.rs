@@ -1,6 +1,6 @@
 //! Admin methods for background jobs, and for the rewrap job in particular.
 
-use crate::{refused, running::Running};
+use crate::{objects::find_bucket, refused, running::Running};
 use ashlar_jobs::{
     cluster,
     context::Context,
@@ -9,8 +9,8 @@ use ashlar_jobs::{
     runner::{Host, Pause, Spec},
 };
 use ashlar_proto::{admin as wire, node::JobReportRequest};
-use ashlar_types::{BucketName, Feature};
-use std::time::Duration;
+use ashlar_types::Feature;
+use std::{sync::Arc, time::Duration};
 use tonic::Status;
 
 /// Other words that operators use for jobs.
@@ -62,11 +62,12 @@ pub(crate) async fn confirm_restore(
 
 pub(crate) async fn rewrap_page(
     running: &Running,
-    bucket: &BucketName,
+    bucket: &str,
     after: String,
 ) -> Result<wire::RewrapKeysReply, Status> {
-    rewrap::page(&running.jobs, bucket, after).await.map_err(|error| match error {
-        RewrapError::Object(error) => refused(bucket, &error),
+    let bucket = Arc::new(find_bucket(running, bucket).await?);
+    rewrap::page(&running.jobs, Arc::clone(&bucket), after).await.map_err(|error| match error {
+        RewrapError::Object(error) => refused(&bucket.name, &error),
         RewrapError::Keys(_) | RewrapError::Change(_) => not_rewrapped(error),
     })
 }

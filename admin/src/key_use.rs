@@ -7,11 +7,12 @@
 //!  - A write in flight with an old key therefore belongs to a process that has ended. If it had proposed its
 //!    command, an entry in the log of every group decides that command before the scan.
 //!  - A multipart upload keeps its key and may become a version at any time, so a bucket's uploads are
-//!    scanned before its versions. Nothing else moves a key: a copy gets a new one.
+//!    scanned before its versions. Hidden versions follow for the same reason, also those of deleted buckets.
+//!  - Nothing else moves a key: a copy or an undeleted version is sealed with the newest one.
 
 use crate::{refused, running::Running};
-use ashlar_catalog::{ask, command::Command};
-use ashlar_datapath::{object_error, propose_error};
+use ashlar_catalog::{ask, command::Command, query::BucketRow};
+use ashlar_datapath::{object_error, propose_error, query_error};
 use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
 use ashlar_member::{
     key_state::survey::{Ask, Erasure, Survey},
@@ -19,7 +20,7 @@ use ashlar_member::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    BucketId, FEATURE_LEVEL_FIRST, GroupId, ListEntry, ObjectError, ObjectKey, ObjectMetadata, UploadId,
+    BucketId, FEATURE_LEVEL_FIRST, Feature, GroupId, ObjectError, ObjectKey, ObjectMetadata, UploadId,
     UploadQuery, service::BucketInfo,
 };
 use futures_util::future::try_join_all;
@@ -149,13 +150,13 @@ impl Scan<'_> {
         // Not from this node's cache, where a name may still refer to a deleted bucket.
         let rows = self.running.system_query(ask::BucketRows).await?;
         let Cursor { roster, bucket: first, step } = from;
-        let mut buckets: Vec<BucketInfo> =
-            rows.into_iter().map(|row| row.info).filter(|bucket| bucket.id >= first).collect();
-        buckets.sort_by_key(|bucket| bucket.id);
+        let mut rows: Vec<BucketRow> = rows.into_iter().filter(|row| row.info.id >= first).collect();
+        rows.sort_by_key(|row| row.info.id);
         let mut resumed = Some(step);
         let end = self.running.env.clock.monotonic() + CALL;
-        for bucket in &buckets {
-            self.found.bucket = bucket.name.to_string();
+        for row in &rows {
+            let bucket = &row.info;
+            self.found.bucket = position::name_of(row).to_string();
             let mut next = Some(resumed.take().filter(|_| bucket.id == first).unwrap_or(Step::FIRST));
             while let Some(step) = next {
                 if self.running.env.clock.monotonic() >= end {
@@ -180,9 +181,14 @@ impl Scan<'_> {
                     max_entries: UPLOADS_PAGE,
                     ..UploadQuery::default()
                 };
-                let page = self.running.store.list_uploads(bucket, query).await?;
+                let page = match self.running.store.list_uploads(bucket, query).await {
+                    Err(ObjectError::NoSuchBucket) if self.running.has(Feature::History) => {
+                        return self.after_deletion(bucket).await;
+                    }
+                    page => page?,
+                };
                 for upload in &page.uploads {
-                    let needs_key = self.inspect(bucket, &upload.key, &upload.metadata);
+                    let needs_key = self.inspect(&upload.key, &upload.metadata);
                     self.found.uploads += u64::from(needs_key);
                 }
                 Ok(Some(match page.next {
@@ -191,28 +197,42 @@ impl Scan<'_> {
                 }))
             }
             Step::Versions { position } => {
-                let page = self.running.store.list_versions(bucket, position::page_at(&position)).await?;
-                for entry in &page.entries {
-                    let ListEntry::Object(version) = entry else { continue };
-                    let needs_key = self.inspect(bucket, &version.key, &version.metadata);
+                let (versions, next) = position::stored_at(self.running, bucket, &position).await?;
+                for version in versions.iter().map(position::Stored::info) {
+                    let needs_key = self.inspect(&version.key, &version.metadata);
                     self.found.versions += u64::from(needs_key);
                 }
-                Ok(page
-                    .next
-                    .map(|(key, version)| Step::Versions { position: position::behind(&key, version) }))
+                Ok(next.map(|position| Step::Versions { position }))
             }
         }
     }
 
+    /// The uploads of a deleted bucket cannot be listed, but a recovery would bring back those that are not removed yet.
+    async fn after_deletion(&self, bucket: &BucketInfo) -> Result<Option<Step>, ObjectError> {
+        if self.running.store.history(bucket).await?.is_sealed {
+            return Ok(None);
+        }
+        let ranges = self.running.ranges_of(bucket);
+        for group in ranges.members().await.map_err(query_error)? {
+            if ranges.state(group).await.map_err(query_error)?.is_some_and(|state| state.counters.uploads > 0)
+            {
+                return Err(ObjectError::Unavailable(
+                    "the job `history` has not removed the uploads of this deleted bucket yet",
+                ));
+            }
+        }
+        Ok(Some(Step::Versions { position: String::new() }))
+    }
+
     /// Whether it needs one of the keys.
-    fn inspect(&mut self, bucket: &BucketInfo, key: &ObjectKey, metadata: &ObjectMetadata) -> bool {
+    fn inspect(&mut self, key: &ObjectKey, metadata: &ObjectMetadata) -> bool {
         self.found.looked_at += 1;
         let used = metadata.seal.as_ref().and_then(|seal| Fingerprint::of(&seal.by));
         let needs_key = used.is_some_and(|used| self.erasure.keys.contains(&used));
         if needs_key && self.found.examples.len() < EXAMPLES_MAX {
             self.found
                 .examples
-                .push(wire::ObjectName { bucket: bucket.name.to_string(), key: key.to_string() });
+                .push(wire::ObjectName { bucket: self.found.bucket.clone(), key: key.to_string() });
         }
         needs_key
     }

@@ -1,6 +1,6 @@
 //! The encryption keys of the store.
 
-use crate::{Admin, bucket, jobs, limits};
+use crate::{Admin, jobs, limits};
 use ashlar_member::{key_state, text::with_causes};
 use ashlar_proto::admin as wire;
 use tonic::Status;
@@ -30,6 +30,6 @@ impl Admin {
         request: wire::RewrapKeysRequest,
     ) -> Result<wire::RewrapKeysReply, Status> {
         let wire::RewrapKeysRequest { bucket: name, after } = request;
-        jobs::rewrap_page(self.running()?, &bucket(&name)?, after).await
+        jobs::rewrap_page(self.running()?, &name, after).await
     }
 }

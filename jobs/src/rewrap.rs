@@ -8,14 +8,14 @@ use crate::{
     records,
     runner::{Backlog, Batch, Job, JobError, Pacing, Record, Schedule, Scope, Spec, Step},
 };
-use ashlar_catalog::{Ask, ask, query::BucketPhase};
+use ashlar_catalog::{Ask, MetadataError, ask, query::BucketPhase};
 use ashlar_datapath::query_error;
 use ashlar_member::{member::Member, text::with_causes};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::RngExt;
-use ashlar_types::{GroupId, ObjectError, service::BucketInfo};
+use ashlar_types::{Feature, GroupId, ObjectError, service::BucketInfo};
 use serde::{Deserialize, Serialize};
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 mod page;
 
@@ -120,7 +120,7 @@ impl Rewrap {
             (position.bucket_id, position.after) = (info.id.0, String::new());
         }
         position.bucket = info.name.to_string();
-        let page = match page(context, &info.name, position.after.clone()).await {
+        let page = match page(context, Arc::new(info.clone()), position.after.clone()).await {
             Ok(page) => page,
             Err(RewrapError::Object(ObjectError::NoSuchBucket)) => wire::RewrapKeysReply::default(),
             Err(error) => return Err(format!("bucket {}: {error}", info.name).into()),
@@ -144,18 +144,22 @@ async fn buckets_left(member: &Member, position: &mut Position) -> Result<VecDeq
     let rows = member.metadata.ask(GroupId::SYSTEM, ask::BucketRows, DEADLINE).await?;
     let left = rows
         .into_iter()
-        .filter(|row| row.phase == BucketPhase::Active && row.info.id.0 >= position.bucket_id);
+        .filter(|row| row.phase != BucketPhase::Reserved && row.info.id.0 >= position.bucket_id);
     let mut buckets: Vec<BucketInfo> = left.map(|row| row.info).collect();
     buckets.sort_by_key(|info| info.id);
     if position.versions == 0 {
         for info in &buckets {
             // Only for the estimate: a group that does not respond fails the pass when its bucket is reached.
-            let Ok(counters) =
-                member.metadata.ask(info.group, ask::Counters { bucket: info.id }, DEADLINE).await
-            else {
-                break;
-            };
-            position.versions += counters.objects + counters.noncurrent + counters.delete_markers;
+            match member.metadata.ask(info.group, ask::Counters { bucket: info.id }, DEADLINE).await {
+                Ok(counters) => position.versions += counters.versions(),
+                Err(MetadataError::NoSuchBucket) => {}
+                Err(_) => break,
+            }
+            if member.has(Feature::History)
+                && let Ok(history) = member.store.history(info).await
+            {
+                position.versions += history.usage.hidden_versions;
+            }
         }
     }
     Ok(buckets.into())

@@ -1,14 +1,14 @@
-//! Rewraps the data keys of one page of a bucket's versions.
+//! Rewraps the data keys of one page of a bucket's versions, including the hidden ones.
 
 use crate::context::Context;
-use ashlar_gateway::position::{self, CALL, UPLOADS_PAGE};
+use ashlar_gateway::position::{self, CALL, Stored, UPLOADS_PAGE};
 use ashlar_member::{
     cluster::error::ChangeError,
     key_state::survey::{self, Survey},
     member::Member,
 };
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, ListEntry, ObjectError, UploadQuery, service::BucketInfo};
+use ashlar_types::{ObjectError, UploadQuery, service::BucketInfo};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 
@@ -43,16 +43,15 @@ pub(super) async fn check_nodes(member: &Member) -> Result<wire::RewrapKeysReply
     })
 }
 
-/// Rewraps for about a second from a [`position`] on.
+/// Rewraps for about a second from a [`position`] on. The bucket may be deleted or recovered at any time.
 #[ashlar_runtime::boxed]
 pub async fn page(
     context: &Context,
-    name: &BucketName,
+    info: Arc<BucketInfo>,
     mut after: String,
 ) -> Result<wire::RewrapKeysReply, RewrapError> {
     let member = &*context.member;
     let mut reply = check_nodes(member).await?;
-    let info = Arc::new(context.gateway.buckets.get(name).await?);
     // The group would follow the map a moment later by itself.
     member.raise_level(info.group).await?;
     let began = context.now();
@@ -61,8 +60,8 @@ pub async fn page(
         count_uploads(member, &info, &mut reply).await?;
     }
     loop {
-        let page = member.store.list_versions(&info, position::page_at(&after)).await?;
-        let rewraps = stream::iter(page.entries).map(|entry| rewrap_entry(member, &info, entry));
+        let (versions, next) = position::stored_at(member, &info, &after).await?;
+        let rewraps = stream::iter(versions).map(|version| rewrap_version(member, &info, version));
         let mut rewraps = rewraps.buffer_unordered(REWRAPS_AT_ONCE);
         while let Some(outcome) = rewraps.try_next().await? {
             reply.looked_at += 1;
@@ -72,8 +71,8 @@ pub async fn page(
                 Outcome::KeyErased => reply.skipped += 1,
             }
         }
-        let Some((key, version)) = page.next else { return Ok(reply) };
-        after = position::behind(&key, version);
+        let Some(next) = next else { return Ok(reply) };
+        after = next;
         if context.now() >= began + CALL {
             reply.next = after;
             return Ok(reply);
@@ -81,16 +80,24 @@ pub async fn page(
     }
 }
 
-async fn rewrap_entry(
+async fn rewrap_version(
     member: &Member,
     info: &Arc<BucketInfo>,
-    entry: ListEntry,
+    version: Stored,
 ) -> Result<Outcome, ObjectError> {
-    let ListEntry::Object(version) = entry else { return Ok(Outcome::Unchanged) };
-    if version.metadata.seal.as_ref().is_some_and(|seal| member.store.keyring().is_erased(&seal.by)) {
+    if version.info().metadata.seal.as_ref().is_some_and(|seal| member.store.keyring().is_erased(&seal.by)) {
         return Ok(Outcome::KeyErased);
     }
-    Ok(if member.store.rewrap(info, &version).await? { Outcome::Rewrapped } else { Outcome::Unchanged })
+    let rewrapped = match version {
+        Stored::Visible(version) => member.store.rewrap(info, &version).await,
+        Stored::Hidden(version) => member.store.rewrap_hidden(info, version).await,
+    };
+    match rewrapped {
+        Ok(true) => Ok(Outcome::Rewrapped),
+        // If the bucket was deleted meanwhile, the version is gone or comes again as a hidden one.
+        Ok(false) | Err(ObjectError::NoSuchBucket) => Ok(Outcome::Unchanged),
+        Err(error) => Err(error),
+    }
 }
 
 async fn count_uploads(
@@ -101,7 +108,10 @@ async fn count_uploads(
     let keyring = member.store.keyring();
     let mut uploads = UploadQuery { max_entries: UPLOADS_PAGE, ..UploadQuery::default() };
     loop {
-        let page = member.store.list_uploads(info, uploads.clone()).await?;
+        let page = match member.store.list_uploads(info, uploads.clone()).await {
+            Err(ObjectError::NoSuchBucket) => return Ok(()),
+            page => page?,
+        };
         for seal in page.uploads.iter().filter_map(|upload| upload.metadata.seal.as_ref()) {
             if keyring.is_erased(&seal.by) {
                 reply.skipped_uploads += 1;
