@@ -76,8 +76,7 @@ async fn sizes_in(
 ) -> Result<Vec<u64>, MetadataError> {
     let mut sizes = Vec::new();
     for bucket in buckets {
-        let state = member.ranges_of(bucket).state(group).await?;
-        sizes.push(state.map_or(0, |state| state.counters.metadata_bytes()));
+        sizes.push(member.share_size(bucket, group).await?.metadata_bytes());
     }
     Ok(sizes)
 }

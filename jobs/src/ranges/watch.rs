@@ -5,13 +5,16 @@ use super::{
     relief::{heavy_buckets, relieve},
 };
 use crate::{context::Context, runner::JobError};
-use ashlar_catalog::ranges::{HomeCommand, KeySpan, Move, RANGES_MAX, RangeAnswer, RangeMap, RangeQuery};
+use ashlar_catalog::{
+    history::{Cursor, Keys},
+    ranges::{HomeCommand, KeySpan, Move, RANGES_MAX, RangeAnswer, RangeMap, RangeQuery},
+};
 use ashlar_member::{
     cluster::split_limits::SplitLimits,
     member::Member,
     ranges::{Note, RangeError},
 };
-use ashlar_types::{BucketId, GroupId, service::BucketInfo};
+use ashlar_types::{BucketId, GroupId, Timestamp, service::BucketInfo};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -94,10 +97,7 @@ async fn decide(
     let owners = directory.map_or(RangeMap::new(Some(bucket.group)), |is| is.owners.clone());
     let mut loads = BTreeMap::new();
     for group in BTreeSet::from_iter(owners.iter().filter_map(|(_, owner)| owner)) {
-        let mut load = Load {
-            counters: ranges.state(group).await?.map(|state| state.counters).unwrap_or_default(),
-            ..Load::default()
-        };
+        let mut load = Load { counters: member.share_size(bucket, group).await?, ..Load::default() };
         if let RangeAnswer::Writes(writes) = ranges.ask(group, RangeQuery::Writes(bucket.id)).await?
             && member.env.clock.wall() < writes.until.plus(IDLE_AFTER)
         {
@@ -115,8 +115,13 @@ async fn decide(
     let (mut hot, mut planned, has_room) = (None, None, owners.iter().len() < RANGES_MAX);
     for finding in found {
         match finding {
-            Finding::Large(from) if has_room => {
-                planned = planned.or_else(|| Some((by_size(member, from, &loads)?, "above split-size")))
+            Finding::Large(from) if has_room && planned.is_none() => {
+                // The versions of a single key cannot be divided, and would move from group to group.
+                if loads[&from].counters.objects > 1
+                    || has_history_of_two_keys(member, bucket, &owners, from).await
+                {
+                    planned = by_size(member, from, &loads).map(|halving| (halving, "above split-size"));
+                }
             }
             Finding::Busy(from, key) if has_room && streak.busy >= BUSY_LOOKS => {
                 let span = KeySpan { start: key.to_string(), end: None };
@@ -148,14 +153,37 @@ async fn decide(
     Ok(hot)
 }
 
+/// After a failed query the answer is no, and the next look asks again.
+async fn has_history_of_two_keys(
+    member: &Member,
+    bucket: &BucketInfo,
+    owners: &RangeMap<Option<GroupId>>,
+    group: GroupId,
+) -> bool {
+    let mut has_one = false;
+    for span in Vec::from_iter(owners.spans_of(Some(group))) {
+        let mut from = Cursor { key: span.start, within: Vec::new() };
+        while let Ok(page) =
+            member.store.changes(bucket, Keys::Prefix(String::new()), Timestamp(0), from, 1).await
+            && let Some(change) = page.entries.first()
+            && span.end.as_deref().is_none_or(|end| change.key.as_str() < end)
+        {
+            if std::mem::replace(&mut has_one, true) {
+                return true;
+            }
+            from = Cursor { key: format!("{}\0", change.key.as_str()), within: Vec::new() };
+        }
+    }
+    false
+}
+
 /// Halves a share into an unused group, or evens it out with one that has less than half as much.
 fn by_size(member: &Member, from: GroupId, loads: &BTreeMap<GroupId, Load>) -> Option<Move> {
     let versions = |group: GroupId| loads.get(&group).map_or(0, |load| load.counters.versions());
     let used = Vec::from_iter(loads.keys().copied());
     let to =
         member.next_range_group(&used).or_else(|| used.into_iter().min_by_key(|group| versions(*group)))?;
-    // The versions of a single key cannot be divided, and would move from group to group.
-    let is_useful = versions(to) * 2 < versions(from) && loads[&from].counters.objects > 1;
+    let is_useful = versions(to) * 2 < versions(from);
     is_useful.then(|| Move {
         span: KeySpan::default(),
         from: Some(from),

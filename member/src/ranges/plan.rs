@@ -2,7 +2,9 @@
 
 use crate::member::Member;
 use ashlar_catalog::{
-    MetadataError,
+    Ask, MetadataError, ask,
+    history::{HistoryAnswer, HistoryQuery},
+    query::Counters,
     ranges::{Directory, HomeCommand, KeySpan, Move, RANGES_MAX, RangeMap},
 };
 use ashlar_metadata::ranges::{RangeError, SplitBucket};
@@ -51,6 +53,22 @@ impl Member {
         self.router.bucket(bucket.group, bucket.id, DEADLINE)
     }
 
+    /// The size of a bucket's rows in one group. Its history counts, because that moves with the keys.
+    #[ashlar_runtime::boxed]
+    pub async fn share_size(&self, bucket: &BucketInfo, group: GroupId) -> Result<Counters, MetadataError> {
+        let Some(state) = self.ranges_of(bucket).state(group).await? else { return Ok(Counters::default()) };
+        if !self.has(Feature::History) {
+            return Ok(state.counters);
+        }
+        let question = ask::History { bucket: bucket.id, query: HistoryQuery::GroupStatus };
+        match self.metadata.ask(group, question, DEADLINE).await {
+            Ok(HistoryAnswer::Status(status)) => Ok(state.counters.with_history(status.usage)),
+            Ok(_) => Err(MetadataError::WrongAnswer),
+            Err(MetadataError::NoSuchBucket) => Ok(state.counters),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The group's leader, if no voter is short of space.
     pub fn leader_with_space(&self, group: GroupId) -> Option<NodeId> {
         let short = self.health.short();
@@ -84,7 +102,7 @@ impl Member {
             let directory = ranges.directory().await?.unwrap_or_else(whole);
             let (moves, is_manual) = match layout {
                 Layout::At(keys) => (self.moves_at(&directory, keys)?, true),
-                Layout::Even(count) => (self.even_moves(ranges, &directory, *count).await?, true),
+                Layout::Even(count) => (self.even_moves(bucket, &directory, *count).await?, true),
                 Layout::Merged => (vec![moving(KeySpan::default(), bucket.group)], false),
                 Layout::Present => (Vec::new(), directory.is_manual),
             };
@@ -117,7 +135,7 @@ impl Member {
 
     async fn even_moves(
         &self,
-        ranges: SplitBucket<'_>,
+        bucket: &BucketInfo,
         directory: &Directory,
         count: usize,
     ) -> Result<Vec<Move>, SplitError> {
@@ -125,7 +143,7 @@ impl Member {
         let wishes = (0..count.min(RANGES_MAX + 1)).map(|index| owners[index * owners.len() / count]);
         let (groups, mut sizes) = (self.assign_groups(wishes.collect(), count)?, Vec::new());
         for group in BTreeSet::from_iter(owners.iter().flatten().copied()) {
-            sizes.push(ranges.state(group).await?.map_or(0, |state| state.counters.versions()));
+            sizes.push(self.share_size(bucket, group).await?.versions());
         }
         let total: u64 = sizes.iter().sum();
         let each = total / count as u64;
