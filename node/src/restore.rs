@@ -43,6 +43,8 @@ pub struct Restored {
     pub aside: Option<PathBuf>,
     /// Nothing is deleted until the restore is confirmed. Needs feature level 4.
     pub is_held: bool,
+    /// Its feature level allows bucket history.
+    pub may_have_history: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,7 +180,7 @@ async fn install(
     let map =
         anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies, since)
             .await?;
-    let is_held = map.has(Feature::RestoreHold);
+    let (is_held, may_have_history) = (map.has(Feature::RestoreHold), map.has(Feature::History));
     let mut event = json!({ "made_ms": made.0 });
     if let Some(archive) = archive {
         event["from_drives"] = json!(archive);
@@ -190,5 +192,13 @@ async fn install(
         if is_there { Some(age::set_aside(disk, data_dir, &metadata).map_err(unusable)?) } else { None };
     disk.rename(&new, &metadata).and_then(|()| disk.sync_dir(data_dir)).map_err(unusable)?;
     Entry::Member(Box::new(map)).store(&identity, disk, data_dir)?;
-    Ok(Restored { cluster: identity.cluster.to_string(), node: identity.node, groups, made, aside, is_held })
+    Ok(Restored {
+        cluster: identity.cluster.to_string(),
+        node: identity.node,
+        groups,
+        made,
+        aside,
+        is_held,
+        may_have_history,
+    })
 }

@@ -7,21 +7,22 @@ use crate::{
     packed::{pack, unpack},
     runner::{Batch, Job, JobError, Pacing, Pausing, Record, Schedule, Scope, Spec, Step, Urgency},
 };
-use ashlar_catalog::{ask, command::Walk, query::Holder};
+use ashlar_catalog::{Ask, ask, command::Walk, query::Holder};
 use ashlar_datapath::CensusAt;
 use ashlar_member::{
     census::{Census, Position, Wanted},
-    cluster::hold::{Checked, Hold, group_setting},
+    cluster::hold::{Checked, GroupResult, Hold, group_setting},
     member::Member,
     ranges::Note,
 };
-use ashlar_types::{GroupId, ShardOwner};
+use ashlar_types::{BucketId, Feature, GroupId, ShardOwner};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Unreadable objects that are remembered, so that each is counted once. Beyond that, and after a restart, some may be
 /// counted twice.
 const REMEMBERED_MAX: usize = 100_000;
+const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(crate) fn spec() -> Spec<Context> {
     let purpose = "after a restore, counts the objects that are readable and those that are not";
@@ -47,6 +48,7 @@ struct Pass {
     /// The positions of the comparison with the drives, and of the census that follows it.
     compared: Walk,
     counted: CensusAt,
+    unreadable_hidden: u64,
     #[serde(skip)]
     unreadable: BTreeSet<ShardOwner>,
 }
@@ -76,6 +78,7 @@ impl Job<Context> for Check {
             result: Checked { hold: id, drives, ..Checked::default() },
             compared: Walk::Begin,
             counted: CensusAt::BEGIN,
+            unreadable_hidden: 0,
             unreadable: BTreeSet::new(),
         });
         if pass.compared != Walk::Ended {
@@ -94,16 +97,26 @@ impl Job<Context> for Check {
             if pass.unreadable.len() >= REMEMBERED_MAX {
                 pass.unreadable.clear();
             }
-            pass.result.unreadable += u64::from(pass.unreadable.insert(found.object()));
+            let is_hidden = matches!(found.holder, Some(Holder::Hidden(_)));
+            let count = if is_hidden { &mut pass.unreadable_hidden } else { &mut pass.result.unreadable };
+            *count += u64::from(pass.unreadable.insert(found.object()));
         }
         if let Some(next) = page.next.filter(|next| next.group == group) {
             pass.counted = next.at;
             return Ok(Step::More);
         }
-        let result = pass.result;
+        let (result, hidden) = (pass.result, pass.unreadable_hidden);
         self.pass = None;
-        publish(context, group_setting(group), &Checked { objects: objects(context, group).await?, ..result })
-            .await
+        let checked = Checked { objects: objects(context, group).await?, ..result };
+        let first = ask::Histories { from: BucketId(0), limit: 1 };
+        let has_history =
+            member.has(Feature::History) && !member.metadata.ask(group, first, DEADLINE).await?.is_empty();
+        publish(
+            context,
+            group_setting(group),
+            &GroupResult { checked, unreadable_hidden: has_history.then_some(hidden) },
+        )
+        .await
     }
 
     fn urgency(&self, _: &Context) -> Urgency {

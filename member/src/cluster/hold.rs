@@ -16,6 +16,7 @@ pub const SETTING: &str = "restore";
 /// Follows what was refused.
 pub const UNTIL_CONFIRMED: &str =
     "until the restore is confirmed; see `ashlar status`, then run `ashlar restore confirm`";
+pub const HISTORY_AFTER_RESTORE: &str = "bucket history has a gap since the restored state; later snapshots are gone, and later purges are undone";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
@@ -44,6 +45,16 @@ pub struct Checked {
     pub drives: usize,
     pub objects: u64,
     pub unreadable: u64,
+}
+
+/// The setting with the result of a group.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct GroupResult {
+    #[serde(flatten)]
+    pub checked: Checked,
+    /// `None`: no bucket of the group has history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreadable_hidden: Option<u64>,
 }
 
 /// The facts about a restore from the drives that its report adds.
@@ -161,6 +172,11 @@ impl Member {
                 Some(Checked { objects, unreadable, .. }) => {
                     report.readable_objects += objects.saturating_sub(unreadable);
                     report.unreadable_objects += unreadable;
+                    let hidden = self
+                        .result::<GroupResult>(&group_setting(*group))
+                        .and_then(|it| it.unreadable_hidden);
+                    report.has_history |= hidden.is_some();
+                    report.unreadable_hidden_versions += hidden.unwrap_or(0);
                 }
                 None => report.groups_left.push(group.0),
             }

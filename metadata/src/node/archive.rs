@@ -16,6 +16,7 @@ use ashlar_catalog::{
         secrets::{self, Replacement},
     },
     command::{Command, Entry, SystemCommand},
+    history::{Deletion, DirectoryCommand},
     query::{Answer, BucketPhase, Query},
     state::{StateError, StateMachine, StateSnapshot},
 };
@@ -129,9 +130,10 @@ impl MetadataNode {
 pub struct Replay<'a> {
     config: &'a MetadataConfig,
     dir: PathBuf,
-    /// The buckets that group 0 lists and no group has shown yet, each with its home and whether it is active.
+    /// The buckets that group 0 lists and no group has shown yet, each with its home and whether its creation was complete.
     unseen: BTreeMap<BucketId, (GroupId, bool)>,
-    listed: BTreeSet<BucketId>,
+    /// With the deletion of those that are kept for their history.
+    listed: BTreeMap<BucketId, Option<Deletion>>,
     split: BTreeSet<BucketId>,
     groups: Vec<GroupId>,
 }
@@ -188,17 +190,22 @@ impl<'a> Replay<'a> {
     fn compare_buckets(&mut self, state: &StateMachine) -> Result<(), StateError> {
         if let Answer::Buckets(rows) = state.query(&Query::BucketRows)? {
             for row in rows {
-                self.listed.insert(row.info.id);
-                self.unseen.insert(row.info.id, (row.info.group, row.phase == BucketPhase::Active));
+                self.listed.insert(row.info.id, row.deletion());
+                self.unseen.insert(row.info.id, (row.info.group, row.phase != BucketPhase::Reserved));
             }
         }
         for (bucket, is_split) in state.buckets()? {
             if bucket.group == state.group() {
                 self.unseen.remove(&bucket.id);
             }
-            if !self.listed.contains(&bucket.id) {
+            let Some(deletion) = self.listed.get(&bucket.id) else {
                 state.empty_bucket(bucket.id)?;
-            } else if is_split {
+                continue;
+            };
+            if let Some(deletion) = deletion {
+                state.retain_bucket(bucket.id, *deletion)?;
+            }
+            if is_split {
                 self.split.insert(bucket.id);
             }
         }
@@ -207,7 +214,7 @@ impl<'a> Replay<'a> {
 
     /// Removes the names of the buckets that their homes lack, and applies `last` to group 0.
     pub fn finish(self, last: Vec<SystemCommand>) -> Result<Replayed, RestoreError> {
-        let lacking = self.unseen.iter().filter(|(_, (_, is_active))| *is_active);
+        let lacking = self.unseen.iter().filter(|(_, (_, was_created))| *was_created);
         let lacking = Vec::from_iter(lacking.map(|(bucket, _)| *bucket));
         for bucket in lacking.iter().filter(|bucket| self.split.contains(bucket)) {
             for group in self.groups.iter().copied() {
@@ -216,7 +223,13 @@ impl<'a> Replay<'a> {
                 emptied.map_err(|source| RestoreError::State { group, source })?;
             }
         }
-        let commands = lacking.into_iter().map(|bucket| SystemCommand::RemoveBucket { bucket }).chain(last);
+        let remove = |bucket| match self.listed[&bucket] {
+            Some(Deletion { number, .. }) => {
+                SystemCommand::History { bucket, command: DirectoryCommand::Forget { deletion: number } }
+            }
+            None => SystemCommand::RemoveBucket { bucket },
+        };
+        let commands = lacking.into_iter().map(remove).chain(last);
         let finish = || {
             let state = self.open(GroupId::SYSTEM)?;
             let stamp = state.group_state().clock;

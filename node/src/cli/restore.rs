@@ -2,7 +2,7 @@
 
 use super::{Admin, print_json, restore_drives, status::size};
 use crate::restore::{Home, Present, Restored, restore, restore_node};
-use ashlar_member::{backup::Manifest, config::Config, tls::Outlook};
+use ashlar_member::{backup::Manifest, cluster::hold::HISTORY_AFTER_RESTORE, config::Config, tls::Outlook};
 use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Env, RealDisk};
@@ -122,7 +122,7 @@ impl Metadata {
         };
         let restored =
             restore(&Env::real(), home, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
-        let Restored { cluster, node, groups, made, aside, is_held } = restored;
+        let Restored { cluster, node, groups, made, aside, is_held, may_have_history } = restored;
         for problem in Manifest::load(&RealDisk, &dir)?.iter().flat_map(Manifest::empty_groups) {
             eprintln!("warning: {problem}; restore another backup if you have one");
         }
@@ -133,6 +133,9 @@ impl Metadata {
             }));
         }
         println!("restored {groups} metadata groups on node {node}, as of {}", Outlook::minute(made.0));
+        if may_have_history {
+            println!("any {HISTORY_AFTER_RESTORE}");
+        }
         if let Some(aside) = aside {
             println!("the previous metadata was moved to {}", aside.display());
         }
@@ -185,6 +188,15 @@ impl Confirm {
             println!(
                 "{} objects were unreadable; `ashlar objects --unreadable` lists them",
                 report.unreadable_objects
+            );
+        }
+        if report.has_history {
+            println!("{HISTORY_AFTER_RESTORE}");
+        }
+        if report.unreadable_hidden_versions > 0 {
+            println!(
+                "{} versions in it were unreadable; `ashlar objects --unreadable` lists them",
+                report.unreadable_hidden_versions
             );
         }
         if report.later_shards > 0 {

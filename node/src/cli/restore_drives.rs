@@ -6,7 +6,7 @@ use crate::restore::{
     from_drives::{FromDrives, Wanted, prepare, span},
 };
 use anyhow::{Context, ensure};
-use ashlar_member::{archive::recovery_key::RecoveryKey, text_file};
+use ashlar_member::{archive::recovery_key::RecoveryKey, cluster::hold::HISTORY_AFTER_RESTORE, text_file};
 use ashlar_metadata::MetadataConfig;
 use ashlar_runtime::Env;
 use ashlar_types::Timestamp;
@@ -110,6 +110,7 @@ fn print(FromDrives { restored, identity_dir, root_key, histories, .. }: &FromDr
     println!("restored {} metadata groups on node {} from the drives", restored.groups, restored.node);
     println!("all changes that were acknowledged before {} are back", restored.made.rfc3339());
     println!("objects that were deleted later may be unreadable; `ashlar status` will count them");
+    println!("any {HISTORY_AFTER_RESTORE}");
     println!(
         "--to can choose a state from {}",
         Vec::from_iter(histories.iter().copied().map(span)).join(", or ")
