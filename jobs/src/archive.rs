@@ -2,13 +2,14 @@
 //!
 //! `chain` stores a group's bases and entries, `head` joins the groups' positions, `expiry` deletes what no restore can
 //! need, `blocking` replaces an archive that has filled the drives, and `ages` measures how far behind all that is.
-//! Decision 0026 has the design.
+//! `removals` gets purged data out of it. Decision 0026 has the design.
 
 mod ages;
 mod blocking;
 mod chain;
 mod expiry;
 mod head;
+mod removals;
 mod waiting;
 
 pub(crate) use expiry::{delete_other_lineages, superseded};

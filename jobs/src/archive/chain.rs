@@ -1,5 +1,6 @@
 //! Stores the bases and entries of one group, and commits its position.
 
+use super::removals::{Mark, Removals};
 use crate::{context::Context, runner::JobError};
 use ashlar_catalog::{
     MetadataApi,
@@ -45,6 +46,7 @@ pub(super) struct Chain {
     entries_at: Option<Duration>,
     /// The next step begins a base.
     pub(super) wants_base: bool,
+    removals: Removals,
     written: u64,
     /// The drives refused the last object for lack of space.
     pub(super) is_full: bool,
@@ -125,6 +127,7 @@ impl Chain {
             && needs_base(&archive, self.read_sizes(context, group).await?);
         let is_retried = base.is_some_and(|base| base.index < archive.attempt)
             && self.base_at.is_none_or(|at| context.now() >= at + BASE_RETRY);
+        self.wants_base |= self.removals.need_base(context, group).await;
         if is_broken || is_outweighed || has_shrunk || self.base.is_none() && (is_retried || self.wants_base)
         {
             let restart = (is_broken || base.is_none()).then_some(key);
@@ -177,6 +180,7 @@ impl Chain {
         (self.base, self.base_at) = (None, Some(context.now()));
         // The snapshot must come after the last attempt, so that its parts have other names.
         context.member.archive_of(group).await?;
+        let mark = Mark::read(context, group);
         let reader = context.member.metadata_node.begin_base(group).await?;
         let index = reader.index;
         if archive.lineage == 0 {
@@ -187,6 +191,7 @@ impl Chain {
         }
         (archive.attempt, archive.weight, archive.objects) = (index, 0, 0);
         commit(context, group, archive).await?;
+        self.removals.cover(mark);
         let (base, reader) = (Base { index, key: archive.key, ..Base::default() }, Some(reader));
         let (lineage, rewriter, next_part_at) = (archive.lineage, PieceRewriter::default(), Duration::ZERO);
         (self.base, self.wants_base) =
