@@ -144,11 +144,13 @@ impl World {
     fn start_job(&mut self, bucket: &Arc<BucketInfo>, task: Task) -> Result<Option<Past>, Failed> {
         let bucket = Arc::clone(bucket);
         self.must("start a job", async move |node| {
-            Ok(node
-                .store
-                .start_history_job(&bucket, task, Keys::Prefix(String::new()), OWNER.to_owned())
-                .await?
-                .began)
+            let start =
+                HistoryCommand::Start { task, keys: Keys::Prefix(String::new()), user: OWNER.to_owned() };
+            let done = node.store.history_command(bucket.group, bucket.id, start).await?;
+            let HistoryDone::Started(job) = done else { return Err(format!("{done:?}").into()) };
+            let command = HistoryCommand::Snapshot(NewSnapshot::BeforeJob(job.id));
+            let done = node.store.history_command(bucket.group, bucket.id, command).await;
+            Ok(if let Ok(HistoryDone::Snapshot(snapshot)) = done { Some(snapshot.past()) } else { None })
         })
     }
 
