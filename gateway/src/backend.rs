@@ -14,6 +14,7 @@ use ashlar_s3api::{
 use ashlar_types::{
     BucketName, Bypass, FEATURE_LEVEL_FIRST, GroupId, ListPage, ListQuery, ObjectError, ObjectKey, SealWith,
     UploadId, UploadInfo, UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    history::{BucketRef, HistoryError, Moment, Past},
     identity::Credentials,
     service::{
         BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
@@ -48,6 +49,19 @@ impl NodeBackend {
     fn buckets(&self) -> Result<&Buckets, ObjectError> {
         self.gateway().map(|gateway| &gateway.buckets)
     }
+}
+
+/// A bucket that vanishes during a read of its past has lost its history, whoever has its name now.
+fn of_past<T>(result: Result<T, ObjectError>) -> Result<T, ObjectError> {
+    result.map_err(|error| if error == ObjectError::NoSuchBucket { HistoryError::Off.into() } else { error })
+}
+
+async fn settle_read<T>(
+    buckets: &Buckets,
+    bucket: &BucketInfo,
+    result: Result<T, ObjectError>,
+) -> Result<T, ObjectError> {
+    if bucket.past.is_some() { of_past(result) } else { buckets.settle(bucket, result).await }
 }
 
 impl backend::Health for NodeBackend {
@@ -187,11 +201,23 @@ impl backend::Buckets for NodeBackend {
         Ok(bucket)
     }
 
+    async fn aliased_bucket(&self, bucket: &BucketRef) -> Result<backend::AliasedBucket, ObjectError> {
+        let row = self.buckets()?.find(bucket).await?;
+        Ok(backend::AliasedBucket { is_deleted: row.deletion().is_some(), info: row.info })
+    }
+
+    async fn resolve_moment(&self, bucket: &BucketInfo, moment: Moment) -> Result<Past, ObjectError> {
+        of_past(self.gateway()?.member.store.resolve_moment(bucket, moment).await)
+    }
+
     async fn delete_bucket(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
         self.buckets()?.delete(bucket).await
     }
 
     async fn versioning(&self, bucket: &BucketInfo) -> Result<Versioning, ObjectError> {
+        if bucket.past.is_some() {
+            return Ok(Versioning::Unversioned);
+        }
         self.buckets()?.versioning(bucket).await
     }
 
@@ -216,7 +242,7 @@ impl backend::Objects for NodeBackend {
     async fn get_object(&self, get: GetObject) -> Result<ObjectRead, ObjectError> {
         let gateway = self.gateway()?;
         let bucket = Arc::clone(&get.bucket);
-        gateway.buckets.settle(&bucket, gateway.member.store.get_object(get).await).await
+        settle_read(&gateway.buckets, &bucket, gateway.member.store.get_object(get).await).await
     }
 
     async fn copy_object(&self, copy: CopyObject) -> Result<Copied, ObjectError> {
@@ -245,7 +271,7 @@ impl backend::Objects for NodeBackend {
 
     async fn list_objects(&self, bucket: &BucketInfo, query: ListQuery) -> Result<ListPage, ObjectError> {
         let gateway = self.gateway()?;
-        gateway.buckets.settle(bucket, gateway.member.store.list_objects(bucket, query).await).await
+        settle_read(&gateway.buckets, bucket, gateway.member.store.list_objects(bucket, query).await).await
     }
 
     async fn list_versions(
@@ -254,7 +280,7 @@ impl backend::Objects for NodeBackend {
         query: VersionQuery,
     ) -> Result<VersionPage, ObjectError> {
         let gateway = self.gateway()?;
-        gateway.buckets.settle(bucket, gateway.member.store.list_versions(bucket, query).await).await
+        settle_read(&gateway.buckets, bucket, gateway.member.store.list_versions(bucket, query).await).await
     }
 }
 

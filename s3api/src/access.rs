@@ -11,9 +11,12 @@
 //!  4. whoever began an upload may list its parts and abort it;
 //!  5. what an ACL grants, where ACLs are in force;
 //!  6. whatever allows it, each policy of a session or service account must allow it too.
+//!
+//! In the past of a bucket no ACL is in force, and `past` has to allow the request too.
 
 mod context;
 mod indirect;
+mod past;
 mod sender;
 
 #[cfg(test)]
@@ -22,6 +25,7 @@ mod cases;
 mod tests;
 
 pub(crate) use context::{Begun, Origin, RequestTags};
+pub(crate) use past::{View, version_actions};
 pub(crate) use sender::Sender;
 
 use crate::{
@@ -58,6 +62,13 @@ pub(crate) struct Permit {
 pub(crate) struct Bucket {
     pub(crate) info: Arc<BucketInfo>,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) view: View,
+}
+
+impl Bucket {
+    fn ownership(&self) -> Ownership {
+        if self.view == View::Present { self.settings.ownership() } else { Ownership::BucketOwnerEnforced }
+    }
 }
 
 /// A right that a request needs.
@@ -273,7 +284,10 @@ impl Request<'_> {
         let Right { action, as_part_of } = right;
         let context = RequestContext { request: self, action, object, prefix };
         let [of_user, of_bucket, of_limits] = self.verdicts(&context, resource);
-        let within_limits = of_limits.permits();
+        let mut within_limits = of_limits.permits();
+        if self.reads_past() {
+            within_limits = within_limits.min(self.past_verdict(action, resource, object, prefix).permits());
+        }
         if within_limits == Known::No {
             return Decision::Denied;
         }
@@ -309,11 +323,17 @@ impl Request<'_> {
 
     /// The verdicts of the user's policies, the bucket policy, and the policies that limit the credentials.
     fn verdicts(&self, context: &RequestContext<'_>, resource: &str) -> [Verdict; 3] {
-        let (action, question) = (context.action, self.question(context, resource));
-        let of_user = Verdict::of_any(self.policies, &question);
+        self.verdicts_on(context.action, &self.question(context, resource))
+    }
+
+    fn verdicts_on(&self, action: Action, question: &Question<'_>) -> [Verdict; 3] {
+        let mut of_user = Verdict::of_any(self.policies, question);
+        if self.is_stranger_to_deleted() {
+            of_user.allowed = Known::No;
+        }
         let of_bucket =
-            self.bucket.map_or(Verdict::SILENT, |bucket| self.bucket_verdict(bucket, action, &question));
-        [of_user, of_bucket, Verdict::of_limits(self.limits, &question)]
+            self.bucket.map_or(Verdict::SILENT, |bucket| self.bucket_verdict(bucket, action, question));
+        [of_user, of_bucket, Verdict::of_limits(self.limits, question)]
     }
 
     fn bucket_verdict(&self, bucket: &Bucket, action: Action, question: &Question<'_>) -> Verdict {
@@ -373,7 +393,7 @@ impl Request<'_> {
             // One's own list, and a name that is still free.
             return matches!(action, Action::ListAllMyBuckets | Action::CreateBucket).into();
         };
-        match (action.acl_right(), bucket.settings.ownership()) {
+        match (action.acl_right(), bucket.ownership()) {
             (AclRight::Object(_), Ownership::ObjectWriter | Ownership::BucketOwnerPreferred) => {
                 match object {
                     Some(object) => (object.metadata.owner == self.identity.user.id).into(),
@@ -389,7 +409,7 @@ impl Request<'_> {
             return Known::Yes;
         }
         let Some(bucket) = self.bucket else { return Known::No };
-        if bucket.settings.ownership() == Ownership::BucketOwnerEnforced {
+        if bucket.ownership() == Ownership::BucketOwnerEnforced {
             return Known::No;
         }
         match (action.acl_right(), object) {

@@ -116,7 +116,7 @@ impl AccessRecord {
             client: self.ticket.client,
             path: parts.uri.path().to_owned(),
             version: parts.version,
-            bucket: self.ticket.bucket.clone(),
+            bucket: None,
         };
         self.asked = Some(Box::new((log.clone(), asked)));
     }
@@ -214,7 +214,7 @@ impl Drop for AccessRecord {
                     duration_us = duration.as_micros(),
                     user = ticket.signer.get().map(|(user, _)| user.as_str()),
                     client = ticket.client.map(tracing::field::display),
-                    bucket = ticket.bucket.as_ref().map(|bucket| bucket.as_str()),
+                    bucket = ticket.bucket.get().map(|bucket| bucket.as_str()),
                     key = ticket.shown_key(),
                     error,
                     reason,
@@ -245,7 +245,8 @@ impl Drop for AccessRecord {
             });
             records.into_iter().for_each(|record| owner.log.write(record));
         }
-        if let Some((log, asked)) = self.asked.as_deref() {
+        if let Some((log, asked)) = self.asked.as_deref_mut() {
+            asked.bucket = ticket.bucket.get().cloned();
             log.write(&Line {
                 asked,
                 access_key: ticket.signer.get().map(|(_, key)| key.as_str()),

@@ -148,6 +148,9 @@ actions! {
 /// and translated policies must never give it.
 pub const FAN_OUT: &str = "s3:PutObjectFanOut";
 
+/// Lets a sender read the past of a bucket. It is no [`Action`], because wildcards must never give it.
+pub const HISTORY: &str = "s3:GetBucketHistory";
+
 /// Those of operations that do not exist here, which policies written for S3 may name all the same.
 const OTHERS: &[&str] = &[
     "s3:CreateAccessPoint",
@@ -164,7 +167,7 @@ const OTHERS: &[&str] = &[
 impl Action {
     /// All that a policy may name.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        Self::ALL.iter().map(|action| action.name()).chain(OTHERS.iter().copied()).chain([FAN_OUT])
+        Self::ALL.iter().map(|action| action.name()).chain(OTHERS.iter().copied()).chain([FAN_OUT, HISTORY])
     }
 
     /// What its resource is.

@@ -6,10 +6,11 @@
 mod inherited;
 mod initiator;
 mod limits;
+mod past;
 mod source;
 
 use crate::{
-    access::{Bucket, Origin, Permit, Request, RequestTags, Right, check_expected_owner, check_payer},
+    access::{Bucket, Origin, Permit, Request, RequestTags, Right, View, check_expected_owner, check_payer},
     action::{AclRight, Action},
     auth::{self, Identity, PayloadMode},
     bucket_log::{self, Logged},
@@ -90,19 +91,17 @@ impl Shared {
         if let Some((ticket, key)) = asked.body.ticket().zip(asked.resource.key()) {
             ticket.key.get_or_init(|| key.to_string());
         }
-        let mut bucket = None;
-        if let Some(name) = asked.resource.bucket().filter(|_| asked.operation != Operation::CreateBucket) {
-            let found = self.place(name).await?;
-            if self.config.bucket_log.is_some() && found.settings.logging().is_some() {
-                let Asked { operation, resource, query, headers, identity, connection, .. } = &asked;
-                let (operation, connection) = (*operation, *connection);
-                let request =
-                    bucket_log::Request { operation, resource, query, headers, identity, connection };
-                asked
-                    .logged
-                    .get_or_init(|| Box::new(Logged::new(&request, &found, self.config.serves_websites)));
+        let bucket = match &asked.resource {
+            Resource::Past(alias, _) => Some(Box::pin(self.place_of_alias(alias, asked.operation)).await?),
+            Resource::Bucket(name) | Resource::Object(name, _)
+                if asked.operation != Operation::CreateBucket =>
+            {
+                Some(self.place(name).await?)
             }
-            bucket = Some(found);
+            Resource::Service | Resource::Bucket(_) | Resource::Object(..) => None,
+        };
+        if let Some(bucket) = &bucket {
+            self.begin_logs(&asked, bucket);
         }
         let Asked {
             operation,
@@ -129,7 +128,7 @@ impl Shared {
             }
             None => None,
         };
-        let request = Request {
+        let mut request = Request {
             identity: &identity,
             policies: &policies,
             limits: &limits,
@@ -155,6 +154,12 @@ impl Shared {
             now: self.env.clock.wall(),
             writers_overwrite: self.config.has(Difference::WritersOverwrite),
         };
+        let mut past = None;
+        if let Some(alias) = resource.alias() {
+            let opened = Box::pin(self.open_past(&request, alias, &body, request.bucket)).await;
+            past = Some(opened.map_err(|error| self.with_region(&request, error))?);
+            request.bucket = past.as_ref();
+        }
         let mut permit = if inherited::is_needed(&request) {
             Box::pin(self.permit_inherited(&request)).await
         } else {
@@ -164,23 +169,12 @@ impl Shared {
             let request = Request { is_initiator: true, ..request };
             permit = self.permit(operation, &request, resource.bucket()).await;
         }
-        // SDKs look for a bucket's region so, whoever they work for.
-        let permit = permit.map_err(|error| match &bucket {
-            Some(bucket)
-                if matches!(
-                    operation,
-                    Operation::HeadBucket | Operation::ListObjects | Operation::ListObjectsV2
-                ) =>
-            {
-                error.header(BUCKET_REGION, plain(self.region_of(&bucket.info)))
-            }
-            _ => error,
-        })?;
+        let permit = permit.map_err(|error| self.with_region(&request, error))?;
         if operation == Operation::DeleteObject {
             self.check_unversioned(&request, &mut None).await?;
         }
         let mut source =
-            if operation.row().copies { Some(Box::pin(self.source(&request)).await?) } else { None };
+            if operation.row().copies { Some(Box::pin(self.source(&request, &body)).await?) } else { None };
         if let Some(Source { source, .. }) = &mut source {
             source.customer_key = self.only_in_private(encryption::of_source(&headers)?, connection)?;
         }
@@ -203,7 +197,7 @@ impl Shared {
             headers,
             query,
             resource,
-            bucket,
+            bucket: past.or(bucket),
             source,
             payload,
             body,
@@ -213,6 +207,32 @@ impl Shared {
             logged,
             request_id,
         })
+    }
+
+    fn begin_logs(&self, asked: &Asked<'_>, bucket: &Bucket) {
+        if bucket.view == View::Past
+            && let Some(ticket) = asked.body.ticket()
+        {
+            ticket.bucket.get_or_init(|| bucket.info.name.clone());
+        }
+        if self.config.bucket_log.is_some() && bucket.settings.logging().is_some() {
+            let Asked { operation, resource, query, headers, identity, connection, .. } = asked;
+            let (operation, connection) = (*operation, *connection);
+            let request = bucket_log::Request { operation, resource, query, headers, identity, connection };
+            asked.logged.get_or_init(|| Box::new(Logged::new(&request, bucket, self.config.serves_websites)));
+        }
+    }
+
+    /// SDKs learn a bucket's region even from a denial. They would take a 400 with a region for a redirect.
+    fn with_region(&self, request: &Request<'_>, error: S3Error) -> S3Error {
+        let lists = matches!(
+            request.operation,
+            Operation::HeadBucket | Operation::ListObjects | Operation::ListObjectsV2
+        );
+        match request.bucket.filter(|_| lists && error.code == ErrorCode::AccessDenied) {
+            Some(bucket) => error.header(BUCKET_REGION, plain(self.region_of(&bucket.info))),
+            None => error,
+        }
     }
 
     /// A key over a connection that anybody can read is refused, unless the operator allows it.
@@ -235,7 +255,7 @@ impl Shared {
         let named = |error| S3Error::from(error).element("BucketName", name.as_str());
         let info = self.backend.bucket(name).await.map_err(named)?;
         let settings = self.settings.get(&*self.backend, &info).await.map_err(named)?;
-        Ok(Bucket { info: Arc::new(info), settings })
+        Ok(Bucket { info: Arc::new(info), settings, view: View::Present })
     }
 
     async fn permit(

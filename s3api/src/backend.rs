@@ -16,6 +16,7 @@ use crate::{
 use ashlar_types::{
     BucketName, Bypass, ListPage, ListQuery, ObjectError, ObjectKey, SealWith, UploadId, UploadInfo,
     UploadPage, UploadQuery, VersionId, VersionPage, VersionQuery, Versioning,
+    history::{BucketRef, HistoryError, Moment, Past},
     identity::Credentials,
     service::{
         BucketInfo, BucketSettings, ChangeObject, CompleteUpload, Copied, CopyObject, CreateBucket,
@@ -95,6 +96,13 @@ impl BucketPage<'_> {
     }
 }
 
+/// The bucket whose past an alias shows.
+#[derive(Debug)]
+pub struct AliasedBucket {
+    pub info: BucketInfo,
+    pub is_deleted: bool,
+}
+
 #[async_trait]
 pub trait Buckets: Send + Sync + 'static {
     /// Sorted by name.
@@ -151,9 +159,19 @@ pub trait Buckets: Send + Sync + 'static {
     /// To find out whose it is and where. It may have been deleted a moment ago: whatever is then asked of it says so.
     async fn bucket(&self, name: &BucketName) -> Result<BucketInfo, ObjectError>;
 
+    /// Linearizable, because a deleted bucket still serves its past. Only an id finds a deleted one.
+    async fn aliased_bucket(&self, _bucket: &BucketRef) -> Result<AliasedBucket, ObjectError> {
+        Err(ObjectError::NoSuchBucket)
+    }
+
+    /// Fails unless the moment is readable. The result is for [`BucketInfo::past`].
+    async fn resolve_moment(&self, _bucket: &BucketInfo, _moment: Moment) -> Result<Past, ObjectError> {
+        Err(HistoryError::Off.into())
+    }
+
     async fn delete_bucket(&self, bucket: &BucketInfo) -> Result<(), ObjectError>;
 
-    /// Linearizable; also tells for certain whether the bucket is there.
+    /// Linearizable; also tells for certain whether the bucket is there. The past has one version a key: `Unversioned`.
     async fn versioning(&self, bucket: &BucketInfo) -> Result<Versioning, ObjectError>;
 
     /// Never back to `Unversioned`.

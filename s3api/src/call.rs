@@ -28,7 +28,10 @@ use ashlar_types::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use http_body::Body;
-use std::sync::{Arc, OnceLock};
+use std::{
+    borrow::Cow,
+    sync::{Arc, OnceLock},
+};
 
 pub(crate) struct Call<'a> {
     pub(crate) shared: &'a Shared,
@@ -78,7 +81,14 @@ pub(crate) enum Digest {
 
 impl Call<'_> {
     pub(crate) fn bucket_name(&self) -> &BucketName {
-        self.resource.bucket().expect("the table gives the operation the level of buckets or objects")
+        self.resource.bucket().unwrap_or_else(|| &self.bucket().name)
+    }
+
+    /// The name that the client knows the bucket by, which may be an alias.
+    pub(crate) fn shown_name(&self) -> Cow<'_, str> {
+        self.resource
+            .alias()
+            .map_or_else(|| self.bucket_name().as_str().into(), |alias| alias.to_string().into())
     }
 
     /// The bucket with what was set for it.

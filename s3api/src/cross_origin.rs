@@ -15,9 +15,9 @@ use crate::{
         of_store::StoreSetting,
     },
     shared::Shared,
+    table::Operation,
     target::Resource,
 };
-use ashlar_types::BucketName;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request::Parts};
 
 /// The headers that a response gets after those for CORS.
@@ -25,7 +25,7 @@ const LATER_HEADERS: [&str; 4] = ["content-length", "date", "x-amz-id-2", "x-amz
 
 /// A request that a browser sent for a page of some origin.
 pub(crate) struct CrossOrigin {
-    bucket: Option<BucketName>,
+    resource: Resource,
     has_admin_path: bool,
     origin: String,
     method: String,
@@ -33,19 +33,20 @@ pub(crate) struct CrossOrigin {
 
 impl CrossOrigin {
     /// `None`: nobody's page asks.
-    pub(crate) fn of(parts: &Parts, bucket: Option<&BucketName>) -> Option<Self> {
+    pub(crate) fn of(parts: &Parts, resource: Option<&Resource>) -> Option<Self> {
         let value = |name| parts.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         let origin = value(header::ORIGIN)?.to_owned();
         let method = value(header::ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(parts.method.as_str()).to_owned();
-        let (bucket, has_admin_path) = (bucket.cloned(), has_admin_path(parts));
-        (parts.method != Method::OPTIONS).then_some(Self { bucket, has_admin_path, origin, method })
+        let (resource, has_admin_path) =
+            (resource.cloned().unwrap_or(Resource::Service), has_admin_path(parts));
+        (parts.method != Method::OPTIONS).then_some(Self { resource, has_admin_path, origin, method })
     }
 
     /// Adds what the page may see; nothing if the bucket's rules cannot be read.
     pub(crate) async fn show(&self, shared: &Shared, headers: &mut HeaderMap) {
         let exposed = headers.keys().map(HeaderName::as_str).chain(LATER_HEADERS);
         let of_store = of_store(shared, exposed).filter(|_| !self.has_admin_path);
-        if let Ok(Some(cors)) = rules(shared, self.bucket.as_ref(), of_store).await
+        if let Ok(Some(cors)) = rules(shared, &self.resource, of_store).await
             && let Some(rule) = cors.rule(&self.origin, &self.method, &[])
         {
             show(rule, &self.origin, headers);
@@ -59,15 +60,20 @@ fn of_store<'a>(shared: &Shared, exposed: impl IntoIterator<Item = &'a str>) -> 
 }
 
 /// The rules of a bucket, or else those of the store. A page may create a bucket, and learn that there is none.
-async fn rules(
-    shared: &Shared,
-    bucket: Option<&BucketName>,
-    of_store: Option<Cors>,
-) -> S3Result<Option<Cors>> {
-    let Some(bucket) = bucket else { return Ok(of_store) };
-    match shared.place(bucket).await {
+async fn rules(shared: &Shared, resource: &Resource, of_store: Option<Cors>) -> S3Result<Option<Cors>> {
+    let place = match resource {
+        Resource::Service => return Ok(of_store),
+        Resource::Bucket(name) | Resource::Object(name, _) => shared.place(name).await,
+        Resource::Past(alias, _) => Box::pin(shared.place_of_alias(alias, Operation::PreflightBucket)).await,
+    };
+    match place {
         Ok(place) => Ok(place.settings.cors().cloned().or(of_store)),
-        Err(error) if error.code == ErrorCode::NoSuchBucket && of_store.is_some() => Ok(of_store),
+        Err(error)
+            if matches!(error.code, ErrorCode::NoSuchBucket | ErrorCode::InvalidMoment)
+                && of_store.is_some() =>
+        {
+            Ok(of_store)
+        }
         Err(error) => Err(error),
     }
 }
@@ -116,7 +122,7 @@ pub(crate) async fn preflight(
         error.element("Method", method).element("ResourceType", about.resource_type())
     };
     let of_store = of_store(shared, []).filter(|_| !has_admin_path(parts));
-    let cors = rules(shared, resource.bucket(), of_store)
+    let cors = rules(shared, resource, of_store)
         .await?
         .ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket. It needs rules, or the cluster setting `cors-origins`.", Level::Bucket))?;
     let rule = cors.rule(origin, method, &asked).ok_or_else(|| {

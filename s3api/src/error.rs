@@ -7,6 +7,7 @@
 
 mod code;
 mod object;
+pub(crate) mod s5cmd;
 
 pub use code::ErrorCode;
 

@@ -3,8 +3,8 @@
 //! The outcome comes from the functions that decide real requests.
 
 use crate::{
-    access::{Bucket, Decision, Origin, Request, RequestTags, Sender},
-    action::{Action, FAN_OUT, Level},
+    access::{Bucket, Decision, Origin, Request, RequestTags, Sender, View, version_actions},
+    action::{Action, FAN_OUT, HISTORY, Level},
     admin_action, administration,
     auth::{AuthMode, Identity},
     connection::Security,
@@ -100,16 +100,22 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
     let name = if action.contains(':') { action.clone() } else { format!("s3:{action}") };
     // A fan-out needs the right to upload, and its own.
     let fans_out = name.eq_ignore_ascii_case(FAN_OUT);
-    let name = if fans_out { Action::PutObject.name().to_owned() } else { name };
-    let action = Action::ALL
-        .iter()
-        .copied()
-        .find(|known| known.name().eq_ignore_ascii_case(&name))
-        .ok_or_else(|| {
-            let nearest =
-                Action::ALL.iter().min_by_key(|known| strsim::damerau_levenshtein(known.name(), &name));
-            format!("there is no action {name}; the nearest is {}", nearest.map_or("", |known| known.name()))
-        })?;
+    // So does a read of the past: it is explained as a listing of the bucket or a read of the object.
+    let view = if name.eq_ignore_ascii_case(HISTORY) { View::Past } else { View::Present };
+    let name = match view {
+        View::Present if fans_out => Action::PutObject.name(),
+        View::Present => &name,
+        View::Past | View::Deleted if key.is_empty() => Action::ListBucket.name(),
+        View::Past | View::Deleted => Action::GetObject.name(),
+    };
+    let action =
+        Action::ALL.iter().copied().find(|known| known.name().eq_ignore_ascii_case(name)).ok_or_else(
+            || {
+                let known = Action::ALL.iter().map(|known| known.name()).chain([FAN_OUT, HISTORY]);
+                let nearest = known.min_by_key(|known| strsim::damerau_levenshtein(known, name));
+                format!("there is no action {name}; the nearest is {}", nearest.unwrap_or_default())
+            },
+        )?;
     let lists = matches!(action, Action::ListBucket | Action::ListBucketVersions);
     let (name, level) = (action.name(), action.level());
     let object = match (level, &bucket_name) {
@@ -127,7 +133,7 @@ pub fn explain(example: Example) -> Result<Explanation, String> {
         _ if level == Level::Service || action == Action::CreateBucket => None,
         (Some((info, kept)), _) => {
             let settings = Arc::new(SettingsCache::new(Ownership::default()).read(&info, kept));
-            Some(Bucket { info: Arc::new(info), settings })
+            Some(Bucket { info: Arc::new(info), settings, view })
         }
         (None, _) => return Err("no such bucket; `ashlar bucket list` shows the existing buckets".to_owned()),
     };
@@ -197,6 +203,22 @@ impl Request<'_> {
         ))
     }
 
+    /// The reason for a refused read of the past, unless a Deny or the rights of the present explain it.
+    fn why_not_past(&self, action: Action, resource: &str, object: Option<&VersionInfo>) -> Option<String> {
+        let verdict = self.past_verdict(action, resource, object, None);
+        if verdict.denied == Known::Yes || self.denial(action, object) == Known::Yes {
+            None
+        } else if self.is_stranger_to_deleted() {
+            Some("the bucket is deleted, so only its last bucket policy can allow it".to_owned())
+        } else if verdict.allowed == Known::Yes {
+            Some(format!("{HISTORY} is allowed, but {} is not", action.name()))
+        } else if self.limits.is_empty() {
+            Some(format!("no policy allows {HISTORY} by name"))
+        } else {
+            Some(format!("the user needs {HISTORY}, and {OF_LIMIT} must allow it by name"))
+        }
+    }
+
     fn explain(
         &self,
         allowed: Known,
@@ -206,7 +228,7 @@ impl Request<'_> {
     ) -> Explanation {
         let policies =
             (self.policies, self.bucket.and_then(|bucket| bucket.settings.policy()?.ok()), self.limits);
-        let statements =
+        let mut statements =
             matching(self.identity, policies, action.name(), resource, &self.context(action, object));
         if self.is_shut_out() {
             return Explanation {
@@ -214,6 +236,24 @@ impl Request<'_> {
                 reason: "the bucket was deleted on the primary site".to_owned(),
                 statements,
             };
+        }
+        if self.reads_past() {
+            let of_bucket = Request { key: None, ..*self }.resource();
+            let of_versions = version_actions(action).map(|other| (other.name(), other, resource));
+            for (name, action, resource) in
+                of_versions.chain([(HISTORY, action, resource), (HISTORY, action, &of_bucket)])
+            {
+                for found in matching(self.identity, policies, name, resource, &self.context(action, object))
+                {
+                    if (found.1.denies || name == HISTORY) && !statements.contains(&found) {
+                        statements.push(found);
+                    }
+                }
+            }
+            if let Some(reason) = self.why_not_past(action, resource, object).filter(|_| allowed == Known::No)
+            {
+                return Explanation { allowed, reason, statements };
+            }
         }
         let (granted, refused) = match (self.has_default_rights(), self.bucket) {
             (true, None) => {

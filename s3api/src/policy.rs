@@ -22,7 +22,7 @@ pub use document::PolicyError;
 pub use principal::Principal;
 
 use crate::{
-    action::{Action, FAN_OUT},
+    action::{Action, FAN_OUT, HISTORY},
     admin_action,
 };
 use ashlar_proto::admin::Method;
@@ -291,10 +291,20 @@ impl Policy {
             .any(Pattern::is_of_administration)
     }
 
-    /// Whether a pattern matches [`FAN_OUT`] and no other action. Older builds would refuse or ignore it.
+    /// Whether a pattern matches [`FAN_OUT`] and no older action. Older builds would refuse or ignore it.
     pub fn names_fan_out(&self) -> bool {
+        self.names_new(FAN_OUT)
+    }
+
+    /// The same for [`HISTORY`].
+    pub fn names_history(&self) -> bool {
+        self.names_new(HISTORY)
+    }
+
+    fn names_new(&self, action: &str) -> bool {
         self.statements.iter().flat_map(|statement| statement.actions.all()).any(|pattern| {
-            Action::names().filter(|name| document::is_good_for(pattern, name, Case::Ignored)).eq([FAN_OUT])
+            let fits = |name: &str| document::is_good_for(pattern, name, Case::Ignored);
+            fits(action) && Action::names().all(|name| [FAN_OUT, HISTORY].contains(&name) || !fits(name))
         })
     }
 

@@ -303,6 +303,7 @@ fn settings(asker: &Asker<'_>, documents: BTreeMap<String, String>) -> Settings 
         group: GroupId(1),
         etags: ETagPolicy::default(),
         settings: Revision(1),
+        past: None,
     };
     // What ACLs grant is another matter.
     let kept = BucketSettings { revision: Revision(1), documents };

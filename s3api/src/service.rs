@@ -15,7 +15,7 @@ use crate::{
     conformance::Difference,
     connection::Connection,
     cross_origin::{self, CrossOrigin},
-    error::{ErrorCode, S3Error, S3Result},
+    error::{ErrorCode, S3Error, S3Result, s5cmd},
     front_page,
     headers::{condition, plain, version},
     health::Probe,
@@ -125,8 +125,9 @@ impl S3Service {
             &mut parts,
             body.clone(),
         );
-        let bucket = routed.as_ref().ok().and_then(|routed| routed.target.resource.bucket());
-        let cross_origin = CrossOrigin::of(&parts, bucket);
+        let resource = routed.as_ref().ok().map(|routed| &routed.target.resource);
+        let cross_origin = CrossOrigin::of(&parts, resource);
+        let may_be_s5cmd = s5cmd::may_list_past(&parts, resource);
         record.write_to(self.shared.config.access_log.as_ref(), &parts);
 
         let expects_continue = parts.headers.contains_key(header::EXPECT);
@@ -154,6 +155,7 @@ impl S3Service {
             received_bytes = body.read_bytes();
         };
         drop(work);
+        let outcome = outcome.map_err(|error| if may_be_s5cmd { s5cmd::stopping(error) } else { error });
         let close = outcome.as_ref().is_err_and(|error| error.close);
         if let (Some(log), Some(mut logged)) = (&self.shared.config.bucket_log, logged.into_inner()) {
             let error = outcome.as_ref().err().map(|error| error.code.name());
@@ -248,7 +250,10 @@ impl S3Service {
         }
         let connection = Connection::of(parts);
         let routed = match routed {
-            Ok(routed) if routed.operation == Operation::PostObject => {
+            // A form for an alias is refused like any other write to one, without being read.
+            Ok(routed)
+                if routed.operation == Operation::PostObject && routed.target.resource.alias().is_none() =>
+            {
                 let bucket = routed.target.resource.bucket().cloned().ok_or(ErrorCode::MethodNotAllowed)?;
                 // Rare, and larger: other requests need not carry it.
                 return Box::pin(self.shared.post_object(

@@ -38,7 +38,7 @@ use crate::{
     xml::{self, Element, XmlWriter},
 };
 use ashlar_types::{
-    Acl, BucketId, ObjectError, SealWith,
+    Acl, BucketId, Lock, ObjectError, SealWith, Timestamp,
     service::{BucketInfo, BucketSettings},
     tenant::Limits,
 };
@@ -83,6 +83,12 @@ pub const MFA_DELETE: &str = "mfa-delete";
 /// Whether a bucket with this [`MFA_DELETE`] document deletes versions and changes its versioning only with a code.
 pub fn requires_mfa(document: Option<&str>) -> bool {
     document.is_some_and(|state| state != "Disabled")
+}
+
+/// The lock of a version that is written `now` without lock headers. `None`: the bucket's rule cannot be read.
+pub fn default_lock(documents: &BTreeMap<String, String>, now: Timestamp) -> Option<Lock> {
+    let rule = documents.get(ObjectLock::NAME).map(|text| ObjectLock::of_text(text)).transpose().ok()?;
+    Some(Lock { period: rule.and_then(|rule| rule.period(now)), ..Lock::default() })
 }
 
 #[derive(Clone, Debug)]

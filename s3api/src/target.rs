@@ -17,8 +17,15 @@ use crate::{
     error::{ErrorCode, S3Error, S3Result},
     table::Level,
 };
-use ashlar_types::{BucketName, KeyError, ObjectKey};
+use ashlar_types::{
+    BucketName, KeyError, ObjectKey,
+    history::{ALIAS_SUFFIX, Alias},
+};
 use http::request::Parts;
+use std::fmt;
+
+const ALIAS_FORM: &str = "A name that ends in -s3alias shows the past of a bucket, and has the form BUCKET-MOMENT-s3alias. \
+    MOMENT is the name of a snapshot, or a time in UTC such as 20270104t1200z or 20270104t120059z.";
 
 /// What a request is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +33,37 @@ pub enum Resource {
     Service,
     Bucket(BucketName),
     Object(BucketName, ObjectKey),
+    /// A bucket or an object as it was. It has no bucket name, so that nothing can mistake it for the present.
+    Past(Box<Alias>, Option<ObjectKey>),
+}
+
+/// What stands in the place of a bucket's name.
+#[derive(Clone, Debug)]
+pub(crate) enum NamedBucket {
+    Present(BucketName),
+    Past(Box<Alias>),
+}
+
+impl NamedBucket {
+    pub(crate) fn parse(text: &str) -> S3Result<Self> {
+        let invalid = || S3Error::new(ErrorCode::InvalidBucketName).element("BucketName", text);
+        match BucketName::parse(text) {
+            Ok(name) => Ok(Self::Present(name)),
+            Err(_) if text.ends_with(ALIAS_SUFFIX) => Alias::parse(text)
+                .map(|alias| Self::Past(Box::new(alias)))
+                .ok_or_else(|| invalid().message(ALIAS_FORM)),
+            Err(_) => Err(invalid()),
+        }
+    }
+}
+
+impl fmt::Display for NamedBucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Present(name) => name.fmt(f),
+            Self::Past(alias) => alias.fmt(f),
+        }
+    }
 }
 
 /// Path and query of one request.
@@ -41,7 +79,7 @@ impl Resource {
         let Some(key) = path.strip_prefix('/') else {
             return Err(invalid_uri());
         };
-        Self::of_names(bucket.to_owned(), key)
+        Self::of_names(bucket, key)
     }
 
     /// Reads a path, still percent-encoded.
@@ -53,39 +91,44 @@ impl Resource {
             return Ok(Self::Service);
         }
         let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
-        Self::of_names(decode(bucket)?, key)
+        Self::of_names(&decode(bucket)?, key)
     }
 
     /// `key` is still percent-encoded; without one it is about the bucket.
-    fn of_names(bucket: String, key: &str) -> S3Result<Self> {
-        let bucket = BucketName::parse(&bucket)
-            .map_err(|_| S3Error::new(ErrorCode::InvalidBucketName).element("BucketName", bucket))?;
-        if key.is_empty() {
-            Ok(Self::Bucket(bucket))
-        } else {
-            Ok(Self::Object(bucket, parse_key(&decode(key)?)?))
-        }
+    fn of_names(bucket: &str, key: &str) -> S3Result<Self> {
+        let bucket = NamedBucket::parse(bucket)?;
+        let key = if key.is_empty() { None } else { Some(parse_key(&decode(key)?)?) };
+        Ok(match (bucket, key) {
+            (NamedBucket::Present(bucket), None) => Self::Bucket(bucket),
+            (NamedBucket::Present(bucket), Some(key)) => Self::Object(bucket, key),
+            (NamedBucket::Past(alias), key) => Self::Past(alias, key),
+        })
     }
 
     pub fn level(&self) -> Level {
         match self {
             Self::Service => Level::Service,
-            Self::Bucket(_) => Level::Bucket,
-            Self::Object(..) => Level::Object,
+            Self::Bucket(_) | Self::Past(_, None) => Level::Bucket,
+            Self::Object(..) | Self::Past(_, Some(_)) => Level::Object,
         }
     }
 
     pub fn bucket(&self) -> Option<&BucketName> {
         match self {
-            Self::Service => None,
+            Self::Service | Self::Past(..) => None,
             Self::Bucket(bucket) | Self::Object(bucket, _) => Some(bucket),
         }
+    }
+
+    pub(crate) fn alias(&self) -> Option<&Alias> {
+        if let Self::Past(alias, _) = self { Some(alias) } else { None }
     }
 
     pub fn key(&self) -> Option<&ObjectKey> {
         match self {
             Self::Service | Self::Bucket(_) => None,
             Self::Object(_, key) => Some(key),
+            Self::Past(_, key) => key.as_ref(),
         }
     }
 }

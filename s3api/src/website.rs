@@ -23,7 +23,7 @@ use crate::{
     table::Operation,
     target::{Query, Resource, bucket_of_host, decode, host, parse_key},
 };
-use ashlar_types::{BucketName, ObjectKey};
+use ashlar_types::{BucketName, ObjectKey, history::ALIAS_SUFFIX};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request::Parts, uri::Authority};
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::OnceLock;
@@ -53,6 +53,10 @@ fn authority(parts: &Parts) -> S3Result<Authority> {
 pub(crate) fn bucket_of(parts: &Parts, domains: &[String]) -> S3Result<BucketName> {
     let whole = authority(parts)?.host().trim_end_matches('.').to_ascii_lowercase();
     let name = bucket_of_host(&parts.uri, &parts.headers, domains)?.unwrap_or(whole);
+    if name.ends_with(ALIAS_SUFFIX) {
+        let error = S3Error::new(ErrorCode::InvalidBucketName).element("BucketName", name);
+        return Err(error.message("The past of a bucket is not served as a website. Use the S3 endpoint."));
+    }
     BucketName::parse(&name).map_err(|_| S3Error::new(ErrorCode::NoSuchBucket).element("BucketName", name))
 }
 

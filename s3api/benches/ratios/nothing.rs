@@ -132,6 +132,7 @@ impl Buckets for Nothing {
             group: GroupId(1),
             etags: ETagPolicy::default(),
             settings: Revision(0),
+            past: None,
         })
     }
 

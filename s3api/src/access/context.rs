@@ -92,6 +92,10 @@ impl RequestContext<'_> {
                 None => one(PAGE_MAX.to_string()),
             },
             ConditionKey::MaxKeys => Values::Absent,
+// A moment selects a version just as an id does.
+ConditionKey::VersionId if request.version.is_none() && request.reads_past() => {
+self.object.map_or(Values::Unknown, |object| one(object.version_id.to_string()))
+}
             ConditionKey::VersionId => optional(request.version),
             ConditionKey::ExistingObjectTag(tag) => match self.object {
                 None if request.key.is_some() && !request.key_is_free => Values::Unknown,

@@ -22,6 +22,7 @@ impl Request<'_> {
     pub(crate) fn is_of_pair(&self) -> bool {
         use Operation::*;
         self.bucket.is_some_and(|bucket| bucket.settings.document(PAIR_ID).is_some())
+            && !self.reads_past()
             && self.headers.contains_key(SITE)
             && self.identity.user.id == ROOT_USER
             && self.identity.mode == crate::auth::AuthMode::Header

@@ -35,6 +35,7 @@ pub(super) fn world(ownership: Ownership, documents: &[(&str, String)]) -> World
         group: GroupId(1),
         etags: ETagPolicy::default(),
         settings: Revision(1),
+        past: None,
     };
     let documents: BTreeMap<_, _> =
         documents.iter().map(|(name, text)| ((*name).to_owned(), text.clone())).collect();
@@ -42,7 +43,7 @@ pub(super) fn world(ownership: Ownership, documents: &[(&str, String)]) -> World
     let settings = Arc::new(SettingsCache::new(ownership).read(&info, kept));
     let key = ObjectKey::parse("key").unwrap();
     World {
-        bucket: Bucket { info: Arc::new(info), settings },
+        bucket: Bucket { info: Arc::new(info), settings, view: View::Present },
         key,
         policies: Vec::new(),
         limits: Vec::new(),

@@ -1,7 +1,7 @@
 //! Charges an authorised request to its tenant and its bucket, and holds it to their limits.
 
 use crate::{
-    access::Bucket,
+    access::{Bucket, View},
     auth::Identity,
     call::Call,
     error::{ErrorCode, S3Error, S3Result},
@@ -13,7 +13,7 @@ use ashlar_runtime::{
     request::{self, Wait},
     sync::lock,
 };
-use ashlar_types::tenant::Limit;
+use ashlar_types::{history::BucketRef, tenant::Limit};
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -38,7 +38,10 @@ impl Shared {
         }
         let (tenants, clock) = (&ticket.tenants, &*self.env.clock);
         let bucket = bucket.map(|bucket| {
-            let account = tenants.account(Kind::Bucket, bucket.info.name.as_str());
+            let account = match bucket.view {
+                View::Present | View::Past => tenants.account(Kind::Bucket, bucket.info.name.as_str()),
+                View::Deleted => tenants.account(Kind::Bucket, &BucketRef::Id(bucket.info.id).to_string()),
+            };
             account.set_limits(&bucket.settings.limits());
             account
         });

@@ -10,17 +10,19 @@ use crate::{
         copy_source::{self, NamedSource},
         text,
     },
+    incoming::Incoming,
     shared::Shared,
     table::Operation,
+    target::NamedBucket,
 };
 use ashlar_types::{EtagCondition, VersionId, VersionInfo, service::CopySource};
 
 impl Shared {
     /// What `x-amz-copy-source` names, if the sender may read it. A `+` stands for a space, as in S3, unless only the key with a
     /// plus is there.
-    pub(super) async fn source(&self, request: &Request<'_>) -> S3Result<Source> {
+    pub(super) async fn source(&self, request: &Request<'_>, body: &Incoming) -> S3Result<Source> {
         if let Some(spaced) = copy_source::parse_spaced(request.headers, request.now)? {
-            match self.source_there(request, spaced).await {
+            match self.source_there(request, body, spaced).await {
                 // A failure of the moment says nothing of the key, and must not copy another object.
                 Err(error)
                     if matches!(
@@ -30,32 +32,53 @@ impl Shared {
                 found => return found,
             }
         }
-        self.source_named(request, copy_source::parse(request.headers, request.now)?).await
+        self.source_named(request, body, copy_source::parse(request.headers, request.now)?).await
     }
 
     /// The same as `source_named`, and an error if it is not there.
-    async fn source_there(&self, request: &Request<'_>, named: NamedSource) -> S3Result<Source> {
-        let found = self.source_named(request, named).await?;
+    async fn source_there(
+        &self,
+        request: &Request<'_>,
+        body: &Incoming,
+        named: NamedSource,
+    ) -> S3Result<Source> {
+        let found = self.source_named(request, body, named).await?;
         let CopySource { bucket, key, version, .. } = &found.source;
         self.look_up(&Wanted { rights: &[], bucket, key, version: *version }).await?;
         Ok(found)
     }
 
-    async fn source_named(&self, request: &Request<'_>, named: NamedSource) -> S3Result<Source> {
-        let bucket = self.place(&named.bucket).await?;
-        let mut source = named.of(&bucket.info);
-        crate::headers::version::check_own(source.version, bucket.settings.has_foreign_ids())?;
+    async fn source_named(
+        &self,
+        request: &Request<'_>,
+        body: &Incoming,
+        named: NamedSource,
+    ) -> S3Result<Source> {
+        let bucket = match &named.bucket {
+            NamedBucket::Present(name) => self.place(name).await?,
+            NamedBucket::Past(alias) => Box::pin(self.place_of_alias(alias, Operation::GetObject)).await?,
+        };
+        crate::headers::version::check_own(named.version, bucket.settings.has_foreign_ids())?;
         let expected = text(request.headers, "x-amz-source-expected-bucket-owner")?;
         check_expected_owner(expected, &bucket.info)?;
         check_payer(&bucket, request.identity, request.headers)?;
-        let version = source.version.map(|version| version.to_string());
+        let version = named.version.map(|version| version.to_string());
         let of_source = Request {
             bucket: Some(&bucket),
-            key: Some(&source.key),
+            key: None,
             operation: Operation::GetObject,
             version: version.as_deref(),
             ..*request
         };
+        let bucket = match &named.bucket {
+            NamedBucket::Present(_) => bucket.clone(),
+            NamedBucket::Past(alias) => {
+                let of_source = Request { key: Some(&named.key), ..of_source };
+                Box::pin(self.open_past(&of_source, alias, body, request.bucket)).await?
+            }
+        };
+        let mut source = named.of(&bucket.info);
+        let of_source = Request { bucket: Some(&bucket), key: Some(&source.key), ..of_source };
         let rights: Vec<Right> = of_source.rights().collect();
         let wanted =
             Wanted { rights: &rights, bucket: &source.bucket, key: &source.key, version: source.version };

@@ -91,6 +91,7 @@ error_codes! {
         "The encryption request that you specified is not valid. The valid value is AES256.";
     InvalidIdentityToken BAD_REQUEST "The web identity token is not valid.";
     InvalidLocationConstraint BAD_REQUEST "The specified location constraint is not valid.";
+    InvalidMoment BAD_REQUEST "The bucket cannot be read as it was at that moment.";
     InvalidObjectState FORBIDDEN "The operation is not valid for the current state of the object.";
     InvalidParameterValue BAD_REQUEST "A parameter has an invalid value.";
     InvalidPart BAD_REQUEST

@@ -2,7 +2,9 @@
 
 use super::{ErrorCode, S3Error};
 use crate::{headers::plain, http_date};
-use ashlar_types::{BodyError, ETag, MissingFeature, ObjectError, VersionId, limits::PART_MIN_LEN};
+use ashlar_types::{
+    BodyError, ETag, MissingFeature, ObjectError, VersionId, history::HistoryError, limits::PART_MIN_LEN,
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header};
 
@@ -71,6 +73,7 @@ impl From<ObjectError> for S3Error {
                 Self::new(ErrorCode::InvalidArgument).message("The retain until date must be in the future!")
             }
             ObjectError::NotBeforeFinalized(missing) => missing.into(),
+            ObjectError::History(error) => error.into(),
             ObjectError::NoSuchUpload => Self::new(ErrorCode::NoSuchUpload),
             ObjectError::InvalidPart { part_number } => {
                 Self::new(ErrorCode::InvalidPart).element("PartNumber", part_number.to_string())
@@ -113,6 +116,23 @@ impl From<ObjectError> for S3Error {
             ObjectError::Unreadable => Self::new(ErrorCode::ServiceUnavailable).because(error.to_string()),
             ObjectError::Internal(why) => Self::new(ErrorCode::InternalError).because(why),
         }
+    }
+}
+
+impl From<HistoryError> for S3Error {
+    fn from(error: HistoryError) -> Self {
+        use HistoryError::*;
+        let (code, what) = match error {
+            Full => (ErrorCode::QuotaExceeded, "The write is not allowed"),
+            // Clients would take a 404 for an empty bucket or a missing key, and would retry a 5xx.
+            Off | TooOld(_) | Future | Gap(..) | NoSuchSnapshot | BrokenSnapshot => {
+                (ErrorCode::InvalidMoment, "That moment cannot be read")
+            }
+            SnapshotExists | SnapshotName | TooManySnapshots | SnapshotFailed | JobRunning | NoSuchJob
+            | NoSuchRequest | TooManyRequests | NoSuchChange | KeyChanged | BucketDeleted
+            | InvalidSchedule => (ErrorCode::InvalidBucketState, "The request is not possible now"),
+        };
+        Self::new(code).message(format!("{what}: {error}."))
     }
 }
 

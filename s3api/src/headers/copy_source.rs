@@ -4,10 +4,10 @@ use super::{condition, text};
 use crate::{
     error::{ErrorCode, S3Error, S3Result},
     redact,
-    target::{decode, parse_key},
+    target::{NamedBucket, decode, parse_key},
 };
 use ashlar_types::{
-    BucketName, ObjectKey, RangeRequest, ReadCondition, Timestamp, VersionId,
+    ObjectKey, RangeRequest, ReadCondition, Timestamp, VersionId,
     service::{BucketInfo, CopySource},
 };
 use http::HeaderMap;
@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 /// A source as the header names it.
 pub(crate) struct NamedSource {
-    pub(crate) bucket: BucketName,
+    pub(crate) bucket: NamedBucket,
     pub(crate) key: ObjectKey,
-    version: Option<VersionId>,
+    pub(crate) version: Option<VersionId>,
     condition: ReadCondition,
 }
 
@@ -57,8 +57,7 @@ fn read(headers: &HeaderMap, plus: &str, now: Timestamp) -> S3Result<NamedSource
     let (bucket, key) = path.split_once('/').filter(|(_, key)| !key.is_empty()).ok_or_else(|| {
         invalid("Copy Source must mention the source bucket and key: sourcebucket/sourcekey")
     })?;
-    let bucket = BucketName::parse(bucket)
-        .map_err(|_| S3Error::new(ErrorCode::InvalidBucketName).element("BucketName", bucket))?;
+    let bucket = NamedBucket::parse(bucket)?;
     let version = match query {
         "" => None,
         query => {

@@ -52,6 +52,9 @@ pub(super) async fn put(mut call: Call<'_>) -> S3Result<Answer> {
     if policy.names_fan_out() {
         call.shared.require(Feature::FanOutAction)?;
     }
+    if policy.names_history() {
+        call.shared.require(Feature::History)?;
+    }
     if crate::policy::names_listening(&text) {
         call.shared.require(Feature::Events)?;
     }

@@ -104,7 +104,7 @@ pub(super) fn show_source_version(version: Option<VersionId>, out: &mut HeaderMa
 }
 
 fn is_onto_itself(call: &Call<'_>, source: &CopySource) -> bool {
-    source.bucket.id == call.bucket().id && source.key == *call.key()
+    source.bucket.id == call.bucket().id && source.key == *call.key() && source.bucket.past.is_none()
 }
 
 async fn exists(call: &Call<'_>, source: &CopySource) -> bool {

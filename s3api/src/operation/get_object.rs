@@ -192,7 +192,7 @@ fn answer(
     headers.insert(header::LAST_MODIFIED, plain(http_date::format_http(info.last_modified)));
     version::show(show_version_id.then_some(info.version_id), headers);
     // `Expiration` acts only on the current version.
-    if info.is_latest {
+    if info.is_latest && call.bucket().past.is_none() {
         written::show_expiration(call, Expiring::of(&info), headers);
     }
     for (name, value) in overrides {

@@ -46,7 +46,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
 
     let people = owners(&call, &page.entries).await?;
     let mut xml = XmlWriter::of_keys("ListVersionsResult");
-    xml.element("Name", call.bucket_name())
+    xml.element("Name", call.shown_name())
         .element("Prefix", encoding.encode(prefix))
         .element("KeyMarker", encoding.encode(key_marker))
         .element("VersionIdMarker", version_marker.unwrap_or_default())

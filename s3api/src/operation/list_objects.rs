@@ -27,7 +27,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         encoding.encode(prefix)
     };
     let mut xml = XmlWriter::of_keys("ListBucketResult");
-    xml.element("Name", call.bucket_name())
+    xml.element("Name", call.shown_name())
         .element("Prefix", shown_prefix)
         .element("Marker", encoding.encode(marker))
         .element("MaxKeys", max_entries);

@@ -14,11 +14,14 @@ use crate::{
     people::People,
     xml::XmlWriter,
 };
-use ashlar_types::ListQuery;
+use ashlar_types::{ListQuery, service::BucketInfo};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use std::borrow::Cow;
 
 /// Begins every token, so that a later form can be told apart.
 const TOKEN_FORM: &str = "1";
+/// Followed by the bucket and the moment, because an alias can come to mean others between two pages.
+const PAST_TOKEN_FORM: &str = "2";
 
 pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     let query = &call.query;
@@ -35,9 +38,10 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
             return Err(S3Error::invalid_argument("fetch-owner", other, "fetch-owner is true or false"));
         }
     };
+    let start = token_start(call.bucket());
     let after = match token {
         Some(token) if !(token.is_empty() && call.shared.config.has(Difference::EmptyToken)) => {
-            continue_after(token)?
+            continue_after(token, &start)?
         }
         _ => start_after.unwrap_or_default().to_owned(),
     };
@@ -47,7 +51,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
 
     let people = if fetch_owner { owners(&call, &page.entries).await? } else { People::default() };
     let mut xml = XmlWriter::of_keys("ListBucketResult");
-    xml.element("Name", call.bucket_name()).element("Prefix", encoding.encode(prefix));
+    xml.element("Name", call.shown_name()).element("Prefix", encoding.encode(prefix));
     xml.optional("ContinuationToken", token);
     // The token has taken its place.
     let start_after =
@@ -61,7 +65,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     xml.element("IsTruncated", page.next.is_some());
     xml.optional(
         "NextContinuationToken",
-        page.next.as_ref().map(|next| URL_SAFE_NO_PAD.encode(format!("{TOKEN_FORM}{next}"))),
+        page.next.as_ref().map(|next| URL_SAFE_NO_PAD.encode(format!("{start}{next}"))),
     );
     for info in versions(&page.entries) {
         xml.open("Contents").text("Key", &encoding.encode(info.key.as_str()));
@@ -76,9 +80,19 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     Ok(with_region(&call, Answer::xml(xml)))
 }
 
-fn continue_after(token: &str) -> S3Result<String> {
+fn token_start(bucket: &BucketInfo) -> Cow<'static, str> {
+    let Some(past) = bucket.past else { return TOKEN_FORM.into() };
+    let snapshot = past.snapshot.map(|number| number.to_string()).unwrap_or_default();
+    format!("{PAST_TOKEN_FORM}{}.{}.{snapshot}:", bucket.id.0, past.time.0).into()
+}
+
+fn continue_after(token: &str, start: &str) -> S3Result<String> {
     let text = URL_SAFE_NO_PAD.decode(token).ok().and_then(|text| String::from_utf8(text).ok());
-    text.as_deref().and_then(|text| text.strip_prefix(TOKEN_FORM)).map(str::to_owned).ok_or_else(|| {
+    text.as_deref().and_then(|text| text.strip_prefix(start)).map(str::to_owned).ok_or_else(|| {
+        if start != TOKEN_FORM && text.as_ref().is_some_and(|text| text.starts_with(PAST_TOKEN_FORM)) {
+            let why = "The listing began at another moment, or its snapshot was replaced. Start it again.";
+            return S3Error::new(ErrorCode::InvalidMoment).message(why);
+        }
         let error =
             S3Error::new(ErrorCode::InvalidArgument).message("The continuation token provided is incorrect");
         error.element("ArgumentName", "continuation-token")

@@ -27,7 +27,7 @@ pub(crate) async fn metadata(call: &Call<'_>) -> S3Result<ObjectMetadata> {
 }
 
 pub(crate) async fn owner_and_acl(call: &Call<'_>) -> S3Result<(String, Acl)> {
-    let Bucket { info, settings } = call.place();
+    let Bucket { info, settings, .. } = call.place();
     let canned = text(&call.headers, "x-amz-acl")?;
     let ownership = settings.ownership();
     if ownership == Ownership::BucketOwnerEnforced {

@@ -212,6 +212,9 @@ impl Translator {
             }
             self.notes.extend(given.action.iter().filter(is_foreign).map(|name| match name.as_str() {
                 crate::action::FAN_OUT => format!("{name} is left out; add it again if minio-go needs it"),
+                crate::action::HISTORY => {
+                    format!("{name} is left out; add it again to allow reads of the past")
+                }
                 _ => format!("{name} is no action here, and is left out"),
             }));
             return Ok(None);

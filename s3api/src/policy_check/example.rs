@@ -2,7 +2,7 @@
 
 use super::before::Before;
 use crate::{
-    access::{Bucket, Decision, Origin, Request, RequestTags, Right},
+    access::{Bucket, Decision, Origin, Request, RequestTags, Right, View},
     action::Action,
     auth::{ANONYMOUS_USER_ID, AuthMode, Identity},
     condition_key::{ConditionKey, reads_header},
@@ -310,8 +310,10 @@ impl Example {
                 group: GroupId(1),
                 etags: ETagPolicy::default(),
                 settings: Revision(1),
+                past: None,
             }),
             settings: Arc::clone(&rules.of_bucket),
+            view: View::Present,
         });
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {

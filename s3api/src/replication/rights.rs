@@ -2,7 +2,7 @@
 
 use super::admission::{self, Terms};
 use crate::{
-    access::{Bucket, Decision, Origin, Request, RequestTags, Right},
+    access::{Bucket, Decision, Origin, Request, RequestTags, Right, View},
     action::Action,
     auth::{AuthMode, Identity},
     connection::Security,
@@ -53,7 +53,7 @@ impl BucketRights {
             }
         };
         let settings = Arc::new(SettingsCache::new(Ownership::default()).read(&info, kept));
-        Some(Self { bucket: Bucket { info: Arc::new(info), settings }, user, now })
+        Some(Self { bucket: Bucket { info: Arc::new(info), settings, view: View::Present }, user, now })
     }
 
     pub fn bucket(&self) -> &Arc<BucketInfo> {

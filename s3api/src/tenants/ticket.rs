@@ -33,7 +33,8 @@ pub(crate) struct Ticket {
     pub(crate) client: Option<IpAddr>,
     /// `None`: it is no operation of the table.
     pub(crate) operation: Option<Operation>,
-    pub(crate) bucket: Option<BucketName>,
+    /// That of an alias is known only later.
+    pub(crate) bucket: OnceLock<BucketName>,
     /// The object key, or the prefix of a listing. Forms and websites know it only later.
     pub(crate) key: OnceLock<String>,
     pub(crate) traceparent: Option<String>,
@@ -65,7 +66,10 @@ impl Ticket {
             client: crate::connection::Connection::of(parts).client,
             operation,
             connection: parts.extensions.get().cloned(),
-            bucket: target.and_then(|target| target.resource.bucket().cloned()),
+            bucket: target
+                .and_then(|target| target.resource.bucket().cloned())
+                .map(OnceLock::from)
+                .unwrap_or_default(),
             key: key.map(|key| cut(key).into()).unwrap_or_default(),
             traceparent: traceparent.filter(|value| is_traceparent(value)).map(str::to_owned),
             signer: OnceLock::new(),
@@ -145,7 +149,7 @@ impl Ticket {
             access_key: cut(&access_key),
             client: self.client.map(|client| client.to_string()).unwrap_or_default(),
             operation: name_of(self.operation).to_owned(),
-            bucket: self.bucket.as_ref().map(ToString::to_string).unwrap_or_default(),
+            bucket: self.bucket.get().map(ToString::to_string).unwrap_or_default(),
             key: self.shown_key().unwrap_or_default(),
             error: error.to_owned(),
             reason,

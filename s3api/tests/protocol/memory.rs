@@ -369,6 +369,7 @@ impl Buckets for Memory {
             group: GroupId(1),
             etags: ETagPolicy::default(),
             settings: Revision(if documents.is_empty() { 0 } else { sequence.0 }),
+            past: None,
         };
         let bucket = Bucket {
             info: info.clone(),
