@@ -15,7 +15,7 @@ from features.calls import EXTRACT, http, post, send, tar
 from features.receiver import receiver
 from harness.s3 import ROOT_KEYS, policy
 from harness.wait import until
-from rights.site import ADMIN, TAGS, heard
+from rights.site import ADMIN, HISTORY, TAGS, heard
 
 CANARY = "confidential"
 PUT, GET, DELETE, DESTROY = "s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:DeleteObjectVersion"
@@ -297,3 +297,57 @@ def import_delete(cell):
     root.delete_object(Bucket=source, Key="key2", VersionId=cell.version)
     yield
     run(cell.keys, delete=True)
+
+
+def hidden(cell):
+    """Removes the cell's version after a snapshot. Returns its address in that snapshot."""
+    cell.site.attach(cell.user, HISTORY)
+    alias = cell.site.snapshot(cell.bucket)
+    cell.site.root.delete_object(**cell.key, VersionId=cell.version)
+    return cell.key | {"Bucket": alias}
+
+
+@path(GET)
+def past_get(cell):
+    past = hidden(cell)
+    yield
+    yield cell.s3.get_object(**past)["Body"].read()
+
+
+@path(GET)
+def past_copy_from(cell):
+    cell.key = hidden(cell)
+    yield
+    yield copy_from(cell)
+
+
+@path(GET)
+def past_listed_metadata(cell):
+    alias = hidden(cell)["Bucket"]
+    yield
+    yield send(cell.site, "GET", f"/{alias}?list-type=2&metadata=true", keys=cell.keys).data
+
+
+def history_job(cell, method, **fields):
+    cell.site.attach(cell.user, ADMIN)
+    yield
+    if cell.site.call(method, cell.keys, bucket=cell.bucket, prefix="", **fields).status == 200:
+        until(
+            "the job",
+            lambda: cell.site.admin("ShowHistory", bucket=cell.bucket)["job"],
+            accept=lambda job: job["state"] != "running",
+        )
+
+
+@path(PUT, "undelete", limits="it writes only what was accepted before")
+def undelete(cell):
+    cell.site.admin("KeepHistory", bucket=cell.bucket, keep="1h")
+    cell.site.root.delete_object(**cell.key, VersionId=cell.version)
+    yield from history_job(cell, "Undelete")
+
+
+@path(DELETE)
+def rollback(cell):
+    cell.site.snapshot(cell.bucket)
+    cell.site.root.put_object(Bucket=cell.bucket, Key="key2")
+    yield from history_job(cell, "RollBack", to="then")

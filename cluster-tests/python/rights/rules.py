@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from harness.s3 import keys_of, policy
 from rights.paths import DESTROY, PUT
-from rights.site import ADMIN, EVERYTHING
+from rights.site import ADMIN, EVERYTHING, HISTORY
 
 
 @dataclasses.dataclass
@@ -62,14 +62,14 @@ def deny_of_bucket(cell):
 @rule("user")
 def deny_of_service_account(cell):
     cell.keys = keys_of(
-        cell.site.admin("CreateServiceAccount", user=cell.user, document=policy(EVERYTHING, ADMIN, cell.deny))
+        cell.site.admin("CreateServiceAccount", user=cell.user, document=policy(EVERYTHING, HISTORY, ADMIN, cell.deny))
     )
     yield
 
 
 @rule("tokens")
 def deny_of_session(cell):
-    cell.keys = cell.site.session(cell.keys, EVERYTHING, ADMIN, cell.deny)
+    cell.keys = cell.site.session(cell.keys, EVERYTHING, HISTORY, ADMIN, cell.deny)
     yield
 
 

@@ -18,6 +18,7 @@ from rights.issuer import running_issuer
 
 EVERYTHING = ("Allow", "s3:*", "*")
 ADMIN = ("Allow", "admin:*", "*")
+HISTORY = ("Allow", "s3:GetBucketHistory", "*")
 TAGS = [{"Key": "class", "Value": "secret"}]
 ON = {"Status": "Enabled"}
 
@@ -73,7 +74,8 @@ class Site(Cluster):
     def provider(self, **settings):
         oidc = {"issuer": self.issuer.url, "audiences": [AUDIENCE]}
         self.admin("PutProvider", provider={"name": (name := next(self.names)), "oidc": oidc, **settings})
-        self.map(name, "staff", EVERYTHING, ("Allow", ["admin:StartImport", "admin:ReplicateBucket"], "*"))
+        methods = ["admin:StartImport", "admin:ReplicateBucket", "admin:Undelete", "admin:RollBack"]
+        self.map(name, "staff", EVERYTHING, HISTORY, ("Allow", methods, "*"))
         return name
 
     def map(self, provider, group, *statements):
@@ -88,6 +90,10 @@ class Site(Cluster):
         """With versions and locks."""
         (s3 or self.root).create_bucket(Bucket=(name := name or next(self.names)), ObjectLockEnabledForBucket=True)
         return name
+
+    def snapshot(self, bucket):
+        """The alias of the new snapshot `then`."""
+        return self.admin("TakeSnapshot", bucket=bucket, name="then")["alias"]
 
     @functools.cached_property
     def device(self):

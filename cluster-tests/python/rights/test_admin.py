@@ -20,7 +20,7 @@ SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAcc
 SELF_SERVICE |= {"UpdateServiceAccount"}
 CHANGE_RIGHTS = {"SetUserPolicies", "AttachPolicy", "DetachPolicy", "SetUserState", "SetGroupMember", "SetGroupPolicy"}
 CHANGE_RIGHTS |= {"AllowBucket", "SetBucketOwner", "PutProvider", "MapProviderGroup", "RebindUsers"}
-CHANGE_RIGHTS |= {"ReplicateBucket", "AcceptDestination", "StartImport", "SetUserGroupState"}
+CHANGE_RIGHTS |= {"ReplicateBucket", "AcceptDestination", "StartImport", "SetUserGroupState", "RecoverBucket"}
 
 
 def denied(site, keys):

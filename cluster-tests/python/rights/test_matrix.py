@@ -29,9 +29,10 @@ WITHOUT_ROW = {
     r"|reconcile|drive-(watch|reconcile|upgrade)|garbage-collection|transitions|restores|releases|restripe|rewrap"
     r"|profile-retirement|bucket-(split|cleanup)|range-upkeep|metadata-(groups|copy)|restore-(search|check)"
     r"|metadata-archive|archive-heads",
+    "only an administrator decides how long history and snapshots are kept": r"history",
     "only root pairs sites, and no policy may keep a version from the standby": r"site",
     "it touches no version": r"upgrade|policy-count|ldap-binding|size-count|sizes|keys|counts|monitor|metrics"
-    r"|usage|rate-limits",
+    r"|usage|rate-limits|history-limits",
 }
 
 
@@ -87,7 +88,7 @@ def test_access_log(site, path):
     site.root.put_bucket_logging(Bucket=cell.bucket, BucketLoggingStatus=target)
     next(acting, None)
     user = "(-|AmazonS3)" if "user" in PATHS[path].exempt or path.startswith(("import", "operators")) else cell.user
-    key = "-" if path in ("listen", "listed_metadata") else "key2?"
+    key = "-" if path in ("listen", "listed_metadata", "past_listed_metadata") else "key2?"
     until(
         "its line",
         lambda: "".join(log.read_text() for log in site.folder.glob(f"0/data/bucket-logs/{cell.bucket}.*")),
