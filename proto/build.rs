@@ -71,6 +71,13 @@ fn left_out_if_unset(pool: &DescriptorPool) -> Vec<String> {
         "BucketStatsReply.history_limit_bytes",
         "UsageRow.history_bytes",
         "StatusReply.history",
+        "Node.build",
+        "Node.cpu_percent",
+        "Node.processors",
+        "Node.memory_bytes",
+        "Node.last_answer_ms",
+        "Node.rebuild_ms",
+        "Drive.latency_us",
     ]
     .map(str::to_owned);
     fields.chain(others).map(|field| format!(".{ADMIN}.{field}")).collect()

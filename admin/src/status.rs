@@ -1,6 +1,7 @@
 //! `ashlar status`: the cluster as this node sees it.
 
 pub mod free_space;
+mod nodes;
 
 use crate::{
     host::Host,
@@ -9,7 +10,7 @@ use crate::{
 };
 use ashlar_catalog::query::Work;
 use ashlar_member::{shards::device::Location, warning::Warning};
-use ashlar_placement::{ClusterMap, DriveState, NodeState, Phase};
+use ashlar_placement::{ClusterMap, DriveState, Phase};
 use ashlar_proto::{admin as wire, node::DriveCondition};
 use ashlar_types::{DriveId, GroupId};
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ pub(crate) fn status(host: &dyn Host) -> wire::StatusReply {
     }
 }
 
-fn of(running: &Running) -> wire::StatusReply {
+pub fn of(running: &Running) -> wire::StatusReply {
     running.report();
     let map = running.map.borrow().clone();
     let mut slots: BTreeMap<DriveId, u32> = BTreeMap::new();
@@ -44,7 +45,6 @@ fn of(running: &Running) -> wire::StatusReply {
     let (capacity_bytes, used_bytes) =
         (in_use().map(|drive| drive.capacity_bytes).sum(), in_use().map(|drive| drive.used_bytes).sum());
     let groups: Vec<_> = map.groups.keys().map(|id| group(running, &map, *id)).collect();
-    let now = running.env.clock.wall();
     let verdict = verdict(running);
     wire::StatusReply {
         phase: match map.phase {
@@ -54,25 +54,7 @@ fn of(running: &Running) -> wire::StatusReply {
         cluster: map.cluster.to_string(),
         node: running.identity.node.0,
         map_epoch: map.epoch.0,
-        nodes: map
-            .nodes
-            .iter()
-            .map(|(id, node)| wire::Node {
-                id: id.0,
-                rpc: node.rpc.clone(),
-                s3: node.s3.clone(),
-                rack: node.labels.rack.clone(),
-                zone: node.labels.zone.clone(),
-                state: match node.state {
-                    NodeState::Member => "member".into(),
-                    NodeState::Draining => "draining".into(),
-                    NodeState::Out => "out".into(),
-                },
-                up: running.health.is_up(*id),
-                certificate_expires_ms: running.certificate(*id).map(|outlook| outlook.expires.0),
-                certificate: running.certificate(*id).map_or("unknown", |outlook| outlook.state(now)).into(),
-            })
-            .collect(),
+        nodes: nodes::of(running, &map),
         capacity_bytes,
         used_bytes,
         drives,
@@ -174,6 +156,11 @@ fn drive(running: &Running, map: &ClusterMap, id: DriveId, slots: &BTreeMap<Driv
         model,
         serial,
         emptied: entry.is_emptied(),
+        latency_us: running
+            .health
+            .probe_time(id)
+            .filter(|_| running.health.answers(map, id))
+            .and_then(|time| time.as_micros().try_into().ok()),
     }
 }
 

@@ -472,7 +472,7 @@ impl MetadataNode {
         &self.shared.peers
     }
 
-    pub(crate) fn contact_limit(&self) -> Duration {
+    pub fn contact_limit(&self) -> Duration {
         self.config.contact_limit
     }
 

@@ -14,18 +14,18 @@ use ashlar_placement::{DriveState, NodeState, domain_members};
 use ashlar_types::{DriveId, FailureDomain, Feature, GroupId, NodeId, Timestamp};
 use std::collections::BTreeMap;
 
-/// The most urgent first.
+/// The most urgent first. Nodes that are down come before their effects.
 pub(super) fn of(seen: &Seen, availability: &Availability) -> Vec<Warning> {
     let mut warnings = Vec::new();
     restore(seen, &mut warnings);
     lost(seen, &mut warnings);
+    domains(seen, availability, &mut warnings);
+    nodes(seen, &mut warnings);
     groups(seen, &mut warnings);
     members(seen, &mut warnings);
     space(seen, &mut warnings);
     writes(seen, availability, &mut warnings);
     classes(seen, &mut warnings);
-    domains(seen, availability, &mut warnings);
-    nodes(seen, &mut warnings);
     drives(seen, availability, &mut warnings);
     moves(seen, &mut warnings);
     work(seen, &mut warnings);
@@ -310,7 +310,7 @@ fn writes(seen: &Seen, availability: &Availability, warnings: &mut Vec<Warning>)
         warnings.push(Warning::new(
             "too-few-drives",
             format!("too few drives to write: {taking} are available, a write needs {needed}"),
-            "bring back the nodes and drives listed below",
+            "bring back the nodes and drives that are listed here",
         ));
     }
 }

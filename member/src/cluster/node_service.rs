@@ -90,6 +90,7 @@ impl NodeServiceTrait for NodeService {
             archive_age_ms: u64::try_from(archive.age.as_millis()).unwrap_or(u64::MAX),
             archive_is_overtaken: archive.is_overtaken,
             archive_lacks_space: archive.lacks_space,
+            usage: self.health.usage(self.node),
             start: self.start.number(),
             background_share: self.health.share(self.node),
             slow_drives: self.health.slow().iter().map(|drive| drive.0).collect(),

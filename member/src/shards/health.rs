@@ -16,7 +16,9 @@ use crate::{
 };
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Exposure};
-use ashlar_proto::node::{DriveCondition, PingReply, PingRequest, node_service_client::NodeServiceClient};
+use ashlar_proto::node::{
+    DriveCondition, PingReply, PingRequest, ProcessUsage, node_service_client::NodeServiceClient,
+};
 use ashlar_rpc::{Class, Peers, Target};
 use ashlar_runtime::{ClockExt, Env, sync};
 use ashlar_types::{DriveId, FEATURE_LEVEL_FIRST, GroupId, NodeId, ReplicaId, Timestamp};
@@ -70,6 +72,8 @@ struct State {
     archives: BTreeMap<NodeId, ArchiveHealth>,
     keys: BTreeMap<NodeId, NodeKeys>,
     builds: BTreeMap<NodeId, String>,
+    usages: BTreeMap<NodeId, Option<ProcessUsage>>,
+    last_answers: BTreeMap<NodeId, Timestamp>,
     /// Names of background jobs that are stuck or overdue.
     troubled_jobs: BTreeMap<NodeId, Vec<String>>,
     /// Percentage of time that background work may use, given each node's client load; 0 if not reported.
@@ -180,7 +184,7 @@ impl Health {
         self.read(|state| state.confirmed_slow.clone())
     }
 
-    pub(crate) fn probe_time(&self, drive: DriveId) -> Option<Duration> {
+    pub fn probe_time(&self, drive: DriveId) -> Option<Duration> {
         self.read(|state| state.slowness.probes.get(&drive).copied())
     }
 
@@ -239,6 +243,8 @@ impl Health {
             state.policies_are_checked |= reply.policies_are_checked;
             state.slowness.reported.insert(node, reply.slow_drives.iter().copied().map(DriveId).collect());
             state.builds.insert(node, reply.build.clone());
+            state.usages.insert(node, reply.usage);
+            state.last_answers.insert(node, now);
             state.troubled_jobs.insert(node, reply.troubled_jobs.clone());
             state.keys.insert(node, NodeKeys::from(reply));
         });
@@ -406,6 +412,20 @@ impl Health {
     /// The build that a peer runs; empty if not reported.
     pub fn build(&self, node: NodeId) -> String {
         self.read(|state| state.builds.get(&node).cloned()).unwrap_or_default()
+    }
+
+    pub fn set_usage(&self, usage: ProcessUsage) {
+        self.write(|state| state.usages.insert(self.this, Some(usage)));
+    }
+
+    /// As the node last reported it.
+    pub fn usage(&self, node: NodeId) -> Option<ProcessUsage> {
+        self.read(|state| state.usages.get(&node).copied().flatten())
+    }
+
+    /// `None` if the peer has not answered a ping since this node started.
+    pub fn last_answer(&self, node: NodeId) -> Option<Timestamp> {
+        self.read(|state| state.last_answers.get(&node).copied())
     }
 
     /// The highest level that a peer last reported. A build that reports none supports the first.

@@ -62,6 +62,7 @@ impl Server {
         manager.starting().await;
         let budgets = Budgets::of(config.memory_limit).with_tables(config.sizing.tables(config.memory_limit));
         let node = Node::start(config, env.clone(), budgets).await?;
+        node.watch_process();
         let signals = Signals::take(Hangup::Reload)?;
         if let Some(path) = &self.ready_file {
             ready::write(&*env.disk, path, std::slice::from_ref(&node), None)

@@ -251,7 +251,7 @@ impl Node {
         let console = Arc::new(Console::new(
             shared.env.clone(),
             s3,
-            Box::new(NodeLogins(Arc::clone(&shared.gateway))),
+            Box::new(NodeLogins(Arc::clone(&shared.running))),
             settings,
         ));
         let config = S3Config { pages: Some(console.clone()), ..port.config(&of_s3, CONSOLE_SHARE) };
@@ -289,6 +289,22 @@ impl Node {
                 }
             }));
         }
+    }
+
+    /// Reports the CPU and memory of the process to `status`. A simulation must not call this.
+    pub fn watch_process(&self) {
+        let (shared, stopped) = (Arc::clone(&self.shared), until(self.stop.subscribe()));
+        self.tasks.push(self.shared.env.tasks.spawn("process", async move {
+            let mut stopped = std::pin::pin!(stopped);
+            loop {
+                tokio::select! {
+                    usage = crate::metrics::process::usage(&*shared.env.clock) => {
+                        shared.running.get().into_iter().for_each(|running| running.health.set_usage(usage));
+                    }
+                    () = &mut stopped => return,
+                }
+            }
+        }));
     }
 
     /// Reloads the certificates of all ports, and reopens the access log.

@@ -5,6 +5,8 @@ use ashlar_preflight::{
     place::{Flushing, Place, Role},
     report::{FILE, Report},
 };
+use ashlar_proto::node::ProcessUsage;
+use ashlar_runtime::Clock;
 use metrics::{counter, gauge};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
@@ -12,9 +14,10 @@ use std::{
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::LazyLock,
+    time::Duration,
 };
 
-const KIB: f64 = 1024.0;
+const USAGE_INTERVAL: Duration = Duration::from_secs(3);
 
 static IO_COUNTERS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/io").ok());
 
@@ -32,9 +35,7 @@ fn io_counters() -> Option<String> {
 
 /// Records CPU time, usable processors, device I/O and resident memory. Called on every scrape.
 pub(crate) fn record() {
-    let used = clock_gettime(ClockId::ProcessCPUTime);
-    let micros = used.tv_sec * 1_000_000 + used.tv_nsec / 1000;
-    counter!("process_cpu_microseconds_total").absolute(u64::try_from(micros).unwrap_or_default());
+    counter!("process_cpu_microseconds_total").absolute(cpu_micros());
     if let Ok(processors) = std::thread::available_parallelism() {
         gauge!("process_processors").set(processors.get() as f64);
     }
@@ -45,9 +46,30 @@ pub(crate) fn record() {
     if let Some(bytes) = field(&io, "write_bytes:") {
         counter!("process_written_bytes_total").absolute(bytes);
     }
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    if let Some(kib) = field(&status, "VmRSS:") {
-        gauge!("process_resident_bytes").set(kib as f64 * KIB);
+    if let Some(bytes) = resident_bytes() {
+        gauge!("process_resident_bytes").set(bytes as f64);
+    }
+}
+
+fn cpu_micros() -> u64 {
+    let used = clock_gettime(ClockId::ProcessCPUTime);
+    u64::try_from(used.tv_sec * 1_000_000 + used.tv_nsec / 1000).unwrap_or_default()
+}
+
+fn resident_bytes() -> Option<u64> {
+    Some(field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
+}
+
+/// Measures the process over the next seconds.
+pub(crate) async fn usage(clock: &dyn Clock) -> ProcessUsage {
+    let (began, before) = (clock.monotonic(), cpu_micros());
+    clock.sleep(USAGE_INTERVAL).await;
+    let percent = u128::from(cpu_micros() - before) * 100 / (clock.monotonic() - began).as_micros().max(1);
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    ProcessUsage {
+        cpu_percent: percent.try_into().unwrap_or(u32::MAX),
+        processors: processors.try_into().unwrap_or(u32::MAX),
+        resident_bytes: resident_bytes().unwrap_or_default(),
     }
 }
 
