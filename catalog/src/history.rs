@@ -11,4 +11,6 @@ pub use query::{
     Action, Actor, Change, ChangeKind, Coverage, Difference, Entries, HiddenVersion, HistoryAnswer,
     HistoryQuery, Listing, Page, Status, Summary, Usage,
 };
-pub use settings::{Budget, Deletion, Edit, Limit, Request, Schedule, Settings, Snapshot, SnapshotKind};
+pub use settings::{
+    Budget, Deletion, Edit, KEEP_RANGE, Limit, Request, Schedule, Settings, Snapshot, SnapshotKind,
+};

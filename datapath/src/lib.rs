@@ -25,7 +25,7 @@ mod settings;
 pub mod shard_io;
 mod speeds;
 mod store;
-mod undelete;
+pub mod undelete;
 mod upkeep;
 mod upload;
 mod version;

@@ -97,9 +97,24 @@ impl ObjectStore {
         Ok(version_id)
     }
 
-    pub async fn list_objects(&self, bucket: &BucketInfo, query: ListQuery) -> Result<ListPage, ObjectError> {
-        let query = ask::List { bucket: bucket.id, query };
-        self.0.ask_objects(bucket, query).await
+    /// Some clients take an empty page for the end, so a listing of the past looks further until the request's deadline.
+    pub async fn list_objects(
+        &self,
+        bucket: &BucketInfo,
+        mut query: ListQuery,
+    ) -> Result<ListPage, ObjectError> {
+        if bucket.past.is_none() {
+            return self.0.ask(bucket.group, ask::List { bucket: bucket.id, query }).await;
+        }
+        let end = self.0.now() + self.0.settings.request_deadline;
+        loop {
+            let page =
+                self.0.ask_objects(bucket, ask::List { bucket: bucket.id, query: query.clone() }).await?;
+            match page.next {
+                Some(next) if page.entries.is_empty() && self.0.now() < end => query.after = next,
+                _ => return Ok(page),
+            }
+        }
     }
 
     pub async fn list_versions(

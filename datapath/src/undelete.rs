@@ -32,8 +32,15 @@ const PACED_AFTER: Duration = Duration::from_secs(5);
 /// The write epoch of a longer copy would expire before its commit, in every attempt.
 const COPY_TIME_MAX: Duration = Duration::from_hours(23);
 
+/// What the bucket's present settings mean for a new object.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms {
+    pub lock: Lock,
+    pub blocks_public_acls: bool,
+}
+
 impl ObjectStore {
-    /// Writes the version of a change for this job, with the lock of a new object. `EntityTooLarge`: its copy takes too
+    /// Writes the version of a change for this job, like a new object. `EntityTooLarge`: its copy takes too
     /// long, or has too many chunks for one commit.
     #[ashlar_runtime::boxed]
     pub async fn undelete(
@@ -42,10 +49,13 @@ impl ObjectStore {
         job: u64,
         key: ObjectKey,
         change: ChangeId,
-        lock: Lock,
+        Terms { lock, blocks_public_acls }: Terms,
     ) -> Result<Written, ObjectError> {
         let core = &self.0;
         let (old, mut content) = find_change(core, bucket, key.clone(), change).await?;
+        if blocks_public_acls && old.metadata.acl.is_public() {
+            return Err(HistoryError::PublicAcl.into());
+        }
         let (class, mut seal) = (old.metadata.class(), old.metadata.seal.clone());
         // `key erase` relies on no new version getting an old key.
         if let Some(old) = &seal {

@@ -59,7 +59,9 @@ pub enum HistoryError {
         "a snapshot name has up to {SNAPSHOT_NAME_MAX_LEN} lower-case letters and digits, and begins with a letter"
     )]
     SnapshotName,
-    #[error("a bucket can have at most {SNAPSHOTS_MAX} snapshots, including those of its schedule")]
+    #[error(
+        "a bucket can have at most {SNAPSHOTS_MAX} snapshots, including those of its schedule, and as many that undo rollbacks"
+    )]
     TooManySnapshots,
     #[error("no snapshot was taken, because a metadata group of the bucket did not respond in time")]
     SnapshotFailed,
@@ -83,6 +85,8 @@ pub enum HistoryError {
     BucketDeleted,
     #[error("a schedule needs an interval of at least a second, and must keep at least one snapshot")]
     InvalidSchedule,
+    #[error("its ACL is public, which the bucket now blocks; copy it from the past with an S3 client")]
+    PublicAcl,
 }
 
 /// Rounded up, so that the time that a message names is readable.

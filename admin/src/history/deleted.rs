@@ -1,16 +1,55 @@
 //! Lists and recovers deleted buckets.
 
 use super::{parse_bucket, refused};
-use crate::{Admin, bucket, pages};
+use crate::{Admin, bucket, pages, running::Running};
 use ashlar_catalog::ask;
 use ashlar_member::text::listed;
+use ashlar_placement::NodeState;
 use ashlar_proto::admin as wire;
-use ashlar_s3api::administration::Work;
-use ashlar_types::{ObjectError, Timestamp, history::BucketRef, service::BucketInfo};
+use ashlar_s3api::{
+    administration::Work,
+    policy::{Policy, PolicyOf},
+};
+use ashlar_types::{GroupId, ObjectError, Timestamp, history::BucketRef, service::BucketInfo};
 use futures_util::future::join_all;
+use std::time::Duration;
 use tonic::Status;
 
 const PAGE: usize = 100;
+/// For the nodes' clocks, and for the time from a bucket's deletion until its name is free.
+const MARGIN: Duration = Duration::from_secs(15);
+const CATCH_UP_STEP: Duration = Duration::from_millis(200);
+const CATCH_UP_STEPS: usize = 10;
+
+/// Fails while a node may still find the bucket under its old name: it would use it in place of a new bucket of that name.
+async fn check_name_is_forgotten(running: &Running, deleted: Timestamp) -> Result<(), Status> {
+    let safe = deleted.plus(running.metadata_node.contact_limit() + MARGIN);
+    let (map, mut wanted, mut behind) = (running.map.borrow().clone(), None, Vec::new());
+    for _ in 0..CATCH_UP_STEPS {
+        if running.env.clock.wall() >= safe {
+            return Ok(());
+        }
+        running.health.refresh(&running.env, &running.peers, &map).await;
+        running.report();
+        let replicas = running.health.replicas(GroupId::SYSTEM).0;
+        let wanted = *wanted.get_or_insert(replicas.values().map(|replica| replica.view.last_applied).max());
+        let is_behind =
+            |node| replicas.get(&node).is_some_and(|replica| Some(replica.view.last_applied) < wanted);
+        let nodes = map.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, _)| *id);
+        behind = nodes.filter(|node| !running.health.has_reported(*node) || is_behind(*node)).collect();
+        if behind.is_empty() {
+            return Ok(());
+        } else if behind.iter().any(|node| !running.health.is_up(*node)) {
+            break;
+        }
+        running.env.clock.sleep(CATCH_UP_STEP).await;
+    }
+    Err(Status::unavailable(format!(
+        "these nodes may still know the bucket by its old name: {}; try again after {}",
+        listed(&behind),
+        safe.plus(Duration::from_secs(1)).rfc3339()
+    )))
+}
 
 impl Admin {
     pub(crate) async fn list_deleted_buckets(
@@ -43,7 +82,7 @@ impl Admin {
         request: wire::RecoverBucketRequest,
     ) -> Result<wire::RecoverBucketReply, Status> {
         let given = parse_bucket(&request.bucket)?;
-        let old = self.deleted_bucket(&given).await?;
+        let (old, deleted) = self.deleted_bucket(&given).await?;
         let name = if request.name.is_empty() { old.name.clone() } else { bucket(&request.name)? };
         let owner = if request.owner.is_empty() { old.owner.clone() } else { request.owner };
         if name.is_directory() != old.name.is_directory() {
@@ -53,7 +92,10 @@ impl Admin {
         }
         if name != old.name || owner != old.owner {
             // Otherwise the caller could move the objects out of the reach of a Deny.
-            self.check_denies_by_id(&[Work::Read], &old).await?;
+            self.check_denies_by_id(&[Work::Read, Work::ReadPast], &old).await?;
+        }
+        if name != old.name {
+            check_name_is_forgotten(self.running()?, deleted).await?;
         }
         match self.running()?.gateway.buckets.recover(old.id, name.clone(), owner.clone()).await {
             Ok(_) => {}
@@ -72,11 +114,22 @@ impl Admin {
         let mut warnings = vec!["if the bucket had replication or event rules, set them again".to_owned()];
         if name != old.name {
             warnings.push(format!("user policies that name {} do not cover {name}", old.name));
+            let settings = self.running()?.gateway.buckets.settings(old.id).await.unwrap_or_default();
+            let policy = settings
+                .documents
+                .get("policy")
+                .map(|text| Policy::parse(text, PolicyOf::Bucket(name.as_str())));
+            if policy.is_some_and(|policy| policy.is_err()) {
+                warnings.push(
+                    "its bucket policy does not fit the new name, and denies everything until you replace it"
+                        .to_owned(),
+                );
+            }
         }
         Ok(wire::RecoverBucketReply { name: name.to_string(), owner, warnings })
     }
 
-    async fn deleted_bucket(&self, given: &BucketRef) -> Result<BucketInfo, Status> {
+    async fn deleted_bucket(&self, given: &BucketRef) -> Result<(BucketInfo, Timestamp), Status> {
         let mut found = self.deleted_buckets().await?;
         found
             .retain(|(info, _)| [BucketRef::Id(info.id), BucketRef::Name(info.name.clone())].contains(given));
@@ -91,11 +144,11 @@ impl Admin {
         }
         let missing =
             || format!("there is no deleted bucket {given} to recover; see `ashlar bucket list --deleted`");
-        found.pop().map(|(info, _)| info).ok_or_else(|| Status::not_found(missing()))
+        found.pop().ok_or_else(|| Status::not_found(missing()))
     }
 
     /// Each with the time of its deletion.
-    async fn deleted_buckets(&self) -> Result<Vec<(BucketInfo, Timestamp)>, Status> {
+    pub(super) async fn deleted_buckets(&self) -> Result<Vec<(BucketInfo, Timestamp)>, Status> {
         let rows = self.running()?.system_query(ask::BucketRows).await?;
         Ok(rows
             .into_iter()

@@ -7,15 +7,17 @@ use super::{
     show::delayed,
     time, wrong_outcome,
 };
+use crate::status::free_space;
 use ashlar_catalog::history::{
     Action, ChangeId, Cursor, Edit, HistoryCommand, HistoryDone, Job, JobEnd, Keys, NewSnapshot, Progress,
     Task, Usage,
 };
+use ashlar_member::{size::show_size, text::listed};
 use ashlar_proto::admin::{self as wire, HistoryJobReply, HistoryPreview};
 use ashlar_s3api::administration::Work;
 use ashlar_types::{
-    ObjectError, ObjectKey, Timestamp,
-    history::{HistoryError, Moment},
+    ListEntry, ObjectError, ObjectKey, Timestamp, VersionQuery, Versioning,
+    history::{BucketRef, HistoryError, Moment},
 };
 use tonic::Status;
 
@@ -37,7 +39,8 @@ impl History<'_> {
             }
         };
         let (moment, warnings) = (since.map(time::fixed), self.blind_spots(since));
-        let preview = HistoryPreview { moment, warnings, ..self.preview(task, &keys, &request.after).await? };
+        let mut preview = HistoryPreview { moment, ..self.preview(task, &keys, &request.after).await? };
+        preview.warnings.extend(warnings);
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
 
@@ -45,21 +48,28 @@ impl History<'_> {
         self.admit_restore().await?;
         let (keys, moment) = (parse_keys(request.key, request.prefix)?, self.moment(&request.to)?);
         let to = self.running.store.resolve_moment(&self.info, moment.clone()).await;
-        let task = Task::Rollback { to: to.map_err(|error| self.refused(error))? };
+        let to = to.map_err(|error| self.refused(error))?;
+        let versioning = self.running.gateway.buckets.versioning(&self.info).await;
+        if versioning.map_err(|error| self.refused(error))? != Versioning::Enabled {
+            self.admin.check_denies_by_id(&[Work::DeleteVersions], &self.info).await?;
+        }
+        let (task, warnings) = (Task::Rollback { to }, Vec::from_iter(self.purged_since(to.time, &keys)));
         let moment = Some(match moment {
             Moment::Time(time) => time::fixed(time),
             Moment::Snapshot(name) => name,
         });
-        let preview = HistoryPreview { moment, ..self.preview(task, &keys, &request.after).await? };
+        let preview = noted(self.preview(task, &keys, &request.after).await, warnings)?;
+        let preview = HistoryPreview { moment, ..preview };
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
 
     pub(crate) async fn purge(self, request: wire::PurgeHistoryRequest) -> Result<HistoryJobReply, Status> {
         self.admin.check_denies_by_id(&[Work::DeleteVersions], &self.info).await?;
-        self.require_history()?;
         let (keys, task) = (parse_keys(request.key, request.prefix)?, Task::Purge { until: self.now() });
-        let warnings = plan(&self.status, &[Edit::Purge(keys.clone())]).warnings;
-        let preview = HistoryPreview { warnings, ..self.preview(task, &keys, &request.after).await? };
+        let remains = self.remains(&keys).await?;
+        noted(self.require_history().map(|()| HistoryPreview::default()), remains.clone())?;
+        let mut preview = noted(self.preview(task, &keys, &request.after).await, remains)?;
+        preview.warnings.extend(plan(&self.status, &[Edit::Purge(keys.clone())]).warnings);
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
 
@@ -71,8 +81,47 @@ impl History<'_> {
         Ok(self.latest(&job, &Progress { end: Some(JobEnd::Cancelled), ..progress }).await)
     }
 
+    /// Warns of the keys among these that a rollback does not delete, because the moment may only have lost them.
+    fn purged_since(&self, moment: Timestamp, keys: &Keys) -> Option<String> {
+        let overlaps = |purged: &&Keys| purged.contains(keys.as_str()) || keys.contains(purged.as_str());
+        let purged = self.status.coverage.as_ref()?.purged(moment).filter(overlaps).map(place);
+        let purged = Some(Vec::from_iter(purged)).filter(|purged| !purged.is_empty())?;
+        Some(format!(
+            "a purge has removed history of {} since that moment, so no object there is deleted",
+            listed(&purged)
+        ))
+    }
+
+    /// Warns of the places in which a purge leaves data of these keys.
+    async fn remains(&self, keys: &Keys) -> Result<Vec<String>, Status> {
+        let mut namesakes = self.admin.deleted_buckets().await?;
+        namesakes.retain(|(info, _)| info.name == self.info.name && info.id != self.info.id);
+        let ids = Vec::from_iter(namesakes.iter().map(|(info, _)| BucketRef::Id(info.id)));
+        let mut warnings = Vec::from_iter((!ids.is_empty()).then(|| {
+            format!("deleted buckets of this name have their own history, which stays: {}", listed(&ids))
+        }));
+        if self.status.settings.deleted.is_none() {
+            let query =
+                VersionQuery { prefix: keys.as_str().to_owned(), max_entries: 100, ..Default::default() };
+            let page = self
+                .running
+                .store
+                .list_versions(&self.info, query)
+                .await
+                .map_err(|error| self.refused(error))?;
+            let is_left = |entry: &ListEntry| matches!(entry, ListEntry::Object(info) if !info.delete_marker && keys.contains(info.key.as_str()));
+            warnings.extend(
+                page.entries
+                    .iter()
+                    .any(is_left)
+                    .then(|| format!("{} still has objects or older versions, which stay", place(keys))),
+            );
+        }
+        Ok(warnings)
+    }
+
     async fn admit_restore(&self) -> Result<(), Status> {
-        self.admin.check_denies_by_id(&[Work::Read, Work::Write], &self.info).await?;
+        self.admin.check_denies_by_id(&[Work::Read, Work::ReadPast, Work::Write], &self.info).await?;
         match self.status.settings.deleted {
             Some(_) => Err(self.refused(HistoryError::BucketDeleted)),
             None => self.require_history(),
@@ -121,6 +170,11 @@ impl History<'_> {
         if after.is_empty() && next.is_none() && preview.examples.is_empty() {
             return Err(Status::not_found(nothing_to_do(task, keys)));
         }
+        let map = self.running.map.borrow().clone();
+        let free = free_space::estimate(self.running, &map).filter(|_| !matches!(task, Task::Purge { .. }));
+        preview.warnings.extend(free.filter(|free| *free < preview.bytes).map(|free| {
+            format!("the cluster has room for only {}, so the copies would fill it; choose a prefix, or add drives", show_size(free))
+        }));
         Ok(HistoryPreview { next: next.as_ref().map(show_cursor).unwrap_or_default(), ..preview })
     }
 
@@ -135,7 +189,7 @@ impl History<'_> {
         let HistoryPreview { restore, replace, remove, bytes, examples, .. } = preview;
         let mut add = |count: &mut u64, size: u64, key: &ObjectKey, note: &str| {
             (*count, *bytes) = (*count + 1, bytes.saturating_add(size));
-            if examples.len() < EXAMPLES_MAX {
+            if examples.len() < EXAMPLES_MAX && examples.last().is_none_or(|last| last.key != key.as_str()) {
                 examples.push(wire::KeyNote { key: key.as_str().into(), note: note.into() });
             }
         };
@@ -173,17 +227,32 @@ fn previewed(preview: HistoryPreview) -> HistoryJobReply {
     HistoryJobReply { preview: Some(preview), ..Default::default() }
 }
 
+/// The warnings also explain why there is nothing to do.
+fn noted(preview: Result<HistoryPreview, Status>, warnings: Vec<String>) -> Result<HistoryPreview, Status> {
+    match preview {
+        Ok(preview) => Ok(HistoryPreview { warnings: [preview.warnings, warnings].concat(), ..preview }),
+        Err(error) => Err(Status::new(
+            error.code(),
+            [vec![error.message().to_owned()], warnings].concat().join(". Note: "),
+        )),
+    }
+}
+
+fn place(keys: &Keys) -> String {
+    match keys {
+        Keys::One(key) => format!("the key {:?}", key.as_str()),
+        Keys::Prefix(prefix) if prefix.is_empty() => "the bucket".into(),
+        Keys::Prefix(prefix) => format!("the prefix {prefix:?}"),
+    }
+}
+
 fn nothing_to_do(task: Task, keys: &Keys) -> String {
-    let (place, hint) = match keys {
-        Keys::One(key) => {
-            (format!("the key {:?}", key.as_str()), ". For a prefix, end it with / or add --prefix")
-        }
-        Keys::Prefix(prefix) if prefix.is_empty() => ("the bucket".into(), ""),
-        Keys::Prefix(prefix) => (format!("the prefix {prefix:?}"), ""),
-    };
+    let hint =
+        if matches!(keys, Keys::One(_)) { ". For a prefix, end it with / or add --prefix" } else { "" };
+    let place = place(keys);
     match task {
         Task::Undelete { since } => format!(
-            "nothing to undelete: {place} has no deleted object{}{hint}. An overwritten one needs --change, with an id from `ashlar deleted`",
+            "nothing to undelete: {place} has no deleted object{}. An overwritten one needs --change, with an id from `ashlar deleted`{hint}",
             if since.0 == 0 { String::new() } else { format!(" since {}", since.rfc3339()) }
         ),
         Task::Version(id) => {

@@ -8,8 +8,9 @@ use super::{
 use ashlar_catalog::history::{self, Edit, HistoryCommand, HistoryDone, Keys, Limit, Schedule, Settings};
 use ashlar_member::size::{parse_size, show_size};
 use ashlar_proto::admin as wire;
+use ashlar_s3api::administration::Work;
 use ashlar_types::history::{HistoryError, SNAPSHOTS_MAX};
-use std::mem::discriminant;
+use std::{mem::discriminant, time::Duration};
 use tonic::Status;
 
 impl History<'_> {
@@ -41,6 +42,9 @@ impl History<'_> {
         dry_run: bool,
     ) -> Result<wire::HistoryEdited, Status> {
         let mut reply = plan(&self.status, &edits);
+        if reply.weakens {
+            self.admin.check_denies_by_id(&[Work::DeleteVersions], &self.info).await?;
+        }
         if dry_run || edits.is_empty() {
             return Ok(wire::HistoryEdited { history: Some(self.show()), ..reply });
         }
@@ -102,7 +106,7 @@ fn parse_period(text: &str) -> Result<u64, String> {
         return Ok(0);
     }
     let ms = milliseconds(text).map_err(|error| format!("{error}, or `off`"))?;
-    if (1000..=36_500 * DAY_MS).contains(&ms) {
+    if history::KEEP_RANGE.contains(&Duration::from_millis(ms)) {
         Ok(ms)
     } else {
         Err(format!("`{text}` must be from 1s to 36500d, or `off`"))
@@ -146,6 +150,13 @@ pub(crate) fn plan(status: &history::Status, edits: &[Edit]) -> wire::HistoryEdi
     for edit in edits {
         let replaced = waiting(now, edit).map(|request| format!(", which cancels request {}", request.id));
         reply.changes.push(describe(edit) + &replaced.unwrap_or_default());
+        if let Some(same) =
+            now.requests.iter().find(|request| matches!(edit, Edit::Purge(_)) && request.edit == *edit)
+        {
+            reply
+                .warnings
+                .push(format!("request {} for the same keys is waiting already, and stays", same.id));
+        }
         reply.weakens |= now.is_weakened_by(edit);
         reply.warnings.extend(consequence(status, edit, &duration(keep_ms)));
     }
@@ -183,7 +194,11 @@ fn consequence(status: &history::Status, edit: &Edit, keep: &str) -> Option<Stri
             "no more snapshots are taken; the existing ones stay until you delete them".into()
         }
         (Edit::Schedule(Some(new)), true) => {
-            format!("all scheduled snapshots but the newest {} will be deleted", new.keep)
+            let every = duration(new.every_ms);
+            format!(
+                "the schedule then keeps only its newest {} snapshots, which it takes every {every}",
+                new.keep
+            )
         }
         (Edit::DeleteSnapshot(_), _) => "the versions that only this snapshot keeps are destroyed".into(),
         (Edit::Purge(_), _) => {

@@ -74,6 +74,11 @@ impl History<'_> {
                 .coverage
                 .as_ref()
                 .is_some_and(|coverage| !coverage.marks.contains_key(&snapshot.id)),
+            purged: self
+                .status
+                .coverage
+                .iter()
+                .any(|coverage| coverage.purged(snapshot.time).next().is_some()),
             expires_ms: snapshot.end().map(|time| time.0),
         }
     }
@@ -95,6 +100,8 @@ impl History<'_> {
             Keys::Prefix(prefix) => (None, Some(prefix.clone())),
         };
         let undo = self.status.settings.snapshots.iter().find(|snapshot| Some(snapshot.past()) == job.began);
+        let paused =
+            ashlar_jobs::bucket_history::pause_reason(&self.running.jobs).filter(|_| progress.end.is_none());
         let failed = progress.failed_keys.iter();
         wire::HistoryJob {
             id: job.id,
@@ -104,7 +111,7 @@ impl History<'_> {
             user: job.user.clone(),
             started_ms: job.started.0,
             state: state.into(),
-            problem: progress.problem.clone().unwrap_or_default(),
+            problem: paused.or_else(|| progress.problem.clone()).unwrap_or_default(),
             restored: progress.restored,
             removed: progress.removed,
             bytes: progress.bytes,

@@ -1,6 +1,6 @@
 //! Taking and deleting snapshots.
 
-use super::{History, time, wrong_outcome};
+use super::{History, show::delayed, time, wrong_outcome};
 use ashlar_catalog::history::{Edit, HistoryCommand, HistoryDone, NewSnapshot};
 use ashlar_proto::admin as wire;
 use ashlar_types::history::{HistoryError, Moment, is_snapshot_name};
@@ -20,7 +20,7 @@ impl History<'_> {
         let done = self.propose(HistoryCommand::Snapshot(NewSnapshot::Named(name))).await?;
         let HistoryDone::Snapshot(snapshot) = done else { return Err(wrong_outcome()) };
         // The marks in `self.status` are older than the snapshot.
-        Ok(wire::BucketSnapshot { broken: false, ..self.show_snapshot(&snapshot) })
+        Ok(wire::BucketSnapshot { broken: false, purged: false, ..self.show_snapshot(&snapshot) })
     }
 
     pub(crate) async fn drop_snapshot(
@@ -29,7 +29,10 @@ impl History<'_> {
     ) -> Result<wire::HistoryEdited, Status> {
         self.status.settings.snapshot(&request.name).map_err(|error| self.refused(error))?;
         let edit = Edit::DeleteSnapshot(request.name);
-        let is_waiting = self.status.settings.requests.iter().any(|request| request.edit == edit);
-        self.edit(if is_waiting { Vec::new() } else { vec![edit] }, request.dry_run).await
+        let waiting = self.status.settings.requests.iter().find(|request| request.edit == edit).map(delayed);
+        let mut reply =
+            self.edit(if waiting.is_some() { Vec::new() } else { vec![edit] }, request.dry_run).await?;
+        reply.delayed.extend(waiting);
+        Ok(reply)
     }
 }

@@ -59,8 +59,18 @@ pub(crate) fn warnings(running: &Running, seen: &crate::verdict::Seen) -> Vec<Wa
         warnings.push(Warning::new(
             "history-takes-space",
             format!("space is short, and bucket history takes {} ({})", show_size(totals.bytes), listed(&Vec::from_iter(largest))),
-            "`ashlar purge s3://BUCKET` frees that; deleting objects of these buckets frees nothing until their history ends",
+            "`ashlar purge s3://BUCKET` frees that, and destroys what is not undeleted yet; deleting objects of these buckets frees nothing until their history ends",
         ));
+    }
+    for (due, bucket) in &totals.waiting {
+        let what = format!(
+            "a request that destroys or weakens the history of bucket {bucket} takes effect at {}",
+            due.rfc3339()
+        );
+        let to_do = format!(
+            "`ashlar bucket history {bucket}` shows who made it; if nobody intended it, add `--cancel ID`"
+        );
+        warnings.push(Warning::new("history-request-waiting", what, to_do).with("bucket", bucket));
     }
     for used in &totals.near_limit {
         let (bucket, size) = (&used.bucket, show_size(used.bytes));

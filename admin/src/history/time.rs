@@ -49,8 +49,20 @@ impl History<'_> {
     pub(super) fn blind_spots(&self, since: Option<Timestamp>) -> Vec<String> {
         let beginning = match self.oldest() {
             None => Some("history is off, so only the versions that a snapshot has are known".to_owned()),
+            Some(oldest)
+                if since.is_none()
+                    && self.status.settings.snapshots.iter().any(|snapshot| snapshot.time < oldest) =>
+            {
+                Some(format!(
+                    "a key that was deleted before {} gets the version that a snapshot has, which may be older than its last",
+                    oldest.rfc3339()
+                ))
+            }
             Some(oldest) => since.filter(|since| *since < oldest).map(|_| {
-                format!("the history begins at {}; earlier changes may be missing", oldest.rfc3339())
+                format!(
+                    "the history begins at {}; earlier changes may be missing",
+                    Timestamp(oldest.0.next_multiple_of(1000)).rfc3339()
+                )
             }),
         };
         let gaps = self.status.coverage.iter().flat_map(|coverage| &coverage.gaps);

@@ -117,6 +117,13 @@ impl Keys {
         }
     }
 
+    pub fn contains(&self, key: &str) -> bool {
+        match self {
+            Self::Prefix(prefix) => key.starts_with(prefix),
+            Self::One(one) => one.as_str() == key,
+        }
+    }
+
     /// The first key that a scan from the cursor may meet.
     pub fn first<'a>(&'a self, from: &'a Cursor) -> &'a str {
         self.as_str().max(&from.key)

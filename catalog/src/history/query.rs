@@ -4,7 +4,7 @@ use super::{
     job::{ChangeId, Cursor, Job, Keys, Progress, Task},
     settings::{Budget, Deletion, Limit, Settings},
 };
-use crate::values::Counters;
+use crate::{tables::record::ObjectRecord, values::Counters};
 use ashlar_types::{
     GroupId, ObjectKey, Sequence, Timestamp, VersionId, VersionInfo,
     history::{HistoryError, Moment, Past},
@@ -87,6 +87,8 @@ pub struct Coverage {
     pub gaps: Vec<(Timestamp, Timestamp)>,
     /// The times of the snapshots, by id. A snapshot that is missing here is broken.
     pub marks: BTreeMap<u64, Timestamp>,
+    /// Moments before each of these times may lack objects of its keys. The oldest first.
+    pub purges: Vec<(Timestamp, Keys)>,
 }
 
 /// Exact counts, updated in the same apply as their rows.
@@ -113,6 +115,9 @@ pub struct Summary {
     pub next_advance: Option<Timestamp>,
     pub next_snapshot: Option<Timestamp>,
     pub has_job: bool,
+    pub is_locked: bool,
+    /// When the first of the requests that wait for the lock is due.
+    pub next_request: Option<Timestamp>,
     pub deleted: Option<Deletion>,
     pub recoverable_until: Option<Timestamp>,
 }
@@ -180,12 +185,20 @@ pub struct HiddenVersion {
 
 /// The rows of one change, roughly. They count so that empty objects and appends reach the limit too.
 const CHANGE_BYTES: u64 = 512;
+/// So much of a hidden version's key and metadata is covered by that.
+const METADATA_BYTES_FREE: usize = 256;
+const PURGES_MAX: usize = 32;
 
 impl Usage {
     pub(crate) const CHANGE: Self = Self { changes: 1, hidden_versions: 0, hidden_bytes: 0 };
 
-    pub(crate) fn of_hidden(size: u64) -> Self {
-        Self { changes: 0, hidden_versions: 1, hidden_bytes: size }
+    /// It counts only what cannot change while the version is hidden.
+    pub(crate) fn of_hidden(key: &ObjectKey, object: &ObjectRecord) -> Self {
+        let pairs = object.metadata.user.iter().chain(&object.metadata.tags);
+        let described =
+            key.as_str().len() + pairs.map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        let hidden_bytes = object.size + described.saturating_sub(METADATA_BYTES_FREE) as u64;
+        Self { changes: 0, hidden_versions: 1, hidden_bytes }
     }
 
     /// The size that is reported and limited.
@@ -228,8 +241,32 @@ impl Coverage {
         self.marks.retain(|id, _| other.marks.contains_key(id));
         self.gaps.extend(other.gaps);
         self.gaps.sort();
-        self.gaps.dedup();
+        self.gaps.dedup_by(|(from, to), (_, end)| {
+            let overlaps = from <= end;
+            *end = if overlaps { *end.max(to) } else { *end };
+            overlaps
+        });
+        other.purges.into_iter().for_each(|(until, keys)| self.add_purge(until, keys));
         self
+    }
+
+    /// Beyond a limit, the two oldest become one for their common prefix.
+    pub(crate) fn add_purge(&mut self, until: Timestamp, keys: Keys) {
+        if self.purges.iter().any(|(time, known)| *time >= until && *known == keys) {
+            return;
+        }
+        self.purges.retain(|(_, known)| *known != keys);
+        self.purges.insert(self.purges.partition_point(|(time, _)| *time <= until), (until, keys));
+        if self.purges.len() > PURGES_MAX {
+            let (oldest, next) = (self.purges.remove(0).1, &mut self.purges[0].1);
+            let common = oldest.as_str().chars().zip(next.as_str().chars()).take_while(|(a, b)| a == b);
+            *next = Keys::Prefix(common.map(|(sign, _)| sign).collect());
+        }
+    }
+
+    /// The keys of which the moment may lack objects.
+    pub fn purged(&self, moment: Timestamp) -> impl Iterator<Item = &Keys> {
+        self.purges.iter().filter(move |(until, _)| moment < *until).map(|(_, keys)| keys)
     }
 
     /// The oldest time that clients can read.

@@ -6,6 +6,7 @@ use ashlar_types::{
     history::{HistoryError, Past},
 };
 use serde::{Deserialize, Serialize};
+use std::{ops::RangeInclusive, time::Duration};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
@@ -99,6 +100,9 @@ pub struct Deletion {
     pub number: u64,
     pub time: Timestamp,
 }
+
+/// Of the retention, and of the interval of a schedule.
+pub const KEEP_RANGE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(36_500 * 24);
 
 /// A pending snapshot whose node has died is abandoned after this time. Slices wait for it.
 const PENDING_MS: u64 = 15_000;

@@ -75,7 +75,7 @@ impl Apply<'_> {
                 self.remove_for_job(bucket, history.job(job)?, key, owner, salt)?
             }
             HistoryCommand::Erase { job, ref keys, ref from } => {
-                self.erase(&record, history.job(job)?, keys, from)?
+                self.erase(&record, history, job, keys, from)?
             }
             HistoryCommand::Expire => self.expire_history(&record, history)?,
             HistoryCommand::Reseal { ref key, sequence, uid, ref seal } => {
@@ -117,6 +117,8 @@ impl Apply<'_> {
         coverage.marks.retain(|id, _| ids.contains(id));
         coverage.from = (history.settings.keep_ms > 0).then(|| coverage.from.unwrap_or(now));
         coverage.gaps.retain(|(_, end)| coverage.from.is_some_and(|from| from < *end));
+        let oldest = coverage.marks.values().copied().chain(coverage.from).min();
+        coverage.purges.retain(|(until, _)| oldest.is_some_and(|oldest| oldest < *until));
         let mut record: BucketRecord = self.promised(Table::Buckets, &tables::bucket(bucket))?;
         record.set_recording(history);
         self.put(Table::Buckets, tables::bucket(bucket), &record);

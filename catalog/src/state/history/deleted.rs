@@ -143,7 +143,8 @@ impl Apply<'_> {
             // A policy that names another bucket denies everything.
             if let Some(policy) = record.settings.documents.get_mut("policy") {
                 for end in ['"', '/', '\\'] {
-                    *policy = policy.replace(&format!(":::{old_name}{end}"), &format!(":::{name}{end}"));
+                    *policy =
+                        policy.replace(&format!(":s3:::{old_name}{end}"), &format!(":s3:::{name}{end}"));
                 }
             }
             row.info.settings = self.next_revision();

@@ -5,7 +5,7 @@ use super::{
     past::{Old, parse_change},
 };
 use crate::{
-    history::{Action, ChangeId, ChangeKind, Difference, Task},
+    history::{Action, ChangeId, ChangeKind, Coverage, Difference, Task},
     state::{StateError, decode, query::Reader},
     tables::{
         history::{self as rows, ChangeRecord, Was},
@@ -16,12 +16,27 @@ use ashlar_kv::{Direction, KeyRange, Table};
 use ashlar_types::{BucketId, ObjectKey, Sealer, Timestamp};
 use std::ops::ControlFlow;
 
+/// A version that was current for longer was meant to be.
+const PASSING_MS: u64 = 10_000;
+
 /// What an undelete copies, so that a key that it has restored needs nothing more. A customer's key counts, because only its holder can read.
 fn likeness(old: Option<&Old>) -> Option<impl PartialEq> {
-    let ObjectRecord { size, etag, crc64, metadata: of, .. } = &*old?.object;
+    let ObjectRecord { size, etag, crc64, checksum, metadata: of, .. } = &*old?.object;
     let customer =
         of.seal.as_ref().map(|seal| Some(&seal.by).filter(|by| matches!(by, Sealer::Customer { .. })));
-    Some((size, etag, crc64, &of.headers, &of.user, &of.tags, &of.owner, &of.acl, of.class(), customer))
+    Some((
+        size,
+        etag,
+        crc64,
+        checksum,
+        &of.headers,
+        &of.user,
+        &of.tags,
+        &of.owner,
+        &of.acl,
+        of.class(),
+        customer,
+    ))
 }
 
 impl Reader<'_> {
@@ -31,6 +46,7 @@ impl Reader<'_> {
         (key, current): (&ObjectKey, Option<&VersionRecord>),
         task: Task,
         began: Option<Timestamp>,
+        coverage: &Coverage,
     ) -> Result<Option<Difference>, StateError> {
         let present = current.and_then(Old::present);
         let changed_after = match began {
@@ -47,7 +63,9 @@ impl Reader<'_> {
             }
             Task::Undelete { .. } | Task::Purge { .. } => None,
         };
-        if wanted.is_none() && !matches!(task, Task::Rollback { .. }) {
+        // After a purge, the moment may only have lost the key's object, so a rollback must not delete the present one.
+        let was_absent = || matches!(task, Task::Rollback { to } if !coverage.purged(to.time).any(|keys| keys.contains(key.as_str())));
+        if wanted.is_none() && !was_absent() {
             return Ok(None);
         }
         let [was_right, is_right] =
@@ -81,8 +99,10 @@ impl Reader<'_> {
         );
         let mut is_passing = |row: &[u8], value: &[u8]| -> Result<bool, StateError> {
             let (id, change) = (parse_change(row)?.2, decode::<ChangeRecord>(Table::Changes, value)?);
-            if found.as_ref().is_some_and(|(_, later)| {
-                change.sequence < later.sequence || change.kind == ChangeKind::Appended
+            if found.as_ref().is_some_and(|(later_id, later)| {
+                change.sequence < later.sequence
+                    || change.kind == ChangeKind::Appended
+                    || later_id.time.0.saturating_sub(later.from.0) > PASSING_MS
             }) {
                 return Ok(false);
             }

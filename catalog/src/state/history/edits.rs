@@ -82,6 +82,9 @@ impl Apply<'_> {
             }
             Edit::Keep(keep_ms) => {
                 settings.is_locked &= keep_ms > 0;
+                for request in &mut settings.requests {
+                    request.due = request.due.max(after(request.made, keep_ms));
+                }
                 replace(&mut settings.keep_ms, keep_ms)
             }
             Edit::Limit(limit) => {

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     command::Refusal,
     encoding::{decode, encode},
-    history::{Cursor, HistoryDone, Job, Keys, Task, Usage},
+    history::{Cursor, HistoryDone, Keys, Task, Usage},
     ranges::{
         KeySpan,
         planted::{Plant, planted},
@@ -127,7 +127,7 @@ impl Apply<'_> {
         let mut found = Located::of_change(&self.tables, place.bucket, &key, change)?;
         let trace = found.record.trace();
         if trace.changes <= 1 && found.is_hidden() {
-            place.counts.count_history(Usage::of_hidden(found.object.size), u64::saturating_sub);
+            place.counts.count_history(Usage::of_hidden(&key, &found.object), u64::saturating_sub);
             self.remove(Table::Hidden, tables::version(place.bucket, &key, found.record.sequence));
             self.remove_content(&place, &found.record)?;
         } else {
@@ -141,10 +141,12 @@ impl Apply<'_> {
     pub(super) fn erase(
         &mut self,
         bucket: &BucketRecord,
-        job: &Job,
+        history: &mut HistoryRecord,
+        job: u64,
         keys: &Keys,
         from: &Cursor,
     ) -> Applied<HistoryDone> {
+        let job = history.job(job)?;
         let (Task::Purge { until }, true) = (job.task, job.keys == *keys) else {
             return Err(Refusal::NotUnderstood.into());
         };
@@ -165,10 +167,15 @@ impl Apply<'_> {
                 self.group.kept.put(LAST_PURGE, encode(&self.now()));
             }
         }
-        Ok(HistoryDone::Erased {
-            freed: before.combine(self.counters(id)?.history(), u64::saturating_sub),
-            next,
-        })
+        let freed = before.combine(self.counters(id)?.history(), u64::saturating_sub);
+        if freed.changes > 0 {
+            history.coverage.add_purge(until, keys.clone());
+            // No earlier time has anything left to show but the present.
+            if keys.as_str().is_empty() {
+                history.coverage.from = history.coverage.from.map(|from| from.max(until));
+            }
+        }
+        Ok(HistoryDone::Erased { freed, next })
     }
 
     /// Removes some of the history of a sealed bucket. Returns whether there was any.

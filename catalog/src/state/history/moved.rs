@@ -158,7 +158,10 @@ impl Apply<'_> {
 impl Item {
     pub(in crate::state) fn history_usage(&self) -> Result<Usage, StateError> {
         if self.section == Section::Hidden {
-            return Ok(Usage::of_hidden(decode::<VersionRecord>(Table::Hidden, &self.value)?.size()));
+            let (key, _) =
+                tables::parse_escaped(&self.row).ok_or(StateError::Key { table: Table::Hidden })?;
+            let version: VersionRecord = decode(Table::Hidden, &self.value)?;
+            return Ok(version.object().map(|object| Usage::of_hidden(&key, object)).unwrap_or_default());
         }
         Ok(if self.section == Section::Changes { Usage::CHANGE } else { Usage::default() })
     }

@@ -2,11 +2,12 @@
 
 use super::past::parse_change;
 use crate::{
-    history::{Change, Cursor, Entries, HiddenVersion, Keys, Listing, Page},
+    history::{Change, Cursor, Entries, HiddenVersion, Keys, Listing, Page, Task},
     state::{
         StateError, decode,
         listing::{NOT_SHOWN, Scope, page_len, text_of},
         query::Reader,
+        record,
         transfers::Located,
     },
     tables::{
@@ -42,7 +43,9 @@ pub(super) fn cursor_at(row: &[u8]) -> Result<Cursor, StateError> {
 /// Visits the keys that have an object or a change, in order.
 struct KeyWalk<'a> {
     bucket: BucketId,
-    current: Rows<'a>,
+    kv: &'a dyn KvRead,
+    /// `None`: it visits only the keys that have a change.
+    current: Option<Rows<'a>>,
     changes: Rows<'a>,
     /// 0 once the page has to end.
     visits_left: usize,
@@ -59,29 +62,42 @@ impl<'a> KeyWalk<'a> {
         );
         Self {
             bucket,
-            current,
+            kv,
+            current: Some(current),
             changes: Rows::new(kv, Table::Changes, escaped_range(bucket, keys, from)),
             visits_left: VISITS_MAX,
         }
     }
 
     fn skip_group(&mut self, group: &str) {
-        self.current.skip_prefix(&tables::object_text(self.bucket, group));
+        self.current
+            .iter_mut()
+            .for_each(|current| current.skip_prefix(&tables::object_text(self.bucket, group)));
         self.changes.skip_prefix(&tables::escaped_text(self.bucket, group));
     }
 
     /// The next key with its current version. It may turn out to have only removed rows.
     fn take(&mut self) -> Result<Option<(ObjectKey, Option<VersionRecord>)>, StateError> {
-        let present =
-            self.current.peek()?.map(|step| tables::parse_object(step.key()).ok_or(MALFORMED)).transpose()?;
+        let present = self.current.as_mut().map(Rows::peek).transpose()?.flatten();
+        let present = present.map(|step| tables::parse_object(step.key()).ok_or(MALFORMED)).transpose()?;
         let changed =
             self.changes.peek()?.map(|step| parse_change(step.key())).transpose()?.map(|(key, ..)| key);
         let Some(key) = present.iter().chain(&changed).min().cloned() else { return Ok(None) };
-        let present = if present.as_ref() == Some(&key) { self.current.take()? } else { None };
+        let present = self
+            .current
+            .as_mut()
+            .filter(|_| present.as_ref() == Some(&key))
+            .map(Rows::take)
+            .transpose()?
+            .flatten();
         let changed = if changed.as_ref() == Some(&key) { self.changes.take()? } else { None };
         self.changes.skip_prefix(&tables::escaped(self.bucket, &key));
         let is_cut = present.iter().chain(&changed).any(|step| matches!(step, Step::Cut { .. }));
         self.visits_left = if is_cut { 0 } else { self.visits_left.saturating_sub(1) };
+        if self.current.is_none() {
+            let current = record(self.kv, Table::Current, &tables::object(self.bucket, &key))?;
+            return Ok(Some((key, current)));
+        }
         let Some(Step::Row { value, .. }) = present else { return Ok(Some((key, None))) };
         Ok(Some((key, Some(decode(Table::Current, &value)?))))
     }
@@ -166,14 +182,17 @@ impl Reader<'_> {
                 Page { entries: Entries::Hidden(entries), next }
             }
             Listing::Differences { task, began } => {
+                let coverage = self.history_record(bucket)?.unwrap_or_default().coverage;
                 let (mut walk, mut entries, mut next) =
                     (KeyWalk::new(self.kv, bucket, keys, from), Vec::new(), None);
+                walk.current.take_if(|_| matches!(task, Task::Undelete { .. }));
                 while let Some((key, current)) = walk.take()? {
                     entries.extend(self.difference(
                         bucket,
                         (&key, current.as_ref()),
                         task,
                         began.map(|began| began.time),
+                        &coverage,
                     )?);
                     if entries.len() == limit || walk.visits_left == 0 {
                         next = Some(cursor_after(key.as_str()));

@@ -41,12 +41,10 @@ impl Apply<'_> {
         let mut version = version.clone();
         let was = if version.noncurrent_since.is_none() { Was::Current } else { Was::Noncurrent };
         self.record_change(place, &mut version, was, true);
-        if version.trace().changes == 0 {
-            return false;
-        }
+        let Some(object) = version.object().filter(|_| version.trace().changes > 0) else { return false };
+        place.counts.count_history(Usage::of_hidden(place.key, object), u64::saturating_add);
         // Its pending rows of replication are gone.
         version.set_lineage(&Default::default());
-        place.counts.count_history(Usage::of_hidden(version.size()), u64::saturating_add);
         let put = if is_timed(version.sequence) { Overlay::put } else { Overlay::put_first };
         put(
             &mut self.tables,

@@ -136,6 +136,8 @@ impl Reader<'_> {
             next_advance: settings.next_advance(),
             next_snapshot: settings.next_snapshot(),
             has_job: settings.job.is_some(),
+            is_locked: settings.is_locked,
+            next_request: settings.requests.iter().map(|request| request.due).min(),
             deleted: settings.deleted,
             recoverable_until: settings.recoverable_until(),
             info: bucket.info,
@@ -169,6 +171,10 @@ impl Apply<'_> {
             self.rows::<HistoryRecord>(Table::Meta, &KeyRange::prefix(rows::HISTORIES))?
         {
             history.coverage.gaps.extend(history.coverage.from.map(|_| (self.now(), stamp)));
+            // The lost time may have had its cancellation.
+            for request in &mut history.settings.requests {
+                request.due = request.due.max(super::after(stamp, history.settings.keep_ms));
+            }
             self.put(Table::Meta, row, &history);
         }
         Ok(())

@@ -276,6 +276,18 @@ fn undelete_brings_back_the_newest_version_in_whichever_order_they_were_deleted(
 }
 
 #[test]
+fn undelete_does_not_bring_back_a_version_that_was_reverted() {
+    let mut group = Group::with_history(Versioning::Enabled);
+    group.edit(Edit::Keep(100 * KEEP_MS.max(1000))).unwrap();
+    let [good, bad] = [(); 2].map(|()| group.put("k"));
+    group.delete("k", bad.version_id).unwrap();
+    group.expire_after(11_000);
+    group.delete("k", good.version_id).unwrap();
+    group.run_job(Task::Undelete { since: Timestamp(0) });
+    assert!(matches!(group.get("k", None), VersionAnswer::Found { info, .. } if info.etag == good.etag));
+}
+
+#[test]
 fn an_undeleted_multipart_object_has_its_parts_and_survives_the_old_one() {
     let mut group = pages::uploaded(true);
     group.edit(Edit::Keep(KEEP_MS)).unwrap();

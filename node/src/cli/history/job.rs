@@ -122,7 +122,7 @@ impl Purge {
         };
         let describe = |place: &str, preview: &HistoryPreview| {
             format!(
-                "A purge of {place} destroys the history of {}, and frees {}.",
+                "A purge of {place} destroys {}, and frees {}.",
                 count(preview.remove, "change"),
                 size(preview.bytes)
             )

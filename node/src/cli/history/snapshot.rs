@@ -106,11 +106,11 @@ async fn list(Of { bucket, admin }: Of) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut rows = vec![["NAME", "TIME (UTC)", "KIND", "READ AS"].map(str::to_owned)];
-    for wire::BucketSnapshot { name, time_ms, kind, alias, broken, expires_ms } in history.snapshots {
+    for wire::BucketSnapshot { name, time_ms, kind, alias, broken, expires_ms, purged } in history.snapshots {
         let end = expires_ms.map(|end| format!(", until {}", time(end))).unwrap_or_default();
         let alias =
             if broken { "BROKEN: a restore has lost part of it".into() } else { format!("s3://{alias}") };
-        rows.push([name, time(time_ms), kind + &end, alias]);
+        rows.push([name, time(time_ms), kind + &end + if purged { ", PURGED in part" } else { "" }, alias]);
     }
     print_text(&table::text(&rows, usize::MAX))
 }

@@ -48,8 +48,7 @@ pub(super) fn verify(kv: &dyn KvRead, dump: &Dump, derived: &mut Derived) {
             if table == Table::Hidden {
                 assert!(version.trace().changes > 0, "a hidden version that never expires");
                 let usage = usage.entry(bucket).or_default();
-                (usage.hidden_versions, usage.hidden_bytes) =
-                    (usage.hidden_versions + 1, usage.hidden_bytes + object.size);
+                *usage = usage.combine(Usage::of_hidden(&key, object), u64::saturating_add);
                 content(dump, derived, bucket, &key, &version);
             }
         }
