@@ -201,6 +201,15 @@ groups:
           description: Run `ashlar limits` with `--{{ $labels.kind }}`.
           runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull
 
+      - alert: AshlarHistoryRequestWaiting
+        expr: max without (instance, node) (ashlar_history_waiting_buckets) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A request to destroy or weaken locked history is waiting
+          description: Run `ashlar status` to see the bucket.
+          runbook_url: docs/operations/alerts.md#ashlarhistoryrequestwaiting
+
       - alert: AshlarHistoryNearlyFull
         expr: max without (instance, node) (ashlar_history_limit_ratio) >= 0.8
         for: 5m

@@ -357,6 +357,21 @@ tests:
               description: Run `ashlar limits` with `--user`.
               runbook_url: docs/operations/alerts.md#ashlarquotanearlyfull
 
+  - name: a request waits for the history lock
+    interval: 1m
+    input_series:
+      - { series: 'ashlar_history_waiting_buckets{node="1"}', values: 0 0 1x5 }
+    alert_rule_test:
+      - { alertname: AshlarHistoryRequestWaiting, eval_time: 1m }
+      - alertname: AshlarHistoryRequestWaiting
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: A request to destroy or weaken locked history is waiting
+              description: Run `ashlar status` to see the bucket.
+              runbook_url: docs/operations/alerts.md#ashlarhistoryrequestwaiting
+
   - name: history nears its limit
     interval: 1m
     input_series:

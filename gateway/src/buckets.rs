@@ -4,12 +4,15 @@
 //! A bucket found in this node's copy of group 0 is used without asking the leader, and a request stays with
 //! the bucket that it was authorised for. Bucket ids are never reused, so a stale copy can only lead to a
 //! group that no longer knows the bucket. Group 0 is then queried, the request is refused as busy, and the
-//! retry sees a fresh copy. A negative answer always comes from group 0.
+//! retry sees a fresh copy. A negative answer always comes from group 0. A deleted bucket is recovered under another name
+//! only when no copy has the old one.
 
 mod history;
 mod lightest;
 #[cfg(test)]
 mod tests;
+
+pub use history::{DELETED_BEYOND_QUOTA, Owners};
 
 use ashlar_catalog::{
     Ask, MetadataApi, ask,
@@ -41,13 +44,12 @@ pub struct Buckets {
     env: Env,
     health: Health,
     counts: Arc<Mutex<lightest::Counts>>,
-    /// See [`Self::set_full_owners`].
-    full_owners: Arc<Mutex<BTreeMap<String, u64>>>,
+    owners: Arc<Mutex<Owners>>,
 }
 
 impl Buckets {
     pub fn new(metadata: Arc<dyn MetadataApi>, env: Env, health: Health) -> Self {
-        Self { metadata, env, health, counts: Arc::default(), full_owners: Arc::default() }
+        Self { metadata, env, health, counts: Arc::default(), owners: Arc::default() }
     }
 
     /// An active bucket, perhaps from this node's copy of the directory.

@@ -4,7 +4,7 @@ pub mod access_log;
 pub mod audit;
 pub mod backend;
 pub mod bucket_logs;
-mod buckets;
+pub mod buckets;
 pub mod certificate;
 pub mod events;
 pub mod gateway;

@@ -27,7 +27,10 @@ impl Gateway {
             Err(ObjectError::NoSuchBucket) => true,
             found => found.map(|_| false)?,
         };
-        if is_new && store.owned_buckets(&create.owner).await?.len() as u64 >= max {
+        if is_new
+            && (self.buckets.has_deleted_too_many(&create.owner, max)
+                || store.owned_buckets(&create.owner).await?.len() as u64 >= max)
+        {
             return Err(ObjectError::TooManyBuckets);
         }
         // A client that disconnects must not leave a reserved name, which is not counted but completed later.

@@ -8,3 +8,4 @@ pub(crate) mod undelete;
 pub(crate) mod upkeep;
 
 pub use crate::bucket_history_totals::{Totals, Use};
+pub use undelete::pause_reason;

@@ -1,6 +1,6 @@
 //! The space that history takes in the cluster, as the leader of group 0 has last counted it.
 
-use ashlar_types::{BucketId, BucketName, history::BucketRef};
+use ashlar_types::{BucketId, BucketName, Timestamp, history::BucketRef};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -15,6 +15,10 @@ pub struct Totals {
     pub near_limit: Vec<Use>,
     /// The owners whose shared limit is reached, with that limit.
     pub full_owners: BTreeMap<String, u64>,
+    /// The owners with very many deleted buckets, with their number.
+    pub deleting_owners: BTreeMap<String, u64>,
+    /// The buckets with requests that wait for the lock, the earliest first, as `sthree-ID` if they are deleted.
+    pub waiting: Vec<(Timestamp, String)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

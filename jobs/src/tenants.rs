@@ -10,6 +10,7 @@ use crate::{
     history::{Question, ask_all},
 };
 use ashlar_catalog::encoding::{decode, encode};
+use ashlar_gateway::buckets::Owners;
 use ashlar_proto::{
     admin as wire,
     node::{HistoryReply, TenantsRequest},
@@ -72,7 +73,10 @@ pub(crate) async fn serve(context: &Context, request: TenantsRequest) -> Result<
             encode(&node)
         }
         Message::History(totals) => {
-            context.gateway.buckets.set_full_owners(totals.full_owners.clone());
+            context.gateway.buckets.set_owners(Owners {
+                full: totals.full_owners.clone(),
+                deleting: totals.deleting_owners.clone(),
+            });
             *lock(&context.bucket_history) = Some(Arc::new(totals));
             encode(&node)
         }

@@ -80,7 +80,7 @@ impl ResponseBody {
     }
 
     /// The same for a body of unknown length.
-    pub(crate) fn unrecorded_stream(stream: ReadStream) -> Self {
+    pub fn unrecorded_stream(stream: ReadStream) -> Self {
         Self { pacer: None, source: Source { content: Content::Open(stream), record: None } }
     }
 }

@@ -91,6 +91,12 @@ pub fn default_lock(documents: &BTreeMap<String, String>, now: Timestamp) -> Opt
     Some(Lock { period: rule.and_then(|rule| rule.period(now)), ..Lock::default() })
 }
 
+/// Whether the bucket refuses new objects with a public ACL. One whose setting cannot be read does.
+pub fn blocks_public_acls(documents: &BTreeMap<String, String>) -> bool {
+    let block = documents.get(PublicAccessBlock::NAME).map(|text| PublicAccessBlock::of_text(text));
+    block.is_some_and(|block| block.map_or(true, |block| block.block_public_acls))
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     kept: BucketSettings,

@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import json
+import signal
 import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from harness.processes import run
 from harness.s3 import error, keys_of, policy
 from harness.wait import until
 
-from features.calls import send
+from features.calls import EXTRACT, send, tar
 
 
 class Bucket:
@@ -335,3 +336,112 @@ def test_the_node_checks_what_the_command_line_would_not_send(cluster, bucket):
     ):
         body = json.dumps({"bucket": bucket.name, **fields}).encode()
         assert send(cluster, "POST", f"/-/admin/{method}", body).status == status, method
+
+
+def test_a_rollback_deletes_nothing_that_a_purge_took_from_its_moment(cluster, bucket):
+    bucket.put("db/main")
+    snapshot = bucket.snapshot("create", "monday")
+    bucket.put("db/main", "newer", body=b"new")
+    purged = cluster.cli("purge", f"{bucket.uri}/db/", "--yes")
+    assert "still has objects" in purged["preview"]["warnings"][0]
+    assert [found["purged"] for found in bucket.snapshot("list")["snapshots"]] == [True]
+    done = cluster.cli("bucket", "rollback", bucket.uri, "--to", "monday", "--yes")
+    assert 'history of the prefix "db/"' in done["preview"]["warnings"][0]
+    assert bucket.contents() == {"db/main": b"new"}
+
+    time = datetime.datetime.fromtimestamp(snapshot["time_ms"] / 1000, datetime.UTC).strftime("%Y%m%dt%H%M%S%f")[:-3]
+    assert bucket.contents(f"{bucket.name}-{time}z-s3alias") == {}
+    cluster.cli("purge", bucket.uri, "--yes")
+    assert error(bucket.contents, name=f"{bucket.name}-{time}z-s3alias") == "InvalidMoment"
+
+
+def test_a_purge_names_a_deleted_bucket_of_the_same_name(cluster, bucket):
+    bucket.lose("passport")
+    former = bucket.history()["id"]
+    bucket.s3.delete_bucket(Bucket=bucket.name)
+    bucket.s3.create_bucket(Bucket=bucket.name)
+    cluster.refused(f"which stays: sthree-{former}", "purge", f"{bucket.uri}/passport", "--yes")
+
+
+def test_a_locked_history_warns_of_requests_and_keeps_its_schedule(cluster, bucket):
+    def is_warned():
+        warnings = cluster.cli("status")["verdict"]["warnings"]
+        return any(
+            (of["code"], of["fields"]) == ("history-request-waiting", {"bucket": bucket.name}) for of in warnings
+        )
+
+    bucket.history("--lock", "on", "--yes")
+    (request,) = bucket.history("--lock", "off", "--yes")["delayed"]
+    until("the warning", is_warned)
+    (later,) = bucket.history("--keep", "3h", "--yes")["requests"]
+    assert later["due_ms"] - request["due_ms"] == 2 * 3_600_000
+    bucket.history("--cancel", request["id"])
+    until("the end of the warning", is_warned, equals=False)
+    cluster.cli("jobs", "pause", "history")
+    try:
+        bucket.snapshot("schedule", "--every", "hourly", "--keep", "2", "--yes")
+        until("a scheduled snapshot", lambda: bucket.snapshot("list")["snapshots"])
+    finally:
+        cluster.cli("jobs", "resume", "history")
+
+
+def test_an_undelete_obeys_the_block_of_public_acls(cluster):
+    s3, where = cluster.s3(), {"Bucket": "once-public"}
+    s3.create_bucket(**where, ObjectOwnership="ObjectWriter")
+    s3.delete_public_access_block(**where)
+    cluster.cli("bucket", "history", "once-public", "--keep", "1h")
+    for key, acl in (("private", "private"), ("public", "public-read")):
+        s3.put_object(**where, Key=key, ACL=acl)
+        s3.delete_object(**where, Key=key)
+    s3.put_public_access_block(**where, PublicAccessBlockConfiguration={"BlockPublicAcls": True})
+    assert "public: its ACL is public" in text(cluster, "undelete", "s3://once-public", "--yes")
+    assert [entry["Key"] for entry in s3.list_objects_v2(**where)["Contents"]] == ["private"]
+
+
+def test_long_keys_and_metadata_count(bucket):
+    bucket.s3.put_object(Bucket=bucket.name, Key="k" * 1000, Metadata={"note": "n" * 1000})
+    bucket.delete("k" * 1000)
+    assert bucket.history()["bytes"] == 512 + 2004 - 256
+
+
+@pytest.mark.release(part="features")
+def test_a_quota_of_buckets_bounds_the_deleted_ones(new_cluster):
+    cluster = new_cluster(nodes=1, drives=4)
+    cluster.refused("from 1s to 36500d", "cluster", "set", "new-bucket-history", "1ms")
+    cluster.cli("cluster", "set", "new-bucket-history", "1d")
+    s3 = cluster.s3(keys_of(cluster.cli("user", "create", "ann")))
+    cluster.cli("limits", "--user", "ann", "--quota-buckets", "1", "--quota-bytes", "1 MiB")
+
+    def cycle():
+        return error(s3.create_bucket, Bucket="again") or error(s3.delete_bucket, Bucket="again")
+
+    s3.create_bucket(Bucket="again")
+    assert cluster.cli("bucket", "history", "again")["limit_bytes"] == 1 << 20
+    assert [cycle() for _ in range(100)] == [None] * 100
+    until("the refusal", cycle, equals="TooManyBuckets")
+
+
+def test_a_listing_of_the_past_has_no_empty_page(bucket):
+    bucket.put("z")
+    alias = bucket.snapshot("create", "old")["alias"]
+    newer = tar(*(f"m{number}" for number in range(4100)))
+    bucket.s3.put_object(Bucket=bucket.name, Key="tar", Body=newer, Metadata=EXTRACT)
+    for listing in (bucket.s3.list_objects, bucket.s3.list_objects_v2):
+        assert [entry["Key"] for entry in listing(Bucket=alias)["Contents"]] == ["z"]
+
+
+@pytest.mark.release(part="features")
+def test_a_bucket_keeps_its_name_while_a_node_may_know_it(new_cluster):
+    cluster = new_cluster()
+    bucket, frozen = Bucket(cluster), cluster.nodes[2].process
+    frozen.send_signal(signal.SIGSTOP)
+    until(
+        "the deletion",
+        lambda: error(bucket.s3.delete_bucket, Bucket=bucket.name),
+        accept=(None, "NoSuchBucket").__contains__,
+    )
+    cluster.refused("may still know the bucket by its old name: 3", "bucket", "recover", bucket.name, "--as", "other")
+    frozen.send_signal(signal.SIGCONT)
+    until(
+        "the recovery", lambda: cluster.run("bucket", "recover", bucket.name, "--as", "other").returncode, 30, equals=0
+    )

@@ -176,8 +176,18 @@ def test_the_past_is_no_website(site, past):
         assert http("GET", f"http://{site.website}/", headers={"host": f"{name}.localhost"}).status == status
 
 
+def test_a_deny_of_the_past_refuses_restoring_it(site, past):
+    past.s3.delete_object(**past.key)
+    denied = [site.user(ADMIN, ("Deny", ACTION, of)) for of in (past.bucket, f"{past.bucket}/key", "other")]
+    assert [site.call("Undelete", keys, bucket=past.bucket, prefix="").status for keys in denied] == [403, 403, 200]
+
+
 def test_only_an_administrator_without_a_deny_purges(site, past):
     callers = (past.owner, site.user(ADMIN, ("Deny", "s3:DeleteObjectVersion", "*")), site.user(ADMIN))
+    snapshot = past.alias.split("-")[-2]
+    for method, fields in (("DropSnapshot", {"name": snapshot}), ("RollBack", {"prefix": "", "to": snapshot})):
+        statuses = [site.call(method, keys, bucket=past.bucket, dry_run=True, **fields).status for keys in callers]
+        assert statuses == [403, 403, 200]
     statuses = [site.call("PurgeHistory", keys, bucket=past.bucket, prefix="").status for keys in callers]
     assert statuses == [403, 403, 200]
 

@@ -16,11 +16,25 @@ use ashlar_catalog::{
 use ashlar_member::cluster::{settings::duration::parse_duration, upkeep::NEW_BUCKET_HISTORY};
 use ashlar_runtime::sync::lock;
 use ashlar_types::{
-    BucketId, BucketName, Feature, GroupId, ObjectError, history::BucketRef, service::BucketInfo,
+    BucketId, BucketName, Feature, GroupId, ObjectError,
+    history::BucketRef,
+    service::{BucketInfo, Quota},
 };
 use std::collections::BTreeMap;
 
 const WRONG_TYPE: ObjectError = ObjectError::Internal("metadata returned a result of the wrong type");
+
+/// Deleted buckets stay in group 0, so an owner with a quota of buckets may have only so many more of them.
+pub const DELETED_BEYOND_QUOTA: u64 = 100;
+
+/// The owners at a limit, as of the last count of history.
+#[derive(Debug, Default)]
+pub struct Owners {
+    /// Their buckets have together reached this limit of history.
+    pub full: BTreeMap<String, u64>,
+    /// They have so many deleted buckets.
+    pub deleting: BTreeMap<String, u64>,
+}
 
 impl Buckets {
     /// An active bucket, or by its id also a deleted one. The read is linearizable.
@@ -82,9 +96,16 @@ impl Buckets {
         history_command(&*self.metadata, info.group, info.id, command).await
     }
 
-    /// The owners whose buckets have together reached their limit of history, with that limit.
-    pub fn set_full_owners(&self, owners: BTreeMap<String, u64>) {
-        *lock(&self.full_owners) = owners;
+    pub fn set_owners(&self, owners: Owners) {
+        *lock(&self.owners) = owners;
+    }
+
+    /// Whether the owner has too many recoverable buckets for this quota of buckets.
+    pub(crate) fn has_deleted_too_many(&self, owner: &str, quota: u64) -> bool {
+        lock(&self.owners)
+            .deleting
+            .get(owner)
+            .is_some_and(|count| *count >= quota.saturating_add(DELETED_BEYOND_QUOTA))
     }
 
     /// Applies `new-bucket-history`, unless the bucket is active already.
@@ -99,9 +120,11 @@ impl Buckets {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         self.tell_home(info, HistoryCommand::Default { keep_ms }).await?;
         // Otherwise a bucket that is filled and deleted between two counts would never meet the limit.
-        let owner_quota = lock(&self.full_owners).get(&info.owner).copied();
+        let limits = self.query(GroupId::SYSTEM, ask::Limits { user: info.owner.clone() }).await?;
+        let (owner_quota, is_full) =
+            (Quota::of(&limits).bytes, lock(&self.owners).full.contains_key(&info.owner));
         if owner_quota.is_some() {
-            self.tell_home(info, HistoryCommand::SetBudget(Budget { owner_quota, is_full: true })).await?;
+            self.tell_home(info, HistoryCommand::SetBudget(Budget { owner_quota, is_full })).await?;
         }
         Ok(())
     }

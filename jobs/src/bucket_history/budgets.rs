@@ -5,8 +5,12 @@
 
 use crate::bucket_history_totals::{Totals, Use};
 use ashlar_catalog::history::{Budget, Limit};
-use ashlar_types::history::BucketRef;
-use std::{cmp::Reverse, collections::BTreeMap};
+use ashlar_gateway::buckets::DELETED_BEYOND_QUOTA;
+use ashlar_types::{Timestamp, history::BucketRef};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 const NEAR_RATIO: f64 = 0.8;
 const LISTED_MAX: usize = 100;
@@ -21,6 +25,7 @@ pub(super) struct Counted {
     pub(super) bucket_quota: Option<u64>,
     /// With the owner's present quota.
     pub(super) budget: Budget,
+    pub(super) next_request: Option<Timestamp>,
 }
 
 impl Counted {
@@ -75,7 +80,17 @@ pub(super) fn decide(buckets: &mut [Counted], earlier: Option<&Totals>) -> Total
             near_limit.push(old.clone());
         }
     }
+    let mut deleted = BTreeMap::<String, u64>::new();
+    for bucket in buckets.iter().filter(|bucket| bucket.is_deleted()) {
+        *deleted.entry(bucket.owner.clone()).or_default() += 1;
+    }
+    deleted.retain(|_, count| *count >= DELETED_BEYOND_QUOTA);
+    let waiting = buckets.iter().filter_map(|bucket| Some((bucket.next_request?, bucket.bucket.to_string())));
+    let waiting =
+        BTreeSet::from_iter(waiting.chain(earlier.into_iter().flat_map(|totals| totals.waiting.clone())));
     Totals {
+        deleting_owners: deleted.into_iter().take(FULL_OWNERS_MAX).collect(),
+        waiting: waiting.into_iter().take(LISTED_MAX).collect(),
         bytes: buckets.iter().map(|bucket| bucket.bytes).sum(),
         deleted_buckets: buckets.iter().filter(|bucket| bucket.is_deleted()).count() as u64,
         is_complete: earlier.is_none(),
@@ -92,7 +107,15 @@ mod tests {
     fn counted(name: &str, owner: &str, bytes: u64, limit: Limit) -> Counted {
         let (bucket, budget) =
             (BucketRef::parse(name).unwrap(), Budget { owner_quota: Some(100), is_full: false });
-        Counted { bucket, owner: owner.to_owned(), bytes, limit, bucket_quota: None, budget }
+        Counted {
+            bucket,
+            owner: owner.to_owned(),
+            bytes,
+            limit,
+            bucket_quota: None,
+            budget,
+            next_request: None,
+        }
     }
 
     #[test]

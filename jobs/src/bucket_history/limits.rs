@@ -3,15 +3,17 @@
 use super::{
     budgets::{Counted, decide},
     scan::{DEADLINE, INTERVAL, pause, summaries},
+    upkeep,
 };
 use crate::{
     context::Context,
-    runner::{Batch, Job, JobError, Pausing, Scope, Spec, Step, Urgency},
+    pauses,
+    runner::{Batch, Job, JobError, Pause, Pausing, Scope, Spec, Step, Urgency},
     tenants::{Message, broadcast},
 };
 use ashlar_catalog::{
     Ask, ask,
-    history::{Budget, HistoryCommand, Summary},
+    history::{Budget, HistoryCommand, NewSnapshot, Summary},
     query::BucketRow,
 };
 use ashlar_member::cluster::hold::Hold;
@@ -73,10 +75,11 @@ impl Job<Context> for Limits {
         let changed =
             Vec::from_iter(budgets.filter(|(info, budget)| survey.homes[&info.id].budget != *budget));
         self.is_idle = false;
-        if let Some(failure) = set_budgets(context, changed, batch).await.or(survey.failure) {
+        if let Some(failure) = set_budgets(context, changed, batch).await.or(survey.failure.clone()) {
             return Err(failure.into());
         }
         self.is_idle = survey.bytes.is_empty() && lost.is_empty() && missing.is_empty();
+        survey.keep_locked_schedules(context).await?;
         for (deletion, info) in lost {
             if context.member.restore_hold() == Hold::No && !context.member.is_held().await {
                 context.gateway.buckets.forget_if_lost(&info, deletion).await?;
@@ -107,6 +110,26 @@ impl Survey {
         survey
     }
 
+    /// While an operator has paused the job `history`, because that must not end a schedule sooner than the lock allows.
+    async fn keep_locked_schedules(&self, context: &Context) -> Result<(), JobError> {
+        if !matches!(pauses::of(context, &upkeep::spec()), Pause::Until(_)) {
+            return Ok(());
+        }
+        let now = context.member.env.clock.wall();
+        let due = self
+            .homes
+            .values()
+            .filter(|home| home.is_locked && home.next_snapshot.is_some_and(|due| due <= now));
+        for home in Vec::from_iter(due) {
+            context
+                .gateway
+                .buckets
+                .tell_home(&home.info, HistoryCommand::Snapshot(NewSnapshot::Scheduled))
+                .await?;
+        }
+        Ok(())
+    }
+
     /// One for each row, whose home must have answered.
     async fn count(&self, context: &Context, rows: &[BucketRow]) -> Result<Vec<Counted>, JobError> {
         let (mut quotas, mut buckets) = (BTreeMap::new(), Vec::new());
@@ -117,7 +140,7 @@ impl Survey {
                     context.member.metadata.ask_local(ask::Limits { user: owner.clone() }, DEADLINE).await?;
                 quotas.insert(owner, Quota::of(&limits).bytes);
             }
-            let Summary { limit, bucket_quota, budget, .. } = self.homes[id];
+            let Summary { limit, bucket_quota, budget, next_request, .. } = self.homes[id];
             buckets.push(Counted {
                 bucket: if row.deletion().is_some() {
                     BucketRef::Id(*id)
@@ -128,6 +151,7 @@ impl Survey {
                 bytes: self.bytes[id],
                 limit,
                 bucket_quota,
+                next_request,
                 budget: Budget { owner_quota: quotas[owner], ..budget },
             });
         }

@@ -5,10 +5,14 @@
 
 use crate::context::{Context, TRANSFER_PERMITS};
 use ashlar_catalog::history::{Action, Cursor, Difference, HistoryCommand, Job, Keys, NAMED_MAX, Progress};
+use ashlar_datapath::undelete::Terms;
 use ashlar_runtime::{RngExt, cause::with_cause};
-use ashlar_s3api::{bucket_log::VersionLine, settings::default_lock};
+use ashlar_s3api::{
+    bucket_log::VersionLine,
+    settings::{blocks_public_acls, default_lock},
+};
 use ashlar_types::{
-    Lock, ObjectError, VersionId, event::Cause, history::HistoryError, limits::MIB, service::BucketInfo,
+    ObjectError, VersionId, event::Cause, history::HistoryError, limits::MIB, service::BucketInfo,
 };
 use futures_util::{StreamExt, stream};
 use std::{
@@ -47,7 +51,7 @@ impl Page<'_> {
         let Self { context, bucket, job, .. } = *self;
         let (store, from) = (&context.member.store, progress.next.clone());
         let page = store.differences(bucket, job.keys.clone(), (job.task, job.began), from, PAGE).await?;
-        let (entries, lock) = (&page.entries, self.lock().await?);
+        let (entries, terms) = (&page.entries, self.terms().await?);
         let (end, has_failed) = (context.now() + PAGE_TIME, &AtomicBool::new(false));
         let begun = stream::unfold(0, |index: usize| async move {
             let is_large =
@@ -58,7 +62,7 @@ impl Page<'_> {
             begins.then_some(((index, turn), index + 1))
         });
         let writes = begun.map(|(index, turn)| async move {
-            let (_turn, outcome) = (turn, self.settle(&entries[index], lock).await);
+            let (_turn, outcome) = (turn, self.settle(&entries[index], terms).await);
             has_failed.fetch_or(outcome.is_err(), Ordering::Relaxed);
             (index, outcome)
         });
@@ -75,21 +79,22 @@ impl Page<'_> {
         Ok(next)
     }
 
-    async fn lock(&self) -> Result<Lock, ObjectError> {
+    async fn terms(&self) -> Result<Terms, ObjectError> {
         if self.bucket.settings.0 == 0 {
-            return Ok(Lock::default());
+            return Ok(Terms::default());
         }
         let settings = self.context.gateway.buckets.settings(self.bucket.id).await?;
-        default_lock(&settings.documents, self.context.member.env.clock.wall())
-            .ok_or(ObjectError::Internal("the bucket's object lock configuration is unreadable"))
+        let lock = default_lock(&settings.documents, self.context.member.env.clock.wall())
+            .ok_or(ObjectError::Internal("the bucket's object lock configuration is unreadable"))?;
+        Ok(Terms { lock, blocks_public_acls: blocks_public_acls(&settings.documents) })
     }
 
     /// An error is temporary, or concerns the whole job.
-    async fn settle(&self, entry: &Difference, lock: Lock) -> Result<Outcome, ObjectError> {
+    async fn settle(&self, entry: &Difference, terms: Terms) -> Result<Outcome, ObjectError> {
         if entry.is_done {
             return Ok(Outcome::Done);
         }
-        match self.change(entry, lock).await {
+        match self.change(entry, terms).await {
             // The writer may be an earlier attempt, whose commit was still under way when the page was read.
             Err(ObjectError::History(HistoryError::KeyChanged)) => {
                 let (key, task) = (Keys::One(entry.key.clone()), (self.job.task, self.job.began));
@@ -113,13 +118,13 @@ impl Page<'_> {
         }
     }
 
-    async fn change(&self, entry: &Difference, lock: Lock) -> Result<Outcome, ObjectError> {
+    async fn change(&self, entry: &Difference, terms: Terms) -> Result<Outcome, ObjectError> {
         let (Self { context, bucket, job, .. }, key) = (self, entry.key.clone());
         let store = &context.member.store;
         let (operation, version, size) = match entry.action {
             Action::Skip => return Ok(Outcome::Skipped),
             Action::Restore { change, .. } => {
-                let written = store.undelete(bucket, job.id, key, change, lock).await?;
+                let written = store.undelete(bucket, job.id, key, change, terms).await?;
                 ("UNDELETE.PUT.OBJECT", written.version_id, written.size)
             }
             Action::Remove => {
@@ -149,7 +154,9 @@ impl Page<'_> {
             | ObjectError::KeysLocked
             | ObjectError::BucketBusy
             | ObjectError::NoSuchBucket => false,
-            ObjectError::History(error) => *error == HistoryError::NoSuchChange,
+            ObjectError::History(error) => {
+                matches!(error, HistoryError::NoSuchChange | HistoryError::PublicAcl)
+            }
             ObjectError::Unreadable | ObjectError::Body(_) => {
                 self.failures >= FAILURES_MAX && self.context.conditions().dead_slots == 0
             }

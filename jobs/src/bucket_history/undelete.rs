@@ -8,9 +8,11 @@ use super::{
 };
 use crate::{
     context::Context,
-    runner::{self, Backlog, Batch, JobError, Pacing, Record, Scope, Spec, Step, Urgency},
+    pauses,
+    runner::{self, Backlog, Batch, JobError, Pacing, Pause, Record, Scope, Spec, Step, Urgency},
 };
 use ashlar_catalog::history::{HistoryCommand, HistoryDone, Job, JobEnd, NewSnapshot, Progress, Task};
+use ashlar_member::cluster::hold::UNTIL_CONFIRMED;
 use ashlar_types::{
     GroupId, ObjectError,
     history::{BucketRef, HistoryError},
@@ -34,6 +36,15 @@ pub(crate) fn spec() -> Spec<Context> {
         // One object can have terabytes.
         step_max: Duration::from_hours(24),
         ..Spec::new("undelete", purpose, "objects", Scope::LedGroup, make)
+    }
+}
+
+/// Why no undelete, rollback or purge advances, if their job is paused.
+pub fn pause_reason(context: &Context) -> Option<String> {
+    match pauses::of(context, &spec()) {
+        Pause::Held => Some(format!("it waits {UNTIL_CONFIRMED}")),
+        Pause::Until(_) => Some("it is paused: run `ashlar jobs resume undelete`".to_owned()),
+        Pause::No | Pause::Unknown => None,
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
     member::Member,
     size::parse_size,
 };
-use ashlar_catalog::notify::QUEUE_BYTES_DEFAULT;
+use ashlar_catalog::{history::KEEP_RANGE, notify::QUEUE_BYTES_DEFAULT};
 use ashlar_placement::{ClusterMap, map::READ_GRACE_MS};
 use ashlar_s3api::settings::of_store::{OFF, StoreSetting};
 use ashlar_types::{BucketName, DriveId, FailureDomain, Feature, StorageClass, limits::INLINE_MAX};
@@ -138,6 +138,11 @@ const SETTINGS: &[Spec] = &[
             check: |value, _| {
                 let is_off = value.trim().eq_ignore_ascii_case(OFF);
                 let keep = if is_off { Duration::ZERO } else { parse_duration(value)? };
+                if !keep.is_zero() && !KEEP_RANGE.contains(&keep) {
+                    return Err(SettingError::Refused(format!(
+                        "`{value}` must be from 1s to 36500d, or `off`"
+                    )));
+                }
                 Ok(if keep.is_zero() { OFF.to_owned() } else { show_duration(keep) })
             },
         },

@@ -10,7 +10,7 @@ pub(crate) enum Kind {
 }
 
 /// Names without the prefix `ashlar_`.
-pub(crate) const METRICS: [(&str, Kind, &str); 114] = [
+pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ("usage_requests_total", Counter, "Authorised requests of a user or bucket"),
     ("usage_errors_total", Counter, "Requests of a user or bucket with a status of 5xx, including SlowDown"),
     ("usage_received_bytes_total", Counter, "Bytes of the request bodies of a user or bucket"),
@@ -20,6 +20,7 @@ pub(crate) const METRICS: [(&str, Kind, &str); 114] = [
     ("usage_quota_ratio", Gauge, "Used part of the byte or object quota, whichever is fuller"),
     ("history_bytes", Gauge, "Bytes of the history of all buckets"),
     ("history_deleted_buckets", Gauge, "Deleted buckets that can be recovered"),
+    ("history_waiting_buckets", Gauge, "Buckets with a request that waits for their history lock, up to 100"),
     ("history_bucket_bytes", Gauge, "Bytes of a bucket's history, for the 100 largest"),
     ("history_limit_ratio", Gauge, "Used part of the limit of a bucket's history, from 0.8 on"),
     ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),

@@ -24,9 +24,11 @@ fn record_history(running: &Running) {
         return;
     };
     let node = || running.identity.node.to_string();
-    for (metric, value) in
-        [("history_bytes", totals.bytes), ("history_deleted_buckets", totals.deleted_buckets)]
-    {
+    for (metric, value) in [
+        ("history_bytes", totals.bytes),
+        ("history_deleted_buckets", totals.deleted_buckets),
+        ("history_waiting_buckets", totals.waiting.len() as u64),
+    ] {
         gauge!([PREFIX, metric].concat(), "node" => node()).set(value as f64);
     }
     let sizes = totals.largest.iter().map(|used| ("history_bucket_bytes", used, used.bytes as f64));

@@ -5,7 +5,7 @@
 use super::Signer;
 use crate::{
     access::Sender,
-    action::{Action, Level},
+    action::{Action, HISTORY, Level},
     auth::Identity,
     condition_key::{ConditionKey, Named},
     connection::Connection,
@@ -19,6 +19,8 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Clone, Copy, Debug)]
 pub enum Work {
     Read,
+    /// Makes versions readable that only history has.
+    ReadPast,
     /// Adds versions and delete markers, with their tags and locks.
     Write,
     DeleteVersions,
@@ -50,6 +52,7 @@ impl Work {
                 A::GetObjectRetention,
                 A::GetObjectLegalHold,
             ],
+            Self::ReadPast => &[A::ListBucketVersions, A::GetObjectVersion],
             Self::Write => &[
                 A::PutObject,
                 A::DeleteObject,
@@ -113,12 +116,14 @@ impl Signer {
         let sender = Sender { identity, client: connection.client, security: connection.security, now: *now };
         let of_bucket =
             settings.get(POLICY).map(|text| Policy::parse(text, PolicyOf::Bucket(bucket.as_str())));
+        // The past has one action, on the bucket and on its objects, with the condition keys of these two.
+        let name = |action: &Action| if matches!(work, Work::ReadPast) { HISTORY } else { action.name() };
         let is_denied = |action: &&Action| {
             let (is_of_objects, context) =
                 (action.level() == Level::Object, &Keys { sender, action: **action, owner });
             let resource = &format!("arn:aws:s3:::{bucket}{}", if is_of_objects { "/" } else { "" });
             let question =
-                Question { principal: Principal::User(&self.user), action: action.name(), resource, context };
+                Question { principal: Principal::User(&self.user), action: name(action), resource, context };
             let denies = |policy: &Policy| {
                 if is_of_objects {
                     policy.may_deny_below(&question)
@@ -129,6 +134,6 @@ impl Signer {
             of_bucket.iter().any(|policy| policy.as_ref().ok().is_none_or(denies))
                 || policies.iter().any(|policy| denies(policy))
         };
-        work.actions().iter().find(is_denied).map(|action| action.name())
+        work.actions().iter().find(is_denied).map(name)
     }
 }

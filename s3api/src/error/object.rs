@@ -129,7 +129,7 @@ impl From<HistoryError> for S3Error {
                 (ErrorCode::InvalidMoment, "That moment cannot be read")
             }
             SnapshotExists | SnapshotName | TooManySnapshots | SnapshotFailed | JobRunning | NoSuchJob
-            | NoSuchRequest | TooManyRequests | NoSuchChange | KeyChanged | BucketDeleted
+            | NoSuchRequest | TooManyRequests | NoSuchChange | KeyChanged | BucketDeleted | PublicAcl
             | InvalidSchedule => (ErrorCode::InvalidBucketState, "The request is not possible now"),
         };
         Self::new(code).message(format!("{what}: {error}."))

@@ -1,7 +1,7 @@
-//! Keeps `s5cmd sync --delete` from emptying its target when the source is an unreadable moment.
+//! Makes it less likely that `s5cmd sync --delete` empties its target when the source is an unreadable moment.
 //!
-//! s5cmd takes a failed listing for an empty one, unless the code is `AccessDenied` or `NoSuchBucket`. It sends the plain
-//! `User-Agent` of the AWS SDK for Go.
+//! s5cmd takes a failed listing for an empty one. The codes `AccessDenied` and `NoSuchBucket` stop it, but only if they
+//! arrive before it has listed its target. It sends the plain `User-Agent` of the AWS SDK for Go.
 
 use super::{ErrorCode, S3Error};
 use crate::target::Resource;

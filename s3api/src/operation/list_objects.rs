@@ -19,6 +19,11 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
         ListQuery { prefix: prefix.into(), delimiter: delimiter.into(), after: marker.into(), max_entries },
     )
     .await?;
+    // s3cmd would take this page for the end, and its sync would delete the rest.
+    if call.bucket().past.is_some() && page.entries.is_empty() && page.next.is_some() {
+        let why = "Too many keys are newer than that moment. List a longer prefix, or use ListObjectsV2.";
+        return Err(crate::error::S3Error::new(crate::error::ErrorCode::InvalidMoment).message(why));
+    }
 
     let people = owners(&call, &page.entries).await?;
     let shown_prefix = if call.shared.config.has(Difference::PlainListPrefix) {
