@@ -1,8 +1,11 @@
-// Sends forms, asks for confirmations, and keeps commands and reviews in step with what is typed.
+// Sends forms, follows their steps, and keeps commands and reviews in step with what is typed.
 
+import { open } from "./dialogs.js";
 import { find, request } from "./request.js";
+import { selected } from "./tables.js";
 
 const REVIEW_DELAY_MS = 300;
+const FAILURES_SHOWN = 100;
 
 /**
  * @param {string} text
@@ -14,27 +17,40 @@ function word(text) {
 
 /** @param {HTMLFormElement} form */
 function updateCommand(form) {
+  const fields = new FormData(form);
+  /** @param {string} field */
+  const typed = (field) => String(fields.get(field) ?? "").trim();
+  for (const part of form.querySelectorAll("[data-when]")) {
+    part.toggleAttribute("hidden", !typed(part.getAttribute("data-when") ?? ""));
+  }
   for (const place of form.querySelectorAll("var")) {
     const { field = "", flag } = place.dataset;
-    const value = String(new FormData(form).get(field) ?? "").trim();
+    const value = typed(field);
     const isTick = form.querySelector(`[name=${field}][type=checkbox]`) !== null;
     if (flag === undefined) place.textContent = value ? word(value) : field.toUpperCase();
-    else place.textContent = value && ` ${flag} ${isTick ? "" : word(value)}`;
+    else place.textContent = value && ` ${[flag, !isTick && word(value)].filter(Boolean).join(" ")}`;
   }
 }
 
 /**
- * @param {string} question
- * @param {HTMLFormElement} form
- * @returns {Promise<boolean>}
+ * Keeps the failures of earlier steps, and their counts if this step has failed as a whole.
+ * @param {Element} result
+ * @param {HTMLElement} body
+ * @param {boolean} isLaterStep
  */
-function isConfirmed(question, form) {
-  const dialog = /** @type {HTMLDialogElement} */ (find("#confirm"));
-  find("#question").textContent = question;
-  find(".command", dialog).textContent = find(".command", form).textContent;
-  dialog.returnValue = "no";
-  dialog.showModal();
-  return new Promise((resolve) => (dialog.onclose = () => resolve(dialog.returnValue === "yes")));
+function show(result, body, isLaterStep) {
+  const earlier = isLaterStep ? [...result.querySelectorAll(".failures li")] : [];
+  const list = body.querySelector(".failures");
+  list?.replaceChildren(...[...earlier, ...list.children].slice(0, FAILURES_SHOWN));
+  result.querySelector("progress")?.remove();
+  if (isLaterStep && !list) result.append(...body.childNodes);
+  else result.replaceChildren(...body.childNodes);
+  const close = result.closest("dialog:has([data-changed])")?.querySelector("[data-close]");
+  if (close instanceof HTMLElement) {
+    close.textContent = result.querySelector("progress") ? "Stop" : "Close";
+    close.focus();
+  }
+  result.scrollIntoView({ block: "nearest" });
 }
 
 /**
@@ -43,43 +59,49 @@ function isConfirmed(question, form) {
  * @returns {Promise<void>}
  */
 async function send(form, button) {
-  const question = button?.dataset.confirm;
-  if (form.ariaBusy || (question && !(await isConfirmed(question, form)))) return;
+  if (form.ariaBusy) return;
   form.ariaBusy = "true";
-  const fields = [...new FormData(form, button)].map(([name, value]) => [name, String(value)]);
-  const { body, next } = await request(form.action, new URLSearchParams(fields));
+  const fields = new URLSearchParams([...new FormData(form, button)].map(([name, value]) => [name, String(value)]));
+  if (form.matches(".selection")) selected().forEach((item) => fields.append("item", item));
+  const first = button?.getAttribute("formaction") ?? form.getAttribute("action");
+  // A form whose dialog is closed has left the document, which ends its steps.
+  for (let action = first; action && form.isConnected; ) {
+    const { body, next } = await request(action, fields);
+    if (next) return location.assign(next);
+    const dialog = body.querySelector(":scope > dialog");
+    const following = body.querySelector("[data-next]")?.getAttribute("data-next") ?? null;
+    find("#message").replaceChildren();
+    form.querySelector(".review")?.replaceChildren();
+    if (dialog instanceof HTMLDialogElement) open(document.adoptNode(dialog));
+    else show((form.isConnected && form.querySelector(".result")) || find("#message"), body, action !== first);
+    action = following;
+  }
   form.ariaBusy = null;
-  if (next) return location.assign(next);
-  find("#message").replaceChildren();
-  form.querySelector(".review")?.replaceChildren();
-  const result = form.querySelector(".result") ?? find("#message");
-  result.replaceChildren(...body.childNodes);
-  result.scrollIntoView({ block: "nearest" });
 }
 
 document.addEventListener("submit", (event) => {
   const form = /** @type {HTMLFormElement} */ (event.target);
-  if (form.method === "post") {
-    event.preventDefault();
-    void send(form, event.submitter);
-  } else if (form.matches(".search")) {
-    event.preventDefault();
-    const url = new URL(form.action);
-    url.searchParams.set("find", String(new FormData(form).get("find")));
-    location.assign(url);
-  }
+  if (form.matches("[data-download]")) return void setTimeout(() => form.closest("dialog")?.close());
+  event.preventDefault();
+  if (form.getAttribute("method") === "post") return void send(form, event.submitter);
+  const url = new URL(form.getAttribute("action") ?? "", location.href);
+  for (const [name, value] of new FormData(form)) if (value) url.searchParams.set(name, String(value));
+  location.assign(url);
 });
 
-for (const form of document.forms) {
-  updateCommand(form);
-  form.addEventListener("input", () => updateCommand(form));
-  const editor = form.querySelector("textarea");
-  editor?.addEventListener("input", () => {
-    const text = editor.value;
-    setTimeout(async () => {
-      if (text !== editor.value || !editor.dataset.check) return;
-      const { body } = await request(editor.dataset.check, new URLSearchParams({ document: text }));
-      if (text === editor.value) find(".review", form).replaceChildren(...body.childNodes);
-    }, REVIEW_DELAY_MS);
-  });
-}
+document.addEventListener("input", ({ target }) => {
+  const form = /** @type {Element} */ (target).closest("form");
+  if (form) updateCommand(form);
+  if (!(form && target instanceof HTMLTextAreaElement)) return;
+  const [text, check] = [target.value, target.dataset.check];
+  setTimeout(async () => {
+    if (text !== target.value || !check) return;
+    const { body } = await request(check, new URLSearchParams({ document: text }));
+    if (text === target.value) find(".review", form).replaceChildren(...body.childNodes);
+  }, REVIEW_DELAY_MS);
+});
+
+// The Back button can bring a page back whose form was still waiting.
+addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+
+for (const form of document.forms) updateCommand(form);

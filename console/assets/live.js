@@ -3,20 +3,24 @@
 import { find, problem, request } from "./request.js";
 
 const INTERVAL_MS = 3000;
-const FOCUSABLE = "a, button, [tabindex]";
+const FOCUSABLE = "a, button, summary, [tabindex]";
 
 /** @returns {boolean} Whether a refresh would be unseen, or would disturb the user. */
 function shouldWait() {
-  return document.hidden || document.querySelector("dialog[open]") !== null;
+  return document.hidden || document.querySelector("dialog[open], :popover-open, form[aria-busy]") !== null;
 }
 
 /**
- * Keeps the focus, the scroll position and selected text.
+ * Keeps the focus, the scroll position, open details, selected text and a plot that is being read.
  * @param {Element} part
  * @param {Element} fresh
  */
 function replace(part, fresh) {
   const selection = getSelection();
+  part.querySelectorAll("details").forEach((details, index) => {
+    fresh.querySelectorAll("details")[index]?.toggleAttribute("open", details.open);
+  });
+  if (part.querySelector(".plot[data-index], :popover-open")) return;
   if (part.innerHTML === fresh.innerHTML || (selection?.toString() && part.contains(selection.anchorNode))) return;
   const focused = [...part.querySelectorAll(FOCUSABLE)].findIndex((element) => element === document.activeElement);
   const left = part.querySelector(".scroll")?.scrollLeft;
@@ -31,7 +35,15 @@ function replace(part, fresh) {
  * @returns {Promise<void>}
  */
 export async function refresh(selector) {
-  const { ok, body } = await request(location.href);
+  const url = new URL(location.href);
+  url.searchParams.set("refresh", "on");
+  const answer = await request(url.href);
+  const { body } = answer;
+  const [was, is] = [document, body].map((page) => page.querySelector("#outage") !== null);
+  // An outage replaces the whole page, and so does its end.
+  if (was !== is && body.querySelector("main") && selector === "[data-live]") return location.reload();
+  const ok = answer.ok || (was && is);
+  if (is && !was) body.replaceChildren();
   document.body.classList.toggle("stale", !ok);
   if (!ok) body.prepend(problem("What this page shows is out of date."));
   replace(find("#stale"), ok ? find("#stale", body) : body);

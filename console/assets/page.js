@@ -25,6 +25,8 @@ async function load() {
   document.getElementById(location.hash.slice(1))?.scrollIntoView();
 }
 
+document.documentElement.style.colorScheme = localStorage.getItem("theme") ?? "";
+
 load().catch((error) => {
   document.body.classList.remove("loading");
   find("main").replaceChildren(problem(`This page cannot be loaded: ${error}`));

@@ -43,7 +43,7 @@ export async function request(url, form) {
     const options = form ? { method: "POST", body: form } : { signal: AbortSignal.timeout(30_000) };
     const response = await fetch(url, { ...options, headers: { "x-token": token } });
     const body = parse(await response.text());
-    if (response.ok || body.querySelector(".notice")) {
+    if (response.ok || body.querySelector(".notice, #main")) {
       return { ok: response.ok, body, next: response.headers.get("x-location") };
     }
     reason = `The proxy answered with status ${response.status}.`;

@@ -8,6 +8,8 @@ const PARTS_MAX = 10_000;
 const FILES_AT_ONCE = 4;
 const ATTEMPTS = 3;
 const FAILURES_SHOWN = 50;
+/** The speed is that of the last few seconds. */
+const SPEED_WINDOW_MS = 5000;
 
 /** @typedef {{path: string, file: File}} Item */
 /** @typedef {Record<string, string>} Fields */
@@ -58,7 +60,7 @@ async function post(action, fields, body, run) {
     run?.signal.throwIfAborted();
     const { status, responseText } = await transmit(`${action}?${new URLSearchParams(fields)}`, body, run);
     if (status === 200) return responseText;
-    if (status === 412) throw new Error("It already exists. Select “Replace existing objects” to replace it.");
+    if (status === 412) throw new Error("It already exists. To replace it, select “Replace existing objects” under Upload.");
     if (attempt === ATTEMPTS || ![0, 500, 502, 503, 504].includes(status)) {
       throw new Error(parse(responseText).textContent || "The connection was closed.");
     }
@@ -102,6 +104,34 @@ async function uploadFile({ path, file }, run) {
 }
 
 /**
+ * @param {number} perSecond
+ * @param {number} left
+ * @returns {string}
+ */
+function pace(perSecond, left) {
+  if (perSecond <= 0) return "Waiting for the node";
+  const [rate, unit] = perSecond < 1 << 20 ? [perSecond / 1024, "KiB"] : [perSecond / (1 << 20), "MiB"];
+  const seconds = Math.ceil(left / perSecond);
+  return `${rate.toFixed(1)} ${unit}/s, ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`} left`;
+}
+
+/** @returns {() => void} Stops showing the speed and the time left. */
+function showSpeed() {
+  const samples = [[performance.now(), 0]];
+  const timer = setInterval(() => {
+    const now = performance.now();
+    while (samples.length > 1 && samples[0][0] < now - SPEED_WINDOW_MS) samples.shift();
+    const [since, before] = samples[0];
+    find("#speed").textContent = pace(((bar.value - before) * 1000) / (now - since), bar.max - bar.value);
+    samples.push([now, bar.value]);
+  }, 500);
+  return () => {
+    clearInterval(timer);
+    find("#speed").textContent = "";
+  };
+}
+
+/**
  * @param {Item[]} items
  * @returns {Promise<void>}
  */
@@ -128,7 +158,9 @@ async function uploadAll(items) {
   find("#uploading").hidden = cancel.hidden = bar.hidden = false;
   cancel.onclick = () => control.abort();
   window.onbeforeunload = (event) => event.preventDefault();
+  const hideSpeed = showSpeed();
   await Promise.all(Array.from({ length: FILES_AT_ONCE }, work));
+  hideSpeed();
   window.onbeforeunload = null;
   cancel.hidden = bar.hidden = true;
   await refresh("#listing");
@@ -159,6 +191,7 @@ let queue = Promise.resolve();
 /** @param {Item[] | Promise<Item[]>} items */
 function enqueue(items) {
   if (cancel.hidden) failures.replaceChildren();
+  find("#uploading").hidden = false;
   queue = queue.then(async () => uploadAll(await items)).catch((error) => failures.append(problem(String(error))));
 }
 
@@ -166,12 +199,13 @@ find("#drop").addEventListener("change", ({ target }) => {
   if (!(target instanceof HTMLInputElement && target.files)) return;
   enqueue([...target.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })));
   target.value = "";
+  /** @type {HTMLElement | null} */ (target.closest(":popover-open"))?.hidePopover();
 });
 
 for (const kind of ["dragover", "dragleave", "drop"]) {
   document.addEventListener(kind, (event) => {
     event.preventDefault();
-    find("#drop").classList.toggle("over", kind === "dragover");
+    find("#listing").classList.toggle("over", kind === "dragover");
   });
 }
 

@@ -58,7 +58,8 @@ pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> Problem {
         (Ok(root), _) => {
             ["Code", "Message"].map(|name| field(root.child("Error").unwrap_or(&root), name).to_owned())
         }
-        (_, Ok(json)) => ["code", "message"].map(|name| json[name].as_str().unwrap_or_default().to_owned()),
+        (_, Ok(json)) => [&json["code"], json.get("reason").unwrap_or(&json["message"])]
+            .map(|value| value.as_str().unwrap_or_default().to_owned()),
         _ => [String::new(), String::from_utf8_lossy(body).into_owned()],
     };
     Problem { status, code, message: if message.is_empty() { status.to_string() } else { message } }
@@ -103,7 +104,7 @@ impl Client {
 
     pub(crate) fn send(&self, mut request: Builder, body: String) -> BoxFuture<'_, Result<Response<Bytes>>> {
         Box::pin(async move {
-            if request.method_ref() == Some(&Method::PUT) {
+            if request.method_ref() == Some(&Method::PUT) || body.starts_with("<Delete>") {
                 request = request.header(
                     "content-md5",
                     ashlar_hashing::checksum(ChecksumAlgorithm::Md5, body.as_bytes()).to_base64(),
@@ -138,6 +139,19 @@ impl Client {
         parse(self.send(Request::get(target), String::new()).await?.body())
     }
 
+    /// For a copy or a completion, which may report its failure after the status 200.
+    pub(crate) async fn result(&self, request: Builder, document: String) -> Result<Element> {
+        let answer = self.send(request, document).await?.into_body();
+        let root = parse(&answer)?;
+        if root.name() == "Error" { Err(refusal(StatusCode::BAD_GATEWAY, &answer)) } else { Ok(root) }
+    }
+
+    /// Has no elements if the setting is not set.
+    pub(crate) async fn parsed_setting(&self, target: String) -> Result<Element> {
+        let document = self.setting(target).await?.into_body();
+        if document.is_empty() { Ok(Element::default()) } else { parse(document.as_bytes()) }
+    }
+
     /// Empty if the setting is not set.
     pub(crate) async fn setting(&self, target: String) -> Result<Response<String>> {
         match self.send(Request::get(target), String::new()).await {
@@ -170,9 +184,10 @@ impl Client {
         if problem.status.is_server_error()
             && let Err(health) = anonymous.send(Request::get("/-/health/cluster"), String::new()).await
         {
-            let (own, state) = (problem.message.trim_end_matches('.'), health.message.trim());
+            let (own, state) =
+                (problem.message.trim_end_matches('.'), health.message.trim().trim_end_matches('.'));
             problem.message = format!(
-                "{own}. The cluster reports: {state}. Run `ashlar status` on a node to see what to do."
+                "{state}. Run `ashlar status` on a node to see what to do.\nThe request failed with: {own}."
             );
         }
         problem

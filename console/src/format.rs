@@ -1,5 +1,6 @@
 //! Numbers, times and words as pages show them.
 
+use ashlar_member::size::parse_size;
 pub(crate) use ashlar_member::size::show_size as size;
 use ashlar_s3api::http_date;
 use ashlar_types::Timestamp;
@@ -22,6 +23,19 @@ pub(crate) fn span(seconds: u64) -> String {
     let units = [(365 * 86_400, "year"), (86_400, "day"), (3600, "hour"), (60, "minute")];
     let (len, unit) = units.into_iter().find(|(len, _)| seconds >= 2 * len).unwrap_or((1, "second"));
     counted(seconds / len, unit)
+}
+
+pub(crate) fn ago(millis: u64, now: Timestamp) -> String {
+    format!("{} ago", span(now.0.saturating_sub(millis) / 1000))
+}
+
+pub(crate) fn latency(micros: u64) -> String {
+    format!("{}.{} ms", number(micros / 1000), micros / 100 % 10)
+}
+
+/// A size that can be typed again without changing it.
+pub(crate) fn exact_size(bytes: u64) -> String {
+    if parse_size(&size(bytes)).ok() == Some(bytes) { size(bytes) } else { format!("{bytes} B") }
 }
 
 pub(crate) fn time(millis: u64) -> Markup {

@@ -18,5 +18,5 @@ mod session;
 mod view;
 mod visit;
 
-pub use login::Logins;
+pub use login::{Attempt, Logins};
 pub use service::{Console, Settings};

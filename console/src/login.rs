@@ -21,7 +21,7 @@ use std::{net::IpAddr, time::Duration};
 /// The page must not wait for a cluster that has no leader.
 const PROVIDERS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Pages of the navigation, and the admin method that each needs.
-const NEEDED: [(&str, &str); 9] = [
+const NEEDED: [(&str, &str); 17] = [
     ("overview", "Status"),
     ("nodes", "Status"),
     ("jobs", "Jobs"),
@@ -31,7 +31,28 @@ const NEEDED: [(&str, &str); 9] = [
     ("explain", "ExplainPolicy"),
     ("audit", "AuditEntries"),
     ("shards", "Explain"),
+    ("top", "Top"),
+    ("trace", "Trace"),
+    ("request", "RequestDetails"),
+    ("remotes", "ListRemotes"),
+    ("targets", "ListTargets"),
+    ("site", "SiteStatus"),
+    ("deleted", "ShowChanges"),
+    ("recoverable", "ListDeletedBuckets"),
 ];
+
+/// The outcome of a sign-in with a key.
+#[derive(Clone, Copy, Debug)]
+pub enum Attempt<'a> {
+    Accepted {
+        user: &'a str,
+    },
+    Wrong {
+        code: &'a str,
+    },
+    /// The cluster could not check the key, so it was no wrong guess.
+    Unchecked,
+}
 
 /// All that the console gets from its node without a user's keys.
 #[async_trait]
@@ -53,8 +74,10 @@ pub trait Logins: Send + Sync + 'static {
     /// It changes when the key's sessions are revoked.
     async fn generation(&self, key: &str) -> anyhow::Result<String>;
 
-    /// With the user, or the code of the error.
-    async fn end(&self, key: &str, client: Option<IpAddr>, result: std::result::Result<&str, &str>);
+    async fn end(&self, key: &str, client: Option<IpAddr>, attempt: Attempt<'_>);
+
+    /// What this node knows of the cluster, but only while it knows no leader of metadata group 0.
+    fn outage(&self) -> Option<wire::StatusReply>;
 }
 
 pub(crate) struct SignIn<'a> {
@@ -132,13 +155,12 @@ impl SignIn<'_> {
             Result::Ok(Session { generation: Some((key.to_owned(), generation)), ..session })
         };
         let session = opening.await;
-        self.logins
-            .end(
-                key,
-                address,
-                session.as_ref().map(|session| &*session.user).map_err(|problem| &*problem.code),
-            )
-            .await;
+        let attempt = match &session {
+            Ok(session) => Attempt::Accepted { user: &session.user },
+            Err(problem) if problem.status.is_client_error() => Attempt::Wrong { code: &problem.code },
+            Err(_) => Attempt::Unchecked,
+        };
+        self.logins.end(key, address, attempt).await;
         let wrong = Problem::new(
             StatusCode::FORBIDDEN,
             "The access key or the secret key is wrong, or the key is disabled.",
@@ -168,7 +190,14 @@ impl SignIn<'_> {
                 .map(|(_, method)| client.send(Request::post(format!("/-/admin/{method}")), "?".to_owned())),
         )
         .await;
-        let hidden = NEEDED
+        // An outage shows the cluster's health on the strength of these answers.
+        if let Some(Err(problem)) = answers
+            .first()
+            .filter(|answer| answer.as_ref().is_err_and(|problem| problem.status.is_server_error()))
+        {
+            return Err(problem.clone());
+        }
+        let hidden: Vec<_> = NEEDED
             .iter()
             .zip(answers)
             .filter(|(_, answer)| answer.as_ref().is_err_and(Problem::is_denied))
@@ -180,6 +209,7 @@ impl SignIn<'_> {
             is_temporary: false,
             token: session::random(self.rng),
             generation: None,
+            may_see_health: (!hidden.contains(&"overview")).into(),
             hidden,
             message: Default::default(),
         })

@@ -39,6 +39,7 @@ const DOCUMENT_BYTES: u64 = 4 << 20;
 const FORM_TIME_MAX: Duration = Duration::from_secs(30);
 /// A finished page is in memory while it waits to be charged.
 const PAGE_WAIT_MAX: Duration = Duration::from_millis(100);
+const OUTAGE_CHECK_TIME: Duration = Duration::from_millis(100);
 const OIDC_TIME_MAX: Duration = Duration::from_mins(10);
 const NOT_PRIVATE: &str = "The console needs HTTPS, except at localhost on the node itself. Set `console.tls_cert` and \
     `console.tls_key`, or list the proxy in `s3.trusted_proxies` and let it send `X-Forwarded-For` and `X-Forwarded-Proto`.";
@@ -59,6 +60,7 @@ pub struct Console {
     sessions: Sessions,
     forms: Arc<DocumentMemory>,
     pages: Arc<DocumentMemory>,
+    archives: Arc<DocumentMemory>,
     /// The code of a link that signs in once, with its access key and secret key.
     invitation: Mutex<Option<[String; 3]>>,
 }
@@ -104,14 +106,18 @@ fn is_from_frame(parts: &Parts) -> bool {
 }
 
 fn has_proof(parts: &Parts, session: &Session) -> bool {
-    if name_of(parts) != "download" {
-        return guard::is_same(&session.token, guard::text(&parts.headers, "x-token"));
+    let asked = || Params::parse(parts.uri.query().unwrap_or_default());
+    let is_ticket = |asked: Params, key, version| {
+        guard::is_same(
+            &session.ticket(asked.get("bucket"), asked.get(key), asked.get(version)),
+            asked.get("ticket"),
+        )
+    };
+    match name_of(parts) {
+        "download" => is_ticket(asked(), "key", "version"),
+        "zip" => is_ticket(asked(), "", "selection"),
+        _ => guard::is_same(&session.token, guard::text(&parts.headers, "x-token")),
     }
-    let asked = Params::parse(parts.uri.query().unwrap_or_default());
-    guard::is_same(
-        &session.ticket(asked.get("bucket"), asked.get("key"), asked.get("version")),
-        asked.get("ticket"),
-    )
 }
 
 fn first_page(session: &Session) -> &'static str {
@@ -135,8 +141,8 @@ fn signed_out(parts: &Parts) -> Reply {
 
 impl Console {
     pub fn new(env: Env, s3: Arc<S3Service>, logins: Box<dyn Logins>, settings: Settings) -> Self {
-        let [forms, pages] =
-            [(); 2].map(|()| DocumentMemory::new(ByteBudget::new(DOCUMENT_BYTES), Arc::clone(&env.clock)));
+        let [forms, pages, archives] = [DOCUMENT_BYTES, DOCUMENT_BYTES, 4 * pages::zip::INDEX_BYTES_MAX]
+            .map(|bytes| DocumentMemory::new(ByteBudget::new(bytes), Arc::clone(&env.clock)));
         Self {
             env,
             s3,
@@ -144,6 +150,7 @@ impl Console {
             settings,
             forms,
             pages,
+            archives,
             sessions: Sessions::default(),
             invitation: Mutex::default(),
         }
@@ -252,19 +259,40 @@ impl Console {
                 _ => Ok(view::frame(html! {})),
             };
         }
+        self.sessions.get(cookie, now, !(only_reads && is_scripted(parts)));
+        let outage = self.logins.outage().filter(|_| only_reads);
         if let Some((key, known)) = session.generation.as_ref().filter(|_| name != "logout") {
-            match self.logins.generation(key).await {
+            // For a minute of an outage, this node's copy of the keys still answers.
+            let wait = if outage.is_some() { OUTAGE_CHECK_TIME } else { FORM_TIME_MAX };
+            let generation = self.env.clock.timeout(wait, self.logins.generation(key)).await;
+            match generation.unwrap_or_else(|late| Err(anyhow::anyhow!("{late}"))) {
                 Ok(generation) if generation == *known => {}
                 Ok(_) => {
                     self.sessions.end(cookie);
                     return Ok(signed_out(parts));
                 }
+                Err(_) if outage.is_some() => {}
                 Err(error) => return Err(client.explained(Problem::unavailable(error)).await),
             }
         }
-        self.sessions.get(cookie, now, !(only_reads && is_scripted(parts)));
+        if let Some(status) = outage {
+            return pages::outage::page(&self.visit(parts, client, session), &status, is_from_frame(parts));
+        }
         Box::pin(self.serve(parts, body, Client { signer: Some(session.signer.clone()), ..client }, session))
             .await
+    }
+
+    fn visit(&self, parts: &Parts, client: Client, session: Arc<Session>) -> Visit {
+        let (params, s3_url) =
+            (Params::parse(parts.uri.query().unwrap_or_default()), self.settings.s3_url.clone());
+        Visit {
+            client,
+            session,
+            params,
+            is_scripted: is_scripted(parts),
+            s3_url,
+            region: self.settings.region.clone(),
+        }
     }
 
     async fn serve(
@@ -274,15 +302,8 @@ impl Console {
         client: Client,
         session: Arc<Session>,
     ) -> Result<Reply> {
-        let (name, params) = (name_of(parts), Params::parse(parts.uri.query().unwrap_or_default()));
-        let mut charge = self.forms.charge(&session.user);
-        let mut visit = Visit {
-            client,
-            session,
-            params,
-            is_scripted: is_scripted(parts),
-            s3_url: self.settings.s3_url.clone(),
-        };
+        let (name, mut charge) = (name_of(parts), self.forms.charge(&session.user));
+        let mut visit = self.visit(parts, client, session);
         let result = match (visit.client.only_reads, name) {
             (true, "") => Ok(reply::navigate(first_page(&visit.session))),
             (true, "download") => pages::transfer::download(&visit, &parts.headers).await,
@@ -294,11 +315,15 @@ impl Console {
             (false, "upload") => pages::transfer::upload(&visit, &parts.headers, body).await,
             (false, _) => {
                 visit.params = self.params(parts, body, FORM_LEN_MAX, &mut charge).await?;
-                pages::change(&visit, name).await
+                if name == "zip" {
+                    pages::zip::download(&visit, self.archives.charge(&visit.session.user)).await
+                } else {
+                    pages::change(&visit, name).await
+                }
             }
         };
         let problem = match result {
-            Ok(reply) if name == "download" => return Ok(reply),
+            Ok(reply) if matches!(name, "download" | "zip") => return Ok(reply),
             Ok(reply) => return self.charged(reply, &visit.session.user).await,
             Err(problem) if problem.is_of_keys() => {
                 self.sessions.end(self.cookie(parts, "session"));
@@ -306,7 +331,7 @@ impl Console {
             }
             Err(problem) => visit.client.explained(problem).await,
         };
-        if visit.is_scripted {
+        if visit.is_scripted || name == "zip" {
             return Err(problem);
         }
         let title =

@@ -3,9 +3,10 @@
 use ashlar_runtime::{Rng, sync::lock};
 use ashlar_s3api::auth::sign::SigV4Signer;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use maud::Markup;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -25,8 +26,10 @@ pub(crate) struct Session {
     pub(crate) generation: Option<(String, String)>,
     /// The pages that were denied at sign-in, which the navigation leaves out.
     pub(crate) hidden: Vec<&'static str>,
+    /// The user's last request for the status was not denied. An outage shows health only then.
+    pub(crate) may_see_health: AtomicBool,
     /// For the next page.
-    pub(crate) message: Mutex<String>,
+    pub(crate) message: Mutex<Markup>,
 }
 
 /// Times are by the monotonic clock.
@@ -106,6 +109,7 @@ mod tests {
             token: String::new(),
             generation: None,
             hidden: Vec::new(),
+            may_see_health: false.into(),
             message: Mutex::default(),
         }
     }

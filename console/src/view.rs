@@ -1,9 +1,12 @@
 //! The frame of a page, and the parts that pages share.
 
 pub(crate) mod form;
+mod icons;
+
+pub(crate) use icons::icon;
 
 use crate::{
-    format::{name, prose},
+    format::{name, prose, sentence},
     problem::Result,
     reply::{self, Reply},
     visit::Visit,
@@ -12,13 +15,16 @@ use ashlar_runtime::sync::lock;
 use maud::{DOCTYPE, Markup, Render, html};
 
 /// Each entry leads to the first of its pages that the user may see.
-const NAVIGATION: [(&str, &[&str]); 5] = [
-    ("Overview", &["overview"]),
-    ("Nodes and drives", &["nodes"]),
-    ("Jobs", &["jobs"]),
-    ("Buckets", &["buckets"]),
-    ("Access", &["users", "keys"]),
+const NAVIGATION: [(&str, &str, &[&str]); 7] = [
+    ("Overview", "overview", &["overview"]),
+    ("Buckets", "bucket", &["buckets"]),
+    ("Activity", "activity", &["top", "trace"]),
+    ("Nodes and drives", "node", &["nodes"]),
+    ("Jobs", "jobs", &["jobs"]),
+    ("Access", "key", &["users", "keys"]),
+    ("Connections", "link", &["remotes", "targets", "site"]),
 ];
+const SCRIPTS: [&str; 6] = ["dialogs.js", "forms.js", "live.js", "menus.js", "plots.js", "tables.js"];
 
 pub(crate) fn document(title: &str, head: Markup, body: Markup) -> Reply {
     reply::markup(html! {
@@ -41,7 +47,7 @@ pub(crate) fn document(title: &str, head: Markup, body: Markup) -> Reply {
 pub(crate) fn frame(head: Markup) -> Reply {
     let head = html! {
         (head)
-        @for script in ["request.js", "forms.js", "live.js"] { link rel="modulepreload" href=(script); }
+        @for script in SCRIPTS.into_iter().chain(["request.js"]) { link rel="modulepreload" href=(script); }
         script type="module" src="page.js" {}
     };
     document(
@@ -54,39 +60,82 @@ pub(crate) fn frame(head: Markup) -> Reply {
 /// `section` is the title of its entry in the navigation.
 pub(crate) fn page(visit: &Visit, section: &str, title: &str, content: Markup) -> Result<Reply> {
     let session = &visit.session;
-    let message =
-        if visit.is_scripted { String::new() } else { std::mem::take(&mut *lock(&session.message)) };
-    let head = html! {
-        @for script in ["forms.js", "live.js"] { script type="module" src=(script) {} }
+    let message = if visit.is_scripted {
+        html! {}
+    } else {
+        std::mem::take(&mut *lock(&session.message))
+    };
+    let head = html! { @for script in SCRIPTS { script type="module" src=(script) {} } };
+    let account = html! {
+        button type="button" data-theme { (icon("theme")) "Switch light and dark" }
+        form method="post" action="logout" { button { (icon("exit")) "Sign out" } }
     };
     let body = html! {
+        (icons::symbols())
         header {
             a.skip href="#main" { "Skip to content" }
             a.brand href="./" { img src="icon.svg" alt=""; "Ashlar" }
             nav aria-label="Main" {
-                @for (title, pages) in NAVIGATION {
+                @for (title, name, pages) in NAVIGATION {
                     @if let Some(page) = pages.iter().find(|page| !session.hidden.contains(page)) {
-                        a href=(page) aria-current=[(title == section).then_some("page")] { (title) }
+                        a href=(page) aria-current=[(title == section).then_some("page")] { (icon(name)) (title) }
                     }
                 }
             }
-            form.account method="post" action="logout" { (name(&session.user)) button { "Sign out" } }
+            div.account { (menu(html! { (icon("user")) span.unseen { "Account " } (name(&session.user)) }, account)) }
         }
         main id="main" {
             div id="stale" role="alert" {}
             h1 { (name(title)) }
-            div id="message" role="status" { @if !message.is_empty() { (notice("good", &message)) } }
+            div.stack id="message" role="status" { (message) }
             (content)
-        }
-        dialog id="confirm" aria-labelledby="question" {
-            form.stack method="dialog" {
-                p id="question" {}
-                code.command {}
-                div.actions { button value="no" { "Cancel" } button.primary value="yes" { "Confirm" } }
-            }
         }
     };
     Ok(document(title, head, body))
+}
+
+/// The page with the tabs of its section that the user may see.
+pub(crate) fn section(
+    visit: &Visit,
+    (section, all): (&str, &[(&'static str, &str)]),
+    tab: &str,
+    content: &Markup,
+) -> Result<Reply> {
+    let shown = all.iter().filter(|(_, page)| !visit.session.hidden.contains(page));
+    let tabs = tabs(shown.map(|(title, page)| (*title, (*page).to_owned())), tab);
+    page(visit, section, section, html! { (tabs) (content) })
+}
+
+/// A button that opens a list of links and buttons.
+pub(crate) fn menu(button: Markup, items: Markup) -> Markup {
+    html! { button type="button" data-menu { (button) } div.menu popover { (items) } }
+}
+
+pub(crate) fn more(items: Markup) -> Markup {
+    menu(html! { (icon("more")) span.unseen { "More actions" } }, items)
+}
+
+/// A row with a heading or a description, and buttons at its end.
+pub(crate) fn toolbar(start: impl Render, buttons: impl Render) -> Markup {
+    html! { div.actions.toolbar { div.start { (start) } div.actions.end { (buttons) } } }
+}
+
+/// A card with buttons beside its title.
+pub(crate) fn card_with(title: &str, buttons: impl Render, content: impl Render) -> Markup {
+    html! { section.card { (toolbar(html! { h2 { (title) } }, buttons)) (content) } }
+}
+
+pub(crate) fn copyable(code: Markup) -> Markup {
+    html! { div.copyable { (code) button type="button" data-copy { (icon("copy")) "Copy" } } }
+}
+
+/// The result of a form whose change is made. Its dialog hides the fields, and reloads the page when it closes.
+pub(crate) fn changed(content: Markup) -> Reply {
+    reply::markup(html! { div.stack data-changed { (content) } })
+}
+
+pub(crate) fn empty(text: &str) -> Markup {
+    html! { p.empty { (prose(text)) } }
 }
 
 pub(crate) fn card(title: &str, content: impl Render) -> Markup {
@@ -95,6 +144,10 @@ pub(crate) fn card(title: &str, content: impl Render) -> Markup {
 
 pub(crate) fn notice(tone: &str, text: &str) -> Markup {
     html! { p.notice.(tone) { (prose(text)) } }
+}
+
+pub(crate) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p.notice.warn { (sentence(warning)) } } }
 }
 
 /// A part of a page that fails by itself.
@@ -112,7 +165,8 @@ pub(crate) fn later(link: &str) -> Markup {
     html! { div.stack data-load=(link) { p.empty aria-busy="true" { "Loading…" } } }
 }
 
-/// A heading that begins with `#` is that of numbers, and an empty one that of buttons.
+/// A heading that begins with `^` sorts the page, by the `data-value` or else the text of its cells. One with `#` after
+/// that is of numbers, an empty one of buttons, and `*` of boxes that select rows. With `~`, narrow screens leave it out.
 pub(crate) fn table(
     label: &str,
     headings: &[&str],
@@ -122,14 +176,18 @@ pub(crate) fn table(
     let rows = html! { @for cells in rows { tr { (cells) } } };
     let headings = html! {
         @for heading in headings {
-            th.number[heading.starts_with('#')] {
-                @if heading.is_empty() { span.unseen { "Actions" } } @else { (heading.trim_start_matches('#')) }
+            @let text = heading.trim_start_matches(['^', '#', '~']);
+            th.number[heading.contains('#')].extra[heading.contains('~')].select[text == "*"] {
+                @if text.is_empty() { span.unseen { "Actions" } }
+                @else if text == "*" { input type="checkbox" data-all aria-label="Select all"; }
+                @else if heading.starts_with('^') { button type="button" data-sort { (text) } }
+                @else { (text) }
             }
         }
     };
     html! {
         @if rows.0.is_empty() {
-            p.empty { (empty) }
+            (self::empty(empty))
         } @else {
             div.scroll tabindex="0" role="group" aria-label=(label) {
                 table { thead { tr { (headings) } } tbody { (rows) } }
@@ -158,10 +216,10 @@ pub(crate) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, &'a str)>) -> 
 /// The class that colours a state of the cluster, a node, a drive, a shard, a job or a user.
 pub(crate) fn tone(state: &str) -> &'static str {
     match state {
-        "safe" | "ok" | "up" | "running" | "enabled" | "allowed" | "current" => "good",
+        "safe" | "ok" | "up" | "running" | "enabled" | "allowed" | "current" | "on" | "finished" => "good",
         "danger" | "down" | "failed" | "lost" | "unreachable" | "missing" | "corrupt" | "failing"
         | "stuck" | "denied" | "unreadable" => "bad",
-        "idle" | "out" | "waiting" | "built in" | "deleted" => "plain",
+        "idle" | "out" | "waiting" | "built in" | "deleted" | "off" | "cancelled" => "plain",
         _ => "warn",
     }
 }

@@ -2,7 +2,7 @@
 
 use super::retire;
 use crate::{
-    format::{counted, name, number, sentence, size, time},
+    format::{ago, counted, latency, name, number, sentence, size, span, time},
     problem::{Problem, Result},
     reply::{self, Reply},
     view::{
@@ -26,7 +26,53 @@ fn state(node: &wire::Node) -> &str {
     }
 }
 
-fn picture(status: &wire::StatusReply, node: &wire::Node) -> Markup {
+/// Since when a node is down, and when its data is rebuilt.
+pub(super) fn absence(visit: &Visit, status: &wire::StatusReply, node: &wire::Node) -> Markup {
+    let now = visit.client.clock.wall();
+    let is_lost = status.drives.iter().any(|drive| drive.node == node.id && drive.condition == "lost");
+    html! {
+        @match node.last_answer_ms {
+            Some(last) => { "It last answered at " (time(last)) ", " (ago(last, now)) ". " }
+            None => { "It has not answered since node " (status.node) " started. " }
+        }
+        @match node.rebuild_ms {
+            Some(start) if start > now.0 => { "The rebuild of its data starts in about " (span((start - now.0) / 1000)) "." }
+            Some(_) => "The rebuild of its data is about to start.",
+            None if is_lost => "Its data is rebuilt on other drives, as far as they can take it.",
+            None => "Its data is not rebuilt automatically while so much of the cluster is down.",
+        }
+    }
+}
+
+/// A row for each node, those that are down first.
+pub(super) fn summary(visit: &Visit, status: &wire::StatusReply) -> Markup {
+    let mut nodes: Vec<_> = status.nodes.iter().filter(|node| node.state != "out").collect();
+    nodes.sort_by_key(|node| node.up);
+    let rows = nodes.into_iter().map(|node| {
+        html! {
+            td { "Node " (node.id) }
+            td { (badge(state(node))) }
+            td.extra { (node.rpc) }
+            td { (node.last_answer_ms.map(|last| ago(last, visit.client.clock.wall())).unwrap_or_default()) }
+        }
+    });
+    view::table("Nodes", &["Node", "State", "~Address", "Last answer"], "", rows)
+}
+
+fn process(node: &wire::Node) -> Markup {
+    let unknown = || "Not known".to_owned();
+    let (version, details) = node.build.split_once(' ').unwrap_or((&node.build, ""));
+    let processors = node.processors.map(|count| format!("100 % is one of {}", counted(count, "processor")));
+    html! {
+        div.figures {
+            (figure("Version", if version.is_empty() { unknown() } else { version.to_owned() }, details))
+            (figure("CPU", node.cpu_percent.map_or_else(unknown, |percent| format!("{percent} %")), processors.unwrap_or_default()))
+            (figure("Memory", node.memory_bytes.map_or_else(unknown, size), "resident"))
+        }
+    }
+}
+
+fn picture(visit: &Visit, status: &wire::StatusReply, node: &wire::Node) -> Markup {
     let drives = status.drives.iter().filter(|drive| drive.node == node.id && !drive.emptied);
     html! {
         section.card {
@@ -35,12 +81,16 @@ fn picture(status: &wire::StatusReply, node: &wire::Node) -> Markup {
                 (badge(state(node)))
                 small { (node.s3) " " (name(&node.rack)) " " (name(&node.zone)) }
             }
+            @if state(node) == "down" { p { (absence(visit, status, node)) } }
             div.tiles {
                 @for drive in drives {
                     a.tile.(view::tone(&drive.condition)) href={ "drive?drive=" (drive.id) } {
                         span { strong { "Drive " (drive.id) } " " (drive.condition) }
                         (view::fill("Used", drive.used_bytes, drive.capacity_bytes))
-                        small { (size(drive.used_bytes)) " of " (size(drive.capacity_bytes)) }
+                        small {
+                            (size(drive.used_bytes)) " of " (size(drive.capacity_bytes))
+                            @if let Some(micros) = drive.latency_us { ", " (latency(micros)) }
+                        }
                         small { (name(&drive.device)) " " (name(&drive.serial)) }
                     }
                 }
@@ -50,18 +100,18 @@ fn picture(status: &wire::StatusReply, node: &wire::Node) -> Markup {
 }
 
 pub(super) async fn all(visit: &Visit) -> Result<Reply> {
-    let status = visit.client.admin(wire::StatusRequest {}).await?;
+    let status = visit.status().await?;
     let mut nodes: Vec<_> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| (state(node) == "out", state(node) == "up"));
     let is_in = |domain: &wire::Domain, node: &wire::Node| domain.nodes.contains(&node.id);
     let pictures = html! {
         @for domain in &status.domains {
             h2 { (sentence(&domain.level)) " " (name(&domain.name)) }
-            div.columns { @for node in nodes.iter().filter(|node| is_in(domain, node)) { (picture(&status, node)) } }
+            div.columns { @for node in nodes.iter().filter(|node| is_in(domain, node)) { (picture(visit, &status, node)) } }
         }
         div.columns {
             @for node in nodes.iter().filter(|node| !status.domains.iter().any(|domain| is_in(domain, node))) {
-                (picture(&status, node))
+                (picture(visit, &status, node))
             }
         }
     };
@@ -70,17 +120,14 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
 
 pub(super) async fn node(visit: &Visit) -> Result<Reply> {
     let id: u32 = visit.number("node")?;
-    let (status, windows) = join(
-        visit.client.admin(wire::StatusRequest {}),
-        visit.client.admin(wire::MaintenanceRequest::default()),
-    )
-    .await;
+    let (status, windows) =
+        join(visit.status(), visit.client.admin(wire::MaintenanceRequest::default())).await;
     let status = status?;
     let node = status.nodes.iter().find(|node| node.id == id).ok_or_else(|| Problem::no_such("node"))?;
     let drives: Vec<_> = status.drives.iter().filter(|drive| drive.node == id).collect();
     let progress = html! { @if node.state != "member" { (retire::progress(&status, &drives)) } };
     let content = html! {
-        (view::live("node", html! { (picture(&status, node)) (progress) }))
+        (view::live("node", html! { (process(node)) (picture(visit, &status, node)) (progress) }))
         @if node.state != "out" {
             (card("May I stop this node?", view::later(&visit.link("may-stop", &["node"]))))
             (card("Maintenance", view::or_problem(windows.map(|windows| maintenance_form(id, &windows)))))
@@ -92,10 +139,9 @@ pub(super) async fn node(visit: &Visit) -> Result<Reply> {
 
 fn maintenance_form(id: u32, windows: &wire::MaintenanceReply) -> Markup {
     let command = html! { "ashlar maintenance start " (id) " --for " (form::typed("time")) };
-    let start =
-        Form::new(format!("maintenance-start?node={id}"), "Start maintenance", command).confirm(format!(
-            "While node {id} is down in this time, its data is not rebuilt and has less redundancy. Start?"
-        ));
+    let start = Form::new(format!("maintenance-start?node={id}"), "Start maintenance", command).about(
+        format!("While node {id} is down in this time, its data is not rebuilt and has less redundancy."),
+    );
     let end = Form::new(
         format!("maintenance-end?node={id}"),
         "End maintenance",
@@ -105,9 +151,11 @@ fn maintenance_form(id: u32, windows: &wire::MaintenanceReply) -> Markup {
         p { "During maintenance, the data of a stopped node is not rebuilt on other nodes." }
         @for window in windows.maintained.iter().filter(|window| [0, id].contains(&window.node)) {
             p.notice.warn { "In maintenance until " (time(window.until_ms)) }
-            @if window.node == id { (end) }
         }
-        (start.fields([form::required("Duration", "time", "1h")]))
+        div.actions {
+            (start.fields([form::required("Duration", "time", "1h")]))
+            @if windows.maintained.iter().any(|window| window.node == id) { (end) }
+        }
     }
 }
 
@@ -136,13 +184,13 @@ pub(super) async fn may_stop(visit: &Visit) -> Result<Reply> {
     };
     Ok(reply::markup(html! {
         p.notice.(tone) data-repeat { strong { (word) } " " (sentence(&answer.reason)) }
-        code.command { "ashlar upgrade check --node " (answer.node) }
+        (form::command(format!("ashlar upgrade check --node {}", answer.node)))
     }))
 }
 
 pub(super) async fn drive(visit: &Visit) -> Result<Reply> {
     let id: u32 = visit.number("drive")?;
-    let status = visit.client.admin(wire::StatusRequest {}).await?;
+    let status = visit.status().await?;
     let drive = status.drives.iter().find(|drive| drive.id == id).ok_or_else(|| Problem::no_such("drive"))?;
     let node = html! { "in " a href={ "node?node=" (drive.node) } { "node " (drive.node) } };
     let facts = [
@@ -157,6 +205,7 @@ pub(super) async fn drive(visit: &Visit) -> Result<Reply> {
             (figure("State", badge(&drive.condition), node))
             (figure("Used", size(drive.used_bytes), format!("of {}", size(drive.capacity_bytes))))
             (figure("Shards", number(drive.shards), format!("in {}", counted(drive.slots, "slot"))))
+            (figure("Latency", drive.latency_us.map_or("Not known".to_owned(), latency), "of its latest probe"))
         }
         @if ["draining", "out"].contains(&drive.condition.as_str()) { (retire::progress(&status, &[drive])) }
     };

@@ -1,7 +1,7 @@
 //! Background jobs, and the objects that lack shards.
 
 use crate::{
-    format::{name, number, sentence, span},
+    format::{counted, name, number, sentence, span},
     params::link,
     problem::{Problem, Result},
     reply::Reply,
@@ -18,8 +18,7 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 fn framed(visit: &Visit, title: &str, content: &Markup) -> Result<Reply> {
     let tabs =
         [("Jobs", "jobs"), ("Degraded objects", "damaged?degraded=on"), ("Unreadable objects", "damaged")];
-    let tabs = view::tabs(tabs.map(|(title, link)| (title, link.to_owned())), title);
-    view::page(visit, "Jobs", title, html! { (tabs) (content) })
+    view::section(visit, ("Jobs", &tabs), title, content)
 }
 
 fn row(job: &wire::Job, now: u64) -> Markup {
@@ -31,7 +30,7 @@ fn row(job: &wire::Job, now: u64) -> Markup {
             title,
             format!("ashlar jobs {verb} {}", job.name),
         )
-        .small(format!("{title} the job {} on all nodes?", job.name))
+        .about(format!("{title} the job {} on all nodes?", job.name))
     };
     html! {
         td.long {
@@ -39,24 +38,32 @@ fn row(job: &wire::Job, now: u64) -> Markup {
             @if let Some(time) = job.last_error_ms { br; small { "Last error, " (ago(time)) ": " (job.last_error) } }
         }
         td { (badge(&job.state)) }
-        td.number { @if job.backlog_is_partial { "≥ " } (number(job.backlog)) " " (job.unit) }
-        td.number { (format!("{:.1}/s", job.per_second)) }
-        td { (job.ends_in_seconds.map(span).unwrap_or_default()) }
-        td { (job.last_pass_ms.map(ago).unwrap_or_default()) }
-        td { @if job.paused { (button("Resume")) } @else { (button("Run")) @if job.can_pause { (button("Pause")) } } }
+        td.number.extra { @if job.backlog_is_partial { "≥ " } (number(job.backlog)) " " (job.unit) }
+        td.number.extra { (format!("{:.1}/s", job.per_second)) }
+        td.extra { (job.ends_in_seconds.map(span).unwrap_or_default()) }
+        td.extra { (job.last_pass_ms.map(ago).unwrap_or_default()) }
+        td.buttons {
+            (view::more(html! {
+                @if job.paused { (button("Resume")) } @else { (button("Run")) @if job.can_pause { (button("Pause")) } }
+            }))
+        }
     }
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let found = visit.client.admin(wire::JobsRequest {}).await?;
-    let headings = ["Job", "State", "#Backlog", "#Rate", "Ends in", "Last pass", ""];
-    let table = view::table(
-        "Jobs",
-        &headings,
-        "No job has started yet.",
-        found.jobs.iter().map(|job| row(job, found.now_ms)),
-    );
-    framed(visit, "Jobs", &view::live("jobs", html! { (view::missing(&found.missing_nodes)) (table) }))
+    let headings = ["Job", "State", "#~Backlog", "#~Rate", "~Ends in", "~Last pass", ""];
+    let (idle, mut busy): (Vec<_>, Vec<_>) = found.jobs.iter().partition(|job| job.state == "idle");
+    busy.sort_by_key(|job| view::tone(&job.state) != "bad");
+    let table = |label, empty, jobs: &[&wire::Job]| {
+        view::table(label, &headings, empty, jobs.iter().map(|job| row(job, found.now_ms)))
+    };
+    let content = html! {
+        (view::missing(&found.missing_nodes))
+        (table("Jobs", "No job is working or failing. Jobs start automatically when there is work.", &busy))
+        details { summary { (counted(idle.len(), "idle job")) } (table("Idle jobs", "No job is idle.", &idle)) }
+    };
+    framed(visit, "Jobs", &view::live("jobs", content))
 }
 
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {

@@ -1,13 +1,13 @@
 //! The access keys of a user, and one's own service accounts.
 
-use super::access::framed;
+use super::{access::framed, limits};
 use crate::{
     format::{name, time, word},
     params::link,
     problem::{Problem, Result},
-    reply::{self, Reply},
+    reply::Reply,
     view::{
-        self, badge, card,
+        self, badge,
         form::{self, Form},
     },
     visit::Visit,
@@ -19,89 +19,138 @@ pub(super) fn state(is_disabled: bool) -> Markup {
     badge(if is_disabled { "disabled" } else { "enabled" })
 }
 
-pub(super) fn reveal(access_key: &str, secret_key: &str, warnings: &[String], next: &str) -> Reply {
-    reply::markup(html! {
+pub(super) fn reveal(access_key: &str, secret_key: &str, warnings: &[String]) -> Reply {
+    view::changed(html! {
         (view::notice("good", "Copy the secret key now. It is not shown again."))
-        dl { dt { "Access key" } dd { code.copy { (access_key) } } dt { "Secret key" } dd { code.copy { (secret_key) } } }
-        @for warning in warnings { (view::notice("warn", warning)) }
-        div.actions { a.button href=(next) { "Continue" } }
+        @for (title, key) in [("Access key", access_key), ("Secret key", secret_key)] {
+            div { small { (title) } (view::copyable(html! { code.copy { (key) } })) }
+        }
+        (view::warnings(warnings))
     })
 }
 
+fn deletion(action: String, key: &str, command: &str) -> Form {
+    Form::new(action, "Delete", format!("{command} {}", word(key)))
+        .about(format!("Delete the key {key}? That is permanent, and its programs stop working."))
+        .permanent(true)
+}
+
+/// The form for a key that can have a policy and an end.
+fn new_account(user: &str, is_own: bool) -> Markup {
+    let command = html! {
+        "ashlar service-account create --user " (word(user))
+        (form::flag("--description", "description")) (form::flag("--expires-in", "time"))
+        (form::when("document", " --policy policy.json"))
+    };
+    let editor = form::editor("Policy as JSON", "", Some("policy-check"));
+    let fields = [
+        form::optional("Description", "description", "", ""),
+        form::optional("Expires in", "time", "", "such as 30d"),
+        form::further("Limit it with a policy", false, [editor]),
+    ];
+    let form = match is_own {
+        true => Form::new("key-create", "Create key", command).primary(),
+        false => Form::new(link("key-create", &[("user", user)]), "Create service account", command),
+    };
+    form.about("The key has its user's rights, or with a policy only those that both allow.").fields(fields)
+}
+
 pub(super) fn of_user(user: &wire::User) -> Markup {
-    let button = |title: &'static str, key: &str| {
+    let action = |verb: &str, key: &str| link(&format!("key-{verb}"), &[("user", &user.id), ("key", key)]);
+    let switch = |title: &'static str, key: &str| {
         let verb = title.to_lowercase();
-        Form::new(
-            link(&format!("key-{verb}"), &[("user", &user.id), ("key", key)]),
-            title,
-            format!("ashlar user key {verb} {}", word(key)),
-        )
-        .small(format!("{title} the key {key}?"))
+        Form::new(action(&verb, key), title, format!("ashlar user key {verb} {}", word(key)))
+            .about(format!("{title} the key {key}?"))
     };
     let rows = user.access_keys.iter().map(|key| html! {
         @let is_disabled = user.disabled_keys.contains(key);
-        td { code { (name(key)) } @if user.service_accounts.contains(key) { br; small { "service account" } } }
+        td.long { code { (name(key)) } @if user.service_accounts.contains(key) { br; small { "service account" } } }
         td { (state(is_disabled)) }
-        td { (button(if is_disabled { "Enable" } else { "Disable" }, key)) (button("Delete", key)) }
+        td.buttons {
+            (view::more(html! {
+                (switch(if is_disabled { "Enable" } else { "Disable" }, key))
+                (deletion(action("delete", key), key, "ashlar user key delete"))
+            }))
+        }
     });
     let add = Form::new(
         link("key-add", &[("user", &user.id)]),
         "Add key",
         format!("ashlar user key add --user {}", word(&user.id)),
-    );
-    card(
+    )
+    .about("The key has all of the user's rights.");
+    let empty = "There are no keys. Add one, so that the user can sign in.";
+    view::card_with(
         "Keys",
-        html! { (view::table("Keys", &["Access key", "State", ""], "There are no keys.", rows)) (add) },
+        html! { (add) (new_account(&user.id, false)) },
+        view::table("Keys", &["Access key", "State", ""], empty, rows),
     )
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let accounts = visit.client.admin(wire::ListServiceAccountsRequest::default()).await?.accounts;
-    let delete = |key: &str| {
-        Form::new(
-            link("key-revoke", &[("key", key)]),
-            "Delete",
-            format!("ashlar service-account delete {}", word(key)),
-        )
-        .small(format!("Delete the key {key}?"))
-    };
-    let rows = accounts.iter().map(|account| {
-        html! {
-            td { code { (name(&account.access_key)) } }
-            td.long { (name(&account.description)) }
-            td { (state(account.disabled)) }
-            td { @if let Some(end) = account.expires_ms { (time(end)) } @else { "never" } }
-            td { (delete(&account.access_key)) }
+    let rows = accounts.iter().map(|account| html! {
+        @let key = &account.access_key;
+        td.long {
+            code { (name(key)) } br; small { (name(&account.description)) }
+            @if !account.document.is_empty() { details { summary { "Limited by a policy" } pre { (account.document) } } }
         }
+        td { (state(account.disabled)) }
+        td.extra { @if let Some(end) = account.expires_ms { (time(end)) } @else { "never" } }
+        td.buttons { (deletion(link("key-revoke", &[("key", key)]), key, "ashlar service-account delete")) }
     });
-    let command = html! {
-        "ashlar service-account create --user " (word(&visit.session.user))
-        (form::flag("--description", "description")) (form::flag("--expires-in", "time"))
-    };
-    let fields = [
-        form::optional("Description", "description", "", ""),
-        form::optional("Expires in", "time", "", "such as 30d"),
-    ];
+    let about = html! { p { "These keys are service accounts for your programs. They have your rights, and never more." } };
+    let empty = "You have none yet. Create one for each program, so that you can replace it alone.";
     let content = html! {
-        p { "These keys are service accounts for your programs. They have your rights, and never more." }
-        (view::table("Keys", &["Access key", "Description", "State", "Expires", ""], "You have none yet.", rows))
-        (card("New key", Form::new("key-create", "Create key", command).fields(fields)))
+        (view::toolbar(about, new_account(&visit.session.user, true)))
+        (view::table("Keys", &["Access key", "State", "~Expires", ""], empty, rows))
+        (limits::card(visit, ("user", &visit.session.user), false).await)
     };
     framed(visit, "My keys", &content)
 }
 
+/// Refuses to delete or disable the key of this session, or the last enabled one of its user.
+async fn check_not_own(visit: &Visit, key: &str) -> Result<()> {
+    if visit.session.generation.as_ref().is_some_and(|(own, _)| own == key) {
+        return Err(Problem::invalid(
+            "You are signed in with this key, so this could lock you out. Sign in with another key first.",
+        ));
+    }
+    let users = match visit.client.admin(wire::ListUsersRequest::default()).await {
+        Err(problem) if problem.is_denied() => return Ok(()),
+        found => found?.users,
+    };
+    let is_last = users.iter().filter(|user| user.id == visit.session.user).any(|user| {
+        let lasting = user
+            .access_keys
+            .iter()
+            .filter(|own| !user.disabled_keys.contains(own) && !user.service_accounts.contains(own));
+        lasting.eq([key])
+    });
+    if is_last {
+        Err(Problem::invalid("This is your only key, so this would lock you out. Add another one first."))
+    } else {
+        Ok(())
+    }
+}
+
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
     let (client, id, page) = (&visit.client, visit.get("key").to_owned(), visit.link("user", &["user"]));
+    if matches!(verb, "revoke" | "delete" | "disable") {
+        check_not_own(visit, &id).await?;
+    }
     match verb {
         "create" => {
             let new = client
                 .admin(wire::CreateServiceAccountRequest {
                     description: visit.typed("description"),
                     life_ms: visit.duration("time")?,
+                    user: visit.get("user").to_owned(),
+                    document: visit.typed("document"),
                     ..Default::default()
                 })
                 .await?;
-            Ok(reveal(&new.access_key, &new.secret_key, &new.warnings, "keys"))
+            Ok(reveal(&new.access_key, &new.secret_key, &new.warnings))
         }
         "revoke" => visit.updated(
             "keys",
@@ -112,7 +161,7 @@ pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
             let new = client
                 .admin(wire::AddAccessKeyRequest { user: visit.get("user").to_owned(), ..Default::default() })
                 .await?;
-            Ok(reveal(&new.access_key, &new.secret_key, &[], &page))
+            Ok(reveal(&new.access_key, &new.secret_key, &[]))
         }
         "delete" => {
             let warnings = client.admin(wire::DeleteAccessKeyRequest { id }).await?.warnings;

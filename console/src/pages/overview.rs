@@ -1,12 +1,12 @@
 //! The verdict, the capacity and the traffic of the last hour.
 
-use super::plot::plot;
+use super::{hardware, plot};
 use crate::{
-    format::{counted, number, sentence, size, span},
+    format::{counted, sentence, size, span},
     params::link,
     problem::Result,
     reply::Reply,
-    view::{self, card, figure},
+    view::{self, figure, icon},
     visit::Visit,
 };
 use ashlar_proto::admin as wire;
@@ -14,13 +14,14 @@ use futures_util::future::join;
 use maud::{Markup, html};
 
 pub(super) async fn page(visit: &Visit) -> Result<Reply> {
-    let (status, traffic) =
-        join(visit.client.admin(wire::StatusRequest {}), visit.client.admin(wire::TrafficRequest {})).await;
+    let (status, traffic) = join(visit.status(), visit.client.admin(wire::TrafficRequest {})).await;
     let status = status?;
     let figures = figures(&status, traffic.as_ref().ok().and_then(|traffic| traffic.growth.as_ref()));
-    let content =
-        html! { (verdict(&status)) (figures) (view::or_problem(traffic.map(|found| plots(&found)))) };
-    view::page(visit, "Overview", "Overview", view::live("overview", content))
+    let content = html! {
+        (view::live("overview", html! { (verdict(visit, &status, true)) (figures) }))
+        (view::live("plots", view::or_problem(traffic.map(|found| plot::all(visit, &found)))))
+    };
+    view::page(visit, "Overview", "Overview", content)
 }
 
 /// The page on which to act, and the words of its link.
@@ -33,22 +34,37 @@ fn place(warning: &wire::Warning) -> Option<(String, String)> {
     )
 }
 
-fn verdict(status: &wire::StatusReply) -> Markup {
+/// Warnings about single groups are shown as one, because they have one cause.
+pub(super) fn verdict(visit: &Visit, status: &wire::StatusReply, has_links: bool) -> Markup {
     let Some(verdict) = &status.verdict else {
         return view::notice(
             "warn",
             "The cluster is not formed yet. Run `ashlar status` to see the next step.",
         );
     };
+    let (leaderless, others): (Vec<_>, Vec<_>) =
+        verdict.warnings.iter().partition(|warning| warning.code == "group-without-leader");
+    let down = |warning: &wire::Warning| {
+        let id = warning.fields.get("node").filter(|_| warning.code == "node-down")?;
+        status.nodes.iter().find(|node| node.id.to_string() == *id)
+    };
+    let tone = view::tone(&verdict.level);
     html! {
-        section.card.verdict.(view::tone(&verdict.level)) {
-            h2 { (sentence(&verdict.line)) }
+        section.card.verdict.(tone) {
+            h2 { (icon(tone)) (sentence(&verdict.line)) }
             @if verdict.warnings.is_empty() && verdict.level == "safe" { p { "Nothing needs your attention." } }
-            @for warning in &verdict.warnings {
+            @for warning in others {
                 p {
                     strong { (sentence(&warning.what)) } br;
+                    @if let Some(node) = down(warning) { (hardware::absence(visit, status, node)) " " }
                     (sentence(warning.to_do.trim_end_matches('.'))) ". "
-                    @if let Some((link, words)) = place(warning) { a href=(link) { (words) } }
+                    @if let Some((link, words)) = place(warning).filter(|_| has_links) { a href=(link) { (words) } }
+                }
+            }
+            @if let Some(first) = leaderless.first() {
+                p {
+                    strong { "No leader is known for " (counted(leaderless.len(), "metadata group")) } br;
+                    "For each group: " (crate::format::prose(&first.to_do)) "."
                 }
             }
             (repairs(status))
@@ -95,21 +111,4 @@ fn figures(status: &wire::StatusReply, growth: Option<&wire::Growth>) -> Markup 
             (figure("Full in", full, basis))
         }
     }
-}
-
-fn plots(traffic: &wire::TrafficReply) -> Markup {
-    let seconds = (traffic.interval_ms / 1000).max(1);
-    let rate = |count: u64| format!("{}.{}/s", number(count / seconds), count * 10 / seconds % 10);
-    let speed = |bytes: u64| format!("{}/s", size(bytes / seconds));
-    let time = |micros: u64| format!("{}.{} ms", number(micros / 1000), micros / 100 % 10);
-    let plots = [
-        card("Requests", plot(traffic, &[("All", |of| of.requests)], &rate)),
-        card(
-            "Throughput",
-            plot(traffic, &[("Received", |of| of.received_bytes), ("Sent", |of| of.sent_bytes)], &speed),
-        ),
-        card("Errors", plot(traffic, &[("Server errors", |of| of.errors)], &rate)),
-        card("Latency", plot(traffic, &[("Median", |of| of.p50_us), ("p99", |of| of.p99_us)], &time)),
-    ];
-    html! { (view::missing(&traffic.missing_nodes)) div.columns { @for plot in plots { (plot) } } }
 }

@@ -41,18 +41,26 @@ pub(super) fn attached(holder: (&str, &str), policies: &[String], offered: &Resu
             "Detach",
             format!("ashlar policy detach {} {flag}", word(policy)),
         )
-        .small(format!("Detach the policy {policy}?"))
+        .about(format!("Detach the policy {policy}?"))
     };
-    let rows = policies.iter().map(|policy| html! { td.long { (opener(policy)) } td { (detach(policy)) } });
+    let rows =
+        policies.iter().map(|policy| html! { td.long { (opener(policy)) } td.buttons { (detach(policy)) } });
     let attach = Form::new(
         link("policy-attach", &[holder]),
         "Attach",
         html! { "ashlar policy attach " (typed("policy")) " " (flag) },
     );
-    html! {
-        (view::table("Attached policies", &["Policy", ""], "No policy is attached.", rows))
-        (view::or_problem(offered.clone().map(|names| attach.fields([form::choice("Policy", "policy", names, "")]))))
-    }
+    let attach = offered.clone().map(|names| attach.fields([form::choice("Policy", "policy", names, "")]));
+    let table = view::table(
+        "Attached policies",
+        &["Policy", ""],
+        match holder {
+            ("user", ashlar_types::identity::ROOT_USER) => "Root has all rights, and needs no policy.",
+            _ => "No policy is attached. Attach one to give rights.",
+        },
+        rows,
+    );
+    view::card_with("Policies", view::or_problem(attach), table)
 }
 
 fn opener(policy: &str) -> Markup {
@@ -67,12 +75,17 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
             "Delete",
             format!("ashlar policy delete {}", word(policy)),
         )
-        .small(format!("Delete the policy {policy}?"))
+        .about(format!("Delete the policy {policy}? That is permanent."))
+        .permanent(true)
     };
-    let stored =
-        found.policies.iter().map(|of| html! { td.long { (opener(&of.name)) } td { (delete(&of.name)) } });
-    let built_in =
-        found.built_in.iter().map(|of| html! { td { (opener(&of.name)) } td { (badge("built in")) } });
+    let stored = found
+        .policies
+        .iter()
+        .map(|of| html! { td.long { (opener(&of.name)) } td.buttons { (delete(&of.name)) } });
+    let built_in = found
+        .built_in
+        .iter()
+        .map(|of| html! { td { (opener(&of.name)) } td.buttons { (badge("built in")) } });
     let open = found.policies.iter().chain(&found.built_in).find(|policy| policy.name == visit.get("policy"));
     let (title, opened, text) =
         open.map_or(("New policy", "", EXAMPLE), |policy| ("Edit policy", &policy.name, &policy.document));
@@ -81,18 +94,25 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
         "Save policy",
         html! { "ashlar policy put " (typed("policy")) " policy.json" },
     );
-    let editor = card(
-        title,
-        save.fields([
-            form::required("Policy name", "policy", opened),
-            form::editor("Policy as JSON", text, Some("policy-check")),
-        ]),
-    );
-    let table = view::table("Policies", &["Name", ""], "There are no policies.", stored.chain(built_in));
-    framed(visit, "Policies", &html! { div.columns { div { (table) } (editor) } })
+    let fields = [
+        form::required("Policy name", "policy", opened),
+        form::editor("Policy as JSON", text, Some("policy-check")),
+    ];
+    if open.is_some() {
+        return framed(visit, "Policies", &card(title, save.inline(fields)));
+    }
+    let create = save.title(title).opener("Create policy", "").primary().fields(fields);
+    let content = html! {
+        (view::toolbar(html! { p { "A policy takes effect when it is attached to a user or a group." } }, create))
+        (view::table("Policies", &["Name", ""], "There are no policies.", stored.chain(built_in)))
+    };
+    framed(visit, "Policies", &content)
 }
 
 fn check(visit: &Visit) -> Result<Reply> {
+    if visit.typed("document").is_empty() {
+        return Ok(reply::markup(html! {}));
+    }
     let of = if visit.has("bucket") { PolicyOf::Bucket(visit.get("bucket")) } else { PolicyOf::User };
     let (document, mut warnings) = minio::normalise(visit.get("document").to_owned(), of);
     warnings.extend(Policy::review(&document, of).map_err(Problem::invalid)?.1);
@@ -108,15 +128,15 @@ pub(super) fn question(visit: &Visit) -> Result<Reply> {
         (form::flag("", "resource")) (form::flag("--source-ip", "address"))
     };
     let fields = [
-        form::required("User name", "user", ""),
+        form::required("User name", "user", visit.get("user")),
         form::required("Action", "operation", "s3:GetObject"),
-        form::optional("Resource", "resource", "", "bucket/key"),
+        form::optional("Resource", "resource", visit.get("resource"), "bucket/key"),
         form::optional("Client address", "address", "", "unknown"),
     ];
     framed(
         visit,
         "Why is this allowed?",
-        &card("A request", Form::new("policy-explain", "Explain", command).fields(fields)),
+        &card("A request", Form::new("policy-explain", "Explain", command).inline(fields)),
     )
 }
 

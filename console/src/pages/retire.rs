@@ -33,7 +33,7 @@ async fn retire(visit: &Visit, step: &str, preview: bool) -> Result<wire::Retire
 /// The step that takes the old drive of a replacement out of service.
 async fn replacing_step(visit: &Visit) -> Result<&'static str> {
     let id: u32 = visit.number("drive")?;
-    let status = visit.client.admin(wire::StatusRequest {}).await?;
+    let status = visit.status().await?;
     let drive = status.drives.iter().find(|drive| drive.id == id).ok_or_else(|| Problem::no_such("drive"))?;
     if drive.node != status.node {
         return Err(Problem::invalid(format!(
@@ -100,19 +100,21 @@ pub(super) async fn preview(visit: &Visit) -> Result<Reply> {
     };
     let title = format!("{verb} {kind} {id}");
     let form = Form::new(visit.link(&format!("retire-{step}"), SUBJECT), verb, command)
-        .confirm(format!("{title}? {effect}"));
+        .title(&title)
+        .about(effect)
+        .permanent(step == "remove");
     // Without the new drive, the others may have no place for the shards. The change itself is checked again.
     let is_possible =
         found.as_ref().map_or(replaces, |cost| cost.objects_at_risk + cost.old_copies_at_risk == 0);
-    let nodes = visit.client.admin(wire::StatusRequest {}).await?.nodes;
+    let nodes = visit.status().await?.nodes;
     let others = nodes.iter().filter(|node| node.state == "member" && node.id != id).count();
     let content = html! {
         p { (effect) " " a href=(visit.link(kind, SUBJECT)) { "Back to " (kind) " " (id) } }
         (view::or_problem(found.map(|found| cost(&found))))
         @if kind == "node" && step != "keep" && others < 3 {
-            (view::notice("warn", "Fewer than three nodes would remain, so the loss of one could stop the cluster."))
+            (view::notice("warn", "Afterwards, fewer than three nodes remain, so the loss of one could stop the cluster."))
         }
-        @if is_possible { (card("Confirm", form.fields(fields.into_iter().filter(|_| replaces)))) }
+        @if is_possible { div.actions { (form.fields(fields.into_iter().filter(|_| replaces))) } }
     };
     view::page(visit, SECTION, &title, content)
 }

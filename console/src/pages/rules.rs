@@ -1,18 +1,18 @@
 //! The settings of a bucket that are lists of rules: lifecycle, CORS and events.
 //!
-//! A change adds or removes one element, so rules that these forms cannot express stay as they are.
+//! A change adds, replaces or removes one element, so rules that these forms cannot express stay as they are.
 
-use super::buckets::{framed, s3api};
+use super::{buckets::framed, lifecycle};
 use crate::{
-    client::parse,
+    client::{field, parse},
     format::{counted, name, size},
     params::link,
     problem::{Problem, Result},
     reply::{self, Reply},
     session::hash,
     view::{
-        self, card,
-        form::{Form, optional, required},
+        self,
+        form::{self, Form, optional, required},
     },
     visit::Visit,
 };
@@ -51,22 +51,32 @@ fn as_xml(element: &Element) -> String {
     format!("<{0}>{content}</{0}>", element.name())
 }
 
-fn described(element: &Element) -> Markup {
+fn listed(rule: &Element, child: &str) -> Markup {
+    html! { strong { (name(&Vec::from_iter(rule.children(child).map(Element::text)).join(", "))) } }
+}
+
+fn described(of: &str, rule: &Element) -> Markup {
+    let filters = rule.children("Filter").flat_map(Element::elements).flat_map(Element::elements);
     html! {
-        @for child in element.elements() { small { (child.name()) } " " (described(child)) " " }
-        (name(element.text()))
+        @match of {
+            "lifecycle" => (lifecycle::described(rule)),
+            "cors" => {
+                "Pages from " (listed(rule, "AllowedOrigin")) " may send " (listed(rule, "AllowedMethod"))
+                @if rule.child("AllowedHeader").is_some() { " with the headers " (listed(rule, "AllowedHeader")) }
+                @if rule.child("ExposeHeader").is_some() { ", and read the headers " (listed(rule, "ExposeHeader")) } "."
+            }
+            _ => {
+                "Send " (listed(rule, "Event")) " to "
+                @for kind in ["Queue", "Topic", "CloudFunction"] { @if rule.child(kind).is_some() { (listed(rule, kind)) } }
+                @for filter in filters { ", for the " (field(filter, "Name").to_lowercase()) " " strong { (name(field(filter, "Value"))) } } "."
+            }
+        }
     }
 }
 
-fn fields(of: &str) -> Vec<Markup> {
-    let prefix = optional("Key prefix", "prefix", "", "all keys");
-    match of {
-        "lifecycle" => vec![
-            prefix,
-            optional("Delete objects after days", "days", "", "never"),
-            optional("Delete older versions after days", "older", "", "never"),
-            optional("Abort uploads after days", "uploads", "", "never"),
-        ],
+async fn fields(visit: &Visit) -> Vec<Markup> {
+    match visit.get("of") {
+        "lifecycle" => lifecycle::fields(&Default::default()),
         "cors" => vec![
             required("Origins", "origins", ""),
             required("Methods", "methods", "GET, HEAD"),
@@ -74,9 +84,17 @@ fn fields(of: &str) -> Vec<Markup> {
             optional("Exposed headers", "exposed", "", "none"),
         ],
         _ => vec![
-            required("ARN of the target", "arn", ""),
-            required("Events", "events", "s3:ObjectCreated:*, s3:ObjectRemoved:*"),
-            prefix,
+            form::wide(match visit.client.admin(wire::ListTargetsRequest::default()).await {
+                Ok(found) => form::choice(
+                    "ARN of the target",
+                    "arn",
+                    found.targets.iter().map(|target| &target.arn),
+                    "",
+                ),
+                Err(_) => required("ARN of the target", "arn", ""),
+            }),
+            form::wide(required("Events", "events", "s3:ObjectCreated:*, s3:ObjectRemoved:*")),
+            optional("Key prefix", "prefix", "", "all keys"),
             optional("Key suffix", "suffix", "", "all keys"),
         ],
     }
@@ -84,19 +102,9 @@ fn fields(of: &str) -> Vec<Markup> {
 
 fn new_rule(visit: &Visit) -> Result<Markup> {
     let words = |field| visit.get(field).split([',', ' ']).filter(|word| !word.is_empty());
-    let [days, older, uploads]: [u32; 3] =
-        [visit.number("days")?, visit.number("older")?, visit.number("uploads")?];
     let filters: Vec<_> = ["prefix", "suffix"].into_iter().filter(|field| visit.has(field)).collect();
     Ok(match visit.get("of") {
-        "lifecycle" => html! {
-            Rule {
-                Filter { Prefix { (visit.get("prefix")) } }
-                Status { "Enabled" }
-                @if visit.has("days") { Expiration { Days { (days) } } }
-                @if visit.has("older") { NoncurrentVersionExpiration { NoncurrentDays { (older) } } }
-                @if visit.has("uploads") { AbortIncompleteMultipartUpload { DaysAfterInitiation { (uploads) } } }
-            }
-        },
+        "lifecycle" => lifecycle::rule(&lifecycle::typed(visit)?),
         "cors" => html! {
             CORSRule {
                 @for origin in words("origins") { AllowedOrigin { (origin.trim_end_matches('/')) } }
@@ -117,44 +125,91 @@ fn new_rule(visit: &Visit) -> Result<Markup> {
     })
 }
 
+/// `seen` is the hash of the rules that the page shows.
+fn form(visit: &Visit, action: &str, button: &'static str, seen: &str) -> Result<Form> {
+    let ([_, _, operation], of) = (kind(visit)?, visit.get("of"));
+    let command = format!("{} --{of}-configuration file://rules.json", visit.s3api(operation));
+    let form = Form::new(link(&visit.link(action, KEPT), &[("seen", seen)]), button, command);
+    Ok(if of == "lifecycle" {
+        form.about(
+            "All enabled rules take effect with this change, including imported ones that were waiting.",
+        )
+    } else {
+        form
+    })
+}
+
+fn with_warning(form: Form) -> Form {
+    form.with_preview()
+        .about("The versions that a rule deletes are gone for good, unless the bucket keeps history.")
+}
+
 pub(super) async fn page(visit: &Visit) -> Result<Reply> {
-    let ([title, _, operation], of) = (kind(visit)?, visit.get("of"));
+    let ([title, ..], of) = (kind(visit)?, visit.get("of"));
     let document = visit.client.setting(visit.bucket(&format!("?{of}"))?).await?.into_body();
     let (rules, seen) = (rules(&document)?, hash(&document));
-    let command = format!("{} --{of}-configuration file://rules.json", s3api(visit, operation));
-    let form = |action: &str, button| {
-        Form::new(link(&visit.link(action, KEPT), &[("seen", &seen)]), button, &command)
-    };
-    let (mut add, mut effect) = (form("rule-add", "Add rule"), "");
-    if of == "lifecycle" {
-        effect = "All enabled rules then take effect, including imported ones that were waiting.";
-        add = add.with_preview().confirm(format!(
-            "Add this rule? {effect} Deleted versions cannot be restored unless the bucket keeps history."
-        ));
-    }
-    let rows = rules.iter().enumerate().map(|(index, rule)| html! {
-        td.long { dl { @for part in rule.elements() { dt { (part.name()) } dd { (described(part)) } } } }
-        td { (form(&format!("rule-remove?index={index}"), "Remove").small(format!("Remove this rule? {effect}"))) }
+    let add = form(visit, "rule-add", "Add rule", &seen)?.primary();
+    let add = if of == "lifecycle" { with_warning(add) } else { add }.fields(fields(visit).await);
+    let rows = rules.iter().enumerate().map(|(index, rule)| {
+        let action = |verb| link(&visit.link(verb, KEPT), &[("seen", &seen), ("index", &index.to_string())]);
+        html! {
+            td.long { (described(of, rule)) }
+            td.buttons {
+                (view::more(html! {
+                    @if of == "lifecycle" { (form::asking(&action("rule-edit"), "Edit", "edit")) }
+                    (form::asking(&action("rule-remove"), "Remove", "delete"))
+                }))
+            }
+        }
     });
     let plan = Form::new(
         visit.link("rule-plan", KEPT),
         "Show what is due",
         format!("ashlar bucket lifecycle plan {}", visit.typed("bucket")),
-    );
-    let content = html! {
-        (view::table("Rules", &["Rule", ""], "There are no rules.", rows))
-        @if of == "lifecycle" && !rules.is_empty() { (plan) }
-        @if of == "notification" { (view::notice("plain", "`ashlar target list` shows the targets and their ARNs.")) }
-        (card("New rule", add.fields(fields(of))))
+    )
+    .about("This reads the bucket, and changes nothing.");
+    let empty = match of {
+        "lifecycle" => {
+            "There are no rules. Add one to delete old objects automatically, or to move them to a cheaper class."
+        }
+        "cors" => "There are no rules. Add one to let the pages of a website use this bucket.",
+        _ => "There are no rules. Add one to send the changes of this bucket to an event target.",
     };
-    framed(visit, title, &content)
+    let buttons = html! {
+        @if of == "lifecycle" && !rules.is_empty() { (plan) }
+        @if of == "notification" && !visit.session.hidden.contains(&"targets") { a.button href="targets" { "Event targets" } }
+        (add)
+    };
+    framed(
+        visit,
+        title,
+        &html! { (view::toolbar("", buttons)) (view::table("Rules", &["Rule", ""], empty, rows)) },
+    )
+}
+
+fn ask(visit: &Visit, verb: &str, index: usize, rule: &Element) -> Result<Reply> {
+    let (action, seen) = (format!("rule-{verb}?index={index}"), visit.get("seen"));
+    Ok(reply::markup(if verb == "remove" {
+        form(visit, &action, "Remove", seen)?
+            .title("Remove this rule?")
+            .showing(html! { p { (described(visit.get("of"), rule)) } })
+            .dialog([])
+    } else {
+        let values = lifecycle::values(rule).ok_or_else(|| {
+            Problem::invalid("This rule has parts that the form lacks. Change it with an S3 client.")
+        })?;
+        with_warning(form(visit, &action, "Save rule", seen)?)
+            .title("Edit the rule")
+            .dialog(lifecycle::fields(&values))
+    }))
 }
 
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
     let ([_, root, _], of) = (kind(visit)?, visit.get("of"));
     let target = visit.bucket(&format!("?{of}"))?;
     let present = visit.client.setting(target.clone()).await?;
-    let mut rules: Vec<_> = rules(present.body())?.iter().map(as_xml).collect();
+    let parsed = rules(present.body())?;
+    let mut rules: Vec<_> = parsed.iter().map(as_xml).collect();
     match (verb, visit.number("index")?) {
         ("plan", _) => return plan(visit, String::new()).await,
         _ if hash(present.body()) != visit.get("seen") => {
@@ -164,8 +219,11 @@ pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
             ));
         }
         ("add", _) => rules.push(new_rule(visit)?.0),
-        ("remove", index) if index < rules.len() => drop(rules.remove(index)),
-        _ => return Err(Problem::no_such("rule")),
+        (_, index) if index >= rules.len() => return Err(Problem::no_such("rule")),
+        (_, index) if visit.has("ask") => return ask(visit, verb, index, &parsed[index]),
+        ("edit", index) => rules[index] = new_rule(visit)?.0,
+        ("remove", index) => drop(rules.remove(index)),
+        _ => return Err(Problem::no_such("change")),
     }
     let document = format!("<{root}>{}</{root}>", rules.concat());
     if visit.has("preview") {
@@ -198,6 +256,7 @@ async fn plan(visit: &Visit, rules: String) -> Result<Reply> {
         all.looked_at += page.looked_at;
         all.versions += page.versions;
         all.bytes += page.bytes;
+        all.colder += page.colder;
         all.examples.extend(page.examples);
         all.examples.truncate(EXAMPLES_MAX);
         all.next = page.next;
@@ -215,6 +274,7 @@ async fn plan(visit: &Visit, rules: String) -> Result<Reply> {
         all.examples.iter().map(|due| html! { td.long { (name(&due.key)) } td.number { (size(due.bytes)) } });
     Ok(reply::markup(html! {
         (view::notice(if all.versions > 0 { "warn" } else { "plain" }, &summary))
+        @if all.colder > 0 { (view::notice("plain", &format!("They would move {} to another class.", counted(all.colder, "version")))) }
         @if !all.next.is_empty() {
             (view::notice("warn", "Only a part of the bucket was read. `ashlar bucket lifecycle plan` reads all of it."))
         }

@@ -1,7 +1,7 @@
 //! The bytes of objects: downloads, previews and uploads. They stream through the node.
 
 use crate::{
-    client::{field, full, parse, refusal},
+    client::{field, full},
     guard,
     params::link,
     problem::{Problem, Result},
@@ -16,11 +16,29 @@ use maud::html;
 
 pub(super) const IMAGE_BYTES_MAX: u64 = 32 << 20;
 const TEXT_BYTES_MAX: usize = 64 << 10;
-const IMAGE_TYPES: [&str; 6] =
-    ["image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/svg+xml"];
 
-pub(super) fn image_type(headers: &HeaderMap) -> Option<&'static str> {
-    IMAGE_TYPES.into_iter().find(|known| guard::text(headers, "content-type").starts_with(known))
+#[derive(Clone, Copy)]
+pub(super) enum Media {
+    Image,
+    Video,
+    Audio,
+}
+
+/// The elements that show these run no script of theirs.
+const MEDIA: [(Media, &[&str]); 3] = [
+    (Media::Image, &["image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/svg+xml"]),
+    (Media::Video, &["video/mp4", "video/webm", "video/ogg", "video/quicktime"]),
+    (
+        Media::Audio,
+        &["audio/mpeg", "audio/mp4", "audio/ogg", "audio/wav", "audio/x-wav", "audio/flac", "audio/webm"],
+    ),
+];
+
+/// With the type, without its parameters.
+pub(super) fn media(headers: &HeaderMap) -> Option<(Media, &'static str)> {
+    let mut known =
+        MEDIA.into_iter().flat_map(|(media, types)| types.iter().map(move |known| (media, *known)));
+    known.find(|(_, known)| guard::text(headers, "content-type").starts_with(known))
 }
 
 fn with_headers(request: Builder, from: &HeaderMap, names: &[&'static str]) -> Builder {
@@ -30,7 +48,7 @@ fn with_headers(request: Builder, from: &HeaderMap, names: &[&'static str]) -> B
         .fold(request, |request, (name, value)| request.header(name, value))
 }
 
-/// Always an attachment in a sandbox. Only images keep their type, and an `img` element runs no script of theirs.
+/// Always an attachment in a sandbox. Only media keep their type.
 pub(crate) async fn download(visit: &Visit, headers: &HeaderMap) -> Result<Reply> {
     let request = with_headers(Request::get(visit.object("")?), headers, &["range", "if-range"]);
     let mut reply = visit.client.stream(request, full(Bytes::new()), SignedPayload::Unsigned).await?;
@@ -43,7 +61,11 @@ pub(crate) async fn download(visit: &Visit, headers: &HeaderMap) -> Result<Reply
     }
     let file = encoded(visit.get("key").rsplit('/').next().unwrap_or_default());
     let reply = reply::with(reply, "content-disposition", &format!("attachment; filename*=UTF-8''{file}"));
-    let reply = reply::with(reply, "content-type", image_type(&stored).unwrap_or("application/octet-stream"));
+    let reply = reply::with(
+        reply,
+        "content-type",
+        media(&stored).map_or("application/octet-stream", |(_, known)| known),
+    );
     Ok(reply::with(reply, "content-security-policy", guard::SANDBOX))
 }
 
@@ -58,7 +80,7 @@ pub(super) async fn text(visit: &Visit) -> Result<Reply> {
             pre.preview tabindex="0" { (String::from_utf8_lossy(&bytes)) }
             @if bytes.len() > TEXT_BYTES_MAX { small { "Only the first 64 KiB are shown." } }
         } @else {
-            p.empty { "Only UTF-8 text and images up to 32 MiB have a preview." }
+            p.empty { "Only UTF-8 text, video, audio and images up to 32 MiB have a preview. Download it instead." }
         }
     }))
 }
@@ -114,10 +136,6 @@ pub(super) async fn multipart(visit: &Visit, verb: &str) -> Result<Reply> {
         }
         _ => return Err(Problem::no_such("change")),
     };
-    let answer = visit.client.send(request, document.0).await?.into_body();
-    match parse(&answer)? {
-        // A slow completion reports its failure after the status 200.
-        root if root.name() == "Error" => Err(refusal(StatusCode::BAD_GATEWAY, &answer)),
-        root => Ok(reply::bytes("text/plain", field(&root, "UploadId").to_owned())),
-    }
+    let root = visit.client.result(request, document.0).await?;
+    Ok(reply::bytes("text/plain", field(&root, "UploadId").to_owned()))
 }

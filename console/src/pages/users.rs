@@ -1,13 +1,13 @@
 //! Users and groups.
 
-use super::{access::framed, keys, policies};
+use super::{access::framed, keys, limits, policies};
 use crate::{
     format::{name, word},
     params::link,
     problem::{Problem, Result},
     reply::Reply,
     view::{
-        self, badge, card,
+        self, card_with,
         form::{self, Form, typed},
     },
     visit::Visit,
@@ -26,17 +26,18 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
         html! {
             td.long { a href=(link("user", &[("user", &user.id)])) { (name(&user.id)) } }
             td { (keys::state(user.disabled)) }
-            td.long { (name(&user.groups.join(", "))) }
-            td.long { (name(&user.policies.join(", "))) }
+            td.long.extra { (name(&user.groups.join(", "))) }
+            td.long.extra { (name(&user.policies.join(", "))) }
             td.number { (user.access_keys.len()) }
         }
     });
     let create = Form::new("user-create", "Create user", html! { "ashlar user create " (typed("user")) });
+    let create = create.primary().fields([form::required("User name", "user", "")]);
+    let headings = ["Name", "State", "~Groups", "~Policies", "#Keys"];
     let content = html! {
-        (form::search("users", "Name contains", visit.get("find")))
-        (view::table("Users", &["Name", "State", "Groups", "Policies", "#Keys"], "No users were found.", rows))
+        (view::toolbar(form::search("users", "Name contains", visit.get("find")), create))
+        (view::table("Users", &headings, "No user has such a name. Clear the search to see all.", rows))
         (view::next_page(&visit.link("users", &["find"]), next))
-        (card("New user", create.fields([form::required("User name", "user", "")])))
     };
     framed(visit, "Users", &content)
 }
@@ -53,23 +54,26 @@ pub(super) async fn user(visit: &Visit) -> Result<Reply> {
             title,
             format!("ashlar user {verb} {}", word(&user.id)),
         )
-        .small(format!("{title} the user {} with all keys?", user.id))
+        .about(format!(
+            "{title} the user {} with all keys?{}",
+            user.id,
+            if title == "Delete" { " That is permanent." } else { "" }
+        ))
+        .permanent(title == "Delete")
     };
     let groups = user.groups.join(", ");
-    let account = html! {
-        (view::facts([("Name", &*user.display_name), ("Provider", &user.provider), ("Groups", &groups)]))
-        div.actions {
-            (badge(if user.disabled { "disabled" } else { "enabled" }))
-            (button(if user.disabled { "Enable" } else { "Disable" }))
-            (button("Delete"))
+    let head = html! { div.actions { h2 { (name(&user.id)) } (keys::state(user.disabled)) } };
+    let buttons = html! { (button(if user.disabled { "Enable" } else { "Disable" })) (button("Delete")) };
+    let content = html! {
+        (view::toolbar(head, buttons))
+        (view::facts([("Name", if user.display_name == user.id { "" } else { &user.display_name }), ("Provider", &user.provider), ("Groups", &groups)]))
+        div.columns {
+            (keys::of_user(user))
+            (policies::attached(("user", &user.id), &user.policies, &offered))
+            (limits::card(visit, ("user", &user.id), true).await)
         }
     };
-    let attached = card("Policies", policies::attached(("user", &user.id), &user.policies, &offered));
-    framed(
-        visit,
-        "Users",
-        &html! { (card("Account", account)) div.columns { (keys::of_user(user)) (attached) } },
-    )
+    framed(visit, "Users", &content)
 }
 
 pub(super) async fn change_user(visit: &Visit, verb: &str) -> Result<Reply> {
@@ -88,7 +92,7 @@ pub(super) async fn change_user(visit: &Visit, verb: &str) -> Result<Reply> {
                 .client
                 .admin(wire::CreateUserRequest { id: visit.typed("user"), ..Default::default() })
                 .await?;
-            Ok(keys::reveal(&new.access_key, &new.secret_key, &[], &link("user", &[("user", &new.id)])))
+            Ok(keys::reveal(&new.access_key, &new.secret_key, &[]))
         }
         "delete" => {
             visit.client.admin(wire::DeleteUserRequest { id }).await?;
@@ -115,23 +119,30 @@ fn group(group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
     let command = |verb: &str| format!("ashlar user group {verb} {}", word(&group.name));
     let remove = |user: &str| {
         Form::new(action("remove", user), "Remove", format!("{} --user {}", command("remove"), word(user)))
-            .small(format!("Remove {user} from the group?"))
+            .about(format!("Remove {user} from the group?"))
     };
-    let members = group.members.iter().map(|user| html! { td.long { (name(user)) } td { (remove(user)) } });
+    let members =
+        group.members.iter().map(|user| html! { td.long { (name(user)) } td.buttons { (remove(user)) } });
     let add =
         Form::new(action("add", ""), "Add member", html! { (command("add")) " --user " (typed("user")) });
-    html! {
-        div.columns {
-            div.stack {
-                (view::table("Members", &["Member", ""], "There are no members.", members))
-                (add.fields([form::required("User name", "user", "")]))
-            }
-            div.stack { (policies::attached(("group", &group.name), &group.policies, offered)) }
-        }
+    let buttons = html! {
         @if group.disabled {
-            (Form::new(action("enable", ""), "Enable group", command("enable")).small("Give its members their rights back?"))
+            (Form::new(action("enable", ""), "Enable group", command("enable")).about("Give its members their rights back?"))
         }
-        (Form::new(action("delete", ""), "Delete group", command("delete")).small("Delete this group?"))
+        (Form::new(action("delete", ""), "Delete group", command("delete")).about("Delete this group? That is permanent.").permanent(true))
+    };
+    let members = view::table(
+        "Members",
+        &["Member", ""],
+        "There are no members. Add users to give them its policies.",
+        members,
+    );
+    html! {
+        (view::toolbar(html! { h2 { (name(&group.name)) } }, buttons))
+        div.columns {
+            (card_with("Members", add.fields([form::required("User name", "user", "")]), members))
+            (policies::attached(("group", &group.name), &group.policies, offered))
+        }
     }
 }
 
@@ -149,12 +160,14 @@ pub(super) async fn groups(visit: &Visit) -> Result<Reply> {
     });
     let create =
         Form::new("group-create", "Create group", html! { "ashlar user group create " (typed("group")) });
+    let create = create.primary().fields([form::required("Group name", "group", "")]);
     let content = html! {
         @if let Some(open) = groups.iter().find(|group| group.name == visit.get("group")) {
-            (card(&open.name, group(open, &offered)))
+            (group(open, &offered))
+        } @else {
+            (view::toolbar(html! { p { "A group gives its policies to all its members." } }, create))
+            (view::table("Groups", &["Name", "Policies", "#Members"], "There are no groups. Create one for each team.", rows))
         }
-        (view::table("Groups", &["Name", "Policies", "#Members"], "There are no groups.", rows))
-        (card("New group", create.fields([form::required("Group name", "group", "")])))
     };
     framed(visit, "Groups", &content)
 }

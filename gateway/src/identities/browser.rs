@@ -100,6 +100,11 @@ impl Identities {
             .all(|(subject, max)| self.attempts.begin(subject, *max, self.member.env.clock.monotonic()))
     }
 
+    /// Takes back an attempt that was no wrong guess, because it has succeeded or the key could not be checked.
+    pub fn refund_sign_in(&self, key: &str, client: Option<IpAddr>) {
+        subjects(key, client).iter().for_each(|(subject, _)| self.attempts.refund(subject));
+    }
+
     /// Counts a sign-in like any other session, and returns the key's generation.
     #[ashlar_runtime::boxed]
     pub async fn admit_sign_in(&self, key: &str, user: &str) -> anyhow::Result<String> {
@@ -126,7 +131,7 @@ impl Identities {
     pub async fn end_sign_in(&self, key: &str, client: Option<IpAddr>, result: Result<&str, &str>) {
         match result {
             Ok(user) => {
-                subjects(key, client).iter().for_each(|(subject, _)| self.attempts.refund(subject));
+                self.refund_sign_in(key, client);
                 self.log(user, json!({ "ConsoleSignIn": { "client": client, "access_key": key } })).await;
             }
             Err(code)

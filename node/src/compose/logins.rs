@@ -1,23 +1,25 @@
 //! Connects the console's sign-in to the gateway, once the node runs.
 
 use anyhow::Context;
-use ashlar_console::Logins;
-use ashlar_gateway::{
-    gateway::Gateway,
-    identities::{Identities, provider},
-};
+use ashlar_admin::running::Running;
+use ashlar_console::{Attempt, Logins};
+use ashlar_gateway::identities::{Identities, provider};
 use ashlar_proto::admin as wire;
+use ashlar_types::GroupId;
 use async_trait::async_trait;
 use std::{
     net::IpAddr,
     sync::{Arc, OnceLock},
 };
 
-pub(super) struct NodeLogins(pub(super) Arc<OnceLock<Arc<Gateway>>>);
+pub(super) struct NodeLogins(pub(super) Arc<OnceLock<Arc<Running>>>);
 
 impl NodeLogins {
     fn identities(&self) -> anyhow::Result<&Identities> {
-        self.0.get().map(|gateway| &gateway.identities).context("this node is not a cluster member yet")
+        self.0
+            .get()
+            .map(|running| &running.gateway.identities)
+            .context("this node is not a cluster member yet")
     }
 }
 
@@ -55,9 +57,19 @@ impl Logins for NodeLogins {
         self.identities()?.generation(key).await
     }
 
-    async fn end(&self, key: &str, client: Option<IpAddr>, result: Result<&str, &str>) {
-        if let Ok(identities) = self.identities() {
-            identities.end_sign_in(key, client, result).await;
+    async fn end(&self, key: &str, client: Option<IpAddr>, attempt: Attempt<'_>) {
+        let Ok(identities) = self.identities() else { return };
+        match attempt {
+            Attempt::Accepted { user } => identities.end_sign_in(key, client, Ok(user)).await,
+            Attempt::Wrong { code } => identities.end_sign_in(key, client, Err(code)).await,
+            Attempt::Unchecked => identities.refund_sign_in(key, client),
         }
+    }
+
+    fn outage(&self) -> Option<wire::StatusReply> {
+        let running = self.0.get()?;
+        let is_leaderless = || running.health.group(GroupId::SYSTEM).is_none_or(|view| view.leader.is_none());
+        // The status renews this node's own report, which may be a second old.
+        is_leaderless().then(|| ashlar_admin::status::of(running)).filter(|_| is_leaderless())
     }
 }

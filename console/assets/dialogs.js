@@ -1,0 +1,41 @@
+// Opens and closes dialogs. Each is made for one use, so that it starts from the page's values.
+
+import { find } from "./request.js";
+
+/**
+ * Replaces any open dialog.
+ * @param {HTMLDialogElement} dialog
+ */
+export function open(dialog) {
+  document.querySelector("dialog")?.close();
+  for (const menu of document.querySelectorAll(".menu:popover-open")) /** @type {HTMLElement} */ (menu).hidePopover();
+  document.body.append(dialog);
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    const stopped = dialog.querySelector("[data-stopped]");
+    if (stopped) sessionStorage.stopped = stopped.getAttribute("data-stopped");
+    if (dialog.querySelector("[data-changed]")) location.reload();
+  });
+  dialog.showModal();
+  // Enter must not destroy anything by accident.
+  const first = dialog.querySelector(".fields :is(input:not([type=hidden]), select, textarea)");
+  const safe = dialog.querySelector(".buttons .primary:not(.danger)") ?? find("[data-close]", dialog);
+  /** @type {HTMLElement} */ (first ?? safe).focus();
+  dialog.querySelector("form")?.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+document.addEventListener("click", ({ target }) => {
+  const button = /** @type {Element} */ (target).closest("button");
+  const template = button?.nextElementSibling;
+  if (template instanceof HTMLTemplateElement) {
+    open(/** @type {HTMLDialogElement} */ (find("dialog", document.importNode(template.content, true))));
+  } else if (button?.matches("[data-close]")) {
+    button.closest("dialog")?.close();
+  }
+});
+
+if (sessionStorage.stopped) {
+  const notice = { className: "notice warn", textContent: sessionStorage.stopped };
+  document.querySelector("#message")?.append(Object.assign(document.createElement("p"), notice));
+  sessionStorage.removeItem("stopped");
+}

@@ -1,0 +1,117 @@
+//! Deletes selected objects, or all versions of a bucket, and says beforehand whether that can be undone.
+
+use super::selection::{Selection, Tally};
+use crate::{
+    client::field,
+    format::span,
+    params::{decoded, link},
+    problem::{Problem, Result},
+    reply::{self, Reply},
+    view::form::{self, Form},
+    visit::{Visit, object_path},
+};
+use ashlar_proto::admin as wire;
+use futures_util::future::join;
+use maud::html;
+
+const AT_ONCE: usize = 1000;
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+
+/// Adds to a form whether its delete is permanent. `by_version`: it deletes versions, so versioning keeps nothing.
+pub(super) async fn with_consequence(visit: &Visit, form: Form, by_version: bool) -> Result<Form> {
+    let history = visit.client.admin(wire::ShowHistoryRequest { bucket: visit.typed("bucket") });
+    let (versioning, history) =
+        join(visit.client.parsed_setting(visit.bucket("?versioning")?), history).await;
+    let is_versioned =
+        versioning.map(|found| field(&found, "Status") == "Enabled").ok().filter(|_| !by_version);
+    let is_unknown =
+        history.as_ref().is_err_and(|problem| problem.is_denied() || problem.status.is_server_error());
+    Ok(match history.map(|history| history.keep_ms) {
+        _ if is_versioned == Some(true) => {
+            form.about("The bucket keeps older versions, so you can undo this under Show deleted objects.")
+        }
+        Ok(keep_ms @ 1..) if by_version => form
+            .about(format!("History keeps the data for {}, but restores versions only as new objects. The list of versions is gone for good.", span(keep_ms / 1000)))
+            .permanent(true),
+        Ok(keep_ms @ 1..) => form
+            .about(format!("The bucket keeps history, so this can be undone for {}.", span(keep_ms / 1000))),
+        _ if is_versioned.is_none() && !by_version => {
+            form.about("This is permanent, unless the bucket keeps versions or history.").permanent(true)
+        }
+        _ if is_unknown => form
+            .about("This is permanent, unless an administrator has turned on history for the bucket.")
+            .permanent(true),
+        _ => form.about("This is permanent. It cannot be undone.").permanent(true),
+    })
+}
+
+/// Each has a key, and a version or none.
+async fn delete_all(visit: &Visit, entries: Vec<(String, String)>, tally: &mut Tally) -> Result<()> {
+    // XML has no way to write some characters.
+    let is_odd = |sign: char| sign.is_control() || matches!(sign, '\u{fffe}' | '\u{ffff}');
+    let (odd, plain): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| key.contains(is_odd));
+    for (key, version) in odd {
+        match visit
+            .client
+            .delete(link(&object_path(&visit.bucket("")?, &key)?, &[("versionId", &version)]))
+            .await
+        {
+            Ok(()) => tally.add(1),
+            Err(problem) => tally.fail(&key, &problem.message),
+        }
+    }
+    let objects = plain.iter().map(|(key, version)| {
+        html! { Object { Key { (key) } @if !version.is_empty() { VersionId { (version) } } } }.0
+    });
+    let objects = Vec::from_iter(objects);
+    let longest = objects.iter().map(String::len).max().unwrap_or(1);
+    for objects in objects.chunks(DOCUMENT_BYTES_MAX / longest) {
+        let document = format!("<Delete><Quiet>true</Quiet>{}</Delete>", objects.concat());
+        let result = visit.client.result(http::Request::post(visit.bucket("?delete")?), document).await?;
+        tally.add(objects.len().saturating_sub(result.children("Error").count()));
+        result.children("Error").for_each(|error| tally.fail(field(error, "Key"), field(error, "Message")));
+    }
+    Ok(())
+}
+
+pub(super) async fn selected(visit: &Visit) -> Result<Reply> {
+    let (mut selection, action) =
+        (Selection::of(visit)?, visit.link("objects-delete", &["bucket", "prefix"]));
+    if visit.has("ask") {
+        let commands =
+            selection.commands(|item, flag| format!("{} {}{flag}", visit.aws("s3 rm"), visit.uri(item)));
+        let form = Form::new(action, "Delete", commands)
+            .showing(html! { p { "Delete " (selection.described()) "?" } (selection.names()) });
+        return Ok(reply::markup(with_consequence(visit, form, false).await?.dialog(selection.fields())));
+    }
+    let (entries, mut tally) = (selection.next(&visit.client, AT_ONCE).await?, Tally::of(visit)?);
+    delete_all(visit, entries.into_iter().map(|entry| (entry.key, String::new())).collect(), &mut tally)
+        .await?;
+    tally.reply(
+        visit,
+        ("Deleted", "object"),
+        selection.continued(&action),
+        &visit.link("objects", &["bucket", "prefix"]),
+    )
+}
+
+pub(super) async fn empty_bucket(visit: &Visit) -> Result<Reply> {
+    let (bucket, action) = (visit.typed("bucket"), visit.link("bucket-empty", &["bucket"]));
+    if visit.has("ask") {
+        let form = Form::new(action, "Empty bucket", "")
+            .about(format!("Delete all objects of {bucket}, with all their versions?"));
+        let field = form::wide(form::required("Type the name of the bucket", "name", ""));
+        return Ok(reply::markup(with_consequence(visit, form, true).await?.dialog([field])));
+    } else if visit.typed("name") != bucket {
+        return Err(Problem::invalid(format!("Type `{bucket}` to confirm.")));
+    }
+    let markers = [("key-marker", visit.get("key")), ("version-id-marker", visit.get("version"))];
+    let listed = visit.client.get(link(&visit.bucket("?versions&encoding-type=url")?, &markers)).await?;
+    let entries = listed.children("Version").chain(listed.children("DeleteMarker"));
+    let entries = entries.map(|entry| (decoded(field(entry, "Key")), field(entry, "VersionId").to_owned()));
+    let (entries, mut tally) = (Vec::from_iter(entries), Tally::of(visit)?);
+    delete_all(visit, entries, &mut tally).await?;
+    let (key, version) = (decoded(field(&listed, "NextKeyMarker")), field(&listed, "NextVersionIdMarker"));
+    let next = (!key.is_empty()).then(|| link(&action, &[("key", &key), ("version", version)]));
+    tally.reply(visit, ("Deleted", "version"), next, &visit.link("settings", &["bucket"]))
+}
