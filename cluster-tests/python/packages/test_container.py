@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import urllib3
 
 from harness import ROOT
 from harness.processes import run
@@ -158,6 +159,15 @@ def test_without_variables_it_prints_its_keys_once(container):
     with container.running():
         assert s3(*keys).list_buckets()["Buckets"] == []
     assert keys[1] not in container.log
+
+
+def test_a_variable_opens_the_console(container):
+    assert "must be a port" in finish(container.start(ASHLAR_CONSOLE_PORT="on"), 1)
+    with container.running(**KEYS, ASHLAR_CONSOLE_PORT="9001"):
+        (certificate,) = container.volume.glob("**/s3-cert.pem")
+        pool = urllib3.HTTPSConnectionPool("127.0.0.2", 9001, ca_certs=certificate, server_hostname="localhost")
+        assert b'name="token"' in pool.request("POST", "/login", body="access_key=first&secret_key=first-secret").data
+    assert "https://localhost:9001" in container.log
 
 
 def test_the_capacity_is_the_free_space_also_after_a_restart(container, resources):

@@ -14,7 +14,7 @@ use ashlar_proto::admin as wire;
 use ashlar_types::BucketName;
 use clap::Args;
 use rustix::fs::{Access, access};
-use std::{future::ready, path::Path};
+use std::{future::ready, num::NonZeroU16, path::Path};
 
 const READY_FILE: &str = "ready.json";
 
@@ -69,7 +69,11 @@ fn command() -> anyhow::Result<Command> {
         .map(|name| BucketName::parse(&name))
         .transpose()
         .context("ASHLAR_BUCKET")?;
-    Ok(Command::Dev(Dev::for_container(volume.into(), volume.join(READY_FILE), keys, bucket)))
+    let console = variable("ASHLAR_CONSOLE_PORT")?
+        .map(|port| port.parse::<NonZeroU16>().map(u16::from))
+        .transpose()
+        .context("ASHLAR_CONSOLE_PORT must be a port, such as 9001")?;
+    Ok(Command::Dev(Dev::for_container(volume.into(), volume.join(READY_FILE), keys, bucket, console)))
 }
 
 /// The value of `name`, or the content of the file in `{name}_FILE`. An empty variable is not set.

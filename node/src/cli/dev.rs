@@ -110,6 +110,9 @@ pub(super) struct Dev {
     md5_alone: bool,
     #[arg(skip)]
     in_container: bool,
+    /// Serves the console to other machines, with TLS of its own.
+    #[arg(skip)]
+    console_port: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -194,6 +197,7 @@ impl Dev {
         }
 
         let nodes = self.start(&env, &dir, &made, certificate.as_ref()).await?;
+        nodes.iter().for_each(Node::watch_process);
         let keys = match self.bring_up(&env, &dir, &nodes, &mut made).await {
             Ok(keys) => keys,
             Err(error) => {
@@ -298,8 +302,16 @@ impl Dev {
             // Without TLS, the console refuses other machines.
             let ip = if self.tls { self.listen.ip() } else { self.loopback() };
             let listen = self.spare_address(&env, ip, above + 3 * PORT_STEP, node.number).await;
+            let console = match self.console_port {
+                Some(port) => ConsoleConfig {
+                    listen: SocketAddr::new(self.listen.ip(), port),
+                    certificate: Some(self_signed::keep(&env, dir)?),
+                    s3_url: Some(format!("http://localhost:{}", self.listen.port())),
+                },
+                None => ConsoleConfig { listen, certificate: None, s3_url: None },
+            };
             let config = Config {
-                console: Some(ConsoleConfig { listen, certificate: None, s3_url: None }),
+                console: Some(console),
                 s3_certificate: certificate.cloned(),
                 website: Some(website),
                 ..self.config(dir, made, node, above, free_share)?

@@ -14,6 +14,7 @@ impl Dev {
         ready_file: PathBuf,
         keys: Option<Keys>,
         bucket: Option<BucketName>,
+        console_port: Option<u16>,
     ) -> Self {
         let (access_key, secret_key) = keys.map(|keys| (keys.access_key, keys.secret_key)).unzip();
         Self {
@@ -32,11 +33,15 @@ impl Dev {
             s3_profile: S3Profile::Default,
             md5_alone: false,
             in_container: true,
+            console_port,
         }
     }
 
     pub(super) fn greet_in_container(&self, keys: &Keys, is_new: bool) {
         println!("Ashlar is up on port {}, with its data in {}.", self.listen.port(), self.dir.display());
+        if let Some(port) = self.console_port {
+            println!("The console is at https://localhost:{port}, with a self-signed certificate.");
+        }
         println!("access key  {}", keys.access_key);
         if is_new && self.secret_key.is_none() {
             println!("secret key  {}    (shown once)", keys.secret_key);
