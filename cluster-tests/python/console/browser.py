@@ -14,7 +14,21 @@ from harness.s3 import ROOT_KEYS
 from harness.tools import install_folder, tool
 
 WAIT_MS = 30_000
-VIEWS = (("dark", 400), ("light", 1280))
+VIEWS = (("dark", 390), ("light", 1280))
+FURTHER_PICTURES = (("light", 390), ("dark", 1280))
+TABS_MAX = 400
+# The key that brings the focus nearer to an element, or to the menu or details that hide it.
+NEXT_KEY = """element => {
+    if (!element.isConnected) return "replaced";
+    let next = element;
+    for (let inner = element, outer; (outer = inner.parentElement); inner = outer) {
+        if (outer.matches("[popover]:not(:popover-open)")) next = outer.previousElementSibling;
+        if (outer.matches("details:not([open])") && !inner.matches("summary")) next = outer.firstElementChild;
+    }
+    if (next === document.activeElement) return next === element ? "arrived" : "Enter";
+    const isPassed = next.compareDocumentPosition(document.activeElement) & Node.DOCUMENT_POSITION_FOLLOWING;
+    return isPassed ? "Shift+Tab" : "Tab";
+}"""
 
 
 @functools.cache
@@ -29,9 +43,9 @@ def axe():
 
 
 class ConsoleCluster(Cluster):
-    def __init__(self, ashlar):
+    def __init__(self, ashlar, **options):
         self.chromium = tool("chromium")
-        super().__init__(ashlar, encrypted=True)
+        super().__init__(ashlar, encrypted=True, **options)
         self.console_port = self.free_ports(self.size + SPARE_NODES)
 
     def node_settings(self, number):
@@ -46,6 +60,7 @@ class ConsoleCluster(Cluster):
             only_local = "--host-resolver-rules=MAP *.example.net 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
             browser = driver.chromium.launch(executable_path=self.chromium, args=[only_local])
             page = browser.new_context(base_url=base or self.console(), ignore_https_errors=True).new_page()
+            page.context.grant_permissions(["clipboard-read", "clipboard-write"])
             person, faults = Person(page), []
             page.on("pageerror", lambda error: faults.append(error.message))
             try:
@@ -60,10 +75,12 @@ class ConsoleCluster(Cluster):
 
 
 class Person:
+    """Uses only the keyboard."""
+
     def __init__(self, page):
         self.page, self.flaws = page, []
 
-    def sign_in(self, keys, sees="Sign out"):
+    def sign_in(self, keys, sees="Skip to content"):
         self.submit("Sign in", {"Access key": keys[0], "Secret key": keys[1]}, sees=sees)
 
     def sees(self, text, timeout=WAIT_MS):
@@ -81,39 +98,123 @@ class Person:
         self.loaded()
         return answer.value
 
+    def reach(self, locator):
+        """Presses Tab until the element has the focus, and opens the menus and details around it."""
+        for _ in range(TABS_MAX):
+            # A refresh replaces the elements of a live part.
+            element = locator.element_handle(timeout=WAIT_MS)
+            for _ in range(TABS_MAX):
+                if (key := element.evaluate(NEXT_KEY)) in ("arrived", "replaced"):
+                    break
+                self.page.keyboard.press(key)
+            if key != "replaced":
+                break
+        assert key == "arrived", f"the keyboard does not reach {locator}"
+
+    def scope(self, row=None):
+        """The open dialog, or else the table row with this text, or else the page."""
+        dialog = self.page.locator("dialog[open]")
+        return dialog if dialog.count() else self.page.locator("tr", has_text=row).first if row else self.page
+
+    def control(self, role, name, row=None, exact=True):
+        return self.scope(row).get_by_role(role, name=name, exact=exact, include_hidden=True).first
+
+    def press(self, name, row=None):
+        self.reach(self.control("button", name, row))
+        self.page.keyboard.press("Enter")
+
     def follow(self, *names, exact=True):
         for name in names:
+            self.reach(self.control("link", name, exact=exact))
             with self.page.expect_navigation():
-                self.page.get_by_role("link", name=name, exact=exact).first.click()
+                self.page.keyboard.press("Enter")
             self.loaded()
 
-    def submit(self, name, fields=None, sees=None):
-        """Fills a form, presses its button and confirms. Without `sees` it waits for the next page."""
-        for label, value in (fields or {}).items():
-            field = self.page.get_by_label(label, exact=True)
-            (field.select_option if field.evaluate("field => field.tagName") == "SELECT" else field.fill)(value)
-        button = self.page.get_by_role("button", name=name, exact=True).first
-        asks = button.get_attribute("data-confirm")
+    def fill(self, fields):
+        """True and False are for boxes."""
+        for label, value in fields.items():
+            self.reach(field := self.scope().get_by_label(label, exact=True))
+            if isinstance(value, bool):
+                if field.is_checked() != value:
+                    self.page.keyboard.press("Space")
+            elif field.evaluate("field => field.tagName") == "SELECT":
+                steps = field.evaluate(
+                    "(field, to) => [...field].findIndex(of => of.value === to) - field.selectedIndex", value
+                )
+                for _ in range(abs(steps)):
+                    self.page.keyboard.press("ArrowDown" if steps > 0 else "ArrowUp")
+                expect(field).to_have_value(value)
+            else:
+                field.fill(value)
+
+    def ask(self, name, row=None):
+        """Opens the dialog of a button, or the next dialog."""
+        self.page.evaluate("document.querySelector('dialog')?.classList.add('earlier')")
+        self.press(name, row)
+        self.page.wait_for_selector("dialog[open]:not(.earlier)", timeout=WAIT_MS)
+
+    def close(self):
+        """Closes a dialog, and waits for the reload if it has changed something."""
+        has_changed = self.page.locator("dialog [data-changed]").count()
+        with self.page.expect_navigation() if has_changed else contextlib.nullcontext():
+            self.page.keyboard.press("Escape")
+        expect(self.page.locator("dialog")).to_have_count(0)
+        self.loaded()
+
+    def command(self):
+        self.reach(self.scope().locator(".equivalent button").first)
+        return self.scope().locator(".command").first.inner_text()
+
+    def submit(self, name, fields=None, sees=None, row=None):
+        """Opens the button's dialog if it has one, and sends the form. Without `sees` it waits for the next page."""
+        opens = "button => button.ariaHasPopup || button.name === 'ask' || button.form?.matches('.selection')"
+        if self.control("button", name, row).evaluate(opens):
+            self.ask(name, row)
+            button = self.page.locator("dialog .buttons .primary")
+        else:
+            button = self.control("button", name, row)
+        self.fill(fields or {})
+        self.reach(button)
         with contextlib.nullcontext() if sees else self.page.expect_navigation():
-            button.click()
-            if asks:
-                self.page.get_by_role("button", name="Confirm").click()
+            self.page.keyboard.press("Enter")
         if sees:
             self.sees(sees)
         self.loaded()
+
+    def choose(self, label, path):
+        """Chooses files for an upload."""
+        self.reach(self.page.get_by_label(label))
+        with self.page.expect_file_chooser() as chooser:
+            self.page.keyboard.press("Enter")
+        chooser.value.set_files(path)
+
+    def select(self, *names):
+        self.fill({f"Select {name}": True for name in names})
+
+    def download(self, control):
+        self.reach(control)
+        with self.page.expect_download() as download:
+            self.page.keyboard.press("Enter")
+        return download.value.path()
+
+    def rows(self):
+        return self.page.locator("td .entry").all_inner_texts()
 
     def inspect(self, name):
         """Checks the page with axe-core, narrow and dark, then wide and light."""
         page = self.page
         expect(page.locator("[aria-busy]")).to_have_count(0, timeout=WAIT_MS)
         page.evaluate(axe())
-        for scheme, width in VIEWS:
+        folder = os.environ.get("ASHLAR_SCREENSHOTS")
+        for scheme, width in FURTHER_PICTURES * bool(folder) + VIEWS:
             page.emulate_media(color_scheme=scheme)
             page.set_viewport_size({"width": width, "height": 720})
             found = page.evaluate("axe.run({preload: false}).then(result => result.violations)")
             serious = [rule for rule in found if rule["impact"] in ("serious", "critical")]
             self.flaws += [(name, scheme, rule["id"], rule["nodes"][0]["html"]) for rule in serious]
-            if page.evaluate("document.documentElement.scrollWidth") > width:
+            parts = "[document.documentElement, ...document.querySelectorAll('.scroll, dialog')]"
+            if page.evaluate(f"{parts}.some(part => part.scrollWidth > part.clientWidth + 1)"):
                 self.flaws.append((name, f"wider than {width} px"))
-            if folder := os.environ.get("ASHLAR_SCREENSHOTS"):
-                page.screenshot(path=f"{folder}/{name}-{scheme}.png", full_page=True, caret="initial")
+            if folder:
+                has_dialog = page.locator("dialog").count()
+                page.screenshot(path=f"{folder}/{name}-{scheme}-{width}.png", full_page=not has_dialog, caret="initial")

@@ -13,4 +13,4 @@ def cluster(ashlar):
 
 @pytest.fixture
 def new_cluster(ashlar, resources):
-    return lambda: resources.enter_context(ConsoleCluster(ashlar))
+    return lambda **options: resources.enter_context(ConsoleCluster(ashlar, **options))

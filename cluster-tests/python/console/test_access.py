@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.s3 import keys_of, policy
+from harness.s3 import ROOT_KEYS, keys_of, policy
 from identity.providers import PASSWORD, Oidc, directory
 
 
@@ -14,16 +14,30 @@ def test_users(cluster):
         keys = (*root.page.locator(".copy").all_inner_texts(), None)
         cluster.reads(keys, "reports", "AccessDenied")
         cluster.s3(keys).create_bucket(Bucket="of-ben")
-        root.submit("Create user", sees="already exists")
-        root.follow("Users", "root")
-        root.submit("Disable", sees="This would lock you out.")
+        root.inspect("secret")
+        root.close()
+        root.submit("Create user", {"User name": "ben"}, sees="already exists")
+        root.close()
+        root.follow("root")
+        for button, row, refusal in (
+            ("Disable", None, "would lock you out"),
+            ("Delete", ROOT_KEYS[0], "signed in with"),
+        ):
+            root.submit(button, row=row, sees=refusal)
+            root.close()
         root.follow("Users", "ben")
-        cluster.cli(*root.page.inner_text(".command:has-text('key add')").split()[1:])
+        root.ask("Add key")
+        cluster.cli(*root.command().split()[1:])
+        root.close()
+        root.submit("Edit limits", {"Size": "2 GiB", "Requests a second": "500"})
+        limits = {state["name"]: state["limit"] for state in cluster.cli("limits", "--user", "ben")["limits"]}
+        assert (limits["quota_bytes"], limits["requests_per_second"], limits["quota_objects"]) == (2 << 30, 500, None)
         root.inspect("user")
         root.follow("Policies")
-        root.page.get_by_label("Policy as JSON").fill(policy(("Allow", "s3:GetObjekt", "*")))
+        root.ask("Create policy")
+        root.fill({"Policy as JSON": policy(("Allow", "s3:GetObjekt", "*"))})
         assert "GetObjekt" in root.page.inner_text(".review .notice")
-        root.inspect("policies")
+        root.inspect("policy")
         document = policy(("Allow", "s3:GetObject", "reports/*"), ("Allow", "s3:ListAllMyBuckets", "*"))
         root.submit("Save policy", {"Policy name": "read-reports", "Policy as JSON": document})
         root.follow("Groups")
@@ -33,9 +47,11 @@ def test_users(cluster):
         cluster.reads(keys, "reports")
         root.follow("Why is this allowed?")
         root.submit("Explain", {"User name": "ben", "Resource": "reports/a/key"}, sees="read-reports")
-        root.sees("ashlar policy explain --user ben s3:GetObject reports/a/key")
+        assert root.command() == "ashlar policy explain --user ben s3:GetObject reports/a/key"
         root.follow("Audit log")
-        root.sees("read-reports")
+        root.inspect("audit")
+        root.submit("Filter", {"By": "root", "Contains": "added ben", "Show": "changes"})
+        assert root.page.locator("td summary").all_inner_texts() == ["root added ben to the group staff."]
         root.submit("Sign out")
 
         ben = root
@@ -43,11 +59,39 @@ def test_users(cluster):
         assert ben.page.locator("header nav a").all_inner_texts() == ["Buckets", "Access"]
         assert ben.open("users").status == 403
         ben.follow("Access")
-        ben.submit("Create key", sees="Copy the secret key")
-        cluster.reads((*ben.page.locator(".copy").all_inner_texts(), None), "reports")
+        for key, outcome in (("reports/a/*", None), ("reports/b/*", "AccessDenied")):
+            fields = {"Policy as JSON": policy(("Allow", "s3:GetObject", key))}
+            ben.submit("Create key", fields, sees="Copy the secret key")
+            cluster.reads((*ben.page.locator(".copy").all_inner_texts(), None), "reports", outcome)
+            ben.close()
+        ben.inspect("keys")
         cluster.cli("user", "disable", "ben")
         ben.follow("Buckets")
         ben.sees("Your session has ended.")
+
+
+def test_an_administrator_sees_all_buckets_but_not_their_objects(cluster):
+    tenant = cluster.s3(keys_of(cluster.cli("user", "create", "tenant")))
+    tenant.create_bucket(Bucket="of-tenant")
+    tenant.put_object(Bucket="of-tenant", Key="private", Body=bytes(2048))
+    cluster.cli("bucket", "quota", "of-tenant", "--bytes", "1 MiB")
+    with cluster.person() as root:
+        root.follow("Buckets")
+        root.submit("Find", {"Name begins with": "of-t"})
+        assert root.page.inner_text("tbody").split()[:7] == ["of-tenant", "tenant", "1", "2.0", "KiB", "1.0", "MiB"]
+        root.follow("of-tenant")
+        root.sees("You may not list these objects.")
+        root.follow("Settings")
+        root.sees("2.0 KiB of 1.0 MiB")
+
+
+@pytest.mark.release(part="console")
+def test_a_service_account_does_not_delete_the_only_key_of_its_user(cluster):
+    own = keys_of(cluster.cli("user", "create", "chief"))
+    cluster.cli("policy", "attach", "admin", "--user", "chief")
+    with cluster.person(keys_of(cluster.cli("service-account", "create", "--user", "chief"))) as chief:
+        chief.open("user?user=chief")
+        chief.submit("Delete", row=own[0], sees="This is your only key")
 
 
 def test_revocations_end_a_session(cluster):
@@ -87,7 +131,6 @@ def test_openid(new_cluster):
             ann.page.fill("[name=password]", "any")
             ann.submit("Sign-in")
             ann.submit("Continue", sees="These keys are service accounts")
-            ann.inspect("keys")
             ann.page.goto("oidc?state=forged&code=x")
             ann.sees("begun in another browser")
 

@@ -1,6 +1,7 @@
 """Jobs, drives and nodes, healthy and degraded."""
 
 import os
+import re
 
 import pytest
 
@@ -22,24 +23,24 @@ def test_drives(new_cluster):
     for number in range(8):
         cluster.s3().put_object(Bucket="stored", Key=str(number), Body=os.urandom(1 << 20))
     with cluster.person() as ann:
-        for name in ("users", "groups", "explain", "audit", "nodes", "jobs"):
+        for name in ("users", "groups", "groups?group=staff", "policies", "explain", "nodes", "jobs"):
             assert ann.open(name).ok
-            ann.inspect(name)
+            ann.inspect(name.replace("?group=", "-"))
+        assert not ann.page.locator(".badge:text-is('idle')").first.is_visible()
         for button, paused in (("Pause", 1), ("Resume", 0)):
-            ann.submit(button)
+            ann.submit(button, row="lifecycle")
             assert sum(job["paused"] for job in cluster.cli("jobs")["jobs"]) == paused
         ann.follow("Nodes and drives", "Node 1")
         ann.submit("Start maintenance", sees="In maintenance until")
+        assert re.search(r"Version\s+\d.*CPU\s+\d+ %.*Memory\s+[\d.]+ MiB.* ms", ann.page.inner_text("#node"), re.S)
         ann.inspect("node")
         ann.submit("End maintenance")
         ann.follow("Drive 1", "Drain…", exact=False)
         ann.sees("Data to move or rebuild")
         ann.follow("Back to drive 1", "Replace…")
         (cluster.folder / "new-drive").mkdir()
-        ann.page.get_by_label("It shares its device").check()
-        ann.submit(
-            "Replace", {"Directory of the new drive": str(cluster.folder / "new-drive")}, sees="replaces this drive"
-        )
+        fields = {"Directory of the new drive": str(cluster.folder / "new-drive"), "It shares its device": True}
+        ann.submit("Replace", fields, sees="replaces this drive")
         ann.inspect("drive")
         ann.sees(DONE, REBUILD_MS)
 
@@ -54,6 +55,7 @@ def test_lost_node(new_cluster):
         ann.page.wait_for_selector(".verdict")
         cluster.nodes[2].process.kill()
         ann.sees("Open node 3", REBUILD_MS)
+        ann.sees("The rebuild of its data starts in about")
         ann.inspect("overview-degraded")
         ann.follow("Nodes and drives")
         ann.inspect("nodes-degraded")

@@ -1,19 +1,19 @@
-"""Buckets, their settings and their objects."""
+"""Objects: uploads, versions and previews, also among a million."""
 
-import http.server
 import io
 import os
 import tarfile
-import threading
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from bench.goals import Figure
-from harness.s3 import error, policy
+from harness.s3 import error
 from harness.wait import until
 
 MANY_KEYS = 1_000_000
+MANY_BUCKETS = 10_000
 
 
 def drop(page, path):
@@ -32,141 +32,136 @@ def test_files(cluster):
         page = ann.page
         ann.inspect("overview")
         ann.follow("Buckets")
-        ann.submit("Create bucket", {"Bucket name": "photos"})
-        ann.follow("Settings")
-        ann.submit("Enable versioning")
-        ann.follow("Objects")
+        ann.submit("Create bucket", {"Bucket name": "photos", "Keep older versions of objects": True})
         drop(page, cluster.folder / "trip")
         ann.sees("Uploaded 2 of 2 files.")
         assert s3.head_object(Bucket="photos", Key="trip/raw/large")["ETag"].endswith('-2"')
         cluster.file(note["Key"], "second text")
-        page.get_by_label("Upload a folder").set_input_files(cluster.folder / "trip")
+        ann.choose("Upload a folder", cluster.folder / "trip")
         ann.sees("Uploaded 0 of 2 files.")
         assert s3.get_object(**note)["Body"].read() == b"first text"
 
         ann.follow("trip/")
         ann.inspect("objects")
-        page.get_by_label("Replace existing objects").check()
-        page.get_by_label("Upload files").set_input_files(cluster.folder / note["Key"])
+        ann.fill({"Replace existing objects": True})
+        ann.choose("Upload files", cluster.folder / note["Key"])
         ann.sees("Uploaded 1 of 1 file.")
         ann.follow("a b+é%41.txt")
         ann.sees("second text")
         ann.submit("Set tag", {"Tag name": "place", "Tag value": "sea"})
         assert s3.get_object_tagging(**note)["TagSet"] == [{"Key": "place", "Value": "sea"}]
-        ann.submit("Create link", sees="Anybody with this link")
-        with urllib.request.urlopen(page.inner_text(".copy")) as shared:
+        ann.submit("Share", sees="Anybody with this link")
+        ann.press("Copy")
+        ann.sees("Copied")
+        with urllib.request.urlopen(page.evaluate("navigator.clipboard.readText()")) as shared:
             assert shared.read() == b"second text"
+        assert ann.command().startswith(f"aws --endpoint-url {cluster.url()} s3 presign ")
+        ann.close()
+        ann.submit("Restore this version", sees="first text")
+        assert s3.get_object(**note)["Body"].read() == b"first text"
+        ann.ask("Delete")
+        ann.sees("you can undo this")
+        assert page.locator("dialog .danger").count() == 0
         ann.submit("Delete")
         assert error(s3.get_object, **note) == "NoSuchKey"
         ann.follow("Show deleted objects")
         ann.submit("Undelete")
-        assert s3.get_object(**note)["Body"].read() == b"second text"
+        assert s3.get_object(**note)["Body"].read() == b"first text"
 
         ann.follow("trip", "raw/", "large")
         ann.sees("survives the loss of 1 node")
         ann.inspect("object")
-        with page.expect_download() as download:
-            page.get_by_role("link", name="Download").click()
-        assert download.value.path().read_bytes() == large
+        assert ann.download(ann.control("link", "Download")).read_bytes() == large
 
 
-class Hook(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        self.rfile.read(int(self.headers["content-length"]))
-        self.send_response_only(204)
-        self.end_headers()
-
-
-def rules(cluster, ann, where):
+def test_deleted_objects_are_paged_by_key(cluster):
     s3 = cluster.s3()
-    ann.follow("Lifecycle")
-    expired = {
-        "ID": "a<b",
-        "Status": "Enabled",
-        "Filter": {"Tag": {"Key": "k", "Value": "v"}},
-        "Expiration": {"Days": 9},
-    }
-    s3.put_bucket_lifecycle_configuration(**where, LifecycleConfiguration={"Rules": [expired]})
-    ann.submit("Add rule", {"Delete objects after days": "30"}, sees="The rules have changed")
-    ann.page.reload()
-    ann.submit("Preview", {"Delete objects after days": "30"}, sees="would now delete 0 of 1 version")
-    ann.inspect("lifecycle")
-    ann.submit("Add rule")
-    first, second = s3.get_bucket_lifecycle_configuration(**where)["Rules"]
-    assert (first, second["Expiration"]) == (expired, {"Days": 30})
-
-    ann.follow("CORS")
-    ann.submit("Add rule", {"Origins": "https://example.net/"})
-    assert s3.get_bucket_cors(**where)["CORSRules"][0]["AllowedOrigins"] == ["https://example.net"]
-    ann.submit("Remove")
-    assert error(s3.get_bucket_cors, **where) == "NoSuchCORSConfiguration"
-
-    with http.server.HTTPServer(("127.0.0.1", 0), Hook) as hook:
-        threading.Thread(target=hook.serve_forever, daemon=True).start()
-        arn = cluster.cli("target", "add", "hook", "--webhook", f"http://127.0.0.1:{hook.server_port}/")["arn"]
-        ann.follow("Events")
-        ann.submit("Add rule", {"ARN of the target": arn, "Key suffix": ".jpg"})
-        assert s3.get_bucket_notification_configuration(**where)["QueueConfigurations"][0]["QueueArn"] == arn
-        ann.inspect("events")
-        ann.submit("Remove")
-        hook.shutdown()
+    s3.create_bucket(Bucket="busy")
+    s3.put_bucket_versioning(Bucket="busy", VersioningConfiguration={"Status": "Enabled"})
+    s3.delete_objects(Bucket="busy", Delete={"Objects": [{"Key": "a"}] * 150 + [{"Key": "b"}]})
+    s3.put_object(Bucket="busy", Key="c")
+    assert len(s3.list_object_versions(Bucket="busy")["DeleteMarkers"]) == 151
+    with cluster.person() as ann:
+        ann.open("objects?bucket=busy&deleted=on")
+        assert ann.rows() == ["a", "b", "c"]
 
 
 @pytest.mark.release(part="console")
-def test_settings(cluster):
-    s3, where = cluster.s3(), {"Bucket": "records"}
-    cluster.bucket("records")
+def test_retention_and_legal_hold(cluster):
+    s3, where = cluster.s3(), {"Bucket": "evidence", "Key": "file"}
+    s3.create_bucket(Bucket="evidence", ObjectLockEnabledForBucket=True)
+    s3.put_object(**where, Body=b"text")
     with cluster.person() as ann:
-        ann.follow("Buckets", "records", "Settings")
-        ann.submit("Save quota", {"Size, such as 500 GiB, or none": "10 MiB"})
-        assert cluster.cli("bucket", "info", "records")["quota_bytes"] == 10 << 20
-        ann.submit("Enable versioning")
-        ann.submit("Enable encryption")
-        assert s3.get_bucket_encryption(**where)["ServerSideEncryptionConfiguration"]["Rules"]
-        ann.submit("Lock new objects", {"Mode": "GOVERNANCE", "Days": "2"})
-        lock = s3.get_object_lock_configuration(**where)["ObjectLockConfiguration"]
-        assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 2}
-        ann.submit("Delete bucket", sees="not empty")
-        ann.inspect("settings")
+        ann.open("object?bucket=evidence&key=file")
+        ann.submit("Set retention", {"Until (UTC)": "2099-01-02T03:04"}, sees="until 2099-01-02 03:04:00 UTC")
+        ann.submit("Set retention", {"Until (UTC)": "2098-01-02T03:04:05"}, sees="Access Denied")
+        ann.submit("Save retention", {"Shorten or weaken a retention in governance mode": True})
+        ann.submit("Place legal hold")
+        found = s3.head_object(**where)
+        assert (found["ObjectLockRetainUntilDate"].year, found["ObjectLockLegalHoldStatus"]) == (2098, "ON")
+        ann.inspect("object-locked")
+        ann.submit("Release legal hold", sees="There is no legal hold.")
 
-        ann.follow("Policy and website")
-        ann.submit(
-            "Save policy", {"Policy as JSON": policy(("Allow", "s3:GetObject", "records/*", {"Principal": "*"}))}
-        )
-        ann.submit("Save website", {"Index document": "index.html"})
-        assert s3.get_bucket_policy_status(**where)["PolicyStatus"]["IsPublic"]
-        assert s3.get_bucket_website(**where)["IndexDocument"] == {"Suffix": "index.html"}
-        ann.inspect("sharing")
-        rules(cluster, ann, where)
 
-        ann.follow("Replication")
-        ann.submit("Replicate", {"REMOTE/BUCKET, or a bucket of this cluster": "records-copy"})
-        ann.sees("The destination has everything written before")
-        ann.inspect("replication")
-        ann.submit("Stop replication", sees="is not replicated")
-        ann.follow("Buckets")
-        ann.submit("Create bucket", {"Bucket name": "records"}, sees="already exists")
-        ann.inspect("buckets")
-        ann.submit("Create bucket", {"Bucket name": "brief"})
-        ann.follow("Settings")
-        ann.submit("Delete bucket")
-        until("the deletion", lambda: error(s3.head_bucket, Bucket="brief"), equals="404")
+@pytest.mark.release(part="console")
+def test_a_video_plays_and_an_upload_shows_its_speed(cluster):
+    record = """async () => {
+        const canvas = Object.assign(document.createElement("canvas"), {width: 64, height: 48});
+        const recorder = new MediaRecorder(canvas.captureStream(), {mimeType: "video/webm"});
+        const timer = setInterval(() => canvas.getContext("2d").fillRect(0, 0, Math.random() * 64, 48), 20);
+        recorder.start();
+        await new Promise(resolve => recorder.onstart = () => setTimeout(resolve, 500));
+        recorder.stop();
+        const {data} = await new Promise(resolve => recorder.ondataavailable = resolve);
+        clearInterval(timer);
+        return [...new Uint8Array(await data.arrayBuffer())];
+    }"""
+    cluster.bucket("films")
+    with cluster.person() as ann:
+        film = bytes(ann.page.evaluate(record))
+        cluster.s3().put_object(Bucket="films", Key="film", Body=film, ContentType="video/webm")
+        ann.open("object?bucket=films&key=film")
+        until("the video", lambda: ann.page.locator("video").evaluate("video => video.videoWidth"), equals=64)
+        ann.follow("films")
+        slow = {"offline": False, "latency": 0, "downloadThroughput": -1, "uploadThroughput": 1 << 19}
+        devtools = ann.page.context.new_cdp_session(ann.page)
+        devtools.send("Network.enable")
+        devtools.send("Network.emulateNetworkConditions", slow)
+        ann.choose("Upload files", cluster.file("slow", "x" * (4 << 20)))
+        ann.sees("KiB/s, ")
+        ann.sees(" s left")
+        ann.sees("Uploaded 1 of 1 file.")
 
 
 @pytest.mark.release(part="console")
 @pytest.mark.timed
 def test_million_keys(new_cluster, check_figures):
-    cluster = new_cluster()
+    cluster = new_cluster(nodes=1, drives=4, capacity="4 GiB")
     s3 = cluster.s3()
     s3.create_bucket(Bucket="million")
-    for first in range(0, MANY_KEYS, 5000):
+
+    def upload(first):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             for number in range(first, first + 5000):
                 tar.addfile(tarfile.TarInfo(f"folder/{number:07}"))
         s3.put_object(Bucket="million", Key="tar", Body=archive.getvalue(), Metadata={"snowball-auto-extract": "true"})
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(upload, range(0, MANY_KEYS, 5000)))
     assert cluster.cli("bucket", "info", "million")["objects"] == MANY_KEYS
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda number: s3.create_bucket(Bucket=f"bucket-{number:05}"), range(MANY_BUCKETS)))
+    cluster.cli("bucket", "snapshot", "create", "million", "monday")
     pages = {
+        "object": ("object?bucket=million&key=folder/0500000", "The object is empty."),
+        "history": ("history?bucket=million", "monday"),
+        "past": ("objects?bucket=million-monday-s3alias&prefix=folder/", "0000099"),
+        "deleted": ("deleted?bucket=million", "History has no such change."),
+        "buckets": ("buckets", "bucket-00049"),
+        "search": ("buckets?find=bucket-09", "bucket-09049"),
+        "settings": ("settings?bucket=million", "1,000,000"),
+        "with_deleted": ("objects?bucket=million&prefix=folder/&deleted=on", "0000099"),
         "overview": ("overview", "Nodes up"),
         "bucket": ("objects?bucket=million", "folder/"),
         "folder": ("objects?bucket=million&prefix=folder/", "0000099"),

@@ -68,6 +68,13 @@ def test_the_cookie_alone_reads_nothing(cluster):
         assert with_cookie(link).text() == "payroll"
         for forged in (link.replace("shown", "other"), link.partition("&ticket")[0]):
             assert "payroll" not in with_cookie(forged).text()
+        ann.follow("confidential")
+        ann.select("shown")
+        ann.ask("Download as ZIP")
+        link = ann.page.get_attribute("dialog form", "action")
+        for target, item, is_allowed in ((link, "shown", True), (link, "other", False), (link[:-1], "shown", False)):
+            assert (b"payroll" in ann.page.request.post(target, form={"item": item}).body()) == is_allowed
+        ann.close()
         ann.page.evaluate("localStorage.clear()")
         ann.follow("Buckets")
         ann.sees("Sign in with a key")
@@ -99,7 +106,7 @@ def test_behind_nginx(new_cluster):
     with nginx(cluster, port, site), cluster.person(base=f"https://admin.example.net:{port}/ashlar/") as ann:
         ann.follow("Buckets")
         ann.submit("Create bucket", {"Bucket name": "proxied"})
-        ann.page.get_by_label("Upload files").set_input_files(cluster.file("two-mib", "x" * (2 << 20)))
+        ann.choose("Upload files", cluster.file("two-mib", "x" * (2 << 20)))
         ann.sees("Uploaded 1 of 1 file.")
         (cookie,) = ann.page.context.cookies()
         assert (cookie["path"], cookie["secure"], cookie["httpOnly"]) == ("/ashlar", True, True)

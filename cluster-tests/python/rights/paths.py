@@ -7,7 +7,9 @@ takes effect, and the rest acts on the object `key`. A path that discloses yield
 import base64
 import dataclasses
 import hashlib
+import html
 import json
+import re
 import urllib.parse
 from collections.abc import Callable
 
@@ -180,6 +182,30 @@ def console_upload(cell):
     yield from console(
         cell, "POST", "upload", b"new", replace=1, sha256=base64.b64encode(hashlib.sha256(b"new").digest())
     )
+
+
+@path(GET, **KEYS_ONLY)
+def console_zip(cell):
+    session, url = cell.site.sign_in(cell.keys), f"http://{cell.site.console}/"
+    offer = http("POST", f"{url}objects-zip?bucket={cell.bucket}", "item=key", session).data.decode()
+    yield
+    yield http("POST", url + html.unescape(re.search('action="([^"]+)"', offer)[1]), "item=key", session).data
+
+
+@path(PUT, **KEYS_ONLY, limits="it copies the tags and metadata of an object that was accepted")
+def console_copy(cell):
+    source = other_object(cell)["Bucket"]
+    yield from console(cell, "POST", "objects-copy", bucket=source, item="key", into=cell.bucket, to="key", replace=1)
+
+
+@path(DELETE, **KEYS_ONLY)
+def console_delete(cell):
+    yield from console(cell, "POST", "objects-delete", item="key")
+
+
+@path(DESTROY, **KEYS_ONLY)
+def console_empty_bucket(cell):
+    yield from console(cell, "POST", "bucket-empty", name=cell.bucket)
 
 
 def replicated(cell, source, to, change, author=None):

@@ -14,7 +14,14 @@ from rights.site import ADMIN, EVERYTHING, Site
 
 METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").read_text(), re.MULTILINE))
 ROOT_ONLY = {
-    "ReceiveBackup", "SetRecoveryKey", "ImportIdentities", "Apply", "AddSite", "PromoteSite", "RemoveSite", "AskSite",
+    "ReceiveBackup",
+    "SetRecoveryKey",
+    "ImportIdentities",
+    "Apply",
+    "AddSite",
+    "PromoteSite",
+    "RemoveSite",
+    "AskSite",
 }
 SELF_SERVICE = {"CreateServiceAccount", "ListServiceAccounts", "DeleteServiceAccount", "Usage", "Limits"}
 SELF_SERVICE |= {"UpdateServiceAccount"}

@@ -1,0 +1,139 @@
+"""Work on several objects: folders, ZIP files, copies, deletes and unfinished uploads."""
+
+import os
+import zipfile
+
+import pytest
+
+from features.calls import EXTRACT, tar
+from harness.s3 import keys_of, policy
+
+ODD = ["odd/../up", "odd/a\nb", "odd/ <&> é+%41 ", "odd/\x01"]
+
+
+def fill(cluster, bucket, bodies):
+    s3 = cluster.s3()
+    s3.create_bucket(Bucket=bucket)
+    for key, body in bodies.items():
+        s3.put_object(Bucket=bucket, Key=key, Body=body)
+    return s3
+
+
+def keys(s3, bucket):
+    return list(s3.get_paginator("list_objects_v2").paginate(Bucket=bucket).search("Contents[].Key || `[]`"))
+
+
+def add_many(s3, bucket, count):
+    s3.put_object(Bucket=bucket, Key="tar", Body=tar(*((f"many/{n}", {}) for n in range(count))), Metadata=EXTRACT)
+
+
+def test_a_selection_is_downloaded_renamed_and_deleted(cluster):
+    bodies = {"docs/large": os.urandom(3 << 20), "docs/inner/empty": b"", "one": b"1", "two": b"22"}
+    s3 = fill(cluster, "work", bodies | dict.fromkeys(ODD, b"odd"))
+    s3.put_object(Bucket="work", Key="one", Body=b"1", Tagging="a=b", ServerSideEncryption="AES256", ContentType="a/b")
+    with cluster.person() as ann:
+        ann.open("objects?bucket=work")
+        for order in (["one", "two"], ["two", "one"]):
+            ann.press("Size")
+            assert ann.rows() == ["docs/", "odd/", *order]
+        top = ann.page.locator("table").bounding_box()["y"]
+        ann.select("docs/", "odd/", "two")
+        assert ann.page.locator("table").bounding_box()["y"] == top
+        ann.inspect("selection")
+        ann.ask("Download as ZIP")
+        with zipfile.ZipFile(ann.download(ann.control("button", "Download"))) as archive:
+            found = {name: archive.read(name) for name in archive.namelist()}
+        assert {key: found.pop(key) for key in bodies if key != "one"} | {"one": b"1"} == bodies
+        assert list(found.values()) == [b"odd"] * len(ODD)
+        assert not [name for name in found if ".." in name or not name.isprintable()]
+
+        ann.submit("New folder", {"Folder name": "new"}, sees="There are no objects here.")
+        ann.follow("work")
+        ann.select("one", "odd/")
+        ann.submit("Rename or move", {"To the folder": "odd/deeper"}, sees="neither the source nor inside it")
+        ann.submit("Rename", {"To the folder": "new"}, sees="Renamed 5 objects.")
+        assert keys(s3, "work") == sorted({*bodies, "new/", "new/one", *(f"new/{key}" for key in ODD)} - {"one"})
+        moved = s3.get_object(Bucket="work", Key="new/one")
+        assert (moved["ServerSideEncryption"], moved["TagCount"], moved["ContentType"]) == ("AES256", 1, "a/b")
+        ann.select("one")
+        ann.submit("Rename or move", {"New path": "two"}, sees="The destination exists.")
+        ann.submit("Rename", {"New path": "/two"}, sees="without a slash at its beginning")
+        ann.close()
+        assert [s3.get_object(Bucket="work", Key=key)["Body"].read() for key in ("new/one", "two")] == [b"1", b"22"]
+
+        ann.follow("work")
+        ann.select("new/", "two")
+        ann.ask("Delete")
+        ann.sees("This is permanent. It cannot be undone.")
+        assert ann.page.locator("dialog li").all_inner_texts() == ["new/", "two"]
+        assert ann.page.locator("dialog .primary.danger").count() == 1
+        ann.inspect("delete")
+        ann.submit("Delete", sees="Deleted 7 objects.")
+        assert keys(s3, "work") == ["docs/inner/empty", "docs/large"]
+
+
+@pytest.mark.release(part="console")
+def test_long_work_takes_steps_and_names_its_failures(cluster):
+    s3 = fill(cluster, "long", {"many/kept": b"secret"})
+    add_many(s3, "long", 2100)
+    user = keys_of(cluster.cli("user", "create", "cleaner"))
+    rights = policy(("Allow", "s3:*", "*"), ("Deny", "s3:*", "long/many/kept"))
+    cluster.cli("policy", "put", "cleaning", cluster.file("cleaning", rights))
+    cluster.cli("policy", "attach", "cleaning", "--user", "cleaner")
+    cluster.reads(user, "long", key="many/0")
+    with cluster.person(user) as ann:
+        ann.submit("Open by name", {"Bucket name": "long"})
+        ann.select("all")
+        ann.ask("Download as ZIP")
+        with zipfile.ZipFile(ann.download(ann.control("button", "Download"))) as archive:
+            assert (len(archive.namelist()), archive.read("NOT-INCLUDED.txt")) == (2101, b"many/kept: AccessDenied\n")
+        ann.submit("Copy to", {"New path": "copy"}, sees="Closing this dialog stops the work.")
+        ann.close()
+        ann.sees("Stopped before the end. Copied")
+        assert 0 < sum(key.startswith("copy/") for key in keys(s3, "long")) < 2100
+        ann.select("many/")
+        ann.submit("Delete", sees="many/kept: Access Denied")
+        ann.sees("Deleted 2,100 objects.")
+        ann.inspect("failures")
+        assert [key for key in keys(s3, "long") if key.startswith("many/")] == ["many/kept"]
+
+
+@pytest.mark.release(part="console")
+def test_a_bucket_is_emptied(cluster):
+    s3 = fill(cluster, "doomed", {"many/0": b"null"})
+    s3.put_bucket_versioning(Bucket="doomed", VersioningConfiguration={"Status": "Enabled"})
+    add_many(s3, "doomed", 13_001)
+    s3.delete_object(Bucket="doomed", Key="many/1")
+    for key in ("first", "second a+b", "third"):
+        s3.create_multipart_upload(Bucket="doomed", Key=key)
+    with cluster.person() as ann:
+        ann.open("objects?bucket=doomed")
+        ann.select("many/")
+        ann.press("Download as ZIP")
+        ann.sees("A ZIP file can have about 10,000 objects.")
+        ann.follow("Unfinished uploads")
+        ann.inspect("uploads")
+        ann.submit("Abort", row="second a+b")
+        ann.submit("Abort all", sees="Aborted 2 uploads.")
+        ann.follow("Settings")
+        ann.submit("Empty bucket", {"Type the name of the bucket": "other"}, sees="Type doomed to confirm.")
+        ann.submit("Empty bucket", {"Type the name of the bucket": "doomed"}, sees="Closing this dialog stops")
+        ann.sees("Deleted 13,003 versions.")
+        ann.submit("Empty bucket", {"Type the name of the bucket": "doomed"}, sees="Nothing changed")
+    s3.delete_bucket(Bucket="doomed")
+
+
+@pytest.mark.release(part="console")
+def test_a_move_loses_no_selected_object(cluster):
+    bodies = {"d/": b"content", "p/p/x": b"inner", "p/x": b"outer"}
+    s3 = fill(cluster, "nested", bodies)
+    with cluster.person() as ann:
+        ann.open("objects?bucket=nested")
+        ann.select("d/")
+        ann.submit("Rename or move", {"New path": ""}, sees="would get no name")
+        ann.open("objects?bucket=nested&prefix=p/")
+        ann.select("all")
+        fields = {"To the folder": "", "Replace existing objects": True}
+        ann.submit("Rename or move", fields, sees="Its new name is part of the selection.")
+    found = {key: s3.get_object(Bucket="nested", Key=key)["Body"].read() for key in keys(s3, "nested")}
+    assert found == {"d/": b"content", "p/p/x": b"inner", "x": b"outer"}
