@@ -4,7 +4,7 @@ use super::{
     job::{ChangeId, Cursor, Job, Keys, Progress, Task},
     settings::{Budget, Deletion, Limit, Settings},
 };
-use crate::{tables::record::ObjectRecord, values::Counters};
+use crate::values::Counters;
 use ashlar_types::{
     GroupId, ObjectKey, Sequence, Timestamp, VersionId, VersionInfo,
     history::{HistoryError, Moment, Past},
@@ -185,21 +185,10 @@ pub struct HiddenVersion {
 
 /// The rows of one change, roughly. They count so that empty objects and appends reach the limit too.
 const CHANGE_BYTES: u64 = 512;
-/// So much of a hidden version's key and metadata is covered by that.
-const METADATA_BYTES_FREE: usize = 256;
 const PURGES_MAX: usize = 32;
 
 impl Usage {
     pub(crate) const CHANGE: Self = Self { changes: 1, hidden_versions: 0, hidden_bytes: 0 };
-
-    /// It counts only what cannot change while the version is hidden.
-    pub(crate) fn of_hidden(key: &ObjectKey, object: &ObjectRecord) -> Self {
-        let pairs = object.metadata.user.iter().chain(&object.metadata.tags);
-        let described =
-            key.as_str().len() + pairs.map(|(name, value)| name.len() + value.len()).sum::<usize>();
-        let hidden_bytes = object.size + described.saturating_sub(METADATA_BYTES_FREE) as u64;
-        Self { changes: 0, hidden_versions: 1, hidden_bytes }
-    }
 
     /// The size that is reported and limited.
     pub fn bytes(self) -> u64 {

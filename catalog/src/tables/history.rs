@@ -4,7 +4,7 @@ use super::{escaped, parse_escaped};
 use crate::{
     encoding::{Extensions, Row, decode, encode, kept},
     history::{Actor, Budget, ChangeId, ChangeKind, Coverage, Job, Limit, Progress, Settings, Usage},
-    tables::record::{BucketRecord, CounterRecord, VersionRecord},
+    tables::record::{BucketRecord, CounterRecord, ObjectRecord, VersionRecord},
 };
 use ashlar_types::{BucketId, ETag, ObjectChecksum, ObjectKey, Sequence, Timestamp, VersionUid};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,20 @@ pub const RETENTION: u64 = 0;
 const RECORDING: u32 = 8;
 const TRACE: u32 = 3;
 const USAGE: u32 = 1;
+
+/// So much of a hidden version's key and metadata is covered by the fixed size of its change.
+const METADATA_BYTES_FREE: usize = 256;
+
+impl Usage {
+    /// It counts only what cannot change while the version is hidden.
+    pub(crate) fn of_hidden(key: &ObjectKey, object: &ObjectRecord) -> Self {
+        let pairs = object.metadata.user.iter().chain(&object.metadata.tags);
+        let described =
+            key.as_str().len() + pairs.map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        let hidden_bytes = object.size + described.saturating_sub(METADATA_BYTES_FREE) as u64;
+        Self { changes: 0, hidden_versions: 1, hidden_bytes }
+    }
+}
 
 /// What a version was before a change. Reads of a moment need only the changes of current versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
