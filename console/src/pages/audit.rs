@@ -15,6 +15,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 const ROWS_MIN: usize = 50;
+const LISTED_MAX: usize = 5;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 const SIGN_INS: [&str; 3] = ["ConsoleSignIn", "Session", "LoginFailed"];
 const KINDS: [&str; 3] = ["everything", "changes", "sign-ins"];
@@ -109,12 +110,26 @@ const SENTENCES: &[(&str, &str)] = &[
     ("ReceiveBackup", "downloaded a backup of the metadata"),
 ];
 
+/// A value in words. The entry's details have the JSON.
 fn shown(path: &str, value: &Value) -> String {
-    match (value.as_str(), value.as_u64()) {
-        (Some(""), _) => "\"\"".to_owned(),
-        (Some(text), _) => text.to_owned(),
+    let pair = |key: &str, value: &Value| format!("{key}: {}", shown(key, value));
+    let item = |item: &Value| match item.as_array().map(Vec::as_slice) {
+        Some([Value::String(key), value]) => pair(key, value),
+        _ => shown(path, item),
+    };
+    let listed = |parts: Vec<String>| match parts.len() {
+        0 => "none".to_owned(),
+        1..=LISTED_MAX => parts.join(", "),
+        all => format!("{} and {} more", parts[..LISTED_MAX].join(", "), all - LISTED_MAX),
+    };
+    match (value, value.as_u64()) {
+        (Value::String(text), _) if text.is_empty() => "\"\"".to_owned(),
+        (Value::String(text), _) => text.clone(),
+        (Value::Null, _) => "none".to_owned(),
+        (Value::Array(items), _) => listed(items.iter().map(item).collect()),
+        (Value::Object(fields), _) => listed(fields.iter().map(|(key, value)| pair(key, value)).collect()),
         (_, Some(millis)) if path.ends_with("_ms") => show_duration(Duration::from_millis(millis)),
-        _ => value.to_string(),
+        (Value::Bool(_) | Value::Number(_), _) => value.to_string(),
     }
 }
 
@@ -221,6 +236,8 @@ mod tests {
             text(r#"{"SetHistory":{"bucket":"b","keep_ms":3600000}}"#),
             "set a history of [1h] for the bucket [b]"
         );
+        let limits = r#"{"SetLimits":{"user":"ben","changes":[["Bytes",5],["Objects",null]]}}"#;
+        assert_eq!(text(limits), "changed the limits of [ben] to [Bytes: 5, Objects: none]");
         assert_eq!(text(r#"{"PutPolicy":{"name":"p","text":"cut of"#), "made the change put policy");
     }
 }

@@ -142,6 +142,8 @@ fn maintenance_form(id: u32, windows: &wire::MaintenanceReply) -> Markup {
     let start = Form::new(format!("maintenance-start?node={id}"), "Start maintenance", command).about(
         format!("While node {id} is down in this time, its data is not rebuilt and has less redundancy."),
     );
+    let is_maintained = windows.maintained.iter().any(|window| window.node == id);
+    let start = if is_maintained { start.opener("Change the duration", "") } else { start };
     let end = Form::new(
         format!("maintenance-end?node={id}"),
         "End maintenance",
@@ -154,7 +156,7 @@ fn maintenance_form(id: u32, windows: &wire::MaintenanceReply) -> Markup {
         }
         div.actions {
             (start.fields([form::required("Duration", "time", "1h")]))
-            @if windows.maintained.iter().any(|window| window.node == id) { (end) }
+            @if is_maintained { (end) }
         }
     }
 }

@@ -108,7 +108,7 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
             }
             td { (badge(if object.readable { "degraded" } else { "unreadable" })) }
             td.number { (object.available_shards) " of " (object.total_shards) }
-            td.number { (object.needed_shards) }
+            td.number.extra { (object.needed_shards) }
         }
     });
     let empty = match (after.is_empty(), visit.has("after")) {
@@ -118,7 +118,7 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         (false, _) => "None so far. The search continues on the next page.",
     };
     let title = if degraded { "Degraded objects" } else { "Unreadable objects" };
-    let table = view::table(title, &["Object", "State", "#Shards", "#Needed"], empty, rows);
+    let table = view::table(title, &["Object", "State", "#Shards", "#~Needed"], empty, rows);
     let body = html! {
         (table)
         @if incomplete {
