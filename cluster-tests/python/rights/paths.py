@@ -205,7 +205,7 @@ def console_delete(cell):
 
 @path(DESTROY, **KEYS_ONLY)
 def console_empty_bucket(cell):
-    yield from console(cell, "POST", "bucket-empty", name=cell.bucket)
+    yield from console(cell, "POST", "bucket-empty", name=cell.bucket, key="")
 
 
 def replicated(cell, source, to, change, author=None):
