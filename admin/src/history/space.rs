@@ -3,7 +3,7 @@
 use super::has_history;
 use crate::running::Running;
 use ashlar_catalog::history::Status;
-use ashlar_member::{shards::fill::DriveSeen, size::show_size, text::listed, warning::Warning};
+use ashlar_member::{size::show_size, text::listed, warning::Warning};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, Feature, ObjectError};
 use futures_util::future::try_join_all;
@@ -49,11 +49,11 @@ pub(crate) fn totals(running: &Running) -> Option<wire::HistoryTotals> {
     })
 }
 
-pub(crate) fn warnings(running: &Running, seen: &crate::verdict::Seen) -> Vec<Warning> {
+/// `is_short`: a drive or a storage class is full, or nearly so.
+pub(crate) fn warnings(running: &Running, is_short: bool) -> Vec<Warning> {
     let Some(totals) = running.jobs.bucket_history() else { return Vec::new() };
     let mut warnings = Vec::new();
-    let is_short = seen.drives.values().any(|drive| matches!(drive, DriveSeen::NearlyFull | DriveSeen::Full));
-    if totals.bytes > 0 && (is_short || !seen.short.is_empty() || !seen.filling.is_empty()) {
+    if totals.bytes > 0 && is_short {
         let largest =
             totals.largest.iter().take(5).map(|used| format!("{} {}", used.bucket, show_size(used.bytes)));
         warnings.push(Warning::new(

@@ -91,7 +91,10 @@ impl Seen {
             map: Arc::clone(&map),
         };
         map.groups.iter().for_each(|(id, listed)| seen.add_group(health, *id, listed));
-        seen.others.extend(crate::history::space::warnings(running, &seen));
+        let is_short = !seen.short.is_empty()
+            || !seen.filling.is_empty()
+            || seen.drives.values().any(|drive| matches!(drive, DriveSeen::NearlyFull | DriveSeen::Full));
+        seen.others.extend(crate::history::space::warnings(running, is_short));
         seen
     }
 
