@@ -6,6 +6,14 @@ use ashlar_s3api::http_date;
 use ashlar_types::Timestamp;
 use maud::{Markup, html};
 
+pub(crate) fn notice(tone: &str, text: &str) -> Markup {
+    html! { p.notice.(tone) { (prose(text)) } }
+}
+
+pub(crate) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p.notice.warn { (sentence(warning)) } } }
+}
+
 pub(crate) fn number(value: u64) -> String {
     match value {
         0..1000 => value.to_string(),

@@ -3,10 +3,11 @@
 pub(crate) mod form;
 mod icons;
 
+pub(crate) use crate::format::{notice, warnings};
 pub(crate) use icons::icon;
 
 use crate::{
-    format::{name, prose, sentence},
+    format::{name, prose},
     problem::Result,
     reply::{self, Reply},
     visit::Visit,
@@ -140,14 +141,6 @@ pub(crate) fn empty(text: &str) -> Markup {
 
 pub(crate) fn card(title: &str, content: impl Render) -> Markup {
     html! { section.card { h2 { (title) } (content) } }
-}
-
-pub(crate) fn notice(tone: &str, text: &str) -> Markup {
-    html! { p.notice.(tone) { (prose(text)) } }
-}
-
-pub(crate) fn warnings(warnings: &[String]) -> Markup {
-    html! { @for warning in warnings { p.notice.warn { (sentence(warning)) } } }
 }
 
 /// A part of a page that fails by itself.

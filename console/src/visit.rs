@@ -2,12 +2,11 @@
 
 use crate::{
     client::Client,
-    format::word,
+    format::{self, word},
     params::{Params, link},
     problem::{Problem, Result},
     reply::{self, Reply},
     session::Session,
-    view,
 };
 use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_proto::admin::{StatusReply, StatusRequest, Updated};
@@ -138,7 +137,8 @@ impl Visit {
     }
 
     pub(crate) fn done_with(&self, page: &str, message: &str, warnings: &[String]) -> Result<Reply> {
-        *lock(&self.session.message) = html! { (view::notice("good", message)) (view::warnings(warnings)) };
+        *lock(&self.session.message) =
+            html! { (format::notice("good", message)) (format::warnings(warnings)) };
         Ok(reply::navigate(page))
     }
 
