@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 pub(crate) struct History<'a> {
     admin: &'a Admin,
     running: &'a Running,
-    /// How commands name it: by its id if it is deleted.
+    /// The name of the bucket in commands, or its id if it is deleted.
     name: BucketRef,
     info: BucketInfo,
     pub(crate) status: history::Status,

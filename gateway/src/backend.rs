@@ -51,7 +51,7 @@ impl NodeBackend {
     }
 }
 
-/// A bucket that vanishes during a read of its past has lost its history, whoever has its name now.
+/// A bucket that vanishes during a read of its past has lost its history, even if a new bucket has its name.
 fn of_past<T>(result: Result<T, ObjectError>) -> Result<T, ObjectError> {
     result.map_err(|error| if error == ObjectError::NoSuchBucket { HistoryError::Off.into() } else { error })
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryQuery {
-    /// Of all members together.
+    /// The status of all members together.
     Status,
     /// The `Status` of the group that is asked.
     GroupStatus,

@@ -101,7 +101,7 @@ pub struct Deletion {
     pub time: Timestamp,
 }
 
-/// Of the retention, and of the interval of a schedule.
+/// The allowed range of the retention, and of the interval of a schedule.
 pub const KEEP_RANGE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(36_500 * 24);
 
 /// A pending snapshot whose node has died is abandoned after this time. Slices wait for it.

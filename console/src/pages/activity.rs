@@ -1,4 +1,4 @@
-//! What clients are doing: the busiest ones, a live trace, and the details of one request.
+//! Client activity: the busiest users and buckets, a live trace, and the details of one request.
 
 use crate::{
     format::{latency, name, number, size, time, word},
